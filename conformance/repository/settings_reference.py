@@ -109,20 +109,22 @@ _FIXED = (
     _Constant("A tag's name or value", "durable_core.keys:MAX_TAG_BYTES", "bytes"),
     _Constant("Tags in one call", "durable_core.keys:MAX_TAGS"),
     _Constant("A duration", "durable_core.keys:MAX_DURATION"),
-    _Constant("Nesting of a value", "durable_core._plain_form:MAX_DEPTH", "levels"),
-    _Constant("An integer", "durable_core._plain_form:MAX_DIGITS", "digits"),
-    _Constant("A stored failure reason", "durable_core._failure_report:MAX_REASON", "characters"),
+    _Constant("Nesting of a value", "durable_core._values.plain_form:MAX_DEPTH", "levels"),
+    _Constant("An integer", "durable_core._values.plain_form:MAX_DIGITS", "digits"),
+    _Constant(
+        "A stored failure reason", "durable_core._engine.failure_report:MAX_REASON", "characters"
+    ),
     _Constant("Entries kept in a stream", "durable_core._engine.streams:_KEPT"),
     _Constant("Redis partitions", "durable_redis._schema:MAX_PARTITIONS"),
 )
 _WARNINGS = (
-    _Constant("A value", "durable_core.sizes:LARGE_VALUE", "bytes"),
-    _Constant("A history", "durable_core.sizes:LONG_HISTORY", "records"),
-    _Constant("An inbox", "durable_core.sizes:FULL_INBOX", "unread messages"),
+    _Constant("A value", "durable_core.backend.sizes:LARGE_VALUE", "bytes"),
+    _Constant("A history", "durable_core.backend.sizes:LONG_HISTORY", "records"),
+    _Constant("An inbox", "durable_core.backend.sizes:FULL_INBOX", "unread messages"),
 )
 _DEFAULTS = (
     _Constant("`at_once=` of `run.each`", "durable_core._engine.steps:_AT_ONCE"),
-    _Constant("`timeout=` of `ask`", "durable_core.asking:_TIMEOUT"),
+    _Constant("`timeout=` of `ask`", "durable_core.client._ask:_TIMEOUT"),
     _Constant("Postgres: waiting for a reply", "durable_postgres._connection:ANSWER", "seconds"),
     _Constant("Postgres: waiting for a lock", "durable_postgres._connection:PATIENCE", "seconds"),
     _Constant("Postgres: a migration", "durable_postgres._schema:MIGRATING", "seconds"),

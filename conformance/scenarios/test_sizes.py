@@ -28,7 +28,7 @@ from durable_core import (
     start_many,
     tell,
 )
-from durable_core.transactional import TransactionalStep
+from durable_core.execution.transactional import TransactionalStep
 from durable_flow import workflow
 from durable_flow._bridge.connection import run_here
 from durable_flow.blocking import BlockingRun

@@ -19,6 +19,7 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Never
 
+from durable_core.backend.loop_guard import Home
 from durable_core.codec import Coding
 from durable_core.contract import (
     CheckpointCodec,
@@ -30,7 +31,6 @@ from durable_core.contract import (
     Written,
 )
 from durable_core.errors import Fenced, Misconfigured
-from durable_core.home import Home
 from durable_core.keys import (
     INBOX,
     INPUT,

@@ -25,16 +25,16 @@ from durable_core import (
     revive,
     send,
     signal,
-    sizes,
     start,
     status,
     tell,
 )
 from durable_core._engine.lane import Lane
-from durable_core._worker.cache import Cache
-from durable_core.caching import never_cache
+from durable_core.backend import sizes
 from durable_core.contract import Turn
 from durable_core.events import PassEnded, StepRecorded
+from durable_core.run.caching import never_cache
+from durable_core.worker._cache import Cache
 from probe import Effect
 
 MINUTE = timedelta(minutes=1)

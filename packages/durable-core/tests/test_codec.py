@@ -16,7 +16,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from durable_core._plain_form import MAX_DEPTH
+from durable_core._values.plain_form import MAX_DEPTH
 from durable_core.codec import Coding, JsonCodec, is_same_value
 from durable_core.errors import NotEncodable, NotParsed
 

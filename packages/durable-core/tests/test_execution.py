@@ -88,7 +88,7 @@ async def test_a_worker_logs_a_hidden_suspension_once(caplog, monkeypatch):
     """RUN-RESUME-SWALLOWED: the workflows wait, and a body that lets its suspension through is not
     named.
     """
-    monkeypatch.setattr("durable_core._failure_report._shown", set())
+    monkeypatch.setattr("durable_core._engine.failure_report._shown", set())
     store = MemoryDurable()
 
     async def honest(run: Run):

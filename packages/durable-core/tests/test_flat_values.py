@@ -5,9 +5,9 @@ import math
 
 import pytest
 
+from durable_core.backend.sizes import SizeLimits
 from durable_core.codec import Coding
 from durable_core.errors import NotEncodable, TooLarge
-from durable_core.sizes import SizeLimits
 
 
 class Colour(enum.IntEnum):

@@ -39,7 +39,7 @@ from durable_core import (
     workflows,
 )
 from durable_core.parsing import parsed
-from durable_core.progress import checkpoint, last_checkpoint
+from durable_core.run._progress import checkpoint, last_checkpoint
 
 ID = UUID("12345678-1234-5678-1234-567812345678")
 NOON = datetime(2027, 3, 24, 12, tzinfo=UTC)

@@ -5,7 +5,8 @@ from counting import counting_calls
 
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryCheckpointer, MemoryDurable
-from durable_core import Finished, Worker, _excerpts, result, signal, start
+from durable_core import Finished, Worker, result, signal, start
+from durable_core.backend import _excerpts
 from durable_core.contract import Recorded
 
 

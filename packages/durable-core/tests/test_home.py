@@ -7,8 +7,8 @@ import warnings
 
 import pytest
 
+from durable_core.backend.loop_guard import Home
 from durable_core.errors import Misconfigured
-from durable_core.home import Home
 
 
 async def checked(home: Home) -> None:

@@ -10,7 +10,7 @@ import pytest
 
 import durable_core
 
-OUTER = ["worker", "_worker", "_engine.passes", "events"]
+OUTER = ["worker", "_engine.passes", "events"]
 
 
 def loaded(program: str) -> set[str]:

@@ -35,7 +35,7 @@ async def waiting(coroutine):
 
 def test_no_other_module_of_the_engine_or_the_worker_reads_internals():
     core = Path(introspection.__file__).parents[1]
-    sources = [*core.glob("_engine/*.py"), *core.glob("_worker/*.py"), core / "run.py"]
+    sources = [*core.glob("_engine/*.py"), *core.glob("worker/*.py"), core / "run/__init__.py"]
     found = [path.name for path in sources if re.search(INTERNALS, path.read_text())]
     assert found == ["introspection.py"]
 

@@ -14,7 +14,7 @@ import pytest
 from durable_conformance.passes import Completed, Sleeping
 from durable_core import Retry
 from durable_core.errors import Nondeterministic
-from durable_core.replaying import replay
+from durable_core.execution.replay_check import replay
 from probe import Effect, Held
 
 HOUR = timedelta(hours=1)

@@ -19,16 +19,16 @@ from near_misses import STRAYS, NearMisses
 from special_classes import SPECIAL_CLASSES
 
 from durable_core import JsonCodec, NotEncodable, NotParsed, TooLarge, codec
-from durable_core._store_calls import as_stored
+from durable_core._engine.results import Planned, record_result
+from durable_core._operations.store_calls import as_stored
 from durable_core._values import ambiguity, conversions, plans, verification
 from durable_core._values.plans import planned_form
-from durable_core._values.results import Planned, record_result
 from durable_core._values.small import Inexact
+from durable_core.backend.sizes import SizeLimits
 from durable_core.codec import Coding
 from durable_core.contract import Recorded
 from durable_core.errors import Misconfigured
 from durable_core.parsing import check_parser, optional, parsed
-from durable_core.sizes import SizeLimits
 
 # of pydantic, about the values and options that are drawn
 pytestmark = pytest.mark.filterwarnings("ignore::UserWarning", "ignore::DeprecationWarning")

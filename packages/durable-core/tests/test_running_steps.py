@@ -10,8 +10,8 @@ import pytest
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable
 from durable_core import NotAsked, Worker, answer, result, start, status
-from durable_core._worker.running_steps import RunningSteps
 from durable_core.contract import Wait
+from durable_core.worker._running_steps import RunningSteps
 
 SECOND = timedelta(seconds=1)
 

@@ -27,7 +27,7 @@ from durable_core import (
     status,
 )
 from durable_core.events import GaveUp
-from durable_core.sealing import CODEC_NOTE, Sealer, is_sealed, label_of
+from durable_core.history.sealing import CODEC_NOTE, Sealer, is_sealed, label_of
 
 SECRET = "account-7f3a91"
 

@@ -28,9 +28,9 @@ from durable_core import (
     revive,
     send,
     set_limits,
-    sizes,
     start,
 )
+from durable_core.backend import sizes
 from durable_core.codec import Coding, JsonCodec
 from probe import Effect
 

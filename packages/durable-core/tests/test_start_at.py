@@ -7,7 +7,7 @@ import pytest
 from shop import HOUR, SECOND, Shop
 
 from durable_core import Failed, Finished, Run, send, start, start_many, status
-from durable_core.starting import describe_start
+from durable_core.history.starts import describe_start
 
 STARTS = {
     "start": lambda store, **options: start(store, "w", **options),

@@ -12,7 +12,7 @@ import pytest
 from durable_conformance.memory import MemoryDurable
 from durable_conformance.testing import crash_everywhere
 from durable_core import StepFailed, Worker, in_thread, result, start
-from durable_core.transactional import TransactionalStep
+from durable_core.execution.transactional import TransactionalStep
 
 HERE = sys.modules[__name__]
 

@@ -12,9 +12,9 @@ import pytest
 from durable_conformance.memory import MemoryDurable
 from durable_conformance.passes import Completed
 from durable_core import Finished, Retry, Run, StepFailed, Worker, result, start, tell, told
-from durable_core.current import current_run
 from durable_core.errors import Misconfigured
 from durable_core.execution import step_executor
+from durable_core.run.current import current_run
 
 tenant = ContextVar("tenant", default="")
 

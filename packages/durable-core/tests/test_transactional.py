@@ -13,7 +13,7 @@ import pytest
 import durable_core
 from durable_conformance.memory import MemoryDurable
 from durable_core import Finished, Retry, Worker, checkpoint, last_checkpoint, result, start
-from durable_core.transactional import TransactionalStep
+from durable_core.execution.transactional import TransactionalStep
 from durable_split import SplitDurable
 
 

@@ -8,8 +8,8 @@ from pydantic import PostgresDsn, RedisDsn
 from sqlalchemy import URL
 
 import durable_core
+from durable_core.backend.urls import normalize
 from durable_core.errors import Misconfigured
-from durable_core.urls import normalize
 
 
 @pytest.fixture(autouse=True)

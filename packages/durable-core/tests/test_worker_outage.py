@@ -16,8 +16,6 @@ import pytest
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryCheckpointer, MemoryDurable
 from durable_core import Failed, Finished, Run, answer, result, start, status
-from durable_core._worker.outage import Outage
-from durable_core._worker.routing import body_of_schedules
 from durable_core.contract import Recorded, Turn, Wait
 from durable_core.errors import Misconfigured, NotEncodable
 from durable_core.events import (
@@ -31,6 +29,8 @@ from durable_core.events import (
     StoreLost,
 )
 from durable_core.worker import Retry, Worker
+from durable_core.worker._outage import Outage
+from durable_core.worker._routing import body_of_schedules
 
 ZERO = timedelta(0)
 SECOND = timedelta(seconds=1)

@@ -86,8 +86,8 @@ class Export:
 
 @pytest.fixture(autouse=True)
 def _quick_heartbeat(monkeypatch):
-    monkeypatch.setattr("durable_core._worker.loop._MOVED_CLOCK", 0.001)
-    monkeypatch.setattr("durable_core._worker.turn._STOPPING", 0.01)
+    monkeypatch.setattr("durable_core.worker._loop._MOVED_CLOCK", 0.001)
+    monkeypatch.setattr("durable_core.worker._turn._STOPPING", 0.01)
 
 
 def report_of(export, **options):

@@ -3,7 +3,7 @@
 import pytest
 
 from durable_conformance.memory import MemoryCheckpointer, MemoryDurable
-from durable_core._excerpts import load_at_least
+from durable_core.backend._excerpts import load_at_least
 
 
 class Wrapper:

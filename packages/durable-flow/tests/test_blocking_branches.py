@@ -7,7 +7,7 @@ import pytest
 
 from durable_conformance.memory import MemoryDurable
 from durable_core import Finished, Worker
-from durable_core.replaying import replay
+from durable_core.execution.replay_check import replay
 from durable_flow import workflow
 from durable_flow.blocking import BlockingRun
 

@@ -8,7 +8,7 @@ import pytest
 
 from durable_conformance.testing import ManualClock, MemoryDurable, crash_everywhere
 from durable_core import Finished, Worker, WorkflowCache, result, signal, start, status
-from durable_core.replaying import replay
+from durable_core.execution.replay_check import replay
 from durable_flow import workflow
 from durable_flow.fork import fork
 from durable_flow.limit import Limit

@@ -18,10 +18,10 @@ from secrets import token_hex
 from typing import Never, TypeAlias, TypedDict, cast
 from weakref import WeakKeyDictionary, ref
 
-from durable_core.current import running
 from durable_core.errors import Misconfigured
 from durable_core.events import log
 from durable_core.run import Run
+from durable_core.run.current import running
 
 Task: TypeAlias = "asyncio.Task[object]"
 

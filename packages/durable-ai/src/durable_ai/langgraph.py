@@ -45,10 +45,10 @@ from durable_ai._packed import SERDE, packed, unpacked
 from durable_ai._provider_errors import classified
 from durable_ai._questions import ANSWER, Question, questions, together
 from durable_core import tell
-from durable_core.current import current_run
 from durable_core.errors import Misconfigured
 from durable_core.parsing import Parser
 from durable_core.run import Run
+from durable_core.run.current import current_run
 
 __all__ = ["Question", "questions", "run_graph"]
 

@@ -33,7 +33,7 @@ from durable_ai._openai.run import AgentRun, begin, call_of, keep_outer_answer
 from durable_ai._openai.stand_ins import restore_agents, with_original_agent
 from durable_ai._provider_errors import classified
 from durable_ai._questions import Question, questions
-from durable_core.current import current_run
+from durable_core.run.current import current_run
 
 __all__ = [
     "NON_RETRYABLE_ERRORS",

@@ -56,9 +56,9 @@ from durable_ai._pydantic.streams import collecting
 from durable_ai._questions import Question, ask, questions, together
 from durable_core import tell
 from durable_core.contract import Client
-from durable_core.current import current_run
 from durable_core.errors import GiveUp, Interruption, Misconfigured
 from durable_core.run import Run
+from durable_core.run.current import current_run
 
 __all__ = [
     "Durability",

@@ -28,8 +28,8 @@ from durable_ai.pydantic_ai import Durability, fail, idempotency_key, questions,
 from durable_conformance.memory import MemoryDurable
 from durable_conformance.testing import crash_everywhere
 from durable_core import Finished, Retry, Run, Worker, answer, result, start, told
-from durable_core.current import current_run
 from durable_core.errors import Misconfigured, NotAsked
+from durable_core.run.current import current_run
 from durable_flow.fork import fork
 
 

@@ -11,7 +11,7 @@ from pydantic_ai.models.function import AgentInfo, FunctionModel
 from durable_ai.pydantic_ai import Durability, StepOptions
 from durable_conformance.testing import Messages, crash_everywhere
 from durable_core import Run
-from durable_core.current import current_run
+from durable_core.run.current import current_run
 
 pytestmark = pytest.mark.slow
 

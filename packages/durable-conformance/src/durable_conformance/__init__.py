@@ -55,7 +55,7 @@ __path__.append(_FORMER_MODULES)
 
 def __getattr__(name: str) -> object:
     if name == "Stores":  # deprecated
-        from durable_core.deprecation import former_names
+        from durable_core.backend.deprecation import former_names
 
         return former_names(__name__, "durable_conformance._compat.names")(name)
     if name in __all__:

@@ -14,8 +14,8 @@ from importlib.machinery import ModuleSpec
 from pathlib import Path
 from typing import TYPE_CHECKING, ClassVar, Generic, Literal, Protocol, TypeAlias, TypeVar, cast
 
+from durable_core.backend.deprecation import current_store, former_names, warn
 from durable_core.contract import CheckpointCodec, Client, Durable
-from durable_core.deprecation import current_store, former_names, warn
 
 if TYPE_CHECKING:
     from durable_conformance.clock import ManualClock

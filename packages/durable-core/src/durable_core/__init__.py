@@ -9,9 +9,9 @@ from importlib import import_module
 from typing import TYPE_CHECKING
 
 from durable_core._engine.streams import tell
-from durable_core._limits import set_limits
-from durable_core.asking import ask
-from durable_core.bulk import start_many, workflows
+from durable_core._operations.size_limits import set_limits
+from durable_core.backend.deprecation import former_names
+from durable_core.backend.sizes import SizeLimits
 from durable_core.client import (
     Store,
     answer,
@@ -27,6 +27,8 @@ from durable_core.client import (
     status,
     told,
 )
+from durable_core.client._ask import ask
+from durable_core.client._bulk import start_many, workflows
 from durable_core.codec import JsonCodec
 from durable_core.contract import (
     Catalog,
@@ -40,7 +42,6 @@ from durable_core.contract import (
     Recorded,
     Scheduler,
 )
-from durable_core.deprecation import former_names
 from durable_core.errors import (
     Cancelled,
     Contended,
@@ -59,14 +60,13 @@ from durable_core.errors import (
     TooLarge,
 )
 from durable_core.parsing import optional
-from durable_core.sizes import SizeLimits
 
 if TYPE_CHECKING:
     from durable_core._engine.threads import in_thread
-    from durable_core.caching import WorkflowCache
     from durable_core.execution import Blocked, Completed, Outcome, Sleeping, resume
-    from durable_core.progress import checkpoint, last_checkpoint, raise_if_cancelled
     from durable_core.run import Again, Run
+    from durable_core.run._progress import checkpoint, last_checkpoint, raise_if_cancelled
+    from durable_core.run.caching import WorkflowCache
     from durable_core.worker import Retry, Worker, serve
 
 # What a workflow is written with, and what runs it
@@ -117,15 +117,17 @@ _ENGINE = {
     "Again": "run",
     "Run": "run",
     "in_thread": "_engine.threads",
-    "Retry": "_backoff",
+    "Retry": "_engine.retry",
     "Worker": "worker",
-    "WorkflowCache": "caching",
+    "WorkflowCache": "run.caching",
     "serve": "worker",
 }
 _ENGINE.update(
     dict.fromkeys(("Blocked", "Completed", "Outcome", "Sleeping", "resume"), "execution")
 )
-_ENGINE.update(dict.fromkeys(("checkpoint", "last_checkpoint", "raise_if_cancelled"), "progress"))
+_ENGINE.update(
+    dict.fromkeys(("checkpoint", "last_checkpoint", "raise_if_cancelled"), "run._progress")
+)
 
 _DEPRECATED = ("dict_of", "fork", "list_of", "moment", "nothing")
 # deprecated modules, such as `memory`

@@ -7,15 +7,15 @@ from contextlib import suppress
 from json.scanner import make_scanner
 from typing import TYPE_CHECKING, Generic, NoReturn, cast
 
-from durable_core import sizes
-from durable_core._plain_form import is_plain, is_same_value, plain
 from durable_core._values.notes import Noted, read_notes, write_notes
+from durable_core._values.plain_form import is_plain, is_same_value, plain
 from durable_core._values.plans import planned_instance
 from durable_core._values.redaction import redacted, safe_cause
 from durable_core._values.small import Inexact, small_copy
 from durable_core._values.verification import verify
+from durable_core.backend import sizes
+from durable_core.backend.deprecation import former_names
 from durable_core.contract import CheckpointCodec, Checkpointer, Encoded, Recorded
-from durable_core.deprecation import former_names
 from durable_core.errors import NotEncodable, NotParsed, TooLarge, describe_key, shortened
 
 __all__ = [

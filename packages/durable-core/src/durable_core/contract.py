@@ -202,8 +202,8 @@ class Wait(Value):
     a "time", or the end of a "child". `type` says what the value may be: `bool`, `int`, `float`,
     `str`, `list`, `dict`, or certain values as JSON, with `|` between them, as in `bool|str` or
     `"yes"|"no"`. It has no spaces, and is empty if the type is unknown. A last alternative may
-    describe fields and formats: `durable_core.answer_types.answer_type` reads it. A store keeps the
-    text as it is.
+    describe fields and formats: `durable_core.client.answer_types.answer_type` reads it. A store
+    keeps the text as it is.
     """
 
     kind: Literal["value", "message", "time", "child"]

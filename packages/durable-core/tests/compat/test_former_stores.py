@@ -26,7 +26,7 @@ from durable_core import (
     start,
     status,
 )
-from durable_core.deprecation import current_store
+from durable_core.backend.deprecation import current_store
 from durable_core.errors import Misconfigured
 from durable_core.execution import ALIVE, BUDGET
 from durable_flow.fork import fork

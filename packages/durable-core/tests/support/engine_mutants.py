@@ -29,9 +29,9 @@ import value_mutants
 import worker_mutants
 
 from durable_conformance.passes import Completed, Sleeping, Waiting
-from durable_core._worker.decisions import Finish, HandBack
-from durable_core._worker.loop import Stage
 from durable_core.errors import DuplicateStep, NotEncodable, NotParsed, StepFailed, Suspended
+from durable_core.worker._decisions import Finish, HandBack
+from durable_core.worker._loop import Stage
 from replacing import Mutants
 
 __all__ = ["MUTANTS"]
@@ -372,7 +372,7 @@ async def _(real: Real, *arguments: object, **options: object) -> object:
 
 @breaks(
     "RUN-RESUME-SWALLOWED",
-    "durable_core._failure_report:log_hidden",
+    "durable_core._engine.failure_report:log_hidden",
     "a worker says nothing of a hidden suspension",
 )
 def _(*_arguments: object) -> None:
@@ -417,12 +417,14 @@ def _(_real: object, _calls: object) -> None:
     pass
 
 
-@breaks("RUN-WORK", "durable_core._worker.turn:ActiveTurn.renew", "no turn is renewed")
+@breaks("RUN-WORK", "durable_core.worker._turn:ActiveTurn.renew", "no turn is renewed")
 async def _(_real: object, _turn: object) -> bool:
     return True
 
 
-@breaks("RUN-WORK-RETRY", "durable_core._backoff:Retry.delay", "a failure is tried again at once")
+@breaks(
+    "RUN-WORK-RETRY", "durable_core._engine.retry:Retry.delay", "a failure is tried again at once"
+)
 def _(_real: object, _retry: object, _attempt: int) -> timedelta:
     return timedelta(0)
 
@@ -438,21 +440,21 @@ def _(real: Callable[..., None], *arguments: object, **options: object) -> None:
 
 @breaks(
     "RUN-WORK-UNKNOWN",
-    "durable_core._worker.routing:Router.postpone",
+    "durable_core.worker._routing:Router.postpone",
     "a name without a body is handed back without a delay",
 )
 def _(_real: object, *_arguments: object) -> HandBack:
     return HandBack("no body")
 
 
-@breaks("RUN-WORK-LOG", "durable_core._failure_report:log_failure", "a failure is not said")
+@breaks("RUN-WORK-LOG", "durable_core._engine.failure_report:log_failure", "a failure is not said")
 def _(_real: object, *_arguments: object, **_options: object) -> None:
     pass
 
 
 @breaks(
     "RUN-WORK-DRAIN",
-    "durable_core._worker.loop:Loop.shut_down",
+    "durable_core.worker._loop:Loop.shut_down",
     "a worker that is told to end hands everything back at once",
 )
 def _(real: Callable[..., None], loop: object, _stage: Stage) -> None:
@@ -493,14 +495,14 @@ async def _(_real: object, _run: object) -> None:
     pass
 
 
-@breaks("RUN-SEAL", "durable_core.sealing:Sealer.seal", "reasons are stored in the clear")
+@breaks("RUN-SEAL", "durable_core.history.sealing:Sealer.seal", "reasons are stored in the clear")
 def _(_real: object, _sealer: object, text: str, _label: str = "") -> str:
     return text
 
 
 @breaks(
     "RUN-CODEC-NOTE",
-    "durable_core._worker.sealing:note_codec",
+    "durable_core.worker._sealing:note_codec",
     "nothing shows which codec a workflow has",
 )
 async def _(_real: object, *_arguments: object) -> None:
@@ -509,7 +511,7 @@ async def _(_real: object, *_arguments: object) -> None:
 
 @breaks(
     "RUN-WORK-UNREAD",
-    "durable_core._worker.decisions:send_decision",
+    "durable_core.worker._decisions:send_decision",
     "what comes while the body ends is never read",
 )
 async def _(real: Real, durable: object, turn: object, answer: object) -> object:
@@ -520,7 +522,7 @@ async def _(real: Real, durable: object, turn: object, answer: object) -> object
 
 @breaks(
     "RUN-WORK-HELD",
-    "durable_core._worker.startup:log_orphans",
+    "durable_core.worker._startup:log_orphans",
     "a restarted program seems to hang",
 )
 def _(_real: object, _others: object) -> None:
@@ -547,7 +549,7 @@ def _(real: Callable[..., object], *arguments: object, **options: object) -> tup
 
 @breaks(
     "RUN-CHILD",
-    "durable_core._worker.parent:ParentLink.report",
+    "durable_core.worker._parent:ParentLink.report",
     "nobody tells the parent how its child ended",
 )
 async def _(_real: object, *_arguments: object) -> None:
@@ -566,7 +568,7 @@ async def _(real: Real, *arguments: object) -> bool:
 
 @breaks(
     "RUN-CHILD",
-    "durable_core._worker.finalization:cancel_children",
+    "durable_core.worker._finalization:cancel_children",
     "a child runs on when its parent has ended",
 )
 async def _(_real: object, *_arguments: object) -> None:
@@ -575,7 +577,7 @@ async def _(_real: object, *_arguments: object) -> None:
 
 @breaks(
     "RUN-AWAIT-ASKED",
-    "durable_core._worker.turn:ActiveTurn._unpublished_waits",
+    "durable_core.worker._turn:ActiveTurn._unpublished_waits",
     "nobody hears what a body waits for beside its steps",
 )
 def _(_real: object, _turn: object) -> None:
@@ -593,7 +595,7 @@ def _(_real: object, _records: object) -> None:
 
 @breaks(
     "RUN-AGAIN",
-    "durable_core._worker.decisions:send_decision",
+    "durable_core.worker._decisions:send_decision",
     "messages that were read are read again in the next life",
 )
 async def _(real: Real, durable: object, turn: object, answer: object) -> object:
@@ -718,7 +720,11 @@ async def _(real, *arguments):
     return []
 
 
-@breaks("RUN-REPLAY", "durable_core.replaying:_differences_from", "another result is no problem")
+@breaks(
+    "RUN-REPLAY",
+    "durable_core.execution.replay_check:_differences_from",
+    "another result is no problem",
+)
 def _(real, *arguments):
     return []
 

@@ -9,7 +9,7 @@ breaks = MUTANTS.breaks
 
 @breaks(
     "RUN-CHILD-ORPHAN",
-    "durable_core._worker.parent:ParentLink.admit",
+    "durable_core.worker._parent:ParentLink.admit",
     "a cancelled child waits for its input",
 )
 async def _(real, link, records):
@@ -17,7 +17,9 @@ async def _(real, link, records):
 
 
 @breaks(
-    "RUN-CHILD-ORPHAN", "durable_core._family:cancel_if_disowned", "a late input starts an orphan"
+    "RUN-CHILD-ORPHAN",
+    "durable_core._operations.family:cancel_if_disowned",
+    "a late input starts an orphan",
 )
 async def _(real, durable, child):
     return None

@@ -34,7 +34,7 @@ def _(real, *arguments):
     return False
 
 
-@breaks("RUN-CACHE", "durable_core._worker.cache:Cache._evict_entry", "nothing leaves the cache")
+@breaks("RUN-CACHE", "durable_core.worker._cache:Cache._evict_entry", "nothing leaves the cache")
 def _(real, cache, workflow):
     return None
 
@@ -54,26 +54,30 @@ def _(real, lane, task):
     return None
 
 
-@breaks("RUN-SIGNAL-COST", "durable_core.signalling:SignalIndex.of", "a wait reads all signals")
+@breaks(
+    "RUN-SIGNAL-COST", "durable_core.history.signals:SignalIndex.of", "a wait reads all signals"
+)
 def _(real, index, key):
     return [signal for signal in index.by_origin.values() if signal in real(index, key)]
 
 
 @breaks(
-    "RUN-SIGNAL-COST", "durable_core._send_signal:load_at_least", "a sender loads the whole history"
+    "RUN-SIGNAL-COST",
+    "durable_core.client._signal:load_at_least",
+    "a sender loads the whole history",
 )
 async def _(real, checkpointer, workflow, *arguments, **options):
     return await checkpointer.load(workflow)
 
 
-@breaks("RUN-CACHE-PACED", "durable_core._worker.cache:Cache._trim", "all that is old goes at once")
+@breaks("RUN-CACHE-PACED", "durable_core.worker._cache:Cache._trim", "all that is old goes at once")
 def _(real, cache):
     while cache._must_evict():
         real(cache)
 
 
 @breaks(
-    "RUN-CACHE-PACED", "durable_core._worker.cache:Cache.clear", "a shutdown evicts all at once"
+    "RUN-CACHE-PACED", "durable_core.worker._cache:Cache.clear", "a shutdown evicts all at once"
 )
 async def _(real, cache):
     for workflow in list(cache._entries):

@@ -8,7 +8,7 @@ breaks = MUTANTS.breaks
 
 @breaks(
     "RUN-WORK-BOUNDARY",
-    "durable_core._worker.drain:Grace.covers",
+    "durable_core.worker._drain:Grace.covers",
     "steps begin until the grace time is over",
 )
 def _(_real, _grace, _seconds):
@@ -17,7 +17,7 @@ def _(_real, _grace, _seconds):
 
 @breaks(
     "RUN-WORK-BOUNDARY",
-    "durable_core._worker.turn:ActiveTurn._has_running_steps",
+    "durable_core.worker._turn:ActiveTurn._has_running_steps",
     "a branch at the boundary cuts off the others",
 )
 def _(_real, _turn):
@@ -51,7 +51,7 @@ async def _(_real, _early, seen):
     return seen
 
 
-@breaks("RUN-SIGNAL", "durable_core._send_signal:_deliver", "a signal starts a workflow")
+@breaks("RUN-SIGNAL", "durable_core.client._signal:_deliver", "a signal starts a workflow")
 async def _(_real, client, _durable, workflow, message, once):
     return await client.deliver(workflow, message, once=once)
 
@@ -76,7 +76,7 @@ def _(_real, _pass, _task):
 
 @breaks(
     "RUN-CANCEL-FAILED",
-    "durable_core._family:revive_failed",
+    "durable_core._operations.family:revive_failed",
     "a failed child stays failed",
 )
 async def _(_real, _durable, _workflow):
@@ -95,7 +95,7 @@ async def _(_real, _durable, _workflow):
 
 @breaks(
     "RUN-WORK-RUNNING",
-    "durable_core._worker.running_steps:RunningSteps.sample",
+    "durable_core.worker._running_steps:RunningSteps.sample",
     "no running step is shown",
 )
 def _(_real, _running, _steps, _now):

@@ -59,7 +59,7 @@ async def _(real, durable, workflow, records):
 
 @breaks(
     "RUN-CHILD-ORPHAN",
-    "durable_core._family:_leave_failed_child",
+    "durable_core._operations.family:_leave_failed_child",
     "the children of a failed child run on",
 )
 async def _(real, *arguments, **options):
@@ -73,7 +73,7 @@ async def _(real, *arguments):
 
 @breaks(
     "RUN-CHILD-DELETED",
-    "durable_core._worker.parent:ParentLink._is_awaited",
+    "durable_core.worker._parent:ParentLink._is_awaited",
     "an old child reports to a new parent",
 )
 async def _(real, *arguments):

@@ -9,32 +9,32 @@ MUTANTS = Mutants()
 breaks = MUTANTS.breaks
 
 
-@breaks("RUN-START-DELAY", "durable_core._worker.timing:apply_start_options", "a wakeup ends it")
+@breaks("RUN-START-DELAY", "durable_core.worker._timing:apply_start_options", "a wakeup ends it")
 async def _(real, records):
     await real(records)
 
 
-@breaks("RUN-START-DEADLINE", "durable_core._worker.timing:wake_by_deadline", "it wakes nothing")
+@breaks("RUN-START-DEADLINE", "durable_core.worker._timing:wake_by_deadline", "it wakes nothing")
 def _(real, decision, records):
     return decision
 
 
-@breaks("RUN-START-AHEAD", "durable_core.starting:start_note", "a child has no priority")
+@breaks("RUN-START-AHEAD", "durable_core.history.starts:start_note", "a child has no priority")
 def _(real, records):
     return replace(real(records), ahead=timedelta(0))
 
 
-@breaks("RUN-START-OPTIONS", "durable_core.starting:_checked_time", "any deadline is taken")
+@breaks("RUN-START-OPTIONS", "durable_core.history.starts:_checked_time", "any deadline is taken")
 def _(real, given, what):
     return None if "deadline" in what else real(given, what)
 
 
-@breaks("RUN-START-MANY", "durable_core.bulk:as_stored", "only each chunk is checked")
+@breaks("RUN-START-MANY", "durable_core.client._bulk:as_stored", "only each chunk is checked")
 def _(real, checkpointer, workflow, key, value):
     return value
 
 
-@breaks("RUN-TAG", "durable_core.tagging:_as_text", "a value is stored as its repr")
+@breaks("RUN-TAG", "durable_core.history.tags:_as_text", "a value is stored as its repr")
 def _(real, workflow, name, value):
     return repr(value)
 
@@ -44,12 +44,14 @@ def _(real, patterns, name, key):
     return f"{name}/{key}"
 
 
-@breaks("RUN-SEND-UNREAD", "durable_core._worker.next_run:next_run", "a late message is lost")
+@breaks("RUN-SEND-UNREAD", "durable_core.worker._next_run:next_run", "a late message is lost")
 async def _(real, records, seen):
     return None
 
 
-@breaks("RUN-ASK", "durable_core.messages:Envelope.reply_id", "all requests share one reply")
+@breaks(
+    "RUN-ASK", "durable_core.history.messages:Envelope.reply_id", "all requests share one reply"
+)
 def _(real, envelope, workflow, entry):
     return real(replace(envelope, request=""), workflow, "")
 

@@ -20,7 +20,7 @@ def _(_real, _durable):
 
 @breaks(
     "RUN-STEP-TRANSACTIONAL-ALONE",
-    "durable_core.progress:transaction_of",
+    "durable_core.run._progress:transaction_of",
     "a checkpoint outlives the rollback",
 )
 def _(_real, _workflow):

@@ -105,7 +105,7 @@ def _(_real, _store, _value, recorded):
 
 @breaks(
     "RUN-RETRY-FINAL",
-    "durable_core._failure_report:is_marked_final",
+    "durable_core._engine.failure_report:is_marked_final",
     "a refused request is sent again",
 )
 def _(_real, _error):

@@ -1,18 +1,18 @@
 """The wrong workers for steps that outlast their budget, and for error trackers."""
 
-from durable_core._worker.overrun import Verdict
+from durable_core.worker._overrun import Verdict
 from replacing import Mutants
 
 MUTANTS = Mutants()
 breaks = MUTANTS.breaks
 
 
-@breaks("RUN-WORK-OVERRUN", "durable_core._worker.overrun:log_ending", "the log does not warn")
+@breaks("RUN-WORK-OVERRUN", "durable_core.worker._overrun:log_ending", "the log does not warn")
 def _(real, *arguments):
     return None
 
 
-@breaks("RUN-WORK-OVERRUN", "durable_core._worker.overrun:judge", "the step is begun again")
+@breaks("RUN-WORK-OVERRUN", "durable_core.worker._overrun:judge", "the step is begun again")
 def _(real, *arguments):
     return Verdict.RUN
 
@@ -22,16 +22,18 @@ def _(real, claim, later):
     return None
 
 
-@breaks("RUN-WORK-TRACKER", "durable_core._log_records:enable_loggers", "the log stays disabled")
+@breaks("RUN-WORK-TRACKER", "durable_core._log:enable_loggers", "the log stays disabled")
 def _(real):
     return None
 
 
-@breaks("RUN-WORK-TRACKER", "durable_core._failure_report:log_failure", "no record has its error")
+@breaks(
+    "RUN-WORK-TRACKER", "durable_core._engine.failure_report:log_failure", "no record has its error"
+)
 def _(real, *arguments, **options):
     return real(*arguments, **{**options, "messages": False})
 
 
-@breaks("RUN-WORK-TRACKER", "durable_core._worker.settings:may_log_messages", "all records have")
+@breaks("RUN-WORK-TRACKER", "durable_core.worker._settings:may_log_messages", "all records have")
 def _(real, settings):
     return True

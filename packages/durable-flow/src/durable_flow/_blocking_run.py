@@ -18,12 +18,12 @@ from typing import (
 )
 from uuid import UUID
 
+from durable_core.backend.sizes import SizeLimits
 from durable_core.contract import E_contra, Entry
 from durable_core.errors import StepFailed
+from durable_core.history.tags import TagValue
 from durable_core.parsing import Parser
 from durable_core.run import EachOptions, Options, Run, TypedWorkflow
-from durable_core.sizes import SizeLimits
-from durable_core.tagging import TagValue
 from durable_flow._body_thread import BodyThread
 
 A = TypeVar("A")

@@ -25,11 +25,11 @@ from dataclasses import dataclass
 from queue import SimpleQueue
 from typing import Never, TypeVar, cast
 
-from durable_core.caching import never_cache
 from durable_core.errors import Interruption, Misconfigured
 from durable_core.events import log
 from durable_core.execution import ReadAhead, read_ahead
 from durable_core.run import Ended, Run
+from durable_core.run.caching import never_cache
 
 T = TypeVar("T")
 

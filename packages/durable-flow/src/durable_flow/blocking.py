@@ -9,6 +9,8 @@ from datetime import datetime, timedelta
 from typing import Concatenate, Never, ParamSpec, Self, TypeVar, Unpack, cast, overload
 
 from durable_core import Store, ask, client, keys, workflows
+from durable_core.backend.drivers import blocking_call, sqlite_connections, watch_sqlalchemy
+from durable_core.backend.urls import normalize
 from durable_core.contract import (
     Client,
     Failed,
@@ -24,14 +26,12 @@ from durable_core.contract import (
     Streams,
     WorkerSeen,
 )
-from durable_core.drivers import blocking_call, sqlite_connections, watch_sqlalchemy
 from durable_core.errors import Misconfigured
 from durable_core.events import log
-from durable_core.messages import NO_START
+from durable_core.history.messages import NO_START
+from durable_core.history.starts import StartOptions
+from durable_core.history.tags import TagValue, tags_in
 from durable_core.parsing import Parser
-from durable_core.starting import StartOptions
-from durable_core.tagging import TagValue, tags_in
-from durable_core.urls import normalize
 from durable_flow._blocking_run import BlockingRun
 from durable_flow._bridge.store_thread import StoreThread, Url
 from durable_flow._bridge.writes import AnyWorkflow, BlockingWrites, typed_form

@@ -8,8 +8,8 @@ from collections.abc import Awaitable, Callable
 from typing import TypeVar
 
 from durable_core import Store
+from durable_core.backend.drivers import name_of_type
 from durable_core.contract import Client, Guest, Host
-from durable_core.drivers import name_of_type
 from durable_core.errors import Misconfigured
 from durable_flow._bridge.connection import run_here
 from durable_flow._bridge.store_thread import StoreThread, refuse_event_loop

@@ -15,7 +15,7 @@ import pytest
 
 from durable_conformance import servers
 from durable_core import Finished
-from durable_core.urls import normalize
+from durable_core.backend.urls import normalize
 from durable_flow.blocking import BlockingClient
 from orm_worker import django_database
 

@@ -14,8 +14,8 @@ import pydantic
 import pytest
 
 from durable_core import Finished, Retry, Worker
+from durable_core.backend.sizes import SizeLimits
 from durable_core.errors import Misconfigured, NotEncodable
-from durable_core.sizes import SizeLimits
 from durable_flow.blocking import BlockingClient
 
 if TYPE_CHECKING:

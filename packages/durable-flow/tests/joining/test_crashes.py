@@ -13,7 +13,7 @@ import orm_worker
 from durable_conformance.proxy import Proxy
 from durable_conformance.servers._server import wait_until
 from durable_core import Finished
-from durable_core.urls import normalize
+from durable_core.backend.urls import normalize
 from durable_flow.blocking import BlockingClient
 
 pytestmark = pytest.mark.slow

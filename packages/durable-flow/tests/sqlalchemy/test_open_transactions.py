@@ -53,7 +53,7 @@ async def ids(store):
 
 
 def plain(url):
-    return durable_core.urls.normalize(url)
+    return durable_core.backend.urls.normalize(url)
 
 
 async def write(session):
@@ -328,7 +328,7 @@ async def test_a_refused_delete_leaves_the_family_alone(database):
 
 @pytest.mark.parametrize("url", ["asyncpg", "aiosqlite"], indirect=True)
 async def test_a_task_that_nobody_awaits_waits_for_the_commit(database, monkeypatch):
-    monkeypatch.setattr("durable_core._callers._GRACE", 3600.0)
+    monkeypatch.setattr("durable_core.backend._callers._GRACE", 3600.0)
     await start(database.store, "w")
     async with database.session() as session:
         await signal(joined(database.store, session), "w", "paid", True)

@@ -11,7 +11,7 @@ from sqlalchemy.orm import sessionmaker
 
 import durable_core
 from durable_core import Worker, result, start
-from durable_core.urls import normalize
+from durable_core.backend.urls import normalize
 from durable_flow.sqlalchemy import transactional
 from orm_worker import Base, Row
 

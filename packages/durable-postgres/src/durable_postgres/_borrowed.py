@@ -19,7 +19,7 @@ import psycopg
 from psycopg.pq import TransactionStatus
 from psycopg.rows import tuple_row
 
-from durable_core.drivers import driver_connection, is_of_orm, name_of_type, package_of
+from durable_core.backend.drivers import driver_connection, is_of_orm, name_of_type, package_of
 from durable_core.errors import Misconfigured
 from durable_postgres._driver import Connection, Rows, close, fetched
 

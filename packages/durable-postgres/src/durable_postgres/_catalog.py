@@ -6,6 +6,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from datetime import UTC, datetime
 from typing import Literal, TypeAlias, cast, get_args
 
+from durable_core.backend.deprecation import current_state
 from durable_core.contract import (
     Catalog,
     Failure,
@@ -17,7 +18,6 @@ from durable_core.contract import (
     Wait,
     WorkerSeen,
 )
-from durable_core.deprecation import current_state
 from durable_core.keys import MAX_BYTES, check_limit, check_moment, check_search, check_workflow
 from durable_postgres import _sql
 from durable_postgres._coding import instant, moment, number, tags_as_json, text

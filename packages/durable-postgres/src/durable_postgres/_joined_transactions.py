@@ -17,7 +17,7 @@ from dataclasses import dataclass, field
 
 from psycopg.errors import LockNotAvailable
 
-from durable_core.drivers import OpenTransactions
+from durable_core.backend.drivers import OpenTransactions
 from durable_core.errors import Misconfigured
 from durable_postgres import _sql
 from durable_postgres._connection import Connections

@@ -11,9 +11,9 @@ from psycopg import AsyncConnection, ProgrammingError
 from psycopg.conninfo import conninfo_to_dict
 from psycopg.rows import TupleRow
 
+from durable_core.backend.urls import StoreUrl
 from durable_core.contract import CheckpointCodec
 from durable_core.errors import Misconfigured
-from durable_core.urls import StoreUrl
 from durable_postgres._layout import LayoutName
 from durable_postgres._notifications import is_pooled
 from durable_postgres._pool import WarmPool

@@ -10,8 +10,8 @@ from functools import cached_property
 
 from psycopg_pool import AsyncConnectionPool
 
+from durable_core.backend.loop_guard import Home
 from durable_core.errors import Misconfigured
-from durable_core.home import Home
 from durable_postgres._driver import Connection, Pool, answers_of, close, has_unread_data, idle
 from durable_postgres._driver_check import check_pool
 from durable_postgres._libpq import Answers

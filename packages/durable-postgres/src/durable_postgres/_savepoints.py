@@ -11,7 +11,7 @@ from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextlib import asynccontextmanager, nullcontext, suppress
 from typing import TypeVar
 
-from durable_core.drivers import abandon
+from durable_core.backend.drivers import abandon
 from durable_postgres._borrowed import Borrowed, sqlstate_of
 from durable_postgres._connection import ANSWER
 

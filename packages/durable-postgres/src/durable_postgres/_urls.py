@@ -5,9 +5,9 @@ from __future__ import annotations
 import re
 from urllib.parse import quote, unquote
 
+from durable_core.backend.urls import StoreUrl, normalize
 from durable_core.errors import Misconfigured
 from durable_core.keys import check_url
-from durable_core.urls import StoreUrl, normalize
 
 _SSL_MODES = ("disable", "allow", "prefer", "require", "verify-ca", "verify-full")
 _HOST_WITH_PORT = re.compile(r"([^:/,]+):(\d+)")

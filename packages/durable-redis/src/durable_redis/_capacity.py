@@ -8,8 +8,8 @@ from typing import Self, cast
 from redis.exceptions import ConnectionError as RedisConnectionError
 from redis.exceptions import ResponseError
 
+from durable_core.backend.sizes import VALUE_REMEDY
 from durable_core.errors import TooLarge
-from durable_core.sizes import VALUE_REMEDY
 from durable_redis._connection import Argument, Reply, SharedConnection, flat, packed
 
 SETTINGS = ("proto-max-bulk-len", "client-query-buffer-limit")

@@ -10,8 +10,8 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import get_args
 
+from durable_core.backend.deprecation import current_state
 from durable_core.contract import Catalog, Failure, Listed, Minute, Pass, State, Tags, WorkerSeen
-from durable_core.deprecation import current_state
 from durable_core.errors import Fenced
 from durable_core.keys import check_limit, check_moment, check_search, check_tags, check_workflow
 from durable_redis._coding import (

@@ -10,9 +10,9 @@ from redis.asyncio import Redis
 from redis.asyncio.cluster import ClusterNode, RedisCluster
 from redis.asyncio.connection import parse_url
 
+from durable_core.backend.urls import StoreUrl, normalize
 from durable_core.errors import Misconfigured
 from durable_core.keys import check_url
-from durable_core.urls import StoreUrl, normalize
 from durable_redis._coding import RedisCodec
 from durable_redis._deprecated import accepts_declared
 from durable_redis._sentinels import Sentinels, options_of_primary, options_of_sentinels

@@ -28,8 +28,8 @@ from redis.exceptions import (
 from redis.exceptions import ConnectionError as RedisConnectionError
 from redis.exceptions import TimeoutError as RedisTimeoutError
 
+from durable_core.backend.loop_guard import Home
 from durable_core.errors import Misconfigured
-from durable_core.home import Home
 from durable_redis._capacity import ALWAYS_TAKEN, Capacity
 from durable_redis._connection import (
     Argument,

@@ -9,6 +9,8 @@ from dataclasses import replace
 from datetime import datetime, timedelta
 from typing import Protocol
 
+from durable_core.backend.deprecation import accepts_former_name
+from durable_core.backend.loop_guard import Opened
 from durable_core.contract import (
     Catalog,
     Delivery,
@@ -25,9 +27,8 @@ from durable_core.contract import (
     Turn,
     Wait,
 )
-from durable_core.deprecation import accepts_former_name
 from durable_core.errors import Fenced, ReservedKey, Unread
-from durable_core.home import Opened
+from durable_core.history.sealing import reveals
 from durable_core.keys import (
     INBOX,
     INPUT,
@@ -46,7 +47,6 @@ from durable_core.keys import (
     is_for_engine,
     storable,
 )
-from durable_core.sealing import reveals
 from durable_redis._capacity import LargeValue
 from durable_redis._catalog import RedisCatalog
 from durable_redis._coding import (

@@ -14,6 +14,7 @@ from functools import partial
 from typing import Final, Generic, TypeVar
 
 from durable_core import keys
+from durable_core.backend.deprecation import accepts_former_name, current_store
 from durable_core.contract import (
     Checkpointer,
     Delivery,
@@ -29,9 +30,8 @@ from durable_core.contract import (
     Wait,
     Word,
 )
-from durable_core.deprecation import accepts_former_name, current_store
 from durable_core.errors import Fenced, Misconfigured, NotAsked, NotEncodable, ReservedKey, Unread
-from durable_core.sealing import reveals
+from durable_core.history.sealing import reveals
 from durable_split._readable import load_readable
 
 E = TypeVar("E")

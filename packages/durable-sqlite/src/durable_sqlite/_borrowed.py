@@ -6,7 +6,7 @@ import sqlite3
 from collections.abc import Awaitable, Callable
 from typing import TypeVar, cast
 
-from durable_core.drivers import driver_connection, is_of_orm, name_of_type, package_of
+from durable_core.backend.drivers import driver_connection, is_of_orm, name_of_type, package_of
 from durable_core.errors import Misconfigured
 
 T = TypeVar("T")

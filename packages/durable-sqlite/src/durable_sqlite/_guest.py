@@ -11,8 +11,8 @@ from contextlib import suppress
 from functools import partial
 from typing import TypeVar, TypeVarTuple
 
+from durable_core.backend.drivers import abandon, is_of_orm
 from durable_core.contract import Client, Guest, Pass, Recorded, Starter
-from durable_core.drivers import abandon, is_of_orm
 from durable_core.errors import Fenced, Misconfigured
 from durable_core.keys import check_key, check_workflow
 from durable_sqlite import _claims, _records, _schema, _sql

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from datetime import timedelta
 
+from durable_core.backend.urls import StoreUrl, normalize
 from durable_core.errors import Misconfigured
-from durable_core.urls import StoreUrl, normalize
 from durable_sqlite._coding import SqliteCodec
 from durable_sqlite._connection import BUSY_TIMEOUT, Synchronous
 from durable_sqlite.durable import SqliteDurable
@@ -23,7 +23,7 @@ def open(
     create: bool = True,
     retention: timedelta | None = None,
 ) -> SqliteDurable:
-    """Returns the store at a URL or a path: see `durable_core.urls.normalize`.
+    """Returns the store at a URL or a path: see `durable_core.backend.urls.normalize`.
 
     Use it as `async with durable_sqlite.open("sqlite:///shop.db") as store: …`.
 

@@ -8,7 +8,7 @@ import os
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from durable_core.deprecation import former_names
+from durable_core.backend.deprecation import former_names
 
 
 def listed(workflows: Sequence[str]) -> str:

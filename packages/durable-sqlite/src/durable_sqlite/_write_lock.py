@@ -10,7 +10,7 @@ from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextlib import asynccontextmanager, closing, suppress
 from functools import partial
 
-from durable_core.drivers import OrmConnection, sqlite_connections
+from durable_core.backend.drivers import OrmConnection, sqlite_connections
 from durable_core.errors import Misconfigured
 from durable_sqlite import _sql
 from durable_sqlite._borrowed import Borrowed

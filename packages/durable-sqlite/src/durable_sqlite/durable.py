@@ -10,6 +10,8 @@ from contextlib import AbstractAsyncContextManager
 from datetime import datetime, timedelta
 from typing import Literal, Self, TypeVar, TypeVarTuple
 
+from durable_core.backend.deprecation import current_state
+from durable_core.backend.loop_guard import Opened
 from durable_core.contract import (
     Catalog,
     Client,
@@ -35,9 +37,8 @@ from durable_core.contract import (
     Wait,
     WorkerSeen,
 )
-from durable_core.deprecation import current_state
 from durable_core.errors import Misconfigured
-from durable_core.home import Opened
+from durable_core.history.sealing import reveals
 from durable_core.keys import (
     INPUT,
     LIFE,
@@ -58,7 +59,6 @@ from durable_core.keys import (
     receipt_number,
     storable,
 )
-from durable_core.sealing import reveals
 from durable_sqlite import (
     _catalog,
     _diagnosis,

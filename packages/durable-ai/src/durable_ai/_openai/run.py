@@ -69,9 +69,9 @@ from durable_ai._openai.stand_ins import like, original_of, replace_agents_in
 from durable_ai._provider_errors import classified
 from durable_ai._questions import ask, together
 from durable_core import tell
-from durable_core.current import current_run
 from durable_core.errors import Misconfigured
 from durable_core.run import Run
+from durable_core.run.current import current_run
 
 T = TypeVar("T")
 GuardrailT = TypeVar("GuardrailT", InputGuardrail[Any], OutputGuardrail[Any])

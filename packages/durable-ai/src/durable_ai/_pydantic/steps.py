@@ -37,9 +37,9 @@ from durable_ai._names import StepOptions, calls_tool, names_of
 from durable_ai._provider_errors import classified
 from durable_ai._pydantic.streams import with_events
 from durable_core import tell
-from durable_core.current import current_run
 from durable_core.events import log
 from durable_core.run import Run
+from durable_core.run.current import current_run
 
 ParamsT = TypeVar("ParamsT")
 WireT = TypeVar("WireT")

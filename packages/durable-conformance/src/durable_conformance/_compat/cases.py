@@ -3,7 +3,7 @@
 from functools import cache
 from importlib.resources import files
 
-from durable_core.deprecation import warn
+from durable_core.backend.deprecation import warn
 
 RENAMED = {
     "test_DUR_FAIL_without_a_delay_it_is_buried": "test_DUR_FAIL_without_a_delay_it_is_given_up",

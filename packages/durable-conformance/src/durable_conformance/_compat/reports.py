@@ -10,7 +10,7 @@ from pathlib import Path
 
 from durable_conformance._runner.engine import Result
 from durable_conformance._runner.report import Report
-from durable_core.deprecation import warn
+from durable_core.backend.deprecation import warn
 
 
 def obey_flags(asked: argparse.Namespace, reports: Sequence[Report]) -> None:

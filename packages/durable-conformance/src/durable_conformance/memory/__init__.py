@@ -19,6 +19,8 @@ from durable_conformance.memory._checkpointer import MemoryCheckpointer
 from durable_conformance.memory._optional import OptionalProtocols
 from durable_conformance.memory._scheduler import LEASE, MemoryScheduler
 from durable_conformance.memory._store import Memory, MemoryEffect, description, entered
+from durable_core.backend.deprecation import accepts_former_name, current_state
+from durable_core.backend.loop_guard import Home
 from durable_core.contract import (
     Catalog,
     CheckpointCodec,
@@ -43,9 +45,8 @@ from durable_core.contract import (
     Withdrawals,
     WorkerSeen,
 )
-from durable_core.deprecation import accepts_former_name, current_state
 from durable_core.errors import Fenced, Misconfigured, NotAsked, ReservedKey
-from durable_core.home import Home
+from durable_core.history.sealing import reveals
 from durable_core.keys import (
     INBOX,
     INPUT,
@@ -63,7 +64,6 @@ from durable_core.keys import (
     check_workflow,
     storable,
 )
-from durable_core.sealing import reveals
 
 __all__ = ["Memory", "MemoryCheckpointer", "MemoryDurable", "MemoryEffect", "MemoryScheduler"]
 

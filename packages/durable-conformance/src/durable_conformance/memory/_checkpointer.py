@@ -11,6 +11,7 @@ from typing import cast
 from durable_conformance import reference
 from durable_conformance._reference_records import Record, Records
 from durable_conformance.memory._store import Memory, MemoryEffect, description, entered
+from durable_core.backend.loop_guard import Home
 from durable_core.codec import Coding, Decoded
 from durable_core.contract import (
     CheckpointCodec,
@@ -28,7 +29,6 @@ from durable_core.contract import (
     Written,
 )
 from durable_core.errors import EffectTorn, Fenced, Misconfigured, Unread
-from durable_core.home import Home
 from durable_core.keys import (
     INBOX,
     INPUT,

@@ -11,9 +11,9 @@ from durable_conformance.memory import _starts
 from durable_conformance.memory._checkpointer import MemoryCheckpointer
 from durable_conformance.memory._starts import EncodedStart
 from durable_conformance.memory._store import Memory, entered
+from durable_core.backend.loop_guard import Home
 from durable_core.contract import Entry, LimitSeen, Pass, QueueSeen, Recorded, Slot, Standing, Start
 from durable_core.errors import Fenced, NotAsked
-from durable_core.home import Home
 from durable_core.keys import (
     INBOX,
     INPUT,

@@ -7,9 +7,9 @@ from datetime import datetime, timedelta
 from durable_conformance import reference
 from durable_conformance.clock import earlier
 from durable_conformance.memory._store import Memory, description, entered
+from durable_core.backend.deprecation import FormerSchedulerMethods
+from durable_core.backend.loop_guard import Home
 from durable_core.contract import Delivery, Description, Scheduler
-from durable_core.deprecation import FormerSchedulerMethods
-from durable_core.home import Home
 from durable_core.keys import (
     check_ahead,
     check_count,

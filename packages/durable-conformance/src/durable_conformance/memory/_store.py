@@ -16,6 +16,7 @@ from durable_conformance.clock import Clock, SystemClock, later
 from durable_conformance.memory._queue import Queue, Sleeper
 from durable_conformance.memory._wait_lists import Vacancy, Waiter, WaitQueue
 from durable_conformance.reference import Answer, Ledger, Place, Refusal, State
+from durable_core.backend.loop_guard import Home
 from durable_core.contract import (
     Delivery,
     Description,
@@ -29,7 +30,6 @@ from durable_core.contract import (
     Turn,
 )
 from durable_core.errors import Misconfigured
-from durable_core.home import Home
 from durable_core.keys import MOST_SHOWN
 
 T = TypeVar("T")

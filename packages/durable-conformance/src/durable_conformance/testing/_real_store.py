@@ -18,6 +18,7 @@ import durable_core
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryCheckpointer, MemoryDurable, MemoryEffect
 from durable_conformance.testing._interceptor import InterceptedTransaction
+from durable_core.backend.urls import StoreUrl
 from durable_core.contract import (
     CheckpointCodec,
     Client,
@@ -29,7 +30,6 @@ from durable_core.contract import (
     Recorded,
 )
 from durable_core.errors import Misconfigured
-from durable_core.urls import StoreUrl
 
 NewStore: TypeAlias = Callable[[ManualClock], MemoryDurable]
 RealStore: TypeAlias = StoreUrl | Durable[Never]

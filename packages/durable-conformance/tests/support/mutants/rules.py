@@ -15,9 +15,9 @@ from datetime import UTC, datetime, timedelta
 
 from durable_conformance.memory import MemoryCheckpointer
 from durable_core import contract
+from durable_core.backend.loop_guard import Home
 from durable_core.contract import Pass, Recorded
 from durable_core.errors import Fenced, NotEncodable
-from durable_core.home import Home
 from durable_split import SplitDurable
 from mutants.harness import (
     Codec,

@@ -35,9 +35,9 @@ from durable_conformance.memory import (
     _store,
 )
 from durable_conformance.reference import Answer, Ledger, State
+from durable_core.backend.loop_guard import Home
 from durable_core.contract import CheckpointCodec, Client, Description, Pass, Recorded, Turn
 from durable_core.errors import Misconfigured
-from durable_core.home import Home
 from durable_core.keys import OUTCOME, check_key
 from mutants.hosting import LabGuest, refuse_staged, wait_until_decided
 

@@ -17,8 +17,9 @@ import click
 
 from durable_console._cli import application
 from durable_console._service import encoded, formatting, queries
-from durable_core import Store, status, urls
+from durable_core import Store, status
 from durable_core import open as open_store
+from durable_core.backend import urls
 from durable_core.contract import Listed
 from durable_core.errors import DurableError, NotParsed
 from durable_flow.inputs import parse_answer, parse_duration

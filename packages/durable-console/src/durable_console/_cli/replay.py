@@ -64,7 +64,8 @@ async def replay(
 
     `durable replay shop.workflows:order`
     """
-    from durable_core import replaying  # it loads the engine, which no other command needs
+    # it loads the engine, which no other command needs
+    from durable_core.execution import replay_check
 
     if finished:
         refuse_queue("a finished workflow belongs to no queue")
@@ -79,7 +80,7 @@ async def replay(
             click.echo(f"stopped at --limit {limit}: there are more", err=True)
             break
         try:
-            replayed = await replaying.replay(store, workflow, function)
+            replayed = await replay_check.replay(store, workflow, function)
         except LookupError:  # it was deleted meanwhile, or has recorded nothing yet
             continue
         checked += 1

@@ -10,7 +10,8 @@ from urllib.parse import urlsplit
 import click
 
 from durable_console._cli.options import choose_url, takes_store, use
-from durable_core import Store, urls
+from durable_core import Store
+from durable_core.backend import urls
 
 _LOCAL = ("127.0.0.1", "localhost", "::1")
 

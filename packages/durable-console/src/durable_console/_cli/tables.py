@@ -42,7 +42,7 @@ from durable_core.contract import (
     Written,
 )
 from durable_core.history import call_of, read_attempt, read_outcome
-from durable_core.messages import message_in
+from durable_core.history.messages import message_in
 
 if TYPE_CHECKING:
     from durable_console._service.timeline import Row, Timeline

@@ -14,7 +14,7 @@ from durable_console._service.formatting import one_line
 from durable_console._service.timeline import build_timeline
 from durable_core import Store, keys
 from durable_core.contract import Listed, State, Written
-from durable_core.sealing import Sealer
+from durable_core.history.sealing import Sealer
 
 _UNFINISHED = "unfinished: a store without a catalog does not say whether it runs or waits"
 

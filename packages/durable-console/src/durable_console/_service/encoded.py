@@ -10,7 +10,7 @@ from typing import cast
 
 from durable_core import NotParsed, Store, status
 from durable_core.contract import Failure, Listed, Written
-from durable_core.sealing import CODEC_NOTE, Sealer, is_sealed, label_of
+from durable_core.history.sealing import CODEC_NOTE, Sealer, is_sealed, label_of
 
 ADVICE = "pass the application's codec or store with --app module:attribute"
 UNREADABLE = f"(encoded: {ADVICE})"

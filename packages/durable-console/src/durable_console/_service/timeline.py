@@ -29,9 +29,9 @@ from durable_core.history import (
     read_attempt,
     read_outcome,
 )
-from durable_core.messages import message_in
-from durable_core.signalling import is_signal, signals_in
-from durable_core.starting import start_note
+from durable_core.history.messages import message_in
+from durable_core.history.signals import is_signal, signals_in
+from durable_core.history.starts import start_note
 
 Kind: TypeAlias = Literal["step", "answer", "message", "sleep", "limit", "child", "work", "failure"]
 

@@ -6,7 +6,7 @@ from starlette.datastructures import FormData
 
 from durable_console._service import queries
 from durable_core import Store
-from durable_core.answer_types import AnswerField, answer_type
+from durable_core.client.answer_types import AnswerField, answer_type
 from durable_flow.inputs import parse_answer
 
 # before the name of a field, which may be "key" or "workflow" like the form's own inputs

@@ -23,7 +23,7 @@ from durable_console._service.timeline import Row, Timeline
 from durable_console._web.answer_form import option_value
 from durable_console._web.axis import Axis
 from durable_console._web.filters import tag_text
-from durable_core.answer_types import answer_type
+from durable_core.client.answer_types import answer_type
 from durable_core.contract import Listed, Minute, Published
 
 MOST_ROWS = 120

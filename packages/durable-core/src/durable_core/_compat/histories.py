@@ -8,7 +8,7 @@ from collections.abc import Mapping, Set
 from itertools import takewhile
 
 from durable_core import keys
-from durable_core._excerpts import load_at_least
+from durable_core.backend._excerpts import load_at_least
 from durable_core.contract import Checkpointer, Client, Listed
 from durable_core.errors import ReservedKey
 

@@ -6,7 +6,7 @@ That folder is on the path of the package, so `durable_core.memory` is found the
 from collections.abc import Generator
 from contextlib import contextmanager
 
-from durable_core.deprecation import warn
+from durable_core.backend.deprecation import warn
 
 
 @contextmanager

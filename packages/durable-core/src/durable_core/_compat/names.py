@@ -20,11 +20,11 @@ FORMER = {
     "durable_core.worker": {"Timed": (f"{_HERE}.stores:Timed", "hasattr(store, 'monotonic')")},
     "durable_core.codec": {
         "MAX_DEPTH": (
-            "durable_core._plain_form:MAX_DEPTH",
+            "durable_core._values.plain_form:MAX_DEPTH",
             "the NotEncodable that JsonCodec raises",
         ),
         "MAX_DIGITS": (
-            "durable_core._plain_form:MAX_DIGITS",
+            "durable_core._values.plain_form:MAX_DIGITS",
             "the NotEncodable that JsonCodec raises",
         ),
         "encoded_for": (f"{_HERE}.coding:encoded_for", "Coding.encode"),

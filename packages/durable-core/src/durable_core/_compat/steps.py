@@ -11,9 +11,9 @@ from types import FunctionType
 from typing import TypeVar, cast
 
 from durable_core._compat.parsers import is_former_parser
-from durable_core._failure_report import log
+from durable_core._engine.failure_report import log
 from durable_core._values.mocks import is_mock
-from durable_core.deprecation import warn
+from durable_core.backend.deprecation import warn
 from durable_core.errors import Misconfigured
 from durable_core.parsing import Parser, check_parser, function_of, returned_by
 

@@ -18,19 +18,25 @@ from datetime import timedelta
 from functools import partial
 from typing import Generic, cast
 
-from durable_core import history, keys, sizes
+from durable_core import history, keys
+from durable_core._engine.failure_report import log
 from durable_core._engine.introspection import until_done
 from durable_core._engine.replay import Replay, step_failed
 from durable_core._engine.suspension import Call
-from durable_core._failure_report import log
-from durable_core._family import PARENT_ENDED, cancel_if_disowned, cancel_if_started, is_left_over
-from durable_core._store_calls import plain_form_in, revive_failed
+from durable_core._operations.family import (
+    PARENT_ENDED,
+    cancel_if_disowned,
+    cancel_if_started,
+    is_left_over,
+)
+from durable_core._operations.store_calls import plain_form_in, revive_failed
+from durable_core.backend import sizes
 from durable_core.codec import first_by_value
 from durable_core.contract import Durable, E_contra, Failed, Recorded, Start, Starter, T, Wait
 from durable_core.errors import Fenced, Misconfigured
+from durable_core.history.sealing import Sealer
+from durable_core.history.starts import StartNote, start_note
 from durable_core.parsing import Parser, check_parser, parsed
-from durable_core.sealing import Sealer
-from durable_core.starting import StartNote, start_note
 
 _IN_CLEANUP = object()  # in place of an end: the id is not free yet
 _RECHECK = timedelta(seconds=2)  # for such an id

@@ -11,8 +11,9 @@ from contextvars import Context, copy_context
 from itertools import islice
 from typing import Generic, TypeVar
 
-from durable_core import keys, sizes
+from durable_core import keys
 from durable_core._engine.records import Records
+from durable_core.backend import sizes
 from durable_core.contract import E
 from durable_core.errors import Misconfigured
 

@@ -4,15 +4,15 @@ from collections.abc import Collection, Iterable
 from itertools import count
 from typing import Generic
 
-from durable_core import keys, sizes
+from durable_core import keys
 from durable_core._engine.copies import copy_of
+from durable_core._engine.failure_report import log
 from durable_core._engine.records import Records
 from durable_core._engine.versions import copied_from_pass
-from durable_core._failure_report import log
+from durable_core.backend import sizes
 from durable_core.contract import E_contra
 from durable_core.errors import NotParsed
-from durable_core.parsing import Parser, parsed
-from durable_core.signalling import (
+from durable_core.history.signals import (
     Signal,
     carrier,
     holds_signals,
@@ -20,6 +20,7 @@ from durable_core.signalling import (
     signals_in,
     unread_signals,
 )
+from durable_core.parsing import Parser, parsed
 
 
 class EarlyAnswers(Generic[E_contra]):

@@ -18,8 +18,8 @@ from operator import attrgetter
 from types import GetSetDescriptorType, MemberDescriptorType, SimpleNamespace
 from typing import cast
 
-from durable_core._failure_report import MAX_REASON, is_group, message_of
-from durable_core._plain_form import is_dict, is_list, plain
+from durable_core._engine.failure_report import MAX_REASON, is_group, message_of
+from durable_core._values.plain_form import is_dict, is_list, plain
 from durable_core.errors import StepFailed
 from durable_core.keys import storable
 from durable_core.parsing import check_parser, parsed

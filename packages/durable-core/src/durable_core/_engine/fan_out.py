@@ -17,8 +17,8 @@ from typing import Generic, TypedDict, cast
 
 from durable_core import history, keys
 from durable_core._engine.children import Children
+from durable_core._engine.failure_report import leaves
 from durable_core._engine.replay import Replay, step_failed
-from durable_core._failure_report import leaves
 from durable_core.contract import E_contra
 from durable_core.errors import StepFailed, Suspended
 from durable_core.parsing import Parser, parsed

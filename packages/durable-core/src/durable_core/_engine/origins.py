@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator, Mapping
 
-from durable_core._failure_report import is_group, leaves, step_of
+from durable_core._engine.failure_report import is_group, leaves, step_of
 from durable_core.errors import DurableError, GiveUp
 
 

@@ -11,6 +11,7 @@ import asyncio
 from collections.abc import Collection
 from dataclasses import dataclass
 
+from durable_core._engine.failure_report import leaves
 from durable_core._engine.introspection import (
     Task,
     awaited_by,
@@ -18,7 +19,6 @@ from durable_core._engine.introspection import (
     has_unretrieved_error,
     is_in_wait,
 )
-from durable_core._failure_report import leaves
 from durable_core.errors import Cancelled
 
 

@@ -16,9 +16,9 @@ from durable_core._engine.requests import reply_key
 from durable_core._engine.steps import Steps
 from durable_core.contract import Durable, E_contra, Entry
 from durable_core.errors import Misconfigured, TooLarge, shortened
-from durable_core.messages import open_envelope
+from durable_core.history.messages import open_envelope
+from durable_core.history.tags import TagValue, changes_as_text, tags_in
 from durable_core.parsing import Parser, check_parser
-from durable_core.tagging import TagValue, changes_as_text, tags_in
 
 
 class Patterns(Generic[E_contra]):

@@ -10,16 +10,18 @@ from functools import cached_property, partial
 from itertools import chain, islice, takewhile
 from typing import TYPE_CHECKING, Generic, TypeAlias
 
-from durable_core import history, sizes
+from durable_core import history
 from durable_core._engine.caught import CaughtRecords
 from durable_core._engine.claim import Claim
 from durable_core._engine.copies import copy_of
 from durable_core._engine.streams import Stream
-from durable_core._limits import count_unread, count_unread_signals, limits_of
-from durable_core._store_calls import as_stored
+from durable_core._operations.size_limits import count_unread, count_unread_signals, limits_of
+from durable_core._operations.store_calls import as_stored
+from durable_core.backend import sizes
 from durable_core.codec import Decoded, first_by_value
 from durable_core.contract import Checkpointer, E_contra, Recorded
 from durable_core.errors import Fenced, NotEncodable, StepFailed, TooLarge
+from durable_core.history.signals import SignalIndex, holds_signals
 from durable_core.keys import (
     AGAIN,
     CANCEL,
@@ -33,7 +35,6 @@ from durable_core.keys import (
     READ,
     STARTING,
 )
-from durable_core.signalling import SignalIndex, holds_signals
 
 if TYPE_CHECKING:
     from durable_core._compat.histories import FormerNames

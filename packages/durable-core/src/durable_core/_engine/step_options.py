@@ -5,8 +5,8 @@ from collections.abc import Coroutine
 from datetime import timedelta
 from typing import TypeAlias, TypedDict, cast
 
-from durable_core._backoff import Retry
 from durable_core._engine.limits import Limiting
+from durable_core._engine.retry import Retry
 from durable_core._values.classes import SCALARS, is_sequence, is_set
 from durable_core._values.effects import is_async, is_async_def, is_plain_def
 from durable_core._values.mocks import is_mock, parser_of_mock

@@ -14,7 +14,7 @@ from operator import itemgetter
 from typing import Generic, Never
 
 from durable_core._engine.branches import scope
-from durable_core._store_calls import plain_form_in, streams_of
+from durable_core._operations.store_calls import plain_form_in, streams_of
 from durable_core._values.notes import without_notes
 from durable_core.contract import Checkpointer, E_contra, Pass
 from durable_core.errors import Fenced, Misconfigured

@@ -13,10 +13,10 @@ from durable_core import history, keys
 from durable_core._engine.branches import Task, branch
 from durable_core._engine.caught import Caught
 from durable_core._engine.exception_form import form_of_exception
+from durable_core._engine.failure_report import message_of
 from durable_core._engine.records import Records
 from durable_core._engine.suspension import Calls
 from durable_core._engine.unread import Privacy
-from durable_core._failure_report import message_of
 from durable_core.contract import E_contra
 from durable_core.errors import NotEncodable
 

@@ -9,16 +9,17 @@ from datetime import datetime, timedelta
 from functools import partial
 from typing import Generic
 
-from durable_core import keys, sizes
+from durable_core import keys
 from durable_core._engine.copies import copy_of
 from durable_core._engine.early_answers import EarlyAnswers
 from durable_core._engine.read_answers import ReadAnswers
 from durable_core._engine.replay import NOTHING, Replay
 from durable_core._engine.requests import Refusals
 from durable_core._engine.suspension import Call
+from durable_core.backend import sizes
 from durable_core.contract import E_contra, Entry, Recorded, T, Wait
 from durable_core.errors import Misconfigured, NotParsed
-from durable_core.messages import message_in
+from durable_core.history.messages import message_in
 from durable_core.parsing import Parser, check_parser, moment, optional, parsed, type_stored
 
 _WRONG_MESSAGE = (

@@ -4,6 +4,7 @@
 
 | module | job |
 | --- | --- |
+| `plain_form` | turns a value into what JSON has, or refuses it |
 | `notes` | what JSON has no place for (time zones, unset fields), kept beside the value |
 | `zones` | notes and restores the zone of a datetime |
 | `hints` | evaluates and unwraps type annotations |
@@ -16,7 +17,6 @@
 | `comparison`, `verification` | check at the write that a value will come back as it was given |
 | `plans`, `model_plans`, `writers` | spare that check where a type cannot change a value |
 | `small` | checks and copies small JSON data in one walk |
-| `results` | the check for the result of a step, whose type is declared |
 | `conversions`, `ambiguity` | warn at the read of what the writer could not check |
 | `effects` | finds the type that an effect returns |
 | `mocks` | stands in for that type where the effect is a mock |

@@ -9,7 +9,6 @@ from collections.abc import Mapping, Sequence
 from types import NoneType
 from typing import TYPE_CHECKING, Literal, TypeAlias, cast, get_args, get_origin
 
-from durable_core._plain_form import is_dict, is_list
 from durable_core._values.classes import (
     annotation_of,
     cached_by_class,
@@ -23,6 +22,7 @@ from durable_core._values.classes import (
 )
 from durable_core._values.hints import class_of, members_of, unwrap, written_annotations
 from durable_core._values.notes import note_of
+from durable_core._values.plain_form import is_dict, is_list
 
 if TYPE_CHECKING:
     from pydantic import BaseModel

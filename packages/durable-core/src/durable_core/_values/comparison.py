@@ -12,7 +12,6 @@ from datetime import datetime, time, timezone
 from enum import Enum
 from typing import TYPE_CHECKING, NamedTuple, TypeVar, cast
 
-from durable_core._plain_form import is_dict, is_list, is_plain, plain
 from durable_core._values.classes import (
     SCALARS,
     annotation_of,
@@ -24,6 +23,7 @@ from durable_core._values.classes import (
     part_annotations,
 )
 from durable_core._values.hints import class_of, members_of
+from durable_core._values.plain_form import is_dict, is_list, is_plain, plain
 from durable_core._values.subclasses import as_base
 from durable_core._values.zones import zone_name
 from durable_core.errors import NotEncodable

@@ -8,7 +8,6 @@ from collections.abc import Callable, Collection, Iterable, Mapping, MutableMapp
 from datetime import datetime, time
 from typing import TYPE_CHECKING, cast, get_args
 
-from durable_core._plain_form import is_same_value, plain
 from durable_core._values.aliases import needs_renaming, renamed
 from durable_core._values.ambiguity import warn_of_subclass
 from durable_core._values.classes import (
@@ -25,6 +24,7 @@ from durable_core._values.classes import (
 from durable_core._values.dumps import dict_places
 from durable_core._values.hints import name_of
 from durable_core._values.notes import Noted, NotedDict, NotedList, note_of, without_notes
+from durable_core._values.plain_form import is_same_value, plain
 from durable_core._values.rounding import check_fields
 from durable_core._values.rows import convert_rows
 from durable_core._values.zones import restore_zone

@@ -26,13 +26,13 @@ from typing import (
     get_origin,
 )
 
-from durable_core._plain_form import came_up_in, is_dict, is_list, is_same_value, plain
 from durable_core._values import classes, hints
 from durable_core._values.aliases import input_paths
 from durable_core._values.ambiguity import shared_choices, warn_of_shared_choice, warn_of_subclass
 from durable_core._values.hints import ANY, name_of
 from durable_core._values.models import masked_field, read_model, read_struct, restore
 from durable_core._values.notes import Noted, note_of, type_of, without_notes
+from durable_core._values.plain_form import came_up_in, is_dict, is_list, is_same_value, plain
 from durable_core._values.redaction import Mismatch, explain
 from durable_core._values.rounding import check_float
 from durable_core._values.zones import is_zone_class, restore_zone, zone_named

@@ -4,7 +4,7 @@ import re
 from collections import Counter
 from collections.abc import Iterator
 
-from durable_core._plain_form import is_dict, is_list, plain
+from durable_core._values.plain_form import is_dict, is_list, plain
 from durable_core._values.redaction import Mismatch
 
 _LONG_INTEGER = re.compile(r"(?<![.\d])\d{16}")  # every integer with fewer digits is a float

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence, Sized
 from datetime import date, datetime, time
 from typing import NamedTuple
 
-from durable_core._plain_form import is_dict, is_list
+from durable_core._values.plain_form import is_dict, is_list
 from durable_core._values.rounding import would_round
 from durable_core._values.shapes import FieldShape, Shape
 

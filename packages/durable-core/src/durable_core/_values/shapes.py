@@ -25,9 +25,9 @@ from typing import (
     get_origin,
 )
 
-from durable_core._plain_form import plain
 from durable_core._values import classes, hints
 from durable_core._values.aliases import computed_keys, config_of, input_paths
+from durable_core._values.plain_form import plain
 from durable_core._values.readers import DICTS, LISTS, field_types
 from durable_core.errors import Misconfigured, NotEncodable
 

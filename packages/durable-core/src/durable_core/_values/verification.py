@@ -11,7 +11,6 @@ from datetime import datetime, time
 from functools import lru_cache
 from typing import cast
 
-from durable_core._plain_form import is_dict, is_list, is_plain, plain
 from durable_core._values.classes import SCALARS, fields_of, is_model
 from durable_core._values.comparison import Changed, Comparison, Place, log
 from durable_core._values.conversions import (
@@ -24,6 +23,7 @@ from durable_core._values.conversions import (
 from durable_core._values.hints import name_of
 from durable_core._values.models import masked_field, read_model
 from durable_core._values.notes import Noted, notes_in, type_of
+from durable_core._values.plain_form import is_dict, is_list, is_plain, plain
 from durable_core._values.plans import planned_form
 from durable_core._values.readers import form_of, keeps_notes
 from durable_core._values.redaction import explain

@@ -12,8 +12,8 @@ from functools import lru_cache
 from types import NoneType
 from typing import cast, get_args
 
-from durable_core._plain_form import plain
 from durable_core._values.hints import is_union, name_of, unwrap
+from durable_core._values.plain_form import plain
 from durable_core._values.readers import OrNone, declared_type, form_of
 from durable_core._values.shapes import Shape, is_closed_enum, shape_of
 

@@ -15,9 +15,9 @@ from weakref import WeakSet
 
 import durable_core
 from durable_core import Store
+from durable_core.backend.urls import StoreUrl, normalize
 from durable_core.errors import DurableError, Misconfigured
 from durable_core.events import log
-from durable_core.urls import StoreUrl, normalize
 from durable_flow._bridge.os_threads import Outcome, is_under_gevent, start_thread
 
 T = TypeVar("T")

@@ -9,8 +9,8 @@ from typing import Never, TypeAlias, TypeGuard, TypeVar, Unpack, overload
 from durable_core import client, start_many
 from durable_core.contract import Client, Recorded
 from durable_core.errors import Misconfigured
-from durable_core.messages import NO_START
-from durable_core.starting import StartOptions
+from durable_core.history.messages import NO_START
+from durable_core.history.starts import StartOptions
 from durable_flow.workflows import OMITTED, Key, NoStart, Workflow
 
 A = TypeVar("A")

@@ -17,7 +17,7 @@ from durable_core import Store, delete
 from durable_core.contract import Client, Failed, Finished
 from durable_core.errors import Misconfigured, SchemaMismatch
 from durable_core.events import log
-from durable_core.messages import replies_of
+from durable_core.history.messages import replies_of
 from durable_flow._bridge.store_thread import StoreThread, _Session  # pyright: ignore[reportPrivateUsage]
 from durable_flow.blocking import BlockingClient
 from durable_flow.django._atomic import is_in_step

@@ -10,8 +10,8 @@ from urllib.parse import quote, urlencode
 from django.conf import settings
 from django.db import DEFAULT_DB_ALIAS, connections
 
+from durable_core.backend.urls import StoreUrl, normalize
 from durable_core.errors import Misconfigured
-from durable_core.urls import StoreUrl, normalize
 
 _KEYS = ("DATABASE", "EAGER", "OPTIONS", "SCHEDULES", "URL")
 # options of a Postgres database that Django or psycopg reads, and libpq does not know

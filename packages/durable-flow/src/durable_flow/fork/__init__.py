@@ -5,13 +5,13 @@ from datetime import datetime, timedelta
 from typing import TypeVar, cast
 
 from durable_core import keys, status
+from durable_core.backend.deprecation import current_store
 from durable_core.codec import first_by_value
 from durable_core.contract import Catalog, Durable, Failed, Finished, Listed, Tags, Torn, Written
-from durable_core.deprecation import current_store
 from durable_core.errors import EffectTorn, shortened
 from durable_core.history import attempt_key, call_of, child_end_key, exhausted_key, format_1_keys
-from durable_core.sealing import CODEC_NOTE
-from durable_core.signalling import carrier, is_signal, unread_signals
+from durable_core.history.sealing import CODEC_NOTE
+from durable_core.history.signals import carrier, is_signal, unread_signals
 from durable_flow.fork._order import closing_note
 
 __all__ = ["fork"]

@@ -9,9 +9,9 @@ from datetime import datetime, time, timedelta
 from decimal import Decimal
 from typing import Generic, cast
 
+from durable_core.backend.deprecation import current_store
 from durable_core.codec import first_by_value
 from durable_core.contract import Checkpointer, E, Pass, Recorded
-from durable_core.deprecation import current_store
 from durable_core.errors import Contended, NotEncodable, shortened
 from durable_core.keys import ORDER
 

@@ -2,7 +2,7 @@
 
 The CLI and the web console use these functions, and so can an application's own forms and
 settings. Each refuses ambiguous text with a `ValueError` that names the cause. For store URLs, see
-`durable_core.urls.normalize`.
+`durable_core.backend.urls.normalize`.
 """
 
 from durable_flow.inputs._answers import parse_answer

@@ -10,7 +10,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from itertools import pairwise
 
-from durable_core.answer_types import answer_type
+from durable_core.client.answer_types import answer_type
 
 _YES_OR_NO = {"yes": True, "y": True, "on": True, "no": False, "n": False, "off": False}
 _CONSTANTS = {"true": True, "false": False, "null": None, "none": None}

@@ -13,8 +13,8 @@ from weakref import WeakValueDictionary
 
 from durable_core import Retry, keys
 from durable_core.errors import Misconfigured, shortened
-from durable_core.starting import StartOptions, describe_start
-from durable_core.transactional import TransactionalStep
+from durable_core.execution.transactional import TransactionalStep
+from durable_core.history.starts import StartOptions, describe_start
 from durable_flow.jobs._host import Host
 from durable_flow.jobs._job import Job
 from durable_flow.jobs._long_step import WITHIN, parse_within

@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING, Generic, ParamSpec, Self, TypeVar, Unpack, cas
 
 import durable_core
 from durable_core import Run
-from durable_core.current import current_run
 from durable_core.errors import Misconfigured, shortened
-from durable_core.starting import StartOptions, describe_start
+from durable_core.history.starts import StartOptions, describe_start
+from durable_core.run.current import current_run
 from durable_flow._bridge.store_thread import is_in_event_loop
 from durable_flow.jobs._eager_mode import eager_call
 from durable_flow.jobs._eager_runs import EagerRun

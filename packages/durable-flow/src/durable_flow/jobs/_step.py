@@ -10,8 +10,8 @@ from typing import TypeAlias, cast
 from durable_core import GiveUp
 from durable_core.errors import SAME_EVERY_PASS, DurableError, NotEncodable, NotParsed
 from durable_core.events import log
+from durable_core.execution.transactional import Recorder, TransactionalStep
 from durable_core.parsing import parsed
-from durable_core.transactional import Recorder, TransactionalStep
 from durable_flow.jobs._long_step import path_of, raise_if_interrupted
 from durable_flow.jobs._signature import FieldsParser
 from durable_flow.jobs._values import as_stored

@@ -15,7 +15,7 @@ from durable_core import Retry, Run, keys, start
 from durable_core.contract import Client, Recorded
 from durable_core.errors import Misconfigured, NotEncodable, shortened
 from durable_core.execution import check_storable
-from durable_core.starting import StartOptions
+from durable_core.history.starts import StartOptions
 from durable_flow.jobs._host import Host
 from durable_flow.jobs._signature import (
     BY_KEYWORD,

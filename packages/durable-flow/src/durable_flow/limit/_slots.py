@@ -10,7 +10,7 @@ from weakref import WeakKeyDictionary
 
 from durable_core.contract import Places, Slot, Standing, WaitList, Withdrawals
 from durable_core.errors import Misconfigured
-from durable_core.limiting import Call, Claim
+from durable_core.execution.limits import Call, Claim
 
 MINUTE = timedelta(minutes=1)
 _PATIENCE = timedelta(seconds=10)  # for how long a free slot is kept for a waiter that was woken

@@ -9,7 +9,7 @@ from functools import cache
 from typing import Protocol, TypeAlias, TypeVar, cast
 
 from durable_core import Again, Durable, NotAsked, Run, revive, send
-from durable_core.drivers import check_not_joined
+from durable_core.backend.drivers import check_not_joined
 from durable_core.events import log
 from durable_core.keys import INPUT, MAX_BYTES, SCHEDULE, check_workflow
 from durable_core.run import TypedWorkflow

@@ -30,10 +30,10 @@ from durable_core import ask, client, keys, start_many
 from durable_core.codec import JsonCodec
 from durable_core.contract import Catalog, Client, Durable, E, Failed, Finished, Listed, Recorded
 from durable_core.errors import Misconfigured, NotEncodable, NotParsed, shortened
-from durable_core.messages import NO_START
+from durable_core.history.messages import NO_START
+from durable_core.history.starts import StartOptions, pairs_in
 from durable_core.parsing import Parser, annotation_of, check_parser, optional, parsed
 from durable_core.run import Again, Run
-from durable_core.starting import StartOptions, pairs_in
 from durable_flow._blocking_run import BlockingRun
 from durable_flow._body_thread import BodyThread
 from durable_flow.workflows._inspection import RunParameter, layers_of

@@ -10,7 +10,7 @@ from ledger.models import Entry
 
 from durable_core import Finished, GiveUp, Retry, checkpoint, last_checkpoint
 from durable_core.errors import Misconfigured
-from durable_core.messages import replies_of
+from durable_core.history.messages import replies_of
 from durable_flow import workflow
 from durable_flow.django import atomic, client, store_url
 

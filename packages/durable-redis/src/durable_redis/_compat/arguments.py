@@ -4,7 +4,7 @@ import logging
 from functools import cache
 from typing import Protocol
 
-from durable_core.deprecation import warn
+from durable_core.backend.deprecation import warn
 from durable_core.errors import Misconfigured
 
 

@@ -3,7 +3,7 @@
 import sys
 
 from durable_conformance._runner import pytest_class
-from durable_core.deprecation import warn
+from durable_core.backend.deprecation import warn
 
 warn(__name__, "durable_conformance.Conformance")
 sys.modules[__name__] = pytest_class

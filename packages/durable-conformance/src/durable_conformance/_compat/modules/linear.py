@@ -3,7 +3,7 @@
 import sys
 
 from durable_conformance._models import linearizability
-from durable_core.deprecation import warn
+from durable_core.backend.deprecation import warn
 
 warn(__name__, "durable_conformance.explained")
 sys.modules[__name__] = linearizability

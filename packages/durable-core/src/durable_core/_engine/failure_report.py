@@ -1,0 +1,293 @@
+"""Describes a failure for the log and the store: its reason, step, line and traceback."""
+
+import asyncio
+import logging
+import os
+import traceback
+from collections.abc import Iterator
+from datetime import timedelta
+from enum import Enum, auto
+from functools import partial
+from itertools import islice
+from types import FrameType, TracebackType
+from typing import TypeGuard
+
+from durable_core._log import LIBRARY_PACKAGES, enable_loggers, omit_repeated_traceback
+from durable_core.contract import Delivery
+from durable_core.errors import GiveUp, Swallowed
+from durable_core.keys import storable
+
+MAX_REASON = 4_000
+_MAX_TRACE = 16_000
+_MAX_LEAVES = 10
+_MAX_SHOWN = 10_000
+
+_PYTHON = os.path.dirname(os.__file__)
+_shown: set[tuple[object, ...]] = set()  # what has been logged once, and is not logged again
+
+
+# no handler: Python prints warnings and errors where none is set up
+log: logging.Logger = logging.getLogger("durable_core")
+
+
+def _escape_arguments(record: logging.LogRecord) -> bool:
+    """Escapes control characters, so that an id or a message cannot pose as a line of the log."""
+    if isinstance(record.args, tuple):
+        record.args = tuple(
+            repr(one)[1:-1] if isinstance(one, str) and not one.isprintable() else one
+            for one in record.args
+        )
+    return True
+
+
+log.addFilter(_escape_arguments)
+log.addFilter(omit_repeated_traceback)
+
+
+def reason_of(error: BaseException) -> str:
+    """Returns an exception's type and message, as text that every store can hold.
+
+    It has at most 4 000 characters, whatever the exception does. [RUN-WORK-RETRY]
+    """
+    message = message_of(error)
+    if isinstance(error, GiveUp):
+        return message
+    return _truncate(f"{type(error).__name__}: {message}" if message else type(error).__name__)
+
+
+def message_of(error: BaseException) -> str:
+    """Returns the message alone, without the type: as `reason_of` has it."""
+    try:
+        if isinstance(error, GiveUp):
+            message = error.reason
+        elif is_group(error):
+            reasons = map(reason_of, islice(leaves(error), _MAX_LEAVES))
+            message = f"{error.message}: {'; '.join(reasons)}"
+        else:
+            message = str(error)
+        return _truncate(storable(message[: MAX_REASON + 1]))
+    except BaseException as broken:
+        # what an exception's own methods raise is no reason to lose a workflow
+        return f"<its message raises {type(broken).__name__}>"
+
+
+def _truncate(text: str) -> str:
+    return text if len(text) <= MAX_REASON else f"{text[: MAX_REASON - 3]}..."
+
+
+def leaves(error: BaseException) -> Iterator[BaseException]:
+    """Returns the exceptions that an exception stands for: itself, or the leaves of a group."""
+    if is_group(error):
+        for inner in error.exceptions:
+            yield from leaves(inner)
+    else:
+        yield error
+
+
+def is_group(error: BaseException) -> TypeGuard[BaseExceptionGroup[BaseException]]:
+    """Returns whether the exception is a group."""
+    return isinstance(error, BaseExceptionGroup)
+
+
+def trace_of(error: BaseException) -> str:
+    """Returns the last 16 000 characters of the traceback, without the frames of this library.
+
+    Its last line names the step that failed, if one did: `in step 'charge'`. Operators see that.
+    """
+    try:
+        _strip_library_frames(error)
+        step = step_of(error)
+        where = "" if step is None else f"in step '{step}'\n"
+        return storable("".join(traceback.format_exception(error)) + where)[-_MAX_TRACE:]
+    except Exception:  # as in `reason_of`
+        return ""
+
+
+def step_of(error: BaseException) -> str | None:
+    """Returns the key of the step, or of another call, that an exception of the body came from."""
+    key: object = getattr(next(leaves(error)), "durable_step", None)
+    return key if isinstance(key, str) else None
+
+
+def _strip_library_frames(error: BaseException) -> None:
+    """Removes this library's frames from the tracebacks of an exception and all that led to it."""
+    seen: set[int] = set()
+    pending: list[BaseException | None] = [error]
+    while pending:
+        current = pending.pop()
+        if current is None or id(current) in seen:
+            continue
+        seen.add(id(current))
+        current.__traceback__ = _without_library_frames(current.__traceback__)
+        pending += (current.__cause__, current.__context__)
+        if is_group(current):
+            pending += current.exceptions
+
+
+def _without_library_frames(trace: TracebackType | None) -> TracebackType | None:
+    entries: list[TracebackType] = []
+    while trace is not None:
+        entries.append(trace)
+        trace = trace.tb_next
+    kept = None
+    for entry in reversed(entries):
+        if not _is_library_frame(entry.tb_frame):
+            entry.tb_next = kept
+            kept = entry
+    return kept
+
+
+def _is_library_frame(frame: FrameType) -> bool:
+    return str(frame.f_globals.get("__name__")).partition(".")[0] in LIBRARY_PACKAGES
+
+
+def is_marked_final(error: BaseException) -> bool:
+    """Returns whether a library marked the exception, or all in a group, as not worth a retry.
+
+    It keeps its type for the body.
+    """
+    return all(getattr(leaf, "durable_final", False) is True for leaf in leaves(error))
+
+
+def _location_of(error: BaseException) -> str:
+    """Returns the application's innermost line in the traceback, such as `shop.py:8`.
+
+    Without one, it is that of an installed package, or else that of the standard library.
+    """
+    innermost_first = list(traceback.walk_tb(error.__traceback__))[::-1]
+    for origin in _Origin:
+        for frame, line in innermost_first:
+            if _origin_of(frame) is origin:
+                return f"{os.path.basename(frame.f_code.co_filename)}:{line}"
+    return ""
+
+
+class _Origin(Enum):
+    """Whose code a frame runs, most telling first."""
+
+    APPLICATION = auto()
+    PACKAGE = auto()
+    STANDARD_LIBRARY = auto()
+
+
+def _origin_of(frame: FrameType) -> _Origin:
+    file = frame.f_code.co_filename
+    if "site-packages" in file or _is_library_frame(frame):
+        return _Origin.PACKAGE
+    if file.startswith(_PYTHON):
+        return _Origin.STANDARD_LIBRARY
+    return _Origin.APPLICATION
+
+
+def log_failure(
+    delivery: Delivery,
+    reason: str,
+    error: BaseException | None,
+    again_in: timedelta | None,
+    *,
+    messages: bool,
+    step: str = "",
+) -> None:
+    """Logs a failed attempt of a workflow, or of the step with `retry` that `step` describes.
+
+    A process prints the traceback only once for each type of exception and line of code. Otherwise
+    a service that is down would fill the log with a thousand equal tracebacks.
+
+    [RUN-WORK-TRACKER] The log record of every failed attempt has its exception as `exc_info`,
+        unless messages are left out of the log. A logging configuration that disables all existing
+        loggers does not silence a worker.
+    """
+    if step:
+        what = f"{step} failed"
+        next_try = "not tried again"
+    else:
+        what = f"attempt {delivery.attempt} failed"
+        if error is not None and (key := step_of(error)):
+            what += f" in step {key!r}"
+        next_try = f"not tried again until revive(store, {delivery.workflow!r})"
+    if again_in is not None:
+        next_try = f"next try in {again_in.total_seconds():.1f} s"
+
+    location = ""
+    is_repeat = False
+    if error is not None:
+        leaf = next(leaves(error))
+        location = _location_of(leaf)
+        if not messages:
+            reason = type(leaf).__name__
+        else:
+            is_repeat = not _is_first(type(leaf), location)
+
+    enable_loggers()
+    level = logging.WARNING if step or again_in else logging.ERROR
+    emit = partial(
+        log.log,
+        level,
+        "%s: %s: %s%s; %s",
+        delivery.workflow,
+        what,
+        reason,
+        f" ({location})" if location else "",
+        next_try,
+        exc_info=error if messages else None,
+        extra={
+            "durable_workflow": delivery.workflow,
+            "durable_attempt": delivery.attempt,
+            "durable_repeat": is_repeat,
+        },
+    )
+    if messages:
+        emit()
+    else:  # an error tracker may send the variables of all callers, and they hold the message
+        asyncio.get_running_loop().call_soon(emit)
+
+
+def log_unasked(workflow: str, names: tuple[str, ...]) -> None:
+    """Logs, once for each function, which saved results a body that has ended did not ask for.
+
+    Clauses: [RUN-WORK-LOG]
+    """
+    if names and _is_first(workflow.partition("/")[0], *names):
+        why = "a step that was renamed has run again; one that was removed does no harm"
+        log.warning(
+            "%s: ended, and did not ask for what is saved as %s: %s",
+            workflow,
+            ", ".join(map(repr, names)),
+            why,
+        )
+
+
+def log_hidden(workflow: str, keys: tuple[str, ...]) -> None:
+    """Logs, once for each function, that a body returned after it had hidden a suspension.
+
+    Clauses: [RUN-RESUME-SWALLOWED]
+    """
+    if keys and _is_first(Swallowed, workflow.partition("/")[0]):
+        log.warning(
+            "%s. What it returned is ignored, and the workflow waits",
+            str(Swallowed(workflow, keys)),
+        )
+
+
+def log_outside_cancellation(workflow: str, key: str) -> None:
+    """Logs, once for each function and call, that something outside the run has cancelled a call.
+
+    Clauses: [RUN-ORDER-TIMER]
+    """
+    if _is_first("outside", workflow.partition("/")[0], key):
+        log.warning(
+            "%s: %r was cancelled by something outside the run, such as a thread or a shared "
+            "event, which every later pass has to repeat: do that in a step",
+            workflow,
+            key,
+        )
+
+
+def _is_first(*topic: object) -> bool:
+    """Returns whether this process logs about the topic for the first time, and remembers it."""
+    if topic in _shown:
+        return False
+    if len(_shown) == _MAX_SHOWN:
+        _shown.clear()
+    _shown.add(topic)
+    return True

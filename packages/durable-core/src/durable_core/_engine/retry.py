@@ -1,0 +1,99 @@
+"""Backoff: every delay of the engine before a retry.
+
+[RUN-RETRY-FINAL] An exception whose attribute `durable_final` is `True` is not retried, by a step
+    or by a worker. Nor is a group that has only such exceptions.
+"""
+
+import random
+from dataclasses import dataclass
+from datetime import timedelta
+
+from durable_core._engine.failure_report import is_marked_final, leaves
+from durable_core.keys import check_duration, check_limit
+
+_SECOND = timedelta(seconds=1)
+
+SOON = _SECOND
+"""How soon a workflow is due again after this worker lost it, or could not run it."""
+
+
+@dataclass(frozen=True, slots=True)
+class Retry:
+    """A retry policy with exponential backoff and jitter, for a step or for a `Worker`.
+
+    The delay starts at `first` and doubles up to `most`. Each delay is shortened at random by up to
+    half, so that what failed together is not retried together.
+
+    An exception can steer this. With an attribute `retry_after`, the delay is at least that many
+    seconds, but never longer than `most`. With `durable_final = True` it is not retried.
+
+    Args:
+        first: The delay after the first failure.
+        most: The longest delay.
+        attempts: After how many failures in a row the step or workflow fails permanently. A worker
+            starts its count over after a pass that recorded anything new.
+
+    Raises:
+        ValueError: A delay is zero or less, `first` is above `most`, or `attempts` is below 1.
+
+    Example:
+        ```python
+        await run.step("charge", charge, order, retry=Retry(first=timedelta(seconds=2), attempts=5))
+        ```
+    """
+
+    first: timedelta = _SECOND
+    most: timedelta = timedelta(minutes=10)
+    attempts: int = 20
+
+    def __post_init__(self) -> None:
+        check_duration(self.first, "the first delay")
+        check_duration(self.most, "the longest delay")
+        if self.first > self.most:
+            raise ValueError(f"the first delay is {self.first}, and the longest one {self.most}")
+        check_limit(self.attempts, "attempts")
+
+    def again_in(self, failures: int, error: BaseException | None = None) -> timedelta | None:
+        """Returns the delay after so many failures in a row, or `None` if there is no retry."""
+        if failures >= self.attempts or (error is not None and is_marked_final(error)):
+            return None
+        asked = 0 if error is None else _retry_after(error)
+        if not asked:
+            return self.delay(failures)
+        backoff = self.delay(failures)
+        requested = min(asked * random.uniform(1, 1.5), self.most.total_seconds())
+        return max(backoff, timedelta(seconds=requested))
+
+    def delay(self, failures: int) -> timedelta:
+        """Returns how long to wait after so many failures in a row."""
+        doubled = 2 ** min(failures - 1, 64)
+        longest = self.first * doubled if self.first < self.most / doubled else self.most
+        return max(longest * random.uniform(0.5, 1), timedelta.resolution)
+
+
+def _retry_after(error: BaseException) -> float:
+    """Returns the longest `retry_after` of an exception or of those in its group; 0 without one."""
+    asked = [getattr(one, "retry_after", None) for one in (error, *leaves(error))]
+    valid = [seconds for seconds in asked if isinstance(seconds, int | float) and seconds > 0]
+    return max(valid, default=0)
+
+
+def while_function_is_missing(met_for: float) -> timedelta:
+    """Returns how long to postpone a workflow whose function this worker lacks.
+
+    This worker first saw it `met_for` seconds ago.
+
+    The delay is short at first, so that a worker that has the function gets the workflow within a
+    few attempts. It does not grow with the number of workflows: a deploy that takes seconds delays
+    each of them by seconds only.
+    """
+    return min(max(met_for, 0.25), 60.0) * random.uniform(0.5, 1) * _SECOND
+
+
+def while_store_is_away(lease: timedelta) -> Retry:
+    """Returns the backoff for a store that is unavailable.
+
+    It asks several times per lease duration, so that a short outage costs no workflow its lease.
+    """
+    most = min(2 * _SECOND, lease / 6)
+    return Retry(first=min(_SECOND / 10, most), most=most)

@@ -1,0 +1,8 @@
+"""Operations on a store that the client, the engine and the worker share.
+
+| module | job |
+| --- | --- |
+| `store_calls` | revives a workflow, sends a record to its engine, checks a value as a write does |
+| `family` | cancels the children of a workflow |
+| `size_limits` | finds and sets the limits of a store, and counts what an inbox holds |
+"""

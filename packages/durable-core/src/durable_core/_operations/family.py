@@ -1,0 +1,142 @@
+"""Cancels the children of a workflow that is cancelled, ends, continues as new or is deleted.
+
+[RUN-CHILD-ORPHAN] No child outlives its parent. A pass notes a child's id before it starts the
+    child, so the child is cancelled also if its call was cancelled, or its worker died, during the
+    start. `Again` and `delete` cancel the children as a return does. A failed workflow keeps its
+    children for `revive`, until its own parent ends.
+[RUN-CHILD-DELETED] A workflow never gets the end of a child that its own deletion has cancelled. If
+    its id is started again, the call waits for the cleanup of that child, and then starts the child
+    anew, with new idempotency keys. A child that finished without receiving the cancellation keeps
+    its result.
+"""
+
+from typing import cast
+
+from durable_core import history, keys
+from durable_core._operations.store_calls import revive_failed, send_to_engine
+from durable_core.contract import Durable, E_contra, Failed
+from durable_core.errors import NotParsed
+from durable_core.history import History
+
+PARENT_ENDED = "the workflow that started it has ended"
+PARENT_BEGAN_AGAIN = "the workflow that started it has continued as new"
+PARENT_DELETED = "the workflow that started it was deleted"
+
+
+def is_left_over(records: History) -> bool:
+    """Returns whether a child was cancelled because a workflow above it was deleted."""
+    return keys.CANCEL in records and records[keys.CANCEL] == PARENT_DELETED
+
+
+async def cancel_children_of(
+    durable: Durable[E_contra], workflow: str, records: History, reason: str, *, verify: bool = True
+) -> bool:
+    """Cancels the children that have not ended, and returns whether there are any. [RUN-CHILD]
+
+    Without `verify`, each `child:` record is known to name a child, and is no step's result in data
+    format 1. So is one whose start was noted. [RUN-OLD-KEYS]
+    """
+    recorded = history.children(records)
+    are_running = False
+    for key, child in recorded.items():
+        end = f"{keys.ENDED}{child}"
+        if end not in records:
+            is_known = not verify or f"{keys.STARTING}{child}" in records
+            if is_known or await _records_of_child(durable, child, workflow) is not None:
+                are_running |= await cancel_child(durable, str(child), reason)
+        elif history.child_failure_kind(records[end]) == "Failed":
+            was_revived = history.next_attempt_due(records, key) is not None
+            must_end = was_revived or keys.CANCEL in records
+            # it reports its end only once, so nobody can wait for a second one
+            await _leave_failed_child(durable, str(child), workflow, reason, must_end=must_end)
+    for child, link in _unrecorded_starts(workflow, records, recorded).items():
+        are_running |= await cancel_if_started(durable, child, link, reason)
+    return are_running
+
+
+def _unrecorded_starts(
+    workflow: str, records: History, recorded: dict[str, object]
+) -> dict[str, list[object]]:
+    """Returns the `parent:` records of the children that were noted and have no `child:` record."""
+    known = set(map(str, recorded.values()))
+    life = records[keys.LIFE] if keys.LIFE in records else None  # noqa: SIM401 - it has no `get`
+    noted = [key.removeprefix(keys.STARTING) for key in records if key.startswith(keys.STARTING)]
+    return {
+        child: history.parent_record(workflow, str(records[keys.STARTING + child]), life)
+        for child in noted
+        if child not in known and keys.ENDED + child not in records
+    }
+
+
+async def cancel_if_started(
+    durable: Durable[E_contra], child: str, link: list[object], reason: str
+) -> bool:
+    """Cancels a child whose start was interrupted, and returns whether it has yet to end.
+
+    `link` is the `parent:` record that the start would write first.
+    """
+    records = await durable.checkpointer.load(child)
+    is_own = next(iter(records), None) == keys.PARENT and records[keys.PARENT] == link
+    if not is_own or keys.OUTCOME in records or is_left_over(records):
+        return False
+    if keys.INPUT not in records:
+        # it has no queue yet, and a cancellation would wake it where no worker may know it
+        await durable.delete(child)
+        return False
+    return await cancel_child(durable, child, reason)
+
+
+async def cancel_if_disowned(durable: Durable[E_contra], child: str) -> None:
+    """Cancels a child whose input has arrived after `cancel_if_started` deleted it."""
+    records = await durable.checkpointer.load(child)
+    if keys.INPUT in records and next(iter(records)) != keys.PARENT:
+        await cancel_child(durable, child, PARENT_ENDED)
+
+
+async def cancel_child(durable: Durable[E_contra], child: str, reason: str) -> bool:
+    """Cancels a child, and returns whether it exists.
+
+    If it has failed it runs again, unless it failed in its cleanup.
+    """
+    exists = await send_to_engine(durable, child, keys.CANCEL, reason)
+    if exists and isinstance(await durable.result(child), Failed):
+        records = await durable.checkpointer.load(child)
+        if keys.CANCELLED in records:
+            await cancel_children_of(durable, child, records, reason)
+        else:
+            await revive_failed(durable, child)
+    return exists
+
+
+async def _leave_failed_child(
+    durable: Durable[E_contra], child: str, parent: str, reason: str, *, must_end: bool
+) -> None:
+    """Cancels what still runs of a child that has reported a failure.
+
+    That is the child itself if somebody has revived it. Otherwise it stays failed, unless it
+    `must_end`, and nothing will wait for its own children any more.
+    """
+    records = await _records_of_child(durable, child, parent)
+    if records is None or keys.OUTCOME in records:
+        return
+    # it reports a failure before the store has it
+    has_reported = history.reported_failure(records) is not None
+    if not must_end and (has_reported or isinstance(await durable.result(child), Failed)):
+        await cancel_children_of(durable, child, records, reason)
+    else:
+        await cancel_child(durable, child, reason)
+
+
+async def _records_of_child(
+    durable: Durable[E_contra], child: object, parent: str
+) -> History | None:
+    """Returns the records of a child, or `None` if it has another parent or cannot be read."""
+    try:
+        keys.check_workflow(cast("str", child))  # which refuses anything else
+    except (TypeError, ValueError):
+        return None
+    try:
+        records = await durable.checkpointer.load(str(child))
+    except NotParsed:  # which must not keep its parent from ending
+        return None
+    return records if history.parent_of(records) == parent else None

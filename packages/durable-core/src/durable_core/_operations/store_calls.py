@@ -1,0 +1,88 @@
+"""Calls to a store that both the client and the engine make."""
+
+from durable_core._values.plain_form import is_plain
+from durable_core._values.plans import planned_instance
+from durable_core._values.verification import verify
+from durable_core.backend import sizes
+from durable_core.backend.deprecation import current_store
+from durable_core.codec import coding_of
+from durable_core.contract import Checkpointer, Durable, E_contra, Failed, Reviver, Streams
+from durable_core.errors import Misconfigured, NotAsked, NotEncodable, TooLarge
+
+
+async def revive_failed(durable: Durable[E_contra], workflow: str) -> bool:
+    """Makes a failed workflow due, and returns whether it had failed.
+
+    Without DUR-REVIVE it sees only its own queue.
+    """
+    if isinstance(durable, Reviver):
+        return await durable.revive(workflow)
+    has_failed = isinstance(await durable.result(workflow), Failed)
+    if has_failed:
+        await current_store(durable.scheduler).make_due(workflow, revive=True)
+    return has_failed
+
+
+async def send_to_engine(
+    durable: Durable[E_contra], workflow: str, key: str, value: object
+) -> bool:
+    """Sends a record to a workflow's engine, unless it has finished.
+
+    Returns whether the workflow exists. [DUR-ARRIVE-ENGINE]
+    """
+    try:
+        await durable.arrive(workflow, key, value, asked=True)
+    except NotAsked as refused:
+        return refused.state is not None
+    return True
+
+
+def streams_of(checkpointer: object) -> Streams:
+    """Returns the half of a store that has streams. Raises: `Misconfigured` when it has none."""
+    if not isinstance(checkpointer, Streams):
+        raise Misconfigured(
+            f"{type(checkpointer).__name__} has no streams, so `tell` and `told` cannot be used "
+            "with it"
+        )
+    return checkpointer
+
+
+def as_stored(
+    checkpointer: Checkpointer[E_contra], workflow: str, key: str, value: object
+) -> object:
+    """Returns a value as it would come back from the store, and checks it as a write does.
+
+    Clauses: [RUN-VALUE]
+
+    Raises: `NotEncodable`, which names the key.
+    """
+    if (form := planned_instance(value)) is not None and has_json_codec(checkpointer):
+        return plain_form_in(checkpointer, workflow, key, form)
+    stored = plain_form_in(checkpointer, workflow, key, value)
+    if not is_plain(value):
+        verify(workflow, key, value, stored, has_json_codec(checkpointer))
+    return stored
+
+
+def has_json_codec(checkpointer: object) -> bool:
+    """Returns whether a store is known to encode with `JsonCodec` alone."""
+    coding = coding_of(checkpointer)
+    return coding is not None and coding.is_json
+
+
+def plain_form_in(
+    checkpointer: Checkpointer[E_contra], workflow: str, key: str, value: object
+) -> object:
+    """Returns what the store's codec makes of a value.
+
+    Raises: `NotEncodable`, which names the key.
+    """
+    try:
+        if sizes.is_group(workflow):
+            with sizes.copying():  # `roundtrip` does not know whose value it is
+                return checkpointer.roundtrip(value)
+        return checkpointer.roundtrip(value)
+    except TooLarge as refused:
+        raise TooLarge(refused.reason, workflow, key) from None
+    except NotEncodable as refused:
+        raise NotEncodable(refused.reason, workflow, key) from refused.__cause__

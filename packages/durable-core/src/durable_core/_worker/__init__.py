@@ -1,1 +1,0 @@
-"""Takes workflows from a queue, runs their passes, and acknowledges them."""

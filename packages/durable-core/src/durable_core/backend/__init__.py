@@ -1,0 +1,12 @@
+"""Helpers for those who write a store. `durable_core.contract` says what a store must do.
+
+| module | job |
+| --- | --- |
+| `urls` | parses the URL of a store |
+| `loop_guard` | refuses calls from another thread, event loop or process |
+| `sizes` | the size limits that a write is checked against |
+| `drivers` | finds the driver's connection beneath an ORM |
+| `deprecation` | accepts deprecated names, and stores with the first contract |
+| `_callers` | finds the open transactions of whoever calls a store |
+| `_excerpts` | reads a few records of a long history |
+"""

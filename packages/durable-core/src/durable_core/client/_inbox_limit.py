@@ -1,0 +1,95 @@
+"""Refuses a message or a signal for a full inbox. [RUN-SIZE]
+
+The two are counted apart: a workflow that waits for one kind must not be cut off by a pile of the
+other. Without a limit the store is not asked.
+"""
+
+from collections.abc import Mapping
+from typing import Protocol, cast, runtime_checkable
+
+from durable_core import keys
+from durable_core._operations.size_limits import (
+    count_unread,
+    count_unread_signals,
+    last_read,
+    limits_of,
+)
+from durable_core.backend import sizes
+from durable_core.backend._excerpts import excerpts_of
+from durable_core.contract import Catalog, Durable, Excerpts
+from durable_core.history.signals import signals_in, texts_of
+
+_ALL = 2**31 - 1  # records
+_FEW = 32  # records among which the last read of a workflow that keeps up usually is
+
+
+@runtime_checkable
+class _ReadsInTransaction(Protocol):
+    """A joined client that can read, and then sees what its own transaction has sent."""
+
+    async def last_records(self, workflow: str, count: int, /) -> Mapping[str, object]:
+        """Returns the last `count` records, in order."""
+        ...
+
+
+async def check_room_for_message(client: object, workflow: str) -> None:
+    """Raises `TooLarge` if the limit of unread messages is reached.
+
+    It reads the history only back to the last message that was read.
+    """
+    limit = limits_of(client).messages
+    if limit is None:
+        return
+    excerpts = _excerpts_of(client)
+    if excerpts is not None and len(await excerpts.excerpt(workflow, (), last=limit)) < limit:
+        return
+    count = min(2 * limit, _FEW)
+    while True:
+        records = await _last_records(client, workflow, min(count, _ALL))
+        _check(workflow, keys.INBOX, count_unread(records), "messages", limit)
+        if len(records) < count or last_read(records) in records:
+            return
+        count *= 8
+
+
+async def check_room_for_signal(client: object, workflow: str, key: str) -> None:
+    """Raises `TooLarge` if the limit of unread signals is reached."""
+    limit = limits_of(client).messages
+    if limit is not None:
+        records = await _signals_and_answers(client, workflow)
+        _check(workflow, key, count_unread_signals(records), "signals", limit)
+
+
+async def _signals_and_answers(client: object, workflow: str) -> Mapping[str, object]:
+    """Returns at least the records that show which signals are unread."""
+    excerpts = _excerpts_of(client)
+    if excerpts is None:
+        return await _last_records(client, workflow, _ALL)
+    inbox = await excerpts.excerpt(workflow, [keys.LIFE], mentioning=texts_of(None))
+    waits = {signal.key for signal in signals_in(inbox)}
+    wanted = [keys.LIFE, *waits, *(keys.UNTIL + wait for wait in waits)]
+    return await excerpts.excerpt(workflow, wanted, mentioning=texts_of(None))
+
+
+def _excerpts_of(client: object) -> Excerpts | None:
+    return excerpts_of(getattr(client, "checkpointer", None))  # a joined client has none
+
+
+def _check(workflow: str, key: str, unread: int, kind: str, limit: int) -> None:
+    if unread >= limit:
+        found = f"the inbox has {unread:,} unread {kind}"
+        raise sizes.refusal(workflow, key, found, limit, "messages", sizes.INBOX_REMEDY)
+
+
+async def _last_records(client: object, workflow: str, count: int) -> Mapping[str, object]:
+    """Returns at least the last `count` records, or none if the client cannot read."""
+    if isinstance(client, _ReadsInTransaction):
+        return await client.last_records(workflow, count)
+    if not hasattr(client, "checkpointer"):
+        return {}
+    checkpointer = cast("Durable", client).checkpointer
+    skip = 0
+    if isinstance(client, Catalog) and count < _ALL:
+        for listed in await client.workflows(prefix=workflow, limit=1):
+            skip = max(0, listed.records - count)
+    return await checkpointer.load(workflow, skip=skip)

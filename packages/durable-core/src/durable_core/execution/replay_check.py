@@ -1,0 +1,225 @@
+"""Checks a workflow function against a real history, without running a step or writing."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
+from datetime import UTC, datetime, timedelta
+from typing import Generic, TypeVar, cast
+
+from durable_core import keys
+from durable_core._engine.claim import Claim
+from durable_core._engine.failure_report import leaves, reason_of
+from durable_core._engine.records import Records
+from durable_core._engine.versions import unreached_calls
+from durable_core.backend.deprecation import current_store
+from durable_core.client import status
+from durable_core.codec import first_by_value
+from durable_core.contract import (
+    Catalog,
+    Checkpointer,
+    Durable,
+    Finished,
+    Pass,
+    Recorded,
+    Wait,
+    Written,
+)
+from durable_core.errors import Cancelled, GiveUp, Misconfigured, OutcomeUnknown, StepFailed
+from durable_core.execution import BUDGET, ActivePass, StepInterceptor, execute_pass
+from durable_core.history import is_outcome_unknown
+from durable_core.run import Again, Run
+
+__all__ = ["Replayed", "replay"]
+
+E = TypeVar("E")
+
+_PATIENCE = timedelta(seconds=10)  # for a branch that awaits something outside the run
+_TIMEOUT = timedelta(minutes=1)
+_DECIDED_BY_HISTORY = (StepFailed, OutcomeUnknown, GiveUp)
+
+
+@dataclass(frozen=True, slots=True)
+class Replayed:
+    """How a workflow function fits a recorded history.
+
+    Attributes:
+        workflow: The id of the workflow.
+        new: The calls that would begin next, because they have no record.
+        unread: The calls that have records, and that the function did not reach before that.
+        skipped: The parallel calls that the function did not make at their position in the recorded
+            order.
+        problems: Why this code must not run this workflow; empty if it may.
+    """
+
+    workflow: str
+    new: tuple[str, ...] = ()
+    unread: tuple[str, ...] = ()
+    skipped: tuple[str, ...] = ()
+    problems: tuple[str, ...] = ()
+
+    @property
+    def ok(self) -> bool:
+        """Whether the function can take the workflow over."""
+        return not self.problems
+
+    def __bool__(self) -> bool:
+        return self.ok
+
+    def __str__(self) -> str:
+        return f"{self.workflow}: {'; '.join(self.problems) or 'ok'}"
+
+
+async def replay(
+    store: Durable[E] | Checkpointer[E],
+    workflow: str,
+    function: Callable[[Run[E]], Awaitable[object]],
+    /,
+    *,
+    timeout: timedelta = _TIMEOUT,
+) -> Replayed:
+    """Replays the history of a workflow with a function, up to the first calls that have no record.
+
+    [RUN-REPLAY] It runs no step, writes nothing and takes no claim, so a worker may run the
+        workflow meanwhile. The function does not fit if it makes a new call while recorded ones are
+        unread, if it would do more or return a different result in a workflow that has finished, or
+        if it raises anything but a recorded failure or `GiveUp`.
+
+    Args:
+        store: The store, or its checkpointer.
+        workflow: The id of the workflow.
+        function: The version of the workflow function to check.
+        timeout: How long the function may take.
+
+    Returns:
+        A report, which is true if the function fits.
+
+    Raises:
+        LookupError: The workflow has no records.
+
+    Example:
+        ```python
+        replayed = await replay(store, "order/42", order)
+        assert replayed.ok, replayed
+        ```
+    """
+    keys.check_workflow(workflow)
+    keys.check_duration(timeout, "timeout")
+    if not callable(function):
+        raise Misconfigured(
+            f"replay() takes the function of workflow {workflow!r} as its third argument"
+        )
+    checkpointer = cast("Checkpointer[E]", current_store(getattr(store, "checkpointer", store)))
+    listed = await status(store, workflow) if isinstance(store, Catalog) else None
+    waiting = () if listed is None else [wait.key for wait in listed.waiting]
+    history = await checkpointer.history(workflow)
+    if not history:
+        raise LookupError(f"workflow {workflow!r} has no records")
+    outcome = history.pop(keys.OUTCOME, None)
+    records = _copy_records(checkpointer, workflow, history)
+    dry_run = _DryRun(records)
+    active = ActivePass(records, interceptor=dry_run)
+    ending: object = None
+    problems: list[str] = []
+    deadline = asyncio.timeout(timeout.total_seconds())
+    try:
+        async with deadline:
+            ending = (await execute_pass(active, function)).outcome
+    except Cancelled:
+        pass
+    except Exception as error:
+        if deadline.expired():
+            problems.append(f"it did not finish within {timeout}")
+        elif outcome is not None or not (
+            active.failures.final_steps
+            or all(isinstance(leaf, _DECIDED_BY_HISTORY) for leaf in leaves(error))
+        ):
+            problems.append(f"it raises {reason_of(error)}")
+    unanswered = [wait.key for wait in active.calls.suspended if wait.kind == "value"]
+    begun = {*map(keys.call_of, history), *waiting}
+    new = tuple(key for key in dict.fromkeys([*dry_run.stopped, *unanswered]) if key not in begun)
+    if keys.CANCEL in history and keys.CANCELLED not in history:  # it begins none of them
+        new = ()
+    unread = tuple(await unreached_calls(active.records, active.replay.reached))
+    if unread and new:
+        problems.append(
+            f"it makes the call {new[0]!r}, which has no record, and has not reached "
+            f"{_listed(unread)}: if that call is new, put it behind `run.patched`; if it was "
+            "renamed, it would run again"
+        )
+    elif outcome is not None and not problems and keys.CANCEL not in history:
+        problems += _differences_from(outcome, ending, checkpointer)
+    return Replayed(workflow, new, unread, tuple(active.replay.order.log.skipped), tuple(problems))
+
+
+def _differences_from(outcome: Written, ending: object, checkpointer: Checkpointer[E]) -> list[str]:
+    """Returns how the function's end differs from the outcome of a workflow that has finished."""
+    if not isinstance(ending, Finished):
+        waits = cast("tuple[Wait, ...]", ending or ())  # as `PassResult.outcome` says
+        names = _listed(tuple(wait.key for wait in waits))
+        return [f"the workflow has finished, and this function continues to {names}"]
+    value = cast("Finished[object]", ending).value
+    recorded = Recorded(outcome.value, False)
+    if isinstance(value, Again) or not first_by_value(checkpointer, value, recorded).first:
+        return ["it returns a different result from the recorded one"]
+    return []
+
+
+def _listed(names: tuple[str, ...], most: int = 5) -> str:
+    more = f" and {len(names) - most} more" if len(names) > most else ""
+    return ", ".join(map(repr, names[:most])) + more
+
+
+def _copy_records(
+    checkpointer: Checkpointer[E], workflow: str, history: dict[str, Written]
+) -> Records[E]:
+    """Returns the records of a history, detached from the store."""
+    local_time = datetime.now(UTC)  # noqa: TID251 - only a claim has the store's time
+    now = max([local_time, *(written.at for written in history.values())])
+    began = time.monotonic()
+    claim = Claim(Pass(workflow, 0, now), BUDGET, _PATIENCE, time.monotonic, began, began)
+    loaded = {key: written.value for key, written in history.items()}
+    # a dry run asks for nothing else
+    copy = cast("Checkpointer[E]", _Copy(checkpointer, history))
+    return Records(copy, claim, loaded, None)
+
+
+class _Copy(Generic[E]):
+    """Stands in for a checkpointer.
+
+    It has no way to reach the store, and discards the notes that the engine writes.
+    """
+
+    def __init__(self, checkpointer: Checkpointer[E], history: dict[str, Written]) -> None:
+        self.roundtrip = checkpointer.roundtrip
+        self._history = history
+
+    async def load(self, workflow: str, /, *, skip: int = 0) -> dict[str, object]:
+        return {}
+
+    async def history(self, workflow: str, /) -> dict[str, Written]:
+        return self._history
+
+    async def record(
+        self, holder: Pass, key: str, value: object, /, *, took: timedelta | None = None
+    ) -> Recorded:
+        return Recorded(self.roundtrip(value), True)
+
+
+class _DryRun(StepInterceptor[E]):
+    """Stops each call that would begin something, and notes its key."""
+
+    def __init__(self, records: Records[E]) -> None:
+        self._records = records
+        self.stopped: list[str] = []
+
+    def may_run(self, key: str) -> bool:
+        if is_outcome_unknown(self._records, key):  # as in every pass: it has nothing to begin
+            raise OutcomeUnknown(self._records.claim.holder.workflow, key)
+        self.stopped.append(key)
+        return False
+
+    def may_record(self, key: str) -> bool:
+        return key.startswith(keys.PATCH) or self.may_run(key)

@@ -1,0 +1,167 @@
+"""How signals are stored, for the engine and for tools that read or copy a history. [RUN-SIGNAL]
+
+A signal is an entry of the inbox that names the wait that it answers. The inbox is the one place
+that every store keeps across a restart, atomically, and writes to only while the workflow is
+unfinished. When the workflow asks, the pass records the value under the key of the wait, as if it
+were an answer.
+
+A restart removes a prefix of the inbox. Where that would not leave exactly the unread signals, the
+pass first adds a *carrier*: an entry that holds the unread signals of that prefix, and withdraws
+the spent ones behind it.
+"""
+
+from collections.abc import Container, Iterator, Sequence
+from typing import Protocol
+
+from durable_core._values.plain_form import is_dict, is_list
+from durable_core.codec import is_same_value
+from durable_core.contract import Value
+from durable_core.errors import NotParsed
+from durable_core.keys import INBOX, LIFE, UNTIL
+
+__all__ = [
+    "History",
+    "Signal",
+    "carrier",
+    "holds_signals",
+    "is_signal",
+    "signals_at",
+    "signals_in",
+    "unread_signals",
+]
+
+_SIGNAL = "durable:signal"
+_CARRIER = "durable:signals"
+
+
+class History(Protocol):
+    """The records of a workflow, in their order."""
+
+    def __iter__(self) -> Iterator[str]: ...
+
+    def __contains__(self, key: str, /) -> bool: ...
+
+    def __getitem__(self, key: str, /) -> object: ...
+
+
+class Signal(Value):
+    """A value for the wait under `key`. `has_id` says that its sender gave `once`.
+
+    `origin` is the key under which it entered the inbox, and `entry` the one that holds it: the
+    same, or that of a carrier.
+    """
+
+    key: str
+    value: object
+    has_id: bool
+    origin: str = ""
+    entry: str = ""
+
+    def as_message(self) -> dict[str, object]:
+        """Returns what the inbox holds."""
+        return {_SIGNAL: self.key, "value": self.value, "has_id": self.has_id}
+
+
+def carrier(
+    kept: Sequence[Signal], spent: Sequence[Signal] = (), life: object = None
+) -> dict[str, object]:
+    """Returns an entry that holds `kept`, and withdraws `spent` once `life` has ended."""
+    messages = [{**signal.as_message(), "origin": signal.origin} for signal in kept]
+    return {_CARRIER: messages, "spent": [signal.origin for signal in spent], "life": life}
+
+
+def is_signal(message: object) -> bool:
+    """Returns whether an inbox value is a signal or a carrier, which `receive` skips."""
+    return is_dict(message) and (_SIGNAL in message or _CARRIER in message)
+
+
+def holds_signals(records: History, entry: str) -> bool:
+    """Returns whether an entry of the inbox is a signal or a carrier."""
+    try:
+        return is_signal(records[entry])
+    except NotParsed:  # whoever reads it as a message gets this error
+        return False
+
+
+def signals_at(records: History, entry: str) -> list[Signal]:
+    """Returns the signals that one entry of the inbox holds."""
+    stored = records[entry] if holds_signals(records, entry) else None
+    carried = stored.get(_CARRIER) if is_dict(stored) else None
+    signals: list[Signal] = []
+    for message in carried if is_list(carried) else (stored,):
+        if is_dict(message) and isinstance(key := message.get(_SIGNAL), str):
+            origin = str(message.get("origin", entry))
+            has_id = bool(message.get("has_id"))
+            signals.append(Signal(key, message.get("value"), has_id, origin, entry))
+    return signals
+
+
+def texts_of(key: str | None) -> tuple[str, ...]:
+    """Returns what to search an inbox for, to find the signals for a key, or with `None` all.
+
+    Each carrier counts, since it may withdraw a signal without naming its key.
+    """
+    return _SIGNAL if key is None else key, _CARRIER
+
+
+class SignalIndex:
+    """The signals of the current iteration, read or not. It reads each entry of the inbox once."""
+
+    def __init__(self) -> None:
+        self.by_origin: dict[str, Signal] = {}
+        self._by_key: dict[str, dict[str, Signal]] = {}
+
+    def add(self, records: History, entry: str) -> None:
+        """Takes an entry that holds signals. Entries have to come in the order of their keys."""
+        for signal in signals_at(records, entry):
+            if self.by_origin.setdefault(signal.origin, signal) is signal:
+                self._by_key.setdefault(signal.key, {})[signal.origin] = signal
+        for origin in _withdrawn_at(records, entry):
+            if (spent := self.by_origin.pop(origin, None)) is not None:
+                del self._by_key[spent.key][origin]
+
+    def of(self, key: str) -> list[Signal]:
+        """Returns the signals for one wait, oldest first."""
+        signals = self._by_key.get(key, {})
+        return [signals[origin] for origin in sorted(signals)]
+
+
+def _withdrawn_at(records: History, entry: str) -> list[str]:
+    """Returns the origins of the signals that a carrier of an earlier iteration has withdrawn."""
+    stored = records[entry]
+    if not is_dict(stored) or not is_list(spent := stored.get("spent")):
+        return []
+    life = records[LIFE] if LIFE in records else None  # noqa: SIM401
+    return [] if stored.get("life") == life else list(map(str, spent))
+
+
+def signals_in(records: History) -> list[Signal]:
+    """Returns the signals of the current iteration, oldest first, read or not."""
+    index = SignalIndex()
+    for entry in sorted(key for key in records if key.startswith(INBOX)):
+        if holds_signals(records, entry):
+            index.add(records, entry)
+    return [index.by_origin[origin] for origin in sorted(index.by_origin)]
+
+
+def unread_signals(records: History, read: Container[str]) -> list[Signal]:
+    """Returns the undelivered signals. `read` has the keys whose answers the workflow has read."""
+    signals = signals_in(records)
+    positions = {key: position for position, key in enumerate(records)} if signals else {}
+    delivered: dict[str, int] = {}  # by key: the number of the signal that became the answer
+    for number, signal in enumerate(signals):
+        came_in_time = signal.key in read and positions[signal.entry] < positions[signal.key]
+        if came_in_time and is_same_value(signal.value, records[signal.key]):
+            delivered.setdefault(signal.key, number)
+
+    def is_unread(number: int, signal: Signal) -> bool:
+        # those before it were of a wrong type, and those after it without an id are repeats
+        if signal.key in delivered:
+            return signal.has_id and number > delivered[signal.key]
+        if signal.has_id or signal.key not in read:
+            return True
+        # it is still unread if it lost to the wait's timeout
+        has_timeout = UNTIL + signal.key in records
+        return has_timeout and positions[signal.entry] < positions[signal.key]
+
+    return [signal for number, signal in enumerate(signals) if is_unread(number, signal)]

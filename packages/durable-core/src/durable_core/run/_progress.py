@@ -1,0 +1,206 @@
+"""Checkpoints and cooperative cancellation for long-running steps.
+
+Outside a workflow these do nothing, so that a step function can be called by itself.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Generator
+from functools import partial
+from typing import TYPE_CHECKING, Never, TypeVar, cast, overload
+
+from durable_core import history
+from durable_core._engine.branches import running, scope
+from durable_core._engine.checkpoints import StepCheckpoints
+from durable_core._engine.copies import copy_of
+from durable_core._engine.step_transaction import transaction_of
+from durable_core.backend._callers import django_transaction, sqlite_connections
+from durable_core.contract import SingleWriter
+from durable_core.errors import Misconfigured
+from durable_core.parsing import Parser, check_parser, parsed
+from durable_core.run._uncommitted import warn_of_uncommitted_writes, watch_writes
+
+if TYPE_CHECKING:
+    from durable_core._engine.passes import ActivePass
+    from durable_core.run import Run
+
+__all__ = ["checkpoint", "last_checkpoint", "raise_if_cancelled"]
+
+T = TypeVar("T")
+D = TypeVar("D")
+
+
+class _Done:
+    """An awaitable with nothing left to wait for."""
+
+    def __await__(self) -> Generator[Never]:
+        yield from ()
+
+
+def checkpoint(value: object, /) -> Awaitable[None]:
+    """Saves the progress of the running step, for `last_checkpoint` in its next attempt.
+
+    Await it in an async step. In a step that runs in a thread, only call it: there it blocks, and
+    ends with `raise_if_cancelled`. After a hundred checkpoints of one step, those that follow each
+    other closely share a write, so the next attempt may get an earlier one after a crash.
+
+    In a transactional step it lasts only for the attempt, because a rollback undoes the step's
+    work. In an atomic block of Django it is saved when the block commits.
+
+    Args:
+        value: What the next attempt needs to continue, such as an offset. Keep it small.
+
+    Raises:
+        NotEncodable: The store cannot hold the value.
+        Misconfigured: It is called in the workflow itself, or while a session of SQLAlchemy in
+            this step holds the write lock of an SQLite store.
+
+    Example:
+        ```python
+        async def copy_rows(count: int) -> None:
+            for row in range(last_checkpoint(int, 0), count):
+                await copy(row)
+                await checkpoint(row + 1)
+        ```
+    """
+    if (found := _running_step("checkpoint")) is None:
+        return _Done()
+    active, step = found
+    stored = active.records.as_stored(step, value)  # a copy, which the step cannot change
+    saved: Awaitable[None]
+    is_async = _runs_in(active.steps.loop)
+    workflow = active.records.claim.holder.workflow
+    transaction = transaction_of(workflow)
+    if transaction is None:
+        warn_of_uncommitted_writes(workflow, step)
+    if transaction is not None:
+        transaction.checkpoints = [stored]
+        saved = active.steps.loop.create_task(asyncio.sleep(0)) if is_async else _Done()
+    elif not is_async:
+        _save_from_thread(active, step, stored)
+        saved = _Done()
+    elif sqlite_connections:
+        saved = active.steps.loop.create_task(_save_unless_locked(active, step, stored))
+    else:
+        saved = _add(active, step, stored)
+    if not is_async:
+        raise_if_cancelled()
+    return saved
+
+
+def _save_from_thread(active: ActivePass[Never], step: str, stored: object) -> None:
+    """Saves a checkpoint, or in an atomic block of Django leaves that to the block's commit."""
+    if (connection := django_transaction()) is not None:
+        connection.on_commit(partial(_save_from_thread, active, step, stored))
+        return
+    saving = _save_unless_locked(active, step, stored)
+    asyncio.run_coroutine_threadsafe(saving, active.steps.loop).result()
+
+
+async def _save_unless_locked(active: ActivePass[Never], step: str, stored: object) -> None:
+    claim = active.records.claim
+    store = claim.store
+    if sqlite_connections and isinstance(store, SingleWriter) and await store.is_locked_by_caller():
+        raise Misconfigured(
+            f"step {step!r} of workflow {claim.holder.workflow!r} calls checkpoint() while its own "
+            "transaction holds the store's write lock: call it after the commit"
+        )
+    await _add(active, step, stored)
+
+
+def _add(active: ActivePass[Never], step: str, stored: object) -> Awaitable[None]:
+    if step not in active.steps.attempts:  # a task that the step has left behind
+        return _Done()
+    writers = active.steps.checkpoints
+    if step not in writers:
+        writers[step] = StepCheckpoints(active.records, step)
+    return writers[step].add(stored)
+
+
+@overload
+def last_checkpoint(returns: Parser[T], /) -> T | None: ...
+
+
+@overload
+def last_checkpoint(returns: Parser[T], /, default: D) -> T | D: ...
+
+
+def last_checkpoint(returns: Parser[object], /, default: object = None) -> object:
+    """Returns the last checkpoint of the running step, from this attempt or an earlier one.
+
+    Args:
+        returns: The type or parser of the checkpoint.
+        default: What to return if there is none.
+
+    Raises:
+        NotParsed: The checkpoint does not fit `returns`.
+        Misconfigured: It is called in the workflow itself.
+
+    Example:
+        ```python
+        offset = last_checkpoint(int, 0)
+        ```
+    """
+    check_parser(returns)
+    if (found := _running_step("last_checkpoint")) is None:
+        return default
+    active, step = found
+    records = active.records
+    count = history.checkpoint_count(records, step)
+    key = history.checkpoint_key(step, count)
+    workflow = records.claim.holder.workflow
+    if (transaction := transaction_of(workflow)) is not None:
+        taken = transaction.checkpoints
+        return parsed(workflow, key, returns, copy_of(taken[0])) if taken else default
+    watch_writes()
+    if (writer := active.steps.checkpoints.get(step)) is not None:
+        return parsed(workflow, key, returns, copy_of(writer.latest))
+    return parsed(workflow, key, returns, records[key]) if count else default
+
+
+def raise_if_cancelled() -> None:
+    """Raises if the calling step must stop. A thread cannot be stopped from outside.
+
+    A step must stop when it has `cancellable=True` and its workflow is cancelled, when its
+    `timeout` expires, and when its task or its pass is cancelled.
+
+    Raises:
+        asyncio.CancelledError: The step must stop. Let the exception propagate.
+        Misconfigured: It is called in the workflow itself.
+
+    Example:
+        ```python
+        def transcode(frames: list[str]) -> None:
+            for frame in frames:
+                raise_if_cancelled()
+                encode(frame)
+        ```
+    """
+    if (found := _running_step("raise_if_cancelled")) is None:
+        return
+    active, step = found
+    attempt = active.steps.attempts.get(step)
+    if attempt is not None and attempt.is_to_stop:
+        raise asyncio.CancelledError
+
+
+def _running_step(call: str) -> tuple[ActivePass[Never], str] | None:
+    """Returns the pass and the key of the step that calls this, or `None` outside a workflow."""
+    held = running.get()
+    run = None if held is None else cast("Run[Never] | None", held())  # as the pass has set it
+    if run is None:
+        return None
+    step = scope.get()
+    if not isinstance(step, str):
+        raise Misconfigured(
+            f"workflow {run.workflow!r} calls {call}() directly, but it is only for step functions"
+        )
+    return run._pass, step  # pyright: ignore[reportPrivateUsage]
+
+
+def _runs_in(loop: asyncio.AbstractEventLoop) -> bool:
+    try:
+        return asyncio.get_running_loop() is loop
+    except RuntimeError:
+        return False

@@ -1,0 +1,67 @@
+"""Warns of a checkpoint that is saved while writes through SQLAlchemy on Postgres are uncommitted.
+
+A rollback would undo the writes and keep the checkpoint. It is not refused, because it may be about
+work outside the database.
+"""
+
+import sys
+from functools import cache, lru_cache
+from importlib import import_module
+from typing import Protocol
+from weakref import ref
+
+from durable_core._engine.failure_report import log
+from durable_core.backend._callers import OpenTransactions
+
+
+class _Transaction(Protocol):
+    is_active: bool
+
+
+def _is_active(noted: ref[_Transaction]) -> bool:
+    transaction = noted()
+    return transaction is not None and transaction.is_active
+
+
+_writing: OpenTransactions[ref[_Transaction]] = OpenTransactions(_is_active)
+
+
+def watch_writes() -> None:
+    """Notes the writes from now on. Only a process that uses checkpoints pays for that."""
+    if "sqlalchemy.dialects.postgresql.base" in sys.modules:
+        _listen()
+
+
+@cache
+def _listen() -> None:
+    dialect = import_module("sqlalchemy.dialects.postgresql.base").PGDialect
+    for name in ("do_execute", "do_executemany", "do_execute_no_params"):
+        import_module("sqlalchemy.event").listen(dialect, name, _note_statement)
+
+
+def _note_statement(_cursor: object, statement: str, *args: object) -> None:
+    if not statement.lstrip()[:6].upper().startswith(("INSERT", "UPDATE", "DELETE", "MERGE")):
+        return
+    connection = getattr(args[-1], "root_connection", None)  # of the execution's context
+    if connection is None or getattr(connection.connection.dbapi_connection, "autocommit", False):
+        return
+    if (transaction := connection.get_transaction()) is not None:
+        _writing.add(ref(transaction))
+
+
+def warn_of_uncommitted_writes(workflow: str, step: str) -> None:
+    """Logs once for each kind of workflow, if the caller's open transaction has written."""
+    watch_writes()
+    if _writing and not (warned := _warned_steps(workflow.partition("/")[0])):
+        warned.append(step)
+        log.warning(
+            "%s: step %r calls checkpoint() before its transaction commits, so after a rollback "
+            "the next attempt would skip those writes: call it after the commit",
+            workflow,
+            step,
+        )
+
+
+@lru_cache(maxsize=1024)
+def _warned_steps(_kind: str) -> list[str]:
+    return []

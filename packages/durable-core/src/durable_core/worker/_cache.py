@@ -1,0 +1,139 @@
+"""The waiting workflows that one run of a worker keeps in memory.
+
+[RUN-CACHE] A worker keeps a waiting workflow that has a long history, without its claim, and
+    resumes it from there when it gets the workflow again. The cache is bounded by count, bytes and
+    time. A workflow that leaves it, at the latest when the worker ends, gets its `Suspended` and
+    writes nothing. `settle` and the tools for tests always replay.
+[RUN-CACHE-PACED] However many workflows leave the cache together, only a few do in one turn of the
+    event loop.
+"""
+
+import asyncio
+import math
+from collections.abc import Generator, Mapping
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass
+from itertools import islice
+from typing import Generic
+
+from durable_core.contract import E, Turn
+from durable_core.execution import ActivePass
+from durable_core.run.caching import WorkflowCache
+from durable_core.worker._settings import WorkerSettings
+
+_PAUSING = 1.0  # seconds that a turn waits for the reply that ends the last turn of its workflow
+_EVICTIONS_PER_TURN = 8  # of the event loop
+
+
+@dataclass(frozen=True, slots=True)
+class _Entry(Generic[E]):
+    active: ActivePass[E]
+    size: int
+    expires: float
+
+
+class Cache(Generic[E]):
+    """Holds kept passes between their turns. Without a `policy` no pass is kept."""
+
+    def __init__(self, settings: WorkerSettings[E], policy: WorkflowCache | None) -> None:
+        self.policy: WorkflowCache | None = policy
+        self._settings = settings
+        self._entries: dict[str, _Entry[E]] = {}  # the oldest first
+        self._size = 0
+        self._expired_until = -math.inf
+        self._pausing: dict[str, asyncio.Future[None]] = {}
+        self._evictions: set[asyncio.Task[None]] = set()
+        self._next_trim: asyncio.Handle | None = None
+
+    @contextmanager
+    def pausing(self, workflow: str) -> Generator[None]:
+        """Lets the next turn of a workflow wait for `put`: it may come before the store's reply."""
+        paused = self._pausing[workflow] = asyncio.get_running_loop().create_future()
+        try:
+            yield
+        finally:
+            paused.set_result(None)
+            if self._pausing.get(workflow) is paused:
+                del self._pausing[workflow]
+
+    def put(self, workflow: str, active: ActivePass[E]) -> None:
+        """Keeps a pass whose turn has ended, and evicts what exceeds the bounds."""
+        policy = self.policy
+        self._evict_entry(workflow)
+        size = active.kept_size
+        if policy is None or size > policy.max_bytes:
+            self.evict(active)
+            return
+        expires = self._settings.monotonic() + policy.max_idle.total_seconds()
+        self._entries[workflow] = _Entry(active, size, expires)
+        self._size += size
+        self._trim()
+
+    async def take(self, turn: Turn) -> tuple[ActivePass[E], Mapping[str, object]] | None:
+        """Returns the kept pass of a turn's workflow with the new records, if it may resume."""
+        workflow = turn.holder.workflow
+        if (paused := self._pausing.get(workflow)) is not None:
+            await asyncio.wait([paused], timeout=_PAUSING)
+        active = self._remove(workflow)
+        if active is None:
+            return None
+        news = None
+        try:
+            # after a failure or a lease expiry the worker has to read the whole history
+            if turn.delivery.attempt == 1 and not turn.delivery.lapses:
+                with suppress(Exception):  # the replay meets the same error, and reports it
+                    news = await active.news(turn.holder, turn.records)
+        finally:
+            if news is None:
+                await active.evict()  # before the replay, which may need a lock that it holds
+        return None if news is None else (active, news)
+
+    def evict(self, active: ActivePass[E]) -> None:
+        """Suspends a kept pass in the background."""
+        task = asyncio.create_task(active.evict())
+        self._evictions.add(task)
+        task.add_done_callback(self._evictions.discard)
+
+    def expire(self) -> None:
+        """Evicts the passes that have waited too long."""
+        self._expired_until = self._settings.monotonic()
+        self._trim()
+
+    def _trim(self) -> None:
+        """Evicts some of the oldest passes, and more in the next turn of the loop if it has to."""
+        if self._next_trim is not None:
+            self._next_trim.cancel()
+            self._next_trim = None
+        for _ in range(_EVICTIONS_PER_TURN):
+            if not self._must_evict():
+                return
+            self._evict_entry(next(iter(self._entries)))
+        self._next_trim = asyncio.get_running_loop().call_soon(self._trim)
+
+    def _must_evict(self) -> bool:
+        policy = self.policy
+        if policy is None or not self._entries:
+            return False
+        if len(self._entries) > policy.max_workflows or self._size > policy.max_bytes:
+            return True
+        return next(iter(self._entries.values())).expires <= self._expired_until
+
+    async def clear(self) -> None:
+        """Evicts all passes, and waits until they have ended."""
+        while self._entries:
+            for workflow in list(islice(self._entries, _EVICTIONS_PER_TURN)):
+                self._evict_entry(workflow)
+            await asyncio.sleep(0)
+        if self._evictions:
+            await asyncio.wait(self._evictions)
+
+    def _remove(self, workflow: str) -> ActivePass[E] | None:
+        entry = self._entries.pop(workflow, None)
+        if entry is None:
+            return None
+        self._size -= entry.size
+        return entry.active
+
+    def _evict_entry(self, workflow: str) -> None:
+        if (active := self._remove(workflow)) is not None:
+            self.evict(active)

@@ -1,0 +1,99 @@
+"""Detects workflows that kill their process, so that they do not do so forever.
+
+[RUN-WORK-SUSPECT] When a workflow's lease has expired twice in a row, `began:` and the token are
+    recorded before its function runs. Such a pass counts as a crash if it records nothing and is
+    never acknowledged, although the store is reachable. After `crashes` in a row the workflow fails
+    permanently; lease expiries alone never cause that. A worker runs only one crashed workflow at a
+    time, and only after it has survived without that workflow: for a third of a lease, and four
+    times as long after each further crash, up to 64 times. So an application that always crashes
+    within five leases of its start fails no workflow permanently.
+"""
+
+import math
+from collections.abc import Mapping
+from datetime import timedelta
+from typing import Generic
+
+from durable_core import history
+from durable_core._engine.retry import SOON
+from durable_core.contract import E, Pass, Turn
+from durable_core.worker._decisions import Fail, HandBack
+from durable_core.worker._outage import Outage
+from durable_core.worker._settings import WorkerSettings
+
+_MIN_LAPSES = 2  # in a row, before crashes are counted
+_MAX_EXPONENT = 3  # so that no workflow waits for longer than 64 thirds of a lease
+
+
+class CrashLoopDetector(Generic[E]):
+    """Counts the crashes of a workflow, and decides whether it may run again.
+
+    An expired lease does not prove that the workflow ran: the store may have been unavailable, or
+    the reply to `begin` too late. So after two expiries a record is written before the workflow
+    runs, and only expiries after that record count as crashes.
+
+    A crash does not prove that the workflow caused it: the application may always end after a
+    while. So the workflow runs again only in a process that has survived without it: for a third
+    of a lease, and four times as long after each further crash.
+    """
+
+    def __init__(self, settings: WorkerSettings[E], outage: Outage, *, settling: bool) -> None:
+        self._settings = settings
+        self._outage = outage
+        self._alive_since = -math.inf if settling else settings.monotonic()
+        self._running: Pass | None = None  # the one pass of a workflow that has crashed
+
+    async def admit(self, turn: Turn, records: Mapping[str, object]) -> Fail | HandBack | None:
+        """Returns `None` if the workflow may run now, and otherwise what to do instead."""
+        lapses = turn.delivery.lapses
+        if lapses < _MIN_LAPSES:
+            return None
+        crashes = self._count_crashes(lapses, records)
+        if crashes >= self._settings.crashes:
+            reason = (
+                f"each of the last {crashes} times that the workflow ran, its process exited or "
+                "was blocked for longer than the lease duration, and nothing was recorded: the "
+                "workflow kills its process"
+            )
+            return Fail(reason, None)
+        holder = turn.holder
+        if crashes:
+            quarantine = self._quarantine(crashes)
+            if quarantine is not None:
+                return quarantine
+            self._running = holder
+        note = history.CrashCount(lapses, crashes).as_record()
+        checkpointer = self._settings.durable.checkpointer
+        await checkpointer.record(holder, history.began_key(holder.token), note)
+        return None
+
+    def release(self, holder: Pass) -> None:
+        """Notes that the process has survived a pass, so that the next crashed workflow may run."""
+        if self._running is not None and self._running == holder:
+            self._running = None
+
+    def _count_crashes(self, lapses: int, records: Mapping[str, object]) -> int:
+        last = history.crash_count(records)
+        if last is None:
+            return 0
+        has_crashed = lapses > last.lapses and not self._outage.is_recent
+        return last.crashes + 1 if has_crashed else last.crashes
+
+    def _quarantine(self, crashes: int) -> HandBack | None:
+        """Requeues a crashed workflow while another crash could not be blamed on it alone."""
+        factor: int = 4 ** min(crashes - 1, _MAX_EXPONENT)
+        period = self._settings.lease / 3 * factor
+        left = self._alive_since + period.total_seconds() - self._settings.monotonic()
+        if left > 0:
+            reason = (
+                "its last process crashed while running it: it waits until this process has been "
+                "stable without it"
+            )
+            return HandBack(reason, timedelta(seconds=left))
+        if self._running is not None:
+            reason = (
+                "its last process crashed while running it, as did that of another workflow, "
+                "which runs first"
+            )
+            return HandBack(reason, SOON)
+        return None

@@ -1,0 +1,157 @@
+"""What a worker decides to do with a turn, how the store learns it, and which errors are final.
+
+[RUN-WORK-RETRY] A failure is retried with exponential backoff and jitter, up to a limit of
+    consecutive failures; then the workflow fails permanently with the reason, in at most 4 000
+    characters. After a pass that recorded anything new the count begins at one. `GiveUp`,
+    `give_up_on`, errors that every pass would raise and mistakes in the code are never retried. Nor
+    is an exception group that contains only such errors.
+"""
+
+import os
+import traceback
+from datetime import datetime, timedelta
+from typing import TypeAlias, assert_never, cast
+
+from durable_core._engine.failure_report import is_group, is_marked_final
+from durable_core._engine.retry import SOON
+from durable_core.contract import Durable, E, Turn, Value, Wait
+from durable_core.errors import SAME_EVERY_PASS, NotParsed
+from durable_core.history import cancelled_outcome
+from durable_core.history.sealing import Sealer
+from durable_core.run import Again, Run
+from durable_core.worker._sealing import seal_failure
+
+_CORE = os.path.dirname(os.path.dirname(__file__))
+
+
+class Finish(Value):
+    """The workflow has an outcome, or continues as new if the value is `Again`. [RUN-AGAIN]
+
+    `seen` is the last message that the workflow function read. [DUR-FINISH-UNREAD]
+    `has_unread` says that the store has a later one, which another pass would not read either.
+    """
+
+    value: object
+    seen: str | None
+    ending: str = "completed"
+    has_unread: bool = False
+
+    @classmethod
+    def cancelled(cls, reason: str) -> "Finish":
+        """Returns the decision to end a workflow as cancelled."""
+        return cls(cancelled_outcome(reason), None, "cancelled")
+
+
+class Pause(Value):
+    """The workflow waits. `reason` and `trace` describe a step that waits for its next attempt."""
+
+    due: datetime | None
+    waiting: tuple[Wait, ...]
+    ending: str
+    reason: str | None = None
+    trace: str = ""
+
+
+class Fail(Value):
+    """The attempt failed. The next one has the number `attempt`, and is due after `again_in`."""
+
+    reason: str
+    again_in: timedelta | None
+    attempt: int | None = None
+    error: BaseException | None = None
+    trace: str = ""
+    ending: str = "failed"
+
+    @property
+    def is_permanent(self) -> bool:
+        """Whether there is no next attempt."""
+        return self.again_in is None
+
+
+class HandBack(Value):
+    """The workflow is requeued, and the attempt does not count.
+
+    With `is_shown`, operators see the workflow as retrying, with the reason.
+    """
+
+    reason: str
+    again_in: timedelta = timedelta(0)
+    ending: str = "handed back"
+    is_shown: bool = False
+
+
+Decision: TypeAlias = Finish | Pause | Fail | HandBack
+
+SHUTTING_DOWN = HandBack("the worker is shutting down")
+CLAIM_LOST = HandBack("the claim was lost", SOON, "lost")
+
+
+async def send_decision(store: Durable[E], turn: Turn, decision: Decision) -> None:
+    """Makes the one call to the store that ends a turn."""
+    match decision:
+        case Finish(value, seen) if isinstance(value, Again):
+            # `Again` is generic, and its value may be anything
+            await store.restart(turn, cast("Again[object]", value).value, after=seen)
+        case Finish(value, seen):
+            await store.finish(turn, value, seen=seen)
+        case Pause():
+            sealer = Sealer.of(store)
+            waiting = sealer.seal_waits(decision.waiting)
+            trace = sealer.seal(decision.trace)
+            await store.pause(
+                turn, decision.due, waiting=waiting, reason=decision.reason, trace=trace
+            )
+        case Fail():
+            sealer = Sealer.of(store)
+            reason = seal_failure(sealer, decision.reason, decision.error)
+            trace = sealer.seal(decision.trace)
+            await store.fail(turn, reason, decision.again_in, trace=trace, attempt=decision.attempt)
+        case HandBack():
+            await _requeue(store, turn, decision)
+        case _:
+            assert_never(decision)
+
+
+async def _requeue(store: Durable[E], turn: Turn, decision: HandBack) -> None:
+    delivery = turn.delivery
+    # Only `fail` stores a reason. It would replace that of an earlier failure, which says more,
+    # and reset the count of lease expiries.
+    has_nothing_to_lose = delivery.attempt == 1 and not delivery.lapses
+    if decision.is_shown and has_nothing_to_lose:
+        await store.fail(turn, decision.reason, decision.again_in, attempt=delivery.attempt)
+    else:
+        await store.hand_back(turn, decision.again_in)
+
+
+def is_final(error: BaseException, give_up_on: tuple[type[BaseException], ...]) -> bool:
+    """Returns whether a retry is useless. For a group, that must hold for every exception in it."""
+    if is_group(error):
+        return all(is_final(inner, give_up_on) for inner in error.exceptions)
+    if is_marked_final(error) or isinstance(error, give_up_on):
+        return True
+    if isinstance(error, NotParsed):
+        # another version of the code may be able to read an older record
+        return error.fresh
+    return isinstance(error, SAME_EVERY_PASS) or _is_bad_call(error) or _is_bad_argument(error)
+
+
+def _is_bad_call(error: BaseException) -> bool:
+    """Returns whether Python refused the arguments of a method of `Run`, as in `run.sleep()`.
+
+    The interpreter raises this before the method has a frame, and gives the error no attribute.
+    Its message, which begins with the method's qualified name, is the only evidence.
+    """
+    classes = tuple(f"{base.__qualname__}." for base in Run.__mro__ if _is_in_core(base))
+    return type(error) is TypeError and str(error).startswith((*classes, "BlockingRun."))
+
+
+def _is_in_core(base: type) -> bool:
+    return base.__module__.startswith("durable_core.")
+
+
+def _is_bad_argument(error: BaseException) -> bool:
+    """Returns whether this library refused what it was given, as in `run.sleep("x", 5)`."""
+    if not isinstance(error, (TypeError, ValueError)):
+        return False
+    files = [frame.f_code.co_filename for frame, _ in traceback.walk_tb(error.__traceback__)]
+    return bool(files) and files[-1].startswith(_CORE)

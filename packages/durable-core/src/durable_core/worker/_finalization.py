@@ -1,0 +1,251 @@
+"""What must be recorded, cancelled or reported before the store gets a turn's decision.
+
+Each part is safe to repeat, because it runs before every attempt to send the decision.
+"""
+
+from contextlib import suppress
+from dataclasses import replace
+from typing import Generic
+
+from durable_core._engine.cancellation import cancel_children
+from durable_core._engine.records import Records
+from durable_core._engine.requests import drop_requests, unanswered_requests
+from durable_core._engine.restart import prepare_restart
+from durable_core._operations.family import PARENT_ENDED
+from durable_core._operations.store_calls import revive_failed
+from durable_core.contract import E, Failed, Finished
+from durable_core.errors import Fenced, Unread
+from durable_core.events import log
+from durable_core.execution import ActivePass
+from durable_core.history import read_outcome
+from durable_core.keys import CANCEL, CANCELLED, ENDING, INBOX
+from durable_core.run import Again
+from durable_core.worker._decisions import SHUTTING_DOWN, Decision, Fail, Finish, HandBack
+from durable_core.worker._next_run import may_run_again, next_run
+from durable_core.worker._parent import ParentLink
+from durable_core.worker._sealing import kind_of
+from durable_core.worker._settings import WorkerSettings, may_log_messages
+
+_MAX_LATE_MESSAGES = 3  # refusals of one finish, after which the store stops checking the inbox
+
+
+class Finalizer(Generic[E]):
+    """Finalizes one turn.
+
+    `records` is `None` if they were not loaded, and `active` if the workflow function did not run.
+    """
+
+    def __init__(
+        self,
+        settings: WorkerSettings[E],
+        workflow: str,
+        parent: ParentLink[E],
+        records: Records[E] | None,
+        active: ActivePass[E] | None,
+    ) -> None:
+        self._settings = settings
+        self._workflow = workflow
+        self._parent = parent
+        self._records = records
+        self._pass = active
+        self._late_messages = 0
+        self._has_logged_unread = False
+
+    async def prepare(self, decision: Decision) -> Decision:
+        """Does what the decision requires first, and returns the decision to send.
+
+        Raises:
+            Unread: A message came that the workflow has to see before it finishes.
+        """
+        if isinstance(decision, Fail) and self._records is not None:
+            decision = await self._apply_cancellation(decision, self._records)
+        if isinstance(decision, HandBack):
+            if decision is SHUTTING_DOWN and self._pass is not None:
+                with suppress(Fenced):  # the workflow is requeued all the same
+                    await self._pass.waits.record_read_answers()
+            return decision
+        if isinstance(decision, Finish) and isinstance(decision.value, Again):
+            return await self._prepare_restart(decision)
+        if self._pass is not None:
+            has_failed = isinstance(decision, Fail)
+            await self._pass.early.record_positions(self._pass.called, has_failed=has_failed)
+            if not isinstance(decision, Finish):
+                await self._pass.waits.record_read_answers()
+        if isinstance(decision, Finish) and self._records is not None:
+            return await self._prepare_finish(decision, self._records)
+        if isinstance(decision, Fail):
+            await self._prepare_failure(decision)
+        return decision
+
+    async def _prepare_restart(self, restart: Finish) -> Finish:
+        if self._records is not None:
+            await prepare_restart(self._settings.durable, self._records, self._pass, restart.seen)
+        return restart
+
+    async def _prepare_finish(self, finish: Finish, records: Records[E]) -> Finish:
+        """Cancels the children and notifies the parent. [RUN-CHILD]
+
+        After that the end is final: the same run does not read a late message.
+        """
+        if finish.has_unread:
+            await self._load_late_messages(records)
+        if may_run_again(records):
+            return await self._finish_or_run_again(finish, records)
+        if finish.has_unread:
+            self._log_unread()
+            finish = replace(finish, seen=None, has_unread=False)
+        await self._end_family_if_any(finish, records)
+        if finish.seen is None and self._can_start_by_message:
+            # a message with `start=` may have come since the records were loaded [RUN-SEND-UNREAD]
+            return replace(finish, seen=self._inbox_guard(records))
+        return finish
+
+    async def _load_late_messages(self, records: Records[E]) -> None:
+        """Loads the messages for which the store has refused the finish.
+
+        A steady sender could have it refused endlessly. So after a few refusals the pass notes that
+        it is ending, and from then on only a message with `start=` stops it. [STA-ENDING]
+        """
+        self._late_messages += 1
+        if self._late_messages >= _MAX_LATE_MESSAGES:
+            await records.note(f"{ENDING}{records.claim.holder.token}", None)
+        await records.refresh()
+
+    def _inbox_guard(self, records: Records[E]) -> str | None:
+        """Returns the `seen` of a finish that must not miss a message with `start=`."""
+        if self._late_messages >= _MAX_LATE_MESSAGES:
+            return None
+        return max((key for key in records if key.startswith(INBOX)), default="")
+
+    @property
+    def _can_start_by_message(self) -> bool:
+        # `isinstance` with a protocol is too slow for every turn
+        return hasattr(self._settings.durable, "deliver_or_start")
+
+    async def _end_family_if_any(self, finish: Finish, records: Records[E]) -> None:
+        if not self._parent.is_waiting and not records.may_have_children:
+            return
+        if self._pass is not None:
+            if finish.seen is not None:
+                await records.refresh()
+                if records.entries(finish.seen or None):
+                    raise Unread(self._workflow)
+            # should this pass be repeated, the next one reads no more than this one
+            await self._pass.record_empty_reads()
+        await self._end_family(finish, records)
+
+    async def _end_family(self, finish: Finish, records: Records[E]) -> None:
+        await cancel_children(self._settings.durable, records, PARENT_ENDED)
+        await self._parent.report(Finished(finish.value))
+
+    async def _finish_or_run_again(self, finish: Finish, records: Records[E]) -> Finish:
+        """Is `_prepare_finish` for a workflow that messages start. [RUN-SEND-UNREAD]"""
+        active = self._pass
+        seen = None if active is None else active.waits.seen
+        has_family = self._parent.is_waiting or records.may_have_children
+        if has_family or active is None:
+            await records.refresh()
+        if active is not None and active.has_unrecorded_reads:
+            if records.entries(seen):
+                raise Unread(self._workflow)
+            if has_family:
+                await active.record_empty_reads()
+        if has_family:
+            await self._end_family(finish, records)
+        following = await next_run(records, seen)
+        unread = records.entries(seen, upto=None if following is None else following.after)
+        if unread:
+            self._log_unread()
+        if following is None:
+            return replace(finish, seen=self._inbox_guard(records), has_unread=False)
+        if CANCEL in records and CANCELLED not in records:  # or the next run would be cancelled
+            await records.note(CANCELLED, None)
+        after = (
+            following.after if active is None else await active.early.carry_over(following.after)
+        )
+        return await self._prepare_restart(Finish(Again(following.input), after, "began again"))
+
+    def _log_unread(self) -> None:
+        if not self._has_logged_unread:
+            log.warning("%s: ended, and its body has not read all its messages", self._workflow)
+        self._has_logged_unread = True
+
+    async def _prepare_failure(self, failure: Fail) -> None:
+        if self._pass is not None:
+            await self._pass.rejections.record()
+        if failure.is_permanent:
+            if self._pass is not None:
+                await self._pass.reset_attempts()
+            await self._parent.report_failure(failure.reason)
+
+    # A cancellation does not depend on a working workflow function. [RUN-CANCEL-FAILED]
+
+    async def _apply_cancellation(self, failure: Fail, records: Records[E]) -> Decision:
+        """Returns what becomes of a failure if the workflow was cancelled."""
+        if CANCEL not in records.loaded:
+            if failure.is_permanent:
+                await records.refresh()
+                if CANCEL in records:
+                    return HandBack("it was cancelled while it failed")
+            return failure
+        if self._has_begun_cleanup(records):  # which has failed, and somebody has to see that
+            return failure
+        reason = str(records[CANCEL])
+        await cancel_children(self._settings.durable, records, reason)
+        may_be_outdated = self._pass is not None and self._pass.may_be_outdated
+        may_recover = failure.error is None or may_be_outdated
+        if may_recover and not failure.is_permanent:
+            return failure
+        self._log_skipped_cleanup(failure)
+        return Finish.cancelled(reason)
+
+    def _has_begun_cleanup(self, records: Records[E]) -> bool:
+        if self._pass is None:
+            return CANCELLED in records
+        return self._pass.is_cancellation_delivered
+
+    def _log_skipped_cleanup(self, failure: Fail) -> None:
+        why = failure.reason
+        if failure.error is not None and not may_log_messages(self._settings):
+            why = kind_of(failure.error)
+        log.warning(
+            "%s: ends as cancelled without cleanup, because it fails before it receives the "
+            "cancellation: %s",
+            self._workflow,
+            why,
+        )
+
+    async def drop_requests(self, finish: Finish) -> None:
+        """Answers the requests that a workflow has left, once the store has its outcome.
+
+        Their callers see that outcome themselves, but only until a message starts the next run.
+        Clauses: [RUN-ASK-DROPPED]
+        """
+        records = self._records
+        if records is None or isinstance(finish.value, Again) or not may_run_again(records):
+            return
+        ended = read_outcome(finish.value)
+        end = "has finished"
+        if isinstance(ended, Failed):
+            end = f"was cancelled ({ended.reason or 'no reason'})"
+        with suppress(Exception, Fenced):
+            await drop_requests(records, unanswered_requests(records), end)
+
+    async def revive_if_cancelled(self) -> None:
+        """Revives a workflow that was cancelled just before the store had its permanent failure.
+
+        `cancel` found nothing to revive at that moment.
+        """
+        if self._records is None or CANCEL in self._records.loaded:
+            return
+        store = self._settings.durable
+        try:
+            newer = await store.checkpointer.load(self._workflow, skip=len(self._records.loaded))
+            if CANCEL in newer:
+                await revive_failed(store, self._workflow)
+        except Exception as error:
+            log.warning(
+                "%s: if it was cancelled while it failed, cancel it again: %s",
+                self._workflow,
+                type(error).__name__,
+            )

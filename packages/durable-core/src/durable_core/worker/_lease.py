@@ -1,0 +1,92 @@
+"""Keeps a turn by renewing it at the store. [RUN-WORK]"""
+
+from enum import Enum, auto
+from typing import Generic
+
+from durable_core._engine.claim import Claim
+from durable_core.contract import E, Turn, Wait
+from durable_core.errors import Fenced
+from durable_core.worker._outage import Outage
+from durable_core.worker._running_steps import RunningSteps
+from durable_core.worker._settings import WorkerSettings, heartbeat_interval
+
+
+class Renewal(Enum):
+    """The result of one heartbeat."""
+
+    CONFIRMED = auto()
+    LOST = auto()
+    STORE_UNAVAILABLE = auto()
+
+
+class Lease(Generic[E]):
+    """A worker's hold on one turn. `sent` is when it asked the store for that turn.
+
+    Attributes:
+        turn: As the last renewal returned it. Every call to the store needs the current one.
+        claim: What the pass knows of this lease.
+        next_renewal: When the next heartbeat is due, by the worker's monotonic clock.
+        is_unconfirmed: Whether a renewal was sent, and none has been confirmed since.
+        published_waits: The values that the store knows the workflow to wait for while its steps
+            run, and those steps. [DUR-KEEP-SAID]
+        running_steps: Since when the steps of the pass have run.
+    """
+
+    def __init__(
+        self, turn: Turn, sent: float, settings: WorkerSettings[E], outage: Outage
+    ) -> None:
+        now = settings.monotonic()
+        self._settings = settings
+        self._outage = outage
+        self.turn: Turn = turn
+        self.claim: Claim = Claim(
+            turn.holder, settings.budget, settings.lease, settings.monotonic, sent, now
+        )
+        self.next_renewal: float = now + heartbeat_interval(settings)
+        self.is_unconfirmed: bool = False
+        self.published_waits: tuple[Wait, ...] = ()
+        self.running_steps: RunningSteps = RunningSteps(turn.holder.at, now)
+
+    @property
+    def has_expired(self) -> bool:
+        """Whether the store has confirmed no renewal for a whole lease duration."""
+        return self.is_unconfirmed and self.claim.window_left <= 0
+
+    def continue_as(self, later: "Lease[E]") -> None:
+        """Holds a later turn of the same workflow from now on. [RUN-WORK-OVERRUN]"""
+        self.turn = later.turn
+        self.claim.write_under(later.claim)
+        self.is_unconfirmed = False
+
+    async def renew(self, waits: tuple[Wait, ...] | None, *, extend_budget: bool) -> Renewal:
+        """Sends a heartbeat, and publishes `waits` with it unless they are `None`."""
+        settings = self._settings
+        sent = settings.monotonic()
+        token = self.turn.holder.token
+        self.is_unconfirmed = True
+        try:
+            if extend_budget:
+                await self.claim.top_up(settings.durable.checkpointer)
+            renewed = await self._send(waits)
+        except Fenced:
+            renewed = None
+        except Exception as error:
+            retry_at = settings.monotonic() + self._outage.note_failure("renew", error)
+            self.next_renewal = min(self.next_renewal, retry_at)
+            return Renewal.STORE_UNAVAILABLE
+        self._outage.note_success("renew")
+        if renewed is None or token != self.turn.holder.token:  # `continue_as` came in between
+            return Renewal.LOST
+        self.turn = renewed
+        self.is_unconfirmed = False
+        self.next_renewal = sent + heartbeat_interval(settings)
+        self.claim.confirm(sent)
+        return Renewal.CONFIRMED
+
+    async def _send(self, waits: tuple[Wait, ...] | None) -> Turn | None:
+        store = self._settings.durable
+        if waits is None:
+            return await store.renew(self.turn)
+        renewed = await store.renew(self.turn, waiting=self._settings.sealer.seal_waits(waits))
+        self.published_waits = waits
+        return renewed

@@ -1,0 +1,313 @@
+"""One run of a worker: takes turns, renews them, and ends once all of them are acknowledged.
+
+[RUN-WORK] The part of an id before the first `/`, or all of it, names the workflow function. Turns
+    are renewed three times per lease duration; a pass whose claim is lost ends within a third of
+    it. The worker survives an outage of the store. A workflow function's `CancelledError`, or any
+    other `BaseException` but `KeyboardInterrupt`, is that workflow's failure.
+[RUN-WORK-DRAIN] Nothing more is taken; passes continue for the grace period and are requeued at its
+    end, as the same attempt. A second signal requeues them immediately, and so does a cancellation,
+    which is raised afterwards; then only a step that is `at_most_once` is waited for, within the
+    grace period: a third signal or second cancellation ends that too. Signal handlers are
+    installed, and restored, only for `signals`; outside the main thread there are none.
+[RUN-WORK-THREADS] A plain `def` step begins when it has a thread; a function that is cancelled
+    before then never runs. When a step's `timeout` cannot stop it, the log says so while it still
+    runs.
+"""
+
+import asyncio
+import math
+import time
+from collections.abc import Coroutine, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from datetime import timedelta
+from enum import IntEnum
+from functools import partial
+from typing import Generic
+
+from durable_core._engine.failure_report import reason_of
+from durable_core._engine.threads import executor, slots
+from durable_core._log import enable_loggers
+from durable_core.contract import E, Turn
+from durable_core.errors import Misconfigured, SchemaMismatch
+from durable_core.events import log
+from durable_core.worker._cache import Cache
+from durable_core.worker._crash_loops import CrashLoopDetector
+from durable_core.worker._decisions import SHUTTING_DOWN
+from durable_core.worker._drain import Grace
+from durable_core.worker._lease import Lease
+from durable_core.worker._outage import Outage
+from durable_core.worker._routing import Router
+from durable_core.worker._settings import WorkerSettings, heartbeat_interval
+from durable_core.worker._startup import check_at_startup
+from durable_core.worker._turn import ActiveTurn
+
+_MOVED_CLOCK = 0.02  # seconds between two readings of a clock that a test moves
+_LEAST_PORTION = 10  # turns; to ask for fewer would not be worth another call
+
+
+class Stage(IntEnum):
+    """How far the shutdown of a worker has come."""
+
+    WORKING = 0
+    DRAINING = 1  # nothing more is taken, and passes may end or come to a step boundary
+    HANDING_BACK = 2  # passes end now, except for `at_most_once` steps
+    LEAVING = 3  # everything ends now
+
+
+class Loop(Generic[E]):
+    """Takes turns and runs them, at most `limit` concurrently.
+
+    With `settling` it ends when nothing is due, and raises what the store raises. [RUN-SETTLE]
+    """
+
+    def __init__(self, settings: WorkerSettings[E], router: Router[E], *, settling: bool) -> None:
+        self._settings = settings
+        self._router = router
+        self._settling = settling
+        self._outage = Outage(settings.lease, settings.observer)
+        self._crash_loops = CrashLoopDetector(settings, self._outage, settling=settling)
+        self._cache = Cache(settings, None if settling else settings.cache)
+        self.grace: Grace = Grace(settings.grace)
+        self._turns: dict[ActiveTurn[E], None] = {}  # an ordered set
+        self._by_workflow: dict[str, list[ActiveTurn[E]]] = {}  # the same, the oldest first
+        self._stage = Stage.WORKING
+        self._polling: asyncio.Task[None] | None = None
+        self._event_loop = asyncio.get_running_loop()
+        self._turn_ended = asyncio.Event()
+        self._error: BaseException | None = None
+
+    async def run(self) -> None:
+        """Works until the shutdown. A cancellation is raised once all turns are acknowledged."""
+        enable_loggers()
+        pool = ThreadPoolExecutor(self._settings.limit, "durable")
+        executor_token = executor.set(pool)
+        slots_token = slots.set(asyncio.Semaphore(self._settings.limit))
+        heartbeat = asyncio.create_task(self._send_heartbeats())
+        polling = self._polling = asyncio.create_task(self._poll())
+        heartbeat.add_done_callback(self._fail_if_raised)
+        polling.add_done_callback(self._fail_if_raised)
+
+        cancelled: asyncio.CancelledError | None = None
+        while True:  # a cancellation is not the end: the lease of an abandoned turn would expire
+            try:
+                await self._wait_for_turns(polling)
+                await self._cache.clear()
+                heartbeat.cancel()
+                await asyncio.wait((heartbeat,))
+                break
+            except asyncio.CancelledError as error:
+                cancelled = error
+                self.shut_down(Stage.LEAVING if self.is_ending else Stage.HANDING_BACK)
+
+        slots.reset(slots_token)
+        executor.reset(executor_token)
+        pool.shutdown(wait=False)
+        if cancelled is not None:
+            raise cancelled
+        if self._error is not None:
+            raise self._error
+
+    async def _wait_for_turns(self, polling: asyncio.Task[None]) -> None:
+        while self._turns or not polling.done():
+            tasks = [turn.task for turn in self._turns if turn.task is not None]
+            await asyncio.wait([polling, *tasks])
+
+    # Shutdown
+
+    @property
+    def is_ending(self) -> bool:
+        """Whether passes are to end now, and have little time left for their acknowledgement."""
+        return self._stage >= Stage.HANDING_BACK
+
+    def drain(self) -> None:
+        """Stops taking turns. Any thread may call this."""
+        with suppress(RuntimeError):  # the event loop is closed, and `run` has ended with it
+            self._event_loop.call_soon_threadsafe(self.shut_down, Stage.DRAINING)
+
+    def handle_signal(self) -> None:
+        """Moves to the next stage of the shutdown, and lets no step begin. [RUN-WORK-BOUNDARY]"""
+        self.shut_down(Stage(min(self._stage + 1, Stage.LEAVING)))
+        self.grace.close()
+
+    def shut_down(self, stage: Stage) -> None:
+        """Moves to a later stage of the shutdown. The first move starts the grace period."""
+        if stage <= self._stage:
+            return
+        if self._stage is Stage.WORKING:
+            self.grace.start()
+            seconds = self._settings.grace.total_seconds()
+            self._event_loop.call_later(seconds, self.shut_down, Stage.LEAVING)
+        self._stage = stage
+        # `begin` may have taken turns all the same: `_start` requeues them
+        if self._polling is not None:
+            self._polling.cancel()
+        if self.is_ending:
+            for turn in tuple(self._turns):
+                turn.stop(spare=stage is Stage.HANDING_BACK)
+
+    def fail(self, error: BaseException) -> None:
+        """Shuts the worker down because of an error, which `run` raises."""
+        if self._error is None:
+            self._error = error
+            log.error("the worker ends: %s", reason_of(error))
+        is_interrupt = isinstance(error, KeyboardInterrupt)
+        self.shut_down(Stage.HANDING_BACK if is_interrupt else Stage.DRAINING)
+
+    def _fail_if_raised(self, task: asyncio.Task[object]) -> None:
+        if not task.cancelled() and (error := task.exception()) is not None:
+            self.fail(error)
+
+    # Taking turns
+
+    async def _poll(self) -> None:
+        settings = self._settings
+        wait = timedelta(0) if self._settling else settings.lease / 3
+        is_starting = not self._settling
+        portion = _portion_of(settings)
+        most = settings.limit
+        while self._stage < Stage.DRAINING:
+            room = min(settings.limit - len(self._turns), most)
+            if room <= 0:
+                await self._wait_for_one_turn()
+                continue
+            sent = settings.monotonic()
+            was_idle = not self._turns  # a turn can make work due before the reply arrives
+            taken = await self._begin(room, wait, is_starting=is_starting)
+            if taken is None:
+                continue
+            most = portion if len(taken) >= portion else settings.limit
+            for turn in taken:
+                self._start(turn, sent)
+            # Only with room left: work comes first. By then a store that detects dead processes has
+            # given out their workflows.
+            if is_starting and len(taken) < room:
+                is_starting = False
+                own = {active.workflow for active in self._turns}
+                await check_at_startup(settings.durable, self._router, own)
+            if self._settling and not taken:
+                if was_idle:
+                    return
+                if self._turns:
+                    await self._wait_for_one_turn()
+
+    async def _begin(
+        self, room: int, wait: timedelta, *, is_starting: bool
+    ) -> Sequence[Turn] | None:
+        """Asks the store for turns. If it is unavailable, backs off and returns `None`."""
+        settings = self._settings
+        timeout = wait + settings.lease
+        if is_starting:
+            wait = timedelta(0)
+        try:
+            async with asyncio.timeout(timeout.total_seconds()):
+                taken = await settings.durable.begin(
+                    wait, settings.budget, limit=room, worker=settings.name
+                )
+        except Exception as error:
+            if self._stage >= Stage.DRAINING:
+                return None
+            if self._settling or isinstance(error, (Misconfigured, SchemaMismatch)):
+                raise
+            await asyncio.sleep(self._outage.note_failure("begin", error))
+            return None
+        self._outage.note_success("begin")
+        if not self._turns:  # without turns, no renewal would notice that the store is back
+            self._outage.note_success("renew")
+        return taken
+
+    async def _wait_for_one_turn(self) -> None:
+        self._turn_ended.clear()
+        await self._turn_ended.wait()
+
+    def _start(self, turn: Turn, sent: float) -> None:
+        lease = Lease(turn, sent, self._settings, self._outage)
+        active = ActiveTurn(
+            lease, self._settings, self._outage, self._crash_loops, self._cache, self
+        )
+        workflow = turn.delivery.workflow
+        if self._stage >= Stage.DRAINING:
+            work = active.acknowledge(SHUTTING_DOWN)
+        elif (body := self._router.find(workflow)) is None:
+            work = active.acknowledge(self._router.postpone(workflow))
+        else:
+            self._router.warn_if_misrouted(workflow, body)
+            work = active.run(body, tuple(self._by_workflow.get(workflow, ())))
+        self._by_workflow.setdefault(workflow, []).append(active)
+        self._start_task(active, work)
+
+    def _start_task(self, turn: ActiveTurn[E], work: Coroutine[object, object, object]) -> None:
+        self._turns[turn] = None
+        turn.task = asyncio.create_task(work)
+        turn.task.add_done_callback(partial(self._end_turn, turn))
+
+    def _end_turn(self, turn: ActiveTurn[E], task: asyncio.Task[object]) -> None:
+        if task.cancelled() and turn.decision is None:  # before the first line of its coroutine
+            self._start_task(turn, turn.acknowledge(SHUTTING_DOWN))
+            return
+        del self._turns[turn]
+        self._by_workflow[turn.workflow].remove(turn)
+        if not self._by_workflow[turn.workflow]:
+            del self._by_workflow[turn.workflow]
+        self._turn_ended.set()
+        self._fail_if_raised(task)
+
+    # Heartbeats
+
+    async def _send_heartbeats(self) -> None:
+        """Renews turns, and ends the passes of those that are lost, until it is cancelled.
+
+        A renewal is never cancelled: on a slow network it may need several round trips, and its
+        reply counts whenever it comes. Another one is sent beside it, and the pass ends only when
+        none was confirmed for a whole lease.
+        """
+        interval = heartbeat_interval(self._settings)
+        has_real_clock = self._settings.monotonic is time.monotonic
+        tick = min(interval / 10, 1.0) if has_real_clock else _MOVED_CLOCK
+        skips_tick = False
+        async with asyncio.TaskGroup() as renewals:
+            while True:
+                expected = self._event_loop.time() + tick
+                await asyncio.sleep(tick)
+                enable_loggers()  # the application may configure logging at any time
+                lag = self._event_loop.time() - expected
+                if lag >= interval:
+                    _log_blocked(lag)
+                # After a lag, the replies to renewals may be here already, unread. They come first,
+                # but never twice in a row.
+                skips_tick = lag >= interval / 2 and not skips_tick
+                for turn in self._turns:
+                    turn.watch_budget()
+                    if turn.may_leave_wait_lists:
+                        renewals.create_task(turn.leave_wait_lists())
+                if not skips_tick:
+                    self._renew_due_turns(renewals, interval)
+                self._cache.expire()
+
+    def _renew_due_turns(self, renewals: asyncio.TaskGroup, interval: float) -> None:
+        now = self._settings.monotonic()
+        for turn in [turn for turn in self._turns if turn.needs_renewal(now)]:
+            turn.lease.next_renewal = now + interval
+            if turn.lease.has_expired:
+                turn.abandon()
+            else:
+                renewals.create_task(turn.renew())
+
+
+def _portion_of(settings: WorkerSettings[E]) -> int:
+    """Returns how many turns a busy worker asks for in one call.
+
+    Turns that are taken together record and finish together, so the worker and the store wait for
+    each other. A store may name a `pipeline_depth`: so many groups of turns keep both at work.
+    """
+    # Of the class: a wrapper may answer every unknown name with a function.
+    depth: int = getattr(type(settings.durable), "pipeline_depth", 1)
+    return max(math.ceil(settings.limit / depth), _LEAST_PORTION)
+
+
+def _log_blocked(seconds: float) -> None:
+    log.warning(
+        "the event loop was blocked for %.1f s, longer than a third of the lease: "
+        "use in_thread for blocking calls",
+        seconds,
+    )

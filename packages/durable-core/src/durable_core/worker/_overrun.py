@@ -1,0 +1,88 @@
+"""What a worker does when it gets a workflow again while a step of an earlier pass still runs.
+
+That happens after the budget or an outage, because a thread cannot be stopped.
+
+[RUN-WORK-OVERRUN] The log warns of a step before its budget ends, and names `within=`. A worker
+    does not begin a step while its own earlier copy runs, and other workers may still take the
+    workflow. If none has done so when that copy ends, its result is recorded, and the workflow
+    continues without a failed attempt.
+"""
+
+from collections.abc import Mapping, Sequence
+from datetime import timedelta
+from enum import Enum, auto
+
+from durable_core import history, keys
+from durable_core._engine.records import Records
+from durable_core._values.plain_form import is_same_value
+from durable_core.contract import Delivery, E
+from durable_core.events import log
+
+REMEDY = "give a long step within=, or the worker a longer budget"
+
+# What clients and children write, and what does not change the path of a replay.
+_HARMLESS = (keys.INBOX, keys.ENDED, keys.CANCEL, keys.BEGAN, keys.CHECKPOINT, keys.ENDING)
+
+
+class Verdict(Enum):
+    """What becomes of the later turn."""
+
+    RUN = auto()  # it would not begin any of the running steps
+    REQUEUE = auto()  # it might, and the earlier pass is out of date
+    HAND_OVER = auto()  # nothing has happened since, so the earlier pass may record under it
+
+
+def judge(
+    steps: Sequence[str],
+    known: Records[E],
+    earlier: Delivery,
+    stored: Mapping[str, object],
+    later: Delivery,
+) -> Verdict:
+    """Compares what the pass of the running `steps` knows with what the later turn has loaded."""
+    is_open = [step not in stored and history.failure_key(stored, step) is None for step in steps]
+    if not any(is_open) or not _is_same_iteration(known, stored):
+        return Verdict.RUN
+    is_unacknowledged = later.lapses > earlier.lapses
+    has_moved = any(_is_progress(key) for key in stored if key not in known)
+    return Verdict.HAND_OVER if is_unacknowledged and not has_moved else Verdict.REQUEUE
+
+
+def _is_same_iteration(known: Records[E], stored: Mapping[str, object]) -> bool:
+    """Returns whether the workflow was neither deleted nor continued as new."""
+    if not all(key in stored for key in (*known.loaded, *known.written)):
+        return False
+    return all(is_same_value(known.get(key), stored.get(key)) for key in (keys.LIFE, keys.INPUT))
+
+
+def _is_progress(key: str) -> bool:
+    """Returns whether only another pass can have written a record. A plain key may be an answer."""
+    return keys.is_reserved(key) and not key.startswith(_HARMLESS)
+
+
+def names_of(steps: Sequence[str]) -> str:
+    """Returns the names of steps, for a message."""
+    return ", ".join(map(repr, steps)) or "no step"
+
+
+def log_ending(workflow: str, steps: Sequence[str], seconds: float) -> None:
+    """Warns that the budget is about to end."""
+    log.warning(
+        "%s: its budget ends in %s, with %s in flight. Then the step counts as stuck, and may run "
+        "again: %s",
+        workflow,
+        timedelta(seconds=max(0, round(seconds))),
+        names_of(steps),
+        REMEDY,
+    )
+
+
+def log_still_running(workflow: str, steps: Sequence[str]) -> None:
+    """Warns that a worker has got a workflow whose step it is still running."""
+    log.warning(
+        "%s: %s has outlasted its claim and still runs here. This worker does not begin it again "
+        "before it ends, but another worker may: %s",
+        workflow,
+        names_of(steps),
+        REMEDY,
+    )

@@ -1,0 +1,91 @@
+"""The worker's side of a child workflow: reports its end to the parent, once. [RUN-CHILD]"""
+
+from collections.abc import Mapping
+from typing import Generic
+
+from durable_core import history
+from durable_core._operations.family import is_left_over
+from durable_core._operations.store_calls import send_to_engine
+from durable_core._values.plain_form import is_list
+from durable_core.contract import Durable, E, Failed, Finished
+from durable_core.errors import Fenced, GiveUp
+from durable_core.keys import CANCEL, ENDED, INPUT, LIFE, PARENT
+from durable_core.worker._decisions import Fail, Finish
+from durable_core.worker._lease import Lease
+
+
+class ParentLink(Generic[E]):
+    """What one turn owes to the workflow that started its workflow, if there is one."""
+
+    def __init__(self, store: Durable[E], lease: Lease[E]) -> None:
+        self._store = store
+        self._lease = lease
+        self._parent: str | None = None  # until it has been notified
+        self._is_left_over = False
+        self.has_reported: bool = False
+
+    @property
+    def is_waiting(self) -> bool:
+        """Whether there is a parent that has yet to be notified."""
+        return self._parent is not None
+
+    def recall(self, records: Mapping[str, object]) -> None:
+        """Reads who the parent is, for a workflow that was admitted in an earlier turn."""
+        self._parent = history.parent_of(records)
+
+    async def admit(self, records: Mapping[str, object]) -> Fail | Finish | None:
+        """Reads who the parent is. Returns how a child ends that must not run."""
+        parent = self._parent = history.parent_of(records)
+        self._is_left_over = parent is not None and is_left_over(records)
+        if parent is not None and CANCEL in records and INPUT not in records:
+            # its start was interrupted, and nobody will complete that [RUN-CHILD-ORPHAN]
+            return Finish.cancelled(str(records[CANCEL]))
+        reported = None if parent is None else history.reported_failure(records)
+        if parent is None or reported is None:
+            return None
+        if not history.is_cancellation_pending(records):  # a cancelled child runs in order to end
+            if self._lease.turn.delivery.lapses:
+                # its worker died after the parent had the failure, and before the store had it
+                return Fail(reported, None, error=GiveUp(reported))
+            if await self._has_parent_ended(parent, records[PARENT]):
+                reason = f"{parent}, which started it, has ended without it: start another one"
+                return Fail(reason, None)
+        # it runs again, so the failure that it reported is void
+        holder = self._lease.turn.holder
+        await self._store.checkpointer.record(holder, history.began_key(holder.token), None)
+        return None
+
+    async def _has_parent_ended(self, parent: str, link: object) -> bool:
+        """Returns whether the iteration of the parent that started this workflow is over."""
+        if isinstance(await self._store.result(parent), Finished):
+            return True
+        life = (await self._store.checkpointer.load(parent)).get(LIFE)
+        return life is not None and is_list(link) and list(link[2:]) != [life]
+
+    async def report_failure(self, reason: str) -> None:
+        """Notes a permanent failure in the child's records, and then notifies the parent."""
+        if self._parent is None:
+            return
+        holder = self._lease.turn.holder
+        key = history.failure_report_key(holder.token)
+        await self._store.checkpointer.record(holder, key, history.failure_report_record(reason))
+        await self.report(Failed(reason))
+
+    async def report(self, ended: Finished[object] | Failed) -> None:
+        """Notifies the parent, unless another pass has the workflow and may end differently."""
+        if self._parent is None:
+            return
+        holder = self._lease.turn.holder
+        if await self._store.renew(self._lease.turn) is None:
+            raise Fenced(holder.workflow, holder.token)
+        if not self._is_left_over or await self._is_awaited(self._parent):
+            record = history.child_end_record(ended)
+            await send_to_engine(self._store, self._parent, ENDED + holder.workflow, record)
+        self._parent = None
+        self.has_reported = True
+
+    async def _is_awaited(self, parent: str) -> bool:
+        """Returns false for a workflow that only has a deleted parent's id. [RUN-CHILD-DELETED]"""
+        records = await self._store.checkpointer.load(parent)
+        workflow = self._lease.turn.holder.workflow
+        return CANCEL in records or workflow in history.children(records).values()

@@ -1,0 +1,184 @@
+"""Finds the function for a workflow id, and postpones the workflows that have none here.
+
+[RUN-WORK-UNKNOWN] A workflow whose name has no function is left to other workers, and never fails
+    permanently. The catalog shows it as retrying, with the reason, unless it has failed before:
+    then that reason stays. It is redelivered after a moment, later after a minute, and as soon as a
+    new worker that has the function has capacity. If its last worker died, it is only requeued, and
+    only the log says why: so its count of crashes is kept.
+"""
+
+from collections.abc import Callable, Mapping
+from functools import cache
+from typing import Generic, NamedTuple, cast
+
+from durable_core._engine.bodies import check_body
+from durable_core._engine.failure_report import reason_of
+from durable_core._engine.retry import while_function_is_missing
+from durable_core.contract import E, Listed
+from durable_core.errors import Misconfigured, shortened
+from durable_core.events import log
+from durable_core.keys import GROUP, SCHEDULE
+from durable_core.run import Run
+from durable_core.worker._decisions import HandBack
+from durable_core.worker._settings import Bodies, Body, WorkerSettings
+
+# A stored format, not a message to reword: the reason is all that a catalog keeps about a
+# postponed workflow, and released workers write and recognize this beginning.
+_POSTPONED = "no function called"
+_MAX_POSTPONED = 10_000  # workflows that a worker remembers
+_MAX_MISROUTED = 10  # names that it warns of: a dispatcher may serve any number
+
+
+class Postponement(NamedTuple):
+    """Since when a workflow has been postponed, and until when, by the worker's monotonic clock."""
+
+    since: float
+    until: float
+
+
+class Unrouted:
+    """The names and workflows for which a worker had no function. It outlives a run."""
+
+    def __init__(self) -> None:
+        self.names: set[str] = set()
+        self.misrouted: set[str] = set()  # those that its only function has run instead
+        self.workflows: dict[str, Postponement] = {}
+
+
+class Router(Generic[E]):
+    """The workflow functions of one run of a worker."""
+
+    def __init__(self, settings: WorkerSettings[E], bodies: Bodies[E], unrouted: Unrouted) -> None:
+        self._settings = settings
+        self._unrouted = unrouted
+        self._by_name: Mapping[str, Body[E]] = {}
+        self._for_all: Body[E] | None = None
+        if callable(bodies) and not hasattr(bodies, "workflow_name"):
+            check_body(bodies)
+            self._for_all = bodies
+        else:
+            self._by_name = by_name(bodies)
+
+    def find(self, workflow: str) -> Body[E] | None:
+        """Returns the function that runs a workflow, if this worker has it."""
+        if workflow.startswith(SCHEDULE):
+            return self._for_schedules()
+        name = _name_of(workflow)
+        if name == GROUP:
+            return _run_group
+        body = self._for_all or self._by_name.get(name)
+        if body is None and name == workflow:
+            return self._by_name.get("")
+        return body
+
+    def warn_if_misrouted(self, workflow: str, body: Body[E]) -> None:
+        """Logs, once for each name, that the worker's only function runs another's workflow."""
+        if body is not self._for_all:
+            return
+        name = _name_of(workflow)
+        own = getattr(body, "__name__", name)
+        warned = self._unrouted.misrouted
+        if name in (own, workflow) or name in warned or len(warned) == _MAX_MISROUTED:
+            return
+        warned.add(name)
+        log.warning(
+            "%s: this worker runs it with the function %r, because one bare function runs every "
+            "workflow. Use @workflow, or pass {%r: ...} to run only the workflows of that name",
+            workflow,
+            own,
+            own,
+        )
+
+    def _for_schedules(self) -> Body[E] | None:
+        make = body_of_schedules()
+        if make is None:
+            return None
+        # the entry point promises a workflow function
+        return cast("Body[E]", make(self._settings.durable, self.find))
+
+    def postpone(self, workflow: str) -> HandBack:
+        """Leaves a workflow to other workers: a newer or older one may have its function."""
+        unrouted = self._unrouted
+        name = _name_of(workflow)
+        known = ", ".join(sorted(filter(None, self._by_name))) or "none"
+        if len(unrouted.workflows) == _MAX_POSTPONED:
+            unrouted.workflows.clear()
+            unrouted.names.clear()
+        if name not in unrouted.names:
+            unrouted.names.add(name)
+            log.warning(
+                "%s: this worker has no function called %r, and leaves the workflow to others; it "
+                "has: %s",
+                workflow,
+                name,
+                known,
+            )
+
+        now = self._settings.monotonic()
+        last = unrouted.workflows.get(workflow)
+        # If it is early, somebody woke it: perhaps a worker that has its function, and this one
+        # was faster. The backoff starts over, so that the other one soon gets another chance.
+        since = now if last is None or now < last.until else last.since
+        delay = while_function_is_missing(now - since)
+        unrouted.workflows[workflow] = Postponement(since, now + delay.total_seconds())
+
+        reason = f"{_POSTPONED} {name!r} in the worker {self._settings.name}, which has: {known}"
+        return HandBack(reason, delay, is_shown=True)
+
+
+def by_name(bodies: Bodies[E]) -> Mapping[str, Body[E]]:
+    """Returns workflow functions by their names. Raises: `Misconfigured`."""
+    if callable(bodies):
+        bodies = [bodies]
+    if isinstance(bodies, (list, tuple)) and all(map(callable, bodies)):
+        named = {getattr(body, "__name__", ""): body for body in bodies}
+        if len(named) < len(bodies) or not bodies:
+            raise Misconfigured(
+                "a worker takes one function, or several with names of their own, and not "
+                f"{shortened(bodies)}"
+            )
+    elif hasattr(bodies, "keys"):
+        named = cast("dict[str, Body[E]]", bodies)  # or another mapping, which may load lazily
+    else:
+        raise Misconfigured(
+            "a worker takes one function, a list, or a dict of functions such as "
+            f"{{'order': order}}, and not {shortened(bodies)}"
+        )
+    if type(named) is dict:
+        for body in named.values():
+            check_body(body)
+    return named
+
+
+async def _run_group(run: Run[E]) -> list[object]:
+    """The function of the workflows among which `Run.children` divides its items."""
+    return await run._pass.patterns.group()  # pyright: ignore[reportPrivateUsage]
+
+
+def is_postponed(listed: Listed) -> bool:
+    """Returns whether a retrying workflow only waits for a worker that has its function."""
+    return listed.reason is not None and listed.reason.startswith(_POSTPONED)
+
+
+def _name_of(workflow: str) -> str:
+    return workflow.partition("/")[0]
+
+
+@cache
+def body_of_schedules() -> Callable[..., object] | None:
+    """Returns the factory of the function that runs schedules, or logs once what is missing."""
+    from importlib.metadata import entry_points  # most workers never meet a schedule
+
+    why = "need the package durable-flow: install it here from the repository, not from PyPI"
+    for point in entry_points(group="durable.bodies", name="schedule"):
+        try:
+            factory: Callable[..., object] = point.load()
+        except Exception as error:  # the worker's other workflows are not affected
+            why = (
+                f"are left to other workers, because {point.value} cannot be imported: "
+                f"{reason_of(error)}"
+            )
+        else:
+            return factory
+    log.warning("schedules %s", why)
+    return None

@@ -1,0 +1,56 @@
+"""What a worker does so that nothing of a turn gets past the store's codec.
+
+Clauses: [RUN-SEAL] [RUN-CODEC-NOTE]
+"""
+
+from collections.abc import Mapping
+
+from durable_core._engine.failure_report import leaves
+from durable_core.contract import Checkpointer, E_contra, Pass
+from durable_core.history import History, last_attempt
+from durable_core.history.sealing import CODEC_NOTE, Sealer
+
+
+def kind_of(error: BaseException) -> str:
+    """Returns the name of an exception's type; for a group, that of its first exception."""
+    return type(next(leaves(error))).__name__
+
+
+def seal_failure(sealer: Sealer, reason: str, error: BaseException | None) -> str:
+    """Returns what to store as the reason of a failed pass.
+
+    Without an exception the engine wrote it, and it holds no value.
+    """
+    return reason if error is None else sealer.seal(reason, f"{kind_of(error)}: ")
+
+
+def seal_retry(sealer: Sealer, reason: str, records: History, key: str) -> str:
+    """Returns what to store as the reason why a step waits for its next attempt."""
+    attempt = last_attempt(records, key)
+    if attempt is None:
+        return reason
+    return sealer.seal(reason, f"step {key!r}: {attempt.kind}: ")
+
+
+def observable(sealer: Sealer, reason: str, error: BaseException | None) -> str:
+    """Returns what an observer may know of a failure, and so may export."""
+    return kind_of(error) if error is not None and sealer.hides_values else reason
+
+
+async def note_codec(
+    sealer: Sealer,
+    checkpointer: Checkpointer[E_contra],
+    holder: Pass,
+    records: Mapping[str, object],
+) -> None:
+    """Records a known value, from which a client with the default codec learns its mistake.
+
+    [RUN-CODEC-NOTE] With a custom codec, a worker records `None` under `life:codec` before the
+        workflow function runs if the workflow has no records, or if the codec's output is valid
+        JSON for another value. So the default codec fails on every workflow that has run, or reads
+        something else than `None` there.
+    """
+    if not sealer.has_custom_codec or CODEC_NOTE in records:
+        return
+    if not records or sealer.looks_like_json:
+        await checkpointer.record(holder, CODEC_NOTE, None)

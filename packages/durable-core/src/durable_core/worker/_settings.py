@@ -1,0 +1,52 @@
+"""What the parts of a worker know about its configuration."""
+
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from datetime import timedelta
+from typing import Protocol, TypeAlias
+
+from durable_core._engine.retry import Retry
+from durable_core.contract import Durable, E, E_contra
+from durable_core.events import Observer
+from durable_core.history.sealing import Sealer
+from durable_core.run import Run
+from durable_core.run.caching import WorkflowCache
+
+Body: TypeAlias = Callable[[Run[E]], Awaitable[object]]
+"""A workflow function."""
+
+Bodies: TypeAlias = Mapping[str, Body[E]] | Sequence[Body[E]] | Body[E]
+"""Workflow functions by name, a list of functions with names, or one function for all ids."""
+
+
+class WorkerSettings(Protocol[E_contra]):
+    """The arguments of `Worker`, which documents them, and what it derives from its store."""
+
+    limit: int
+    budget: timedelta
+    retry: Retry
+    observer: Observer | None
+    give_up_on: Sequence[type[BaseException]]
+    crashes: int
+    grace: timedelta
+    name: str
+    log_messages: bool
+    cache: WorkflowCache | None
+
+    lease: timedelta
+    monotonic: Callable[[], float]
+    sealer: Sealer
+
+    @property
+    def durable(self) -> Durable[E_contra]:
+        """The store."""
+        ...
+
+
+def heartbeat_interval(settings: WorkerSettings[E]) -> float:
+    """Returns the seconds between two renewals of a turn."""
+    return settings.lease.total_seconds() / 3
+
+
+def may_log_messages(settings: WorkerSettings[E]) -> bool:
+    """Returns whether the log may show the message of an exception, and not only its type."""
+    return settings.log_messages and not settings.sealer.hides_values

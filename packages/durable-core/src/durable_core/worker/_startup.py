@@ -1,0 +1,87 @@
+"""What a worker does at its start, without which a restarted program would seem to hang.
+
+It wakes the workflows that were postponed for lack of a function that it has. [RUN-WORK-UNKNOWN]
+
+[RUN-WORK-HELD] At its start a worker logs until when workflows are still held by dead processes of
+    its machine.
+"""
+
+import asyncio
+import os
+import socket
+from collections.abc import Collection, Sequence
+from contextlib import suppress
+
+from durable_core.contract import Catalog, Durable, E, Listed
+from durable_core.events import log
+from durable_core.worker._routing import Router, is_postponed
+
+_MAX_WOKEN = 1000
+_TIMEOUT = 1.0  # seconds for `check_at_startup`; the worker can do without it
+_checked_processes: set[int] = set()  # ids, because a forked child inherits this set
+
+
+def default_worker_name() -> str:
+    """Returns the name of this machine, the id of this process and the version of this package."""
+    # costs more than the rest of this module
+    from importlib.metadata import PackageNotFoundError, version
+
+    process = f"{socket.gethostname()}:{os.getpid()}"
+    try:
+        return f"{process}@{version('durable-core')}"
+    except PackageNotFoundError:  # it runs from a folder, without being installed
+        return process
+
+
+async def check_at_startup(store: Durable[E], router: Router[E], own: Collection[str]) -> None:
+    """Wakes postponed workflows that this worker can run, and logs what dead processes hold.
+
+    `own` are the workflows that this worker holds itself.
+    """
+    if not isinstance(store, Catalog):
+        return
+    with suppress(Exception):  # the loop finds out what is wrong with the store, and logs it
+        async with asyncio.timeout(_TIMEOUT):
+            for listed in await store.workflows(state="retrying", limit=_MAX_WOKEN):
+                if is_postponed(listed) and router.find(listed.workflow) is not None:
+                    await store.scheduler.make_due(listed.workflow)
+            running = await store.workflows(state="running")
+            log_orphans([listed for listed in running if listed.workflow not in own])
+
+
+def log_orphans(running: Sequence[Listed]) -> None:
+    """Logs until when workflows are held by processes that have ended."""
+    orphans = [
+        (listed.held_until, listed.workflow)
+        for listed in running
+        if listed.held_until and _is_dead(listed.worker)
+    ]
+    _checked_processes.add(os.getpid())
+    if not orphans:
+        return
+    until, workflow = max(orphans)
+    if len(orphans) == 1:
+        subject = f"{workflow} is"
+    else:
+        subject = f"{len(orphans)} workflows, such as {workflow}, are"
+    log.warning(
+        "%s still held by a process that has ended, and will go on by %s UTC",
+        subject,
+        f"{until:%H:%M:%S}",
+    )
+
+
+def _is_dead(worker: str) -> bool:
+    """Returns whether a worker's default name points to an ended process of this machine."""
+    without_version, _, _ = worker.partition("@")
+    host, _, process = without_version.rpartition(":")
+    if os.name != "posix" or host != socket.gethostname() or not process.isdecimal():
+        return False
+    # after a restart of its container, a program has the same process id again
+    if int(process) == os.getpid():
+        return os.getpid() not in _checked_processes
+    try:
+        os.kill(int(process), 0)
+    except (OSError, OverflowError) as error:  # it may also belong to another user
+        return isinstance(error, ProcessLookupError)
+    return False

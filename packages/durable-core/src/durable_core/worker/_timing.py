@@ -1,0 +1,59 @@
+"""The delay and the deadline that a workflow was started with.
+
+[RUN-START-DELAY] The workflow function does not run before the delay is over, whatever wakes the
+    workflow. Only a cancellation ends the delay. One that was given as a moment ends then, by the
+    store's clock.
+[RUN-START-DEADLINE] At the deadline the workflow is cancelled: also while it sleeps, waits or is
+    retried, and after `Again`. A duration counts from the end of the delay.
+"""
+
+from dataclasses import replace
+from datetime import datetime, timedelta
+
+from durable_core import keys
+from durable_core._engine.records import Records
+from durable_core.contract import E, Wait
+from durable_core.history.starts import start_note
+from durable_core.worker._decisions import Decision, Fail, Pause
+
+
+async def apply_start_options(records: Records[E]) -> Pause | None:
+    """Gives the records their deadline. Returns a pause if the workflow must not begin yet."""
+    if keys.STARTED not in records or keys.CANCEL in records:
+        return None
+    note = start_note(records)
+    if not note.delay and note.begins is None and note.deadline is None:
+        return None
+    started = await _started_at(records)
+    records.deadline = note.deadline_after(started)
+    if records.is_overdue:
+        await records.cancel_for_deadline()
+        return None
+    begins = note.begins_after(started)
+    if begins == started or begins <= records.claim.now():
+        return None
+    return Pause(begins, (Wait("time", "delayed start", begins),), "sleeping")
+
+
+async def _started_at(records: Records[E]) -> datetime:
+    """Returns the time of the start, and notes it: `history` reads every record."""
+    if keys.STARTED_AT not in records:
+        workflow = records.claim.holder.workflow
+        history = await records.claim.insist(None, lambda: records.checkpointer.history(workflow))
+        written = history.get(keys.STARTED)  # it is missing if the workflow was just deleted
+        started = records.claim.now() if written is None else written.at
+        await records.note(keys.STARTED_AT, started.isoformat())
+    return datetime.fromisoformat(str(records[keys.STARTED_AT]))
+
+
+def wake_by_deadline(decision: Decision, records: Records[E]) -> Decision:
+    """Returns a decision after which the workflow runs again at its deadline, at the latest."""
+    deadline = records.deadline
+    if deadline is None or keys.CANCEL in records:
+        return decision
+    if isinstance(decision, Pause):
+        return replace(decision, due=min(decision.due or deadline, deadline))
+    if isinstance(decision, Fail) and decision.again_in is not None:
+        left = max(deadline - records.claim.now(), timedelta.resolution)
+        return replace(decision, again_in=min(decision.again_in, left))
+    return decision

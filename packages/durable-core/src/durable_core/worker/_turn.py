@@ -1,0 +1,579 @@
+"""One turn of a worker: runs a pass, decides what follows, and acknowledges that to the store.
+
+[RUN-WORK-UNREAD] A workflow whose last read of its inbox found nothing runs once more if a message
+    has arrived since. If any other workflow ends with unread messages, that is logged.
+"""
+
+import asyncio
+import sys
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from datetime import timedelta
+from typing import Generic, Protocol, cast
+
+import durable_core.worker._overrun as overrun
+from durable_core._engine.early_answers import log_discarded
+from durable_core._engine.failure_report import (
+    MAX_REASON,
+    log_failure,
+    log_hidden,
+    log_unasked,
+    reason_of,
+    trace_of,
+)
+from durable_core._engine.records import Records
+from durable_core._engine.retry import SOON
+from durable_core._engine.revival import revive_steps
+from durable_core.contract import E, Finished, Turn, Value, Wait
+from durable_core.errors import Cancelled, DurableError, Fenced, Unread
+from durable_core.events import ClaimLost, PassBegan, PassEnded, log, notify
+from durable_core.execution import ActivePass, PassResult, execute_pass
+from durable_core.run import Again
+from durable_core.worker._cache import Cache
+from durable_core.worker._crash_loops import CrashLoopDetector
+from durable_core.worker._decisions import (
+    CLAIM_LOST,
+    SHUTTING_DOWN,
+    Decision,
+    Fail,
+    Finish,
+    HandBack,
+    Pause,
+    is_final,
+    send_decision,
+)
+from durable_core.worker._drain import Grace, StepGate
+from durable_core.worker._finalization import Finalizer
+from durable_core.worker._lease import Lease, Renewal
+from durable_core.worker._outage import Outage
+from durable_core.worker._parent import ParentLink
+from durable_core.worker._reporting import report_decision
+from durable_core.worker._sealing import note_codec, seal_retry
+from durable_core.worker._settings import Body, WorkerSettings, heartbeat_interval, may_log_messages
+from durable_core.worker._timing import apply_start_options, wake_by_deadline
+
+_MAX_REFUSALS = 3  # of one decision, by a store that is available
+# waits shown to operators; waits for a value are always shown, because somebody can answer them
+_MAX_WAITS = 20
+# for a worker with another version of the function to take a cancelled workflow that fails here
+_CANCEL_ATTEMPTS = 5
+_SHUTDOWN_TIMEOUT = 5.0  # seconds for an acknowledgement, once the worker is to end immediately
+_STOPPING = 1.0  # seconds that a turn waits for the cancelled steps of an earlier one
+
+
+class Shutdown(Protocol):
+    """What a turn knows about the end of its worker."""
+
+    grace: Grace
+
+    @property
+    def is_ending(self) -> bool:
+        """Whether passes are to end now."""
+        ...
+
+    def fail(self, error: BaseException) -> None:
+        """Shuts the worker down because of an error."""
+
+
+class _Loss(Value):
+    """The state of a pass at the moment when it lost its claim."""
+
+    is_budget_spent: bool
+    running_steps: tuple[str, ...]
+
+
+class ActiveTurn(Generic[E]):
+    """A turn that the worker holds, from `begin` until it is acknowledged.
+
+    `run` executes the pass, makes a `Decision` of its result, and sends that. Meanwhile the
+    heartbeat renews the turn or abandons it, and a shutdown may stop it.
+
+    Attributes:
+        task: What runs `run` or `acknowledge`. The loop sets it.
+        decision: What the store is to get, once the pass is over.
+    """
+
+    def __init__(
+        self,
+        lease: Lease[E],
+        settings: WorkerSettings[E],
+        outage: Outage,
+        crash_loops: CrashLoopDetector[E],
+        cache: Cache[E],
+        shutdown: Shutdown,
+    ) -> None:
+        self.lease: Lease[E] = lease
+        self.workflow: str = lease.turn.holder.workflow
+        self.task: asyncio.Task[object] | None = None
+        self.decision: Decision | None = None
+        self._holder = lease.turn.holder  # of the pass, also once the lease holds a later turn
+        self._settings = settings
+        self._outage = outage
+        self._crash_loops = crash_loops
+        self._cache = cache
+        self._shutdown = shutdown
+        self._parent = ParentLink(settings.durable, lease)
+        self._records: Records[E] | None = None
+        self._pass: ActivePass[E] | None = None
+        self._loss: _Loss | None = None
+        self._warned_of: float | None = None  # the start of the last step whose budget ran short
+        self._is_overrun_logged = False
+        self._is_abandoned = False  # no further attempt is made to send the decision
+        self._discarded: list[str] = []  # the unread answers that `Again` removes
+        self._traces: dict[str, str] = {}  # of the steps that failed in this pass, and are retried
+
+    @property
+    def _turn(self) -> Turn:
+        return self.lease.turn
+
+    async def run(self, body: Body[E], earlier: Sequence["ActiveTurn[E]"] = ()) -> None:
+        """Executes a pass, and acknowledges the turn. Cancelling this requeues the workflow.
+
+        `earlier` are the turns of the same workflow that have not ended in this worker.
+        """
+        decision: Decision | None
+        try:
+            decision = await self._execute(body, earlier)
+        except asyncio.CancelledError:
+            decision = SHUTTING_DOWN
+        except Fenced as lost:
+            decision = self._decide_after_loss(lost)
+        except Cancelled as cancelled:
+            decision = Finish.cancelled(cancelled.reason)
+        except KeyboardInterrupt as interrupt:
+            # it is meant for whoever runs the loop, and says nothing about this workflow
+            decision = HandBack("the worker was interrupted")
+            asyncio.get_running_loop().call_soon(self._shutdown.fail, interrupt)
+        except BaseException as error:
+            decision = self._decide_failure(reason_of(error), error)
+        if decision is None:  # an earlier turn has taken over the lease, and acknowledges it
+            return
+        self._crash_loops.release(self._holder)
+        if self._records is not None:
+            decision = wake_by_deadline(decision, self._records)
+        if self._pass is not None and self._pass.is_kept:
+            await self._acknowledge_kept(self._pass, decision)
+        else:
+            await self.acknowledge(decision)
+        # Breaks reference cycles, which would keep all records until the garbage collector runs.
+        self._pass = None
+        self._records = None
+        self.lease.claim.gate = None
+
+    async def _acknowledge_kept(self, active: ActivePass[E], decision: Decision) -> None:
+        """Acknowledges the turn, and caches its pass if the workflow now waits. [RUN-CACHE]"""
+        accepted = None
+        with self._cache.pausing(self.workflow):
+            try:
+                accepted = await self.acknowledge(decision)
+            finally:
+                if isinstance(accepted, Pause):
+                    active.records.on_failure = active.failures.will_retry = None
+                    self._cache.put(self.workflow, active)
+                else:
+                    self._cache.evict(active)
+
+    # Shutdown
+
+    def stop(self, *, spare: bool = False) -> None:
+        """Ends the pass, so that the workflow is requeued.
+
+        With `spare`, an `at_most_once` step in flight may end first.
+        """
+        if self.decision is not None:
+            asyncio.get_running_loop().call_later(_SHUTDOWN_TIMEOUT, self.abandon)
+        elif self.task is not None:
+            if spare and self._pass is not None:
+                self._pass.calls.drain()
+            self.task.cancel()
+
+    @property
+    def _running_steps(self) -> tuple[str, ...]:
+        return () if self._pass is None else self._pass.calls.effects
+
+    def _has_running_steps(self) -> bool:
+        return bool(self._running_steps)
+
+    def _stop_at_boundary(self) -> None:
+        # a second cancellation would cut off spared steps
+        if self.decision is None and not self._shutdown.is_ending:
+            self.stop(spare=True)
+
+    # The lease
+
+    def needs_renewal(self, now: float) -> bool:
+        """Returns whether a heartbeat is due, or would bring the store news."""
+        return self._unpublished_waits() is not None or self.lease.next_renewal <= now
+
+    def _unpublished_waits(self) -> tuple[Wait, ...] | None:
+        """Returns the open questions and slow steps, if a heartbeat is to publish them."""
+        waits: tuple[Wait, ...] = ()
+        if self._pass is not None and self.decision is None:
+            calls = self._pass.calls
+            running = self.lease.running_steps.sample(calls.effects, self._settings.monotonic())
+            if not calls.is_steady:
+                return None
+            waits = calls.questions + running
+        if waits == self.lease.published_waits or self.lease.is_unconfirmed:
+            return None
+        return waits
+
+    async def renew(self) -> bool:
+        """Sends a heartbeat, and returns whether the store is available."""
+        if self._loss is not None and self.decision is None and self.lease.claim.spent:
+            return True  # a turn that was handed over expires, so that others may take the workflow
+        waits = self._unpublished_waits()
+        renewal = await self.lease.renew(waits, extend_budget=self.decision is None)
+        # an acknowledgement in flight notices the loss itself, or has just released the claim
+        if renewal is Renewal.LOST and self.decision is None:
+            self.abandon()
+        return renewal is not Renewal.STORE_UNAVAILABLE
+
+    @property
+    def may_leave_wait_lists(self) -> bool:
+        """Whether a step has stopped waiting for a limit, and the pass goes on with another."""
+        if self._pass is None or not self._pass.steps.limits.has_abandoned:
+            return False
+        return self._pass.calls.is_steady and self._has_running_steps()
+
+    async def leave_wait_lists(self) -> None:
+        """Leaves the wait lists in which no step waits any more. [RUN-STEP-WITHDRAW]"""
+        if self._pass is not None and self._pass.steps.limits.is_used:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(heartbeat_interval(self._settings)):
+                    await self._pass.steps.limits.withdraw()
+
+    def abandon(self) -> None:
+        """Ends the pass as one that has lost its claim, or the attempts to acknowledge it.
+
+        Before the pass this does nothing: its first write finds out.
+        """
+        if self.decision is not None:
+            self._is_abandoned = True
+            if self.task is not None:
+                self.task.cancel()
+        elif self._pass is not None and self._loss is None:
+            self._loss = _Loss(self.lease.claim.spent, self._pass.calls.effects)
+            self._pass.calls.lose(Fenced(self.workflow, self._holder.token))
+
+    # Steps that outlast their claim [RUN-WORK-OVERRUN]
+
+    def watch_budget(self) -> None:
+        """Warns, once, of steps whose budget is about to end."""
+        claim = self.lease.claim
+        if self._warned_of == claim.step_began or not claim.is_nearly_spent:
+            return
+        if steps := self._running_steps:
+            self._warned_of = claim.step_began
+            overrun.log_ending(self.workflow, steps, claim.budget_left)
+
+    async def _give_way(
+        self, earlier: Sequence["ActiveTurn[E]"], records: Mapping[str, object]
+    ) -> overrun.Verdict:
+        """Ends the earlier passes, and returns what their running steps mean for this turn."""
+        for turn in earlier:
+            verdict = turn._supersede(self.lease, records)
+            if verdict is overrun.Verdict.REQUEUE and turn.task is not None:
+                await asyncio.wait([turn.task], timeout=_STOPPING)
+                if not turn._has_running_steps():
+                    continue
+            if verdict is not overrun.Verdict.RUN:
+                turn._log_overrun()
+                return verdict
+        return overrun.Verdict.RUN
+
+    def _supersede(self, later: Lease[E], records: Mapping[str, object]) -> overrun.Verdict:
+        """Ends the pass because of a later turn, and takes that over if its steps may use it."""
+        steps = self._running_steps
+        if not steps or self._records is None:
+            return overrun.Verdict.RUN
+        self.abandon()
+        delivery = self._turn.delivery
+        verdict = overrun.judge(steps, self._records, delivery, records, later.turn.delivery)
+        if verdict is overrun.Verdict.HAND_OVER:
+            self.lease.continue_as(later)
+            self._records.stream.continue_as(later.turn.holder)
+        return verdict
+
+    def _log_overrun(self) -> None:
+        if not self._is_overrun_logged:
+            self._is_overrun_logged = True
+            overrun.log_still_running(self.workflow, self._running_steps)
+
+    # The pass
+
+    async def _execute(self, body: Body[E], earlier: Sequence["ActiveTurn[E]"]) -> Decision | None:
+        """Executes a pass, unless the workflow must not run now, and returns the decision."""
+        if (cached := await self._cache.take(self._turn)) is not None:
+            return await self._continue(*cached)
+        try:
+            records = await self._load()
+            verdict = await self._give_way(earlier, records) if earlier else overrun.Verdict.RUN
+            if verdict is overrun.Verdict.HAND_OVER:
+                return None
+            if verdict is overrun.Verdict.REQUEUE:
+                return HandBack("a step of an earlier pass still runs", self._settings.lease / 3)
+            refusal = await self._admit(records)
+        except DurableError:
+            raise
+        except Exception as error:  # the workflow did not run, so it is not to blame
+            reason = reason_of(error)
+            log.warning(
+                "%s: its records cannot be read, it will be retried: %s", self.workflow, reason
+            )
+            return HandBack("the store is unavailable", SOON)
+        if self._shutdown.is_ending:  # on Python 3.11 a cancellation may get lost in those calls
+            raise asyncio.CancelledError
+        checkpointer = self._settings.durable.checkpointer
+        self._records = Records(checkpointer, self.lease.claim, records, self._settings.observer)
+        refusal = refusal or await apply_start_options(self._records)
+        if refusal is not None:
+            return refusal
+
+        if self._records.has_failures:
+            await revive_steps(self._records, is_redelivered=bool(self._turn.delivery.lapses))
+        active = ActivePass(self._records, self._settings.durable, cache=self._cache.policy)
+        self._begin_pass(active)
+        return await self._decide(active, await execute_pass(active, body))
+
+    async def _continue(self, active: ActivePass[E], news: Mapping[str, object]) -> Decision:
+        """Runs a cached pass under the claim of this turn, and returns the decision."""
+        self._records = active.records
+        active.records.claim.continue_as(self.lease.claim)
+        self.lease.claim = active.records.claim
+        self._parent.recall(active.records.loaded)
+        self._begin_pass(active)
+        if self._shutdown.is_ending:  # as in `_execute`
+            raise asyncio.CancelledError
+        return await self._decide(active, await active.go_on(news))
+
+    async def _decide(self, active: ActivePass[E], result: PassResult[object]) -> Decision:
+        if isinstance(result.outcome, Finished):
+            return await self._decide_finish(active, result, result.outcome.value)
+        log_hidden(self.workflow, result.hidden)
+        return self._decide_pause(active, result.outcome)
+
+    async def _load(self) -> Mapping[str, object]:
+        checkpointer = self._settings.durable.checkpointer
+        records = self._turn.records
+        if records is None:
+            records = await checkpointer.load(self.workflow)
+        await note_codec(self._settings.sealer, checkpointer, self._turn.holder, records)
+        return records
+
+    async def _admit(self, records: Mapping[str, object]) -> Decision | None:
+        """Returns `None` if the workflow may run now, and otherwise what to do instead."""
+        refusal = await self._parent.admit(records)
+        if refusal is not None:
+            return refusal
+        return await self._crash_loops.admit(self._turn, records)
+
+    def _begin_pass(self, active: ActivePass[E]) -> None:
+        self._pass = active
+        delivery = self._turn.delivery
+        active.waits_for_other_code = delivery.attempt < _CANCEL_ATTEMPTS
+        active.records.on_failure = self._note_step_failure
+        active.failures.will_retry = self._will_retry
+        grace = self._shutdown.grace
+        self.lease.claim.gate = StepGate(grace, self._has_running_steps, self._stop_at_boundary)
+        if self._settings.observer is not None:
+            began = PassBegan(self.workflow, self._holder.token, delivery.attempt, delivery.lapses)
+            notify(self._settings.observer, began)
+
+    def _note_step_failure(
+        self, key: str, step: str, error: Exception, again_in: timedelta | None
+    ) -> None:
+        """Logs a failed attempt of a step with `retry`, and keeps its traceback for operators."""
+        self._traces[key] = trace_of(error)
+        messages = may_log_messages(self._settings)
+        reason = reason_of(error)
+        log_failure(self._turn.delivery, reason, error, again_in, messages=messages, step=step)
+
+    # The decision
+
+    async def _decide_finish(
+        self, active: ActivePass[E], result: PassResult[object], value: object
+    ) -> Finish:
+        """Decides for a workflow that has returned, and logs what it has not read.
+
+        Clauses: [RUN-SIGNAL] [RUN-EARLY]
+        """
+        early = active.early
+        if not isinstance(value, Again):
+            log_unasked(self.workflow, result.unasked)
+            early.log_unread_signals()
+            return Finish(value, early.skip_signals(result.seen))
+        await active.records.refresh()  # an answer may have come during the last step
+        self._discarded = await early.discarded(active.called)
+        unasked = tuple(key for key in result.unasked if key not in self._discarded)
+        log_unasked(self.workflow, unasked)
+        again = cast("Again[object]", value)  # its value may be anything
+        return Finish(again, await early.carry_over(result.seen), "began again")
+
+    def _decide_pause(self, active: ActivePass[E], waits: tuple[Wait, ...]) -> Pause:
+        due = min((wait.due for wait in waits if wait.due is not None), default=None)
+        ending = "waiting" if due is None else "sleeping"
+        for_values = [wait for wait in waits if wait.kind == "value"]
+        others = [wait for wait in waits if wait.kind != "value"]
+        room = max(0, _MAX_WAITS - len(for_values))
+        shown = (*for_values, *others[:room])
+        retrying = active.retrying
+        if retrying is None:
+            return Pause(due, shown, ending)
+        key, reason = retrying
+        reason = seal_retry(self._settings.sealer, reason, active.records, key)
+        return Pause(due, shown, ending, reason, self._traces.get(key, ""))
+
+    def _decide_failure(self, reason: str, error: BaseException | None = None) -> Fail:
+        """Decides whether and when a failed pass is retried. [RUN-WORK-RETRY]"""
+        failures = self._count_failures()
+        again_in = None
+        if error is None or not is_final(error, tuple(self._settings.give_up_on)):
+            again_in = self._settings.retry.again_in(failures, error)
+        if self._pass is not None and self._pass.failures.final_steps:  # [RUN-CAUGHT-FINAL]
+            if again_in is not None and (advice := self._pass.failures.advice):
+                reason = f"{reason[: MAX_REASON - len(advice) - 2]}. {advice}"
+            again_in = None
+        # after `is_final`, which needs the frames of this library that this removes
+        trace = "" if error is None else trace_of(error)
+        return Fail(reason, again_in, failures + 1, error, trace)
+
+    def _will_retry(self, error: BaseException) -> bool:
+        """Returns whether the workflow would be retried if the pass ended with this error now."""
+        if is_final(error, tuple(self._settings.give_up_on)):
+            return False
+        return self._settings.retry.again_in(self._count_failures(), error) is not None
+
+    def _count_failures(self) -> int:
+        """Counts the failures in a row: no expired leases, none before the last progress."""
+        delivery = self._turn.delivery
+        failures = max(1, delivery.attempt - delivery.lapses)
+        if self._pass is None:
+            return failures
+        if self._pass.records.is_new:
+            failures = 1
+        return max(failures, self._pass.rejections.failures)
+
+    def _decide_after_loss(self, lost: Fenced) -> Decision:
+        """Decides for a pass that has lost its claim. [RUN-STEP-BUDGET] [DUR-HAND-BACK]"""
+        loss = self._loss
+        if loss is None:  # a write found out, and not the heartbeat
+            loss = _Loss(self.lease.claim.spent, () if lost.key is None else (lost.key,))
+        at_work = f"with {overrun.names_of(loss.running_steps)} in flight"
+        log.warning("%s: this worker lost the workflow, %s", self.workflow, at_work)
+        notify(self._settings.observer, ClaimLost(self.workflow, self._holder.token))
+        records = self._records
+        steps = loss.running_steps
+        if steps and records is not None and all(map(records.result_of, steps)):
+            return HandBack("its steps ended late, and their results are kept", ending="lost")
+        if loss.is_budget_spent:
+            reason = f"the pass ran out of its budget of {self._settings.budget} {at_work}"
+            return self._decide_failure(f"{reason}: {overrun.REMEDY}")
+        # the store is available, and refuses what the pass writes
+        if lost.reason is not None and not self.lease.is_unconfirmed:
+            return self._decide_failure(str(lost))
+        # the turn that was handed over would have run now
+        is_handed_over = self._turn.holder.token != self._holder.token
+        return replace(CLAIM_LOST, again_in=timedelta(0)) if is_handed_over else CLAIM_LOST
+
+    # The acknowledgement
+
+    async def acknowledge(self, decision: Decision) -> Decision | None:
+        """Ends the turn at the store, reports how it ended, and returns what the store accepted.
+
+        It gives up once the lease has expired, so that the worker has room for other turns. The
+        store then delivers the workflow again.
+        """
+        self.decision = decision
+        if isinstance(decision, HandBack) and isinstance(sys.exception(), SystemExit):
+            # `sys.exit()` in a task has ended the event loop, which now cancels all others. A step
+            # may have called it: so this has to count as a lease expiry, or the workflow would end
+            # one worker after the other. [RUN-WORK-SUSPECT]
+            self._is_abandoned = True
+        if self._shutdown.is_ending:
+            self.stop()
+        finalizer = Finalizer(
+            self._settings, self.workflow, self._parent, self._records, self._pass
+        )
+        accepted = await self._send_until_accepted(finalizer)
+        self._report(accepted)
+        if isinstance(accepted, Fail) and accepted.is_permanent and not self._is_abandoned:
+            await finalizer.revive_if_cancelled()
+        if isinstance(accepted, Finish):
+            await finalizer.drop_requests(accepted)
+        return accepted
+
+    async def _send_until_accepted(self, finalizer: Finalizer[E]) -> Decision | None:
+        """Returns the decision that the store has accepted, or `None` if it accepts none."""
+        failures = 0
+        refusals = 0
+        while self.decision is not None and not self._is_abandoned:
+            try:
+                async with asyncio.timeout(self._settings.lease.total_seconds()):
+                    if not isinstance(self.decision, HandBack):  # or the replay may be unfinished
+                        await self.leave_wait_lists()
+                    self.decision = await finalizer.prepare(self.decision)
+                    await send_decision(self._settings.durable, self._turn, self.decision)
+                return self.decision
+            except asyncio.CancelledError:
+                # It is meant for the pass. To send again is safe, and to stop would let the lease
+                # expire.
+                continue
+            except (Exception, Fenced) as raised:
+                error = raised
+            if isinstance(error, DurableError) or _is_lost(error):
+                refusals = _MAX_REFUSALS
+            else:
+                failures += 1
+                with suppress(asyncio.CancelledError):  # as above
+                    if await self.renew():  # so the store is available, and only refuses this
+                        refusals += 1
+                    await asyncio.sleep(self._outage.delay(failures))
+            if refusals >= _MAX_REFUSALS:
+                self.decision = self._decide_after_refusal(self.decision, error)
+                refusals = 0
+        return None
+
+    def _decide_after_refusal(self, refused: Decision, error: BaseException) -> Decision | None:
+        """Returns what to send instead of a decision that the store refuses, if anything."""
+        if _is_lost(error):
+            is_revivable = self._pass is not None and bool(self._pass.failures.final_steps)
+            if isinstance(refused, Fail) and (self._parent.has_reported or is_revivable):
+                # The lease expires. From that the next pass knows that nobody revived the workflow,
+                # and fails in the same way.
+                return None
+            return None if isinstance(refused, HandBack) else CLAIM_LOST
+        if not isinstance(refused, Finish):
+            return None
+        if isinstance(error, Unread):
+            # the next pass checks the inbox again, and reads the message [RUN-RECEIVE-NONE]
+            if self._pass is not None and self._pass.has_unrecorded_reads:
+                return HandBack("a message arrived that the workflow has not read")
+            return replace(refused, has_unread=True)
+        reason = f"the outcome was refused: {reason_of(error)}"
+        return self._decide_failure(reason[:MAX_REASON], error)
+
+    def _report(self, accepted: Decision | None) -> None:
+        if accepted is None:
+            log.warning(
+                "%s: the pass could not be acknowledged; the workflow is redelivered when its "
+                "lease expires",
+                self.workflow,
+            )
+        elif isinstance(accepted, Finish):
+            log_discarded(self.workflow, self._discarded)
+        else:
+            report_decision(self._settings, self._turn.delivery, accepted)
+        if self._pass is not None and self._settings.observer is not None:
+            ending = "lost" if accepted is None else accepted.ending
+            ended = PassEnded(self.workflow, self._holder.token, ending)
+            notify(self._settings.observer, ended)
+
+
+def _is_lost(error: BaseException) -> bool:
+    """Returns whether another pass may have the workflow.
+
+    A `Fenced` with a reason means that the store failed. [RUN-STORE]
+    """
+    return isinstance(error, Fenced) and error.reason is None
