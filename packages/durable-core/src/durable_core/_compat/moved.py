@@ -3,10 +3,24 @@
 That folder is on the path of the package, so `durable_core.memory` is found there.
 """
 
+import sys
 from collections.abc import Generator
 from contextlib import contextmanager
+from functools import partial
+from importlib import import_module
 
 from durable_core.backend.deprecation import warn
+
+
+def forward(old: str, new: str) -> None:
+    """Replaces the module `old`, which is being imported, with the module `new`. It does not warn.
+
+    Both paths then name one object, so a patch of either applies to both.
+    """
+    current = import_module(new)
+    # A thread that waits for this import already holds the module that is replaced.
+    vars(sys.modules[old])["__getattr__"] = partial(getattr, current)
+    sys.modules[old] = current
 
 
 @contextmanager

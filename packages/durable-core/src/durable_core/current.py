@@ -1,0 +1,11 @@
+"""The former path of `durable_core.run.current`.
+
+It is here and not in `_compat` so that type checkers see it.
+"""
+
+from durable_core._compat.moved import forward
+from durable_core.run.current import current_run, running
+
+__all__ = ["current_run", "running"]
+
+forward(__name__, "durable_core.run.current")
