@@ -1,4 +1,4 @@
-"""Gets the library's log records to the application's handlers and error trackers, whole."""
+"""The library's logger, whose records reach the application's handlers and error trackers."""
 
 import logging
 
@@ -6,6 +6,9 @@ LIBRARY_PACKAGES = tuple(
     f"durable_{name}"
     for name in ("core", "sqlite", "postgres", "redis", "split", "flow", "ai", "conformance")
 )
+
+# no handler: Python prints warnings and errors where none is set up
+log: logging.Logger = logging.getLogger("durable_core")
 
 # Nothing logs here. If it is disabled, a configuration has disabled all loggers that it does not
 # name, as `dictConfig` and `fileConfig` do by default: nobody meant this library in particular.
@@ -40,8 +43,22 @@ class _NoTraceback(str):
         return str, ()  # for a `SocketHandler`, whose peer may lack this library
 
 
-def omit_repeated_traceback(record: logging.LogRecord) -> bool:
+def _omit_repeated_traceback(record: logging.LogRecord) -> bool:
     """A filter that keeps the traceback of a record marked `durable_repeat` from being printed."""
     if getattr(record, "durable_repeat", False):
         record.exc_text = _NoTraceback()
     return True
+
+
+def _escape_arguments(record: logging.LogRecord) -> bool:
+    """Escapes control characters, so that an id or a message cannot pose as a line of the log."""
+    if isinstance(record.args, tuple):
+        record.args = tuple(
+            repr(one)[1:-1] if isinstance(one, str) and not one.isprintable() else one
+            for one in record.args
+        )
+    return True
+
+
+log.addFilter(_escape_arguments)
+log.addFilter(_omit_repeated_traceback)

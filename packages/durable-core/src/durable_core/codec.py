@@ -12,6 +12,7 @@ from durable_core._values.plain_form import is_plain, is_same_value, plain
 from durable_core._values.plans import planned_instance
 from durable_core._values.redaction import redacted, safe_cause
 from durable_core._values.small import Inexact, small_copy
+from durable_core._values.subclasses import as_name as as_name  # for the other packages
 from durable_core._values.verification import verify
 from durable_core.backend import sizes
 from durable_core.backend.deprecation import former_names

@@ -4,7 +4,7 @@ from collections.abc import Callable
 from datetime import timedelta
 from typing import TypeAlias
 
-from durable_core._engine.failure_report import log as log
+from durable_core._log import log as log
 from durable_core.contract import Value
 
 

@@ -11,7 +11,7 @@ from types import FunctionType
 from typing import TypeVar, cast
 
 from durable_core._compat.parsers import is_former_parser
-from durable_core._engine.failure_report import log
+from durable_core._log import log
 from durable_core._values.mocks import is_mock
 from durable_core.backend.deprecation import warn
 from durable_core.errors import Misconfigured

@@ -37,12 +37,13 @@ from typing import Generic
 
 from durable_core import history, keys
 from durable_core._engine.branches import Task
-from durable_core._engine.failure_report import leaves, log, step_of
+from durable_core._engine.failure_report import leaves, step_of
 from durable_core._engine.introspection import awaited_by, blocked_at, line_of, waits_for_peer
 from durable_core._engine.overlooked import Overlooked
 from durable_core._engine.records import Records
 from durable_core._engine.strays import Strays, is_cancellation
 from durable_core._engine.suspension import Call, Calls
+from durable_core._log import log
 from durable_core._operations.family import cancel_children_of, is_left_over
 from durable_core.backend import sizes
 from durable_core.contract import Durable, E_contra, Finished, Wait

@@ -6,9 +6,9 @@ from typing import Generic
 
 from durable_core import keys
 from durable_core._engine.copies import copy_of
-from durable_core._engine.failure_report import log
 from durable_core._engine.records import Records
 from durable_core._engine.versions import copied_from_pass
+from durable_core._log import log
 from durable_core.backend import sizes
 from durable_core.contract import E_contra
 from durable_core.errors import NotParsed

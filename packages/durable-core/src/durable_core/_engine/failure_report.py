@@ -12,7 +12,7 @@ from itertools import islice
 from types import FrameType, TracebackType
 from typing import TypeGuard
 
-from durable_core._log import LIBRARY_PACKAGES, enable_loggers, omit_repeated_traceback
+from durable_core._log import LIBRARY_PACKAGES, enable_loggers, log
 from durable_core.contract import Delivery
 from durable_core.errors import GiveUp, Swallowed
 from durable_core.keys import storable
@@ -24,24 +24,6 @@ _MAX_SHOWN = 10_000
 
 _PYTHON = os.path.dirname(os.__file__)
 _shown: set[tuple[object, ...]] = set()  # what has been logged once, and is not logged again
-
-
-# no handler: Python prints warnings and errors where none is set up
-log: logging.Logger = logging.getLogger("durable_core")
-
-
-def _escape_arguments(record: logging.LogRecord) -> bool:
-    """Escapes control characters, so that an id or a message cannot pose as a line of the log."""
-    if isinstance(record.args, tuple):
-        record.args = tuple(
-            repr(one)[1:-1] if isinstance(one, str) and not one.isprintable() else one
-            for one in record.args
-        )
-    return True
-
-
-log.addFilter(_escape_arguments)
-log.addFilter(omit_repeated_traceback)
 
 
 def reason_of(error: BaseException) -> str:

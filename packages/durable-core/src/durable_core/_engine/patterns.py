@@ -14,6 +14,7 @@ from durable_core._engine.fan_out import Batch, FanOut, describe_batch
 from durable_core._engine.replay import Replay
 from durable_core._engine.requests import reply_key
 from durable_core._engine.steps import Steps
+from durable_core.codec import as_name
 from durable_core.contract import Durable, E_contra, Entry
 from durable_core.errors import Misconfigured, TooLarge, shortened
 from durable_core.history.messages import open_envelope
@@ -56,7 +57,7 @@ class Patterns(Generic[E_contra]):
         """Implements `Run.children`."""
         self._replay.not_awaited.pop(key, None)
         keys.check_limit(at_once, "at_once")
-        if (queue := keys.as_name(queue)) is not None:
+        if (queue := as_name(queue)) is not None:
             keys.check_name(queue, f"the queue of {key!r}", workflow=self._workflow)
         if isinstance(items, (set, frozenset)):
             raise Misconfigured(

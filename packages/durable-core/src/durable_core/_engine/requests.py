@@ -13,8 +13,8 @@ from functools import partial
 from typing import Generic
 
 from durable_core import keys
-from durable_core._engine.failure_report import log
 from durable_core._engine.records import Records
+from durable_core._log import log
 from durable_core.contract import E_contra
 from durable_core.errors import NotParsed
 from durable_core.history.messages import Envelope, open_envelope

@@ -1,10 +1,10 @@
 """What an iteration has to settle before `Again` removes its records. All of it can be repeated."""
 
 from durable_core._engine.cancellation import cancel_children
-from durable_core._engine.failure_report import log
 from durable_core._engine.passes import ActivePass
 from durable_core._engine.records import Records
 from durable_core._engine.requests import drop_requests, unanswered_requests
+from durable_core._log import log
 from durable_core._operations.family import PARENT_BEGAN_AGAIN
 from durable_core.contract import Durable, E_contra
 

@@ -12,8 +12,8 @@ from dataclasses import dataclass, field
 from types import FunctionType, ModuleType
 
 from durable_core._engine.branches import scope
-from durable_core._engine.failure_report import log
 from durable_core._engine.introspection import containers_in
+from durable_core._log import log
 from durable_core.errors import Misconfigured
 
 _DEEPEST = 6  # references from a step to a session, as in a repository that a closure holds

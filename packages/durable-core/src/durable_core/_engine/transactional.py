@@ -13,12 +13,12 @@ from types import MethodType
 from typing import Generic, Protocol, cast
 
 from durable_core._engine.branches import scope
-from durable_core._engine.failure_report import log
 from durable_core._engine.introspection import until_done
 from durable_core._engine.records import Records
 from durable_core._engine.results import record_result
 from durable_core._engine.step_transaction import StepTransaction, attempted
 from durable_core._engine.threads import USES_THREAD, ReturnedLate
+from durable_core._log import log
 from durable_core.backend._callers import DjangoConnection
 from durable_core.backend.drivers import is_of_orm, package_of
 from durable_core.contract import E_contra, Guest, Host, Pass, Recorded, SingleWriter

@@ -6,10 +6,10 @@ from itertools import takewhile
 from typing import Generic
 
 from durable_core import keys
-from durable_core._engine.failure_report import log
 from durable_core._engine.records import Records
 from durable_core._engine.replay import Replay
 from durable_core._engine.suspension import Call
+from durable_core._log import log
 from durable_core._values.plain_form import is_list
 from durable_core.contract import E_contra, Recorded
 

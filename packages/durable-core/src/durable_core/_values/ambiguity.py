@@ -11,8 +11,8 @@ from enum import Enum
 from functools import lru_cache
 from typing import Literal, get_args, get_origin
 
+from durable_core._log import log
 from durable_core._values.classes import fields_of, is_model
-from durable_core._values.comparison import log
 from durable_core._values.hints import class_of, members_of, name_of
 from durable_core._values.plain_form import is_dict
 

@@ -5,13 +5,13 @@ instances of a class without `__eq__`, private attributes, excluded fields, a tu
 as a list.
 """
 
-import logging
 from collections.abc import Collection, Mapping
 from contextlib import suppress
 from datetime import datetime, time, timezone
 from enum import Enum
 from typing import TYPE_CHECKING, NamedTuple, TypeVar, cast
 
+from durable_core._log import log
 from durable_core._values.classes import (
     SCALARS,
     annotation_of,
@@ -31,7 +31,6 @@ from durable_core.errors import NotEncodable
 if TYPE_CHECKING:
     from pydantic import BaseModel
 
-log = logging.getLogger("durable_core")
 _ABSENT = object()
 
 

@@ -11,8 +11,9 @@ from datetime import datetime, time
 from functools import lru_cache
 from typing import cast
 
+from durable_core._log import log
 from durable_core._values.classes import SCALARS, fields_of, is_model
-from durable_core._values.comparison import Changed, Comparison, Place, log
+from durable_core._values.comparison import Changed, Comparison, Place
 from durable_core._values.conversions import (
     MOST_PARTS,
     Conversion,

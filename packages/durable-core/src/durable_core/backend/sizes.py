@@ -9,13 +9,13 @@
     function does not run again.
 """
 
-import logging
 from collections.abc import Generator
 from contextlib import contextmanager
 from contextvars import ContextVar
 from typing import cast
 
 from durable_core import keys
+from durable_core._log import log
 from durable_core._values.plain_form import MAX_DEPTH
 from durable_core.contract import Value
 from durable_core.errors import TooLarge
@@ -90,7 +90,7 @@ def warn_once(workflow: str, kind: str, found: str, remedy: str) -> None:
     subject = (workflow.partition("/")[0], kind)
     if subject not in _warned and len(_warned) < _MOST_WARNINGS:
         _warned.add(subject)
-        logging.getLogger("durable_core").warning("%s: %s. %s", workflow, found, remedy)
+        log.warning("%s: %s. %s", workflow, found, remedy)
 
 
 @contextmanager

@@ -36,7 +36,7 @@ from typing import TYPE_CHECKING, Protocol, Unpack, cast, overload
 from weakref import WeakSet
 
 from durable_core import keys
-from durable_core._engine.failure_report import log
+from durable_core._log import log
 from durable_core._operations.family import PARENT_DELETED, cancel_children_of
 from durable_core._operations.size_limits import with_limits
 from durable_core._operations.store_calls import revive_failed, send_to_engine, streams_of

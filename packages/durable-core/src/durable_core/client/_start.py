@@ -5,7 +5,7 @@ from datetime import datetime
 from typing import cast
 
 from durable_core import keys
-from durable_core._engine.failure_report import log
+from durable_core._log import log
 from durable_core.backend.deprecation import current_store
 from durable_core.codec import first_by_value
 from durable_core.contract import Client, Durable, Recorded, Start, Starter

@@ -10,7 +10,7 @@ from importlib import import_module
 from typing import Protocol
 from weakref import ref
 
-from durable_core._engine.failure_report import log
+from durable_core._log import log
 from durable_core.backend._callers import OpenTransactions
 
 

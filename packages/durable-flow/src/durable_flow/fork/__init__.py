@@ -6,7 +6,7 @@ from typing import TypeVar, cast
 
 from durable_core import keys, status
 from durable_core.backend.deprecation import current_store
-from durable_core.codec import first_by_value
+from durable_core.codec import as_name, first_by_value
 from durable_core.contract import Catalog, Durable, Failed, Finished, Listed, Tags, Torn, Written
 from durable_core.errors import EffectTorn, shortened
 from durable_core.history import attempt_key, call_of, child_end_key, exhausted_key, format_1_keys
@@ -62,8 +62,8 @@ async def fork(durable: Durable[E], source: str, new: str, /, *, before: str) ->
     Example:
         await fork(store, "quote/1", "quote/1b", before="price")
     """
-    source = keys.as_name(source)
-    new = keys.as_name(new)
+    source = as_name(source)
+    new = as_name(new)
     keys.check_workflow(source)
     keys.check_workflow(new)
     durable = current_store(durable)

@@ -9,9 +9,10 @@ from dataclasses import dataclass
 from datetime import datetime
 from functools import partial
 
+from durable_core.codec import as_name
 from durable_core.contract import Recorded, Wait
 from durable_core.execution.limits import Call, Claim, until_done
-from durable_core.keys import as_name, check_limit, check_name
+from durable_core.keys import check_limit, check_name
 from durable_flow.limit._slots import MINUTE, Needs, source_for
 
 __all__ = ["Limit"]

@@ -27,7 +27,7 @@ from typing import (
 from uuid import UUID
 
 from durable_core import ask, client, keys, start_many
-from durable_core.codec import JsonCodec
+from durable_core.codec import JsonCodec, as_name
 from durable_core.contract import Catalog, Client, Durable, E, Failed, Finished, Listed, Recorded
 from durable_core.errors import Misconfigured, NotEncodable, NotParsed, shortened
 from durable_core.history.messages import NO_START
@@ -372,7 +372,7 @@ def _check_name(name: str) -> str:
         raise Misconfigured(
             f"the workflow name {name!r} is reserved for schedules: use another name"
         )
-    name = keys.as_name(name)
+    name = as_name(name)
     keys.check_workflow(name)
     return name
 
