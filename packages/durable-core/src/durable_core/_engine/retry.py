@@ -1,4 +1,9 @@
-"""Backoff: every delay of the engine before a retry.
+"""Decides whether and when a failure is retried: `Retry`, and the engine's other backoffs.
+
+A step with `retry=` is retried by `durable_core._engine.steps`, and
+`durable_core.history._retries` has the other half: how its attempts are stored. A workflow that
+raises is retried by `durable_core.worker._turn`, and the store's scheduler counts its attempts.
+Once they are used up, only `revive` in `durable_core.client._manage` retries it.
 
 [RUN-RETRY-FINAL] An exception whose attribute `durable_final` is `True` is not retried, by a step
     or by a worker. Nor is a group that has only such exceptions.

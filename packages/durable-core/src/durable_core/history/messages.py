@@ -1,6 +1,7 @@
 """How a message that asks for a reply or may start a run is stored, and where its reply is.
 
 Such a message is wrapped in a dict in the inbox. For the engine and for tools that read a history.
+`durable_core.client._message` has the other half: how a message is sent.
 
 A reply is the outcome of a finished workflow of its own, which never runs. So it outlives `Again`
 and the stream, is read in constant time, wakes whoever waits for it, and expires as others do. The

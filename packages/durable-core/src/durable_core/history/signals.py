@@ -1,5 +1,7 @@
 """How signals are stored, for the engine and for tools that read or copy a history. [RUN-SIGNAL]
 
+`durable_core.client._signal` has the other half: how a signal is sent.
+
 A signal is an entry of the inbox that names the wait that it answers. The inbox is the one place
 that every store keeps across a restart, atomically, and writes to only while the workflow is
 unfinished. When the workflow asks, the pass records the value under the key of the wait, as if it

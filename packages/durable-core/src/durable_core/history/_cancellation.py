@@ -1,0 +1,56 @@
+"""How a cancellation is stored, from the request to the outcome.
+
+`durable_core.client._cancel` has the other half: it writes the request, a reason under `cancel:`.
+A pass then records under `cancelled:` which call raises `Cancelled`. If the workflow lets that
+propagate, its `outcome:` holds the reason in place of a result. [RUN-CANCEL]
+"""
+
+from datetime import datetime
+
+from durable_core import keys
+from durable_core.contract import Failed, Finished, Value
+from durable_core.history._records import History
+from durable_core.keys import CANCEL, CANCELLED
+
+
+class CancellationPoint(Value):
+    """Where a cancelled workflow gets `Cancelled`, in this pass and in every replay."""
+
+    call: str
+    """The name of the call that raises it."""
+    at: datetime
+    """When that call was chosen."""
+
+    def as_record(self) -> dict[str, object]:
+        """Returns the value to record under `cancelled:`."""
+        return {"call": self.call, "at": self.at.isoformat()}
+
+
+def cancellation_point(records: History) -> CancellationPoint | None:
+    """Returns where the workflow gets `Cancelled`, or `None` if no pass has chosen that."""
+    if CANCELLED not in records:
+        return None
+    match records[CANCELLED]:
+        case {"call": str(call), "at": str(at)}:
+            return CancellationPoint(call, datetime.fromisoformat(at))
+        case _:
+            return None
+
+
+def is_cancellation_pending(records: History) -> bool:
+    """Returns whether a cancellation is requested, and no call is chosen yet to raise it."""
+    return CANCEL in records and CANCELLED not in records
+
+
+def cancelled_outcome(reason: str) -> dict[str, object]:
+    """Returns the value of the `outcome:` record of a workflow that ends as cancelled."""
+    return {CANCELLED: reason}
+
+
+def read_outcome(record: object) -> Finished[object] | Failed:
+    """Reads the value of the `outcome:` record: `Failed` if the workflow was cancelled."""
+    match record:
+        case {keys.CANCELLED: str(reason)}:
+            return Failed(reason, cancelled=True)
+        case _:
+            return Finished(record)

@@ -1,0 +1,107 @@
+"""What a history is, and its records of progress: checkpoints of steps, and notes on passes."""
+
+from collections.abc import Iterator
+from itertools import takewhile
+from typing import Protocol
+
+from durable_core import keys
+from durable_core.contract import Value
+from durable_core.keys import BEGAN, CANCEL, ENDED
+
+RUNNING_STEP = "running"
+"""The `type` of a `Wait` that stands for a running step. Its `due` is when the step began."""
+
+# Records that arrive from outside, or only note an order: they show no progress of a pass.
+_NO_PROGRESS = (keys.INBOX, CANCEL, ENDED, keys.ORDER)
+
+
+class History(Protocol):
+    """A workflow's values by key, in the order of recording. Any `Mapping` is one."""
+
+    def __contains__(self, key: str, /) -> bool: ...
+
+    def __getitem__(self, key: str, /) -> object: ...
+
+    def __iter__(self) -> Iterator[str]: ...
+
+
+def format_1_keys(records: History) -> frozenset[str]:
+    """Returns the keys that were migrated from data format 1, which reserved fewer prefixes."""
+    if keys.FORMAT not in records:
+        return frozenset()
+    return frozenset(takewhile(keys.FORMAT.__ne__, records))
+
+
+# The progress of a step [RUN-CHECKPOINT]
+
+
+def checkpoint_key(step: str, position: int) -> str:
+    """Returns the key of a step's checkpoint. `position` counts from 1, over all attempts."""
+    return f"{keys.CHECKPOINT}{position}:{step}"
+
+
+def checkpoint_count(records: History, step: str) -> int:
+    """Returns how many checkpoints of a step are stored."""
+    count = 0
+    while checkpoint_key(step, count + 1) in records:
+        count += 1
+    return count
+
+
+# Notes on passes. A note holds only until a pass records something else.
+
+
+class CrashCount(Value):
+    """What a pass notes before it runs a workflow whose lease keeps expiring."""
+
+    lapses: int
+    """The delivery's count of lease expiries at that time."""
+    crashes: int
+    """How many passes in a row had ended with their process."""
+
+    def as_record(self) -> dict[str, object]:
+        """Returns the value to record under `began_key`."""
+        return {"lapses": self.lapses, "crashes": self.crashes}
+
+
+def began_key(token: int) -> str:
+    """Returns the key of the note at the start of a pass. `None` under it voids earlier notes."""
+    return f"{BEGAN}{token}"
+
+
+def crash_count(records: History) -> CrashCount | None:
+    """Returns the last crash count, or `None` if the workflow has made progress since."""
+    match _last_note(records):
+        case {"lapses": int(lapses), "crashes": int(crashes)}:
+            return CrashCount(lapses, crashes)
+        case _:
+            return None
+
+
+def failure_report_key(token: int) -> str:
+    """Returns the key of the note that a child writes before it reports its failure."""
+    return f"{BEGAN}{token}, ended"
+
+
+def failure_report_record(reason: str) -> dict[str, object]:
+    """Returns the value to record under `failure_report_key`."""
+    return {"told": reason}
+
+
+def reported_failure(records: History) -> str | None:
+    """Returns the failure that a child reported to its parent, or `None` if it has run since."""
+    match _last_note(records):
+        case {"told": str(reason)}:
+            return reason
+        case _:
+            return None
+
+
+def _last_note(records: History) -> object:
+    """Returns the last `began:` record, or `None` if a pass has recorded something else since."""
+    for key in reversed(list(records)):
+        if key.startswith(BEGAN):
+            return records[key]
+        if not key.startswith(_NO_PROGRESS):
+            break
+    return None

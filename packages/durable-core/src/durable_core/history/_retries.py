@@ -1,0 +1,124 @@
+"""How the failed attempts of a step or a child are stored, and a failure that is its result.
+
+`durable_core._engine.retry` has the other half: when the next attempt is due, and who makes it.
+"""
+
+from datetime import datetime
+
+from durable_core import keys
+from durable_core.contract import Value
+from durable_core.history._records import History
+from durable_core.keys import AGAIN, FAILED
+
+# Attempts. Each failure is a record, so the count survives a crash. [RUN-STEP-RETRY]
+
+
+class Attempt(Value):
+    """A failed attempt of a step that has `retry=`, or of a child workflow."""
+
+    kind: str
+    """The name of the exception's class."""
+    message: str
+    number: int
+    """Counts from 1 in each round of attempts."""
+    due: datetime | None
+    """When the next attempt is due; `None` if this one was the last."""
+
+    def as_record(self) -> dict[str, object]:
+        """Returns the value to record under `next_attempt_key`."""
+        due = None if self.due is None else self.due.isoformat()
+        return {"kind": self.kind, "message": self.message, "attempt": self.number, "due": due}
+
+
+def read_attempt(record: object) -> Attempt | None:
+    """Reads the value of an `again:` record; `None` for one that begins a new round."""
+    match record:
+        case {"kind": str(kind), "message": str(message), "attempt": int(number), "due": None}:
+            return Attempt(kind, message, number, None)
+        case {"kind": str(kind), "message": str(message), "attempt": int(number), "due": str(due)}:
+            return Attempt(kind, message, number, datetime.fromisoformat(due))
+        case _:
+            return None
+
+
+def attempt_key(call: str, position: int) -> str:
+    """Returns the key of a call's `again:` record. `position` counts from 1, over all rounds."""
+    return f"{AGAIN}{position}:{call}"
+
+
+def attempt_count(records: History, call: str) -> int:
+    """Returns how many `again:` records a call has, including those that begin a round."""
+    count = 0
+    while attempt_key(call, count + 1) in records:
+        count += 1
+    return count
+
+
+def attempt_keys(records: History, call: str) -> list[str]:
+    """Returns the keys of a call's `again:` records, oldest first."""
+    count = attempt_count(records, call)
+    return [attempt_key(call, position) for position in range(1, count + 1)]
+
+
+def next_attempt_key(records: History, call: str) -> str:
+    """Returns the key for a call's next `again:` record. `None` under it begins a new round."""
+    return attempt_key(call, attempt_count(records, call) + 1)
+
+
+def last_attempt(records: History, call: str) -> Attempt | None:
+    """Returns the last failed attempt of a call, or `None` if none has failed in this round."""
+    count = attempt_count(records, call)
+    if count == 0:
+        return None
+    return read_attempt(records[attempt_key(call, count)])
+
+
+def next_attempt_due(records: History, call: str) -> datetime | None:
+    """Returns when a call is retried, or `None` if no retry is scheduled."""
+    attempt = last_attempt(records, call)
+    return None if attempt is None else attempt.due
+
+
+def exhausted_key(records: History, call: str) -> str | None:
+    """Returns the key of a call's last attempt if it has used up its attempts, or else `None`."""
+    attempt = last_attempt(records, call)
+    if attempt is None or attempt.due is not None:
+        return None
+    return attempt_key(call, attempt_count(records, call))
+
+
+# Recorded failures [RUN-STEP-FAILURES]
+
+
+class RecordedFailure(Value):
+    """An exception that is the result of a step, or the end of a child that did not finish."""
+
+    kind: str
+    """The name of the exception's class; for a child "Failed", "Cancelled" or "Deleted"."""
+    message: str
+
+    def as_record(self) -> dict[str, object]:
+        """Returns the value to record under `failed:` or `ended:`."""
+        return {"kind": self.kind, "message": self.message}
+
+
+def read_failure(record: object) -> RecordedFailure | None:
+    """Reads the failure in a `failed:`, `again:` or `ended:` record; `None` if it holds none."""
+    match record:
+        case {"kind": str(kind), "message": str(message)}:
+            return RecordedFailure(kind, message)
+        case _:
+            return None
+
+
+def failure_key(records: History, call: str) -> str | None:
+    """Returns the key of the record that marks a step as permanently failed, or `None`."""
+    if FAILED + call in records:
+        return FAILED + call
+    return exhausted_key(records, call)
+
+
+def is_outcome_unknown(records: History, step: str) -> bool:
+    """Returns whether an `at_most_once` step has begun, and has neither result nor failure."""
+    has_begun = keys.START + step in records
+    return has_begun and step not in records and failure_key(records, step) is None
