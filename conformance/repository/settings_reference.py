@@ -124,7 +124,7 @@ _WARNINGS = (
 )
 _DEFAULTS = (
     _Constant("`at_once=` of `run.each`", "durable_core._engine.steps:_AT_ONCE"),
-    _Constant("`timeout=` of `ask`", "durable_core.client._ask:_TIMEOUT"),
+    _Constant("`timeout=` of `ask`", "durable_core.client._message:_TIMEOUT"),
     _Constant("Postgres: waiting for a reply", "durable_postgres._connection:ANSWER", "seconds"),
     _Constant("Postgres: waiting for a lock", "durable_postgres._connection:PATIENCE", "seconds"),
     _Constant("Postgres: a migration", "durable_postgres._schema:MIGRATING", "seconds"),

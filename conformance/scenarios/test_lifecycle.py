@@ -15,7 +15,6 @@ from durable_core import (
     Run,
     Worker,
     cancel,
-    client,
     delete,
     result,
     revive,
@@ -81,7 +80,7 @@ async def test_a_failed_workflow_is_managed_from_another_queue(place, durable, m
     """RUN-ANY-QUEUE, RUN-CANCEL-FAILED: it is seen, signalled, revived and cancelled with its
     child; a delete ends a reader.
     """
-    monkeypatch.setattr(client, "_RECHECK", 0.01)
+    monkeypatch.setattr("durable_core.client._result._RECHECK", 0.01)
     bodies = {"render": render, "frame": frame}
     async with replace(place, at=replace(place.at, queue="web")).open() as web:
         await start(durable, "render/1")

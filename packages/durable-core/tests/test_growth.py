@@ -6,7 +6,8 @@ from counting import counting_calls
 
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable
-from durable_core import Finished, Worker, answer, client, result, start, told
+from durable_core import Finished, Worker, answer, result, start, told
+from durable_core.client._result import _RECHECK
 
 
 async def test_a_suspension_does_not_search_all_tasks(monkeypatch):
@@ -30,7 +31,7 @@ async def test_many_idle_readers_check_for_a_deletion_less_often(monkeypatch):
         timeouts.append(timeout)
         return wait(tasks, timeout=timeout, return_when=return_when)
 
-    monkeypatch.setattr(client, "_FEW_READERS", 2)
+    monkeypatch.setattr("durable_core.client._result._FEW_READERS", 2)
     monkeypatch.setattr(asyncio, "wait", noted)
     monkeypatch.setattr(asyncio.get_running_loop(), "time", lambda: 0.0)
     readers = [asyncio.ensure_future(anext(told(store, f"w/{number}"))) for number in range(4)]
@@ -39,7 +40,7 @@ async def test_many_idle_readers_check_for_a_deletion_less_often(monkeypatch):
     for reader in readers:
         reader.cancel()
     await wait(readers)
-    assert timeouts[-1] == 3 * client._RECHECK
+    assert timeouts[-1] == 3 * _RECHECK
 
 
 async def fetch() -> int:

@@ -12,7 +12,6 @@ from durable_core import (
     Run,
     Worker,
     cancel,
-    client,
     delete,
     result,
     revive,
@@ -26,7 +25,7 @@ from durable_split import SplitDurable
 
 @pytest.fixture(autouse=True)
 def quick_checks(monkeypatch):
-    monkeypatch.setattr(client, "_RECHECK", 0.001)
+    monkeypatch.setattr("durable_core.client._result._RECHECK", 0.001)
 
 
 class BoundToItsQueue:

@@ -15,6 +15,7 @@ from durable_core.backend.sizes import SizeLimits
 from durable_core.client import (
     Store,
     answer,
+    ask,
     cancel,
     delete,
     joined,
@@ -27,7 +28,6 @@ from durable_core.client import (
     status,
     told,
 )
-from durable_core.client._ask import ask
 from durable_core.client._bulk import start_many, workflows
 from durable_core.codec import JsonCodec
 from durable_core.contract import (

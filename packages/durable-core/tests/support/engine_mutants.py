@@ -192,7 +192,11 @@ async def _(real: Real, stream: Any) -> None:
         await real(stream)
 
 
-@breaks("RUN-TOLD", "durable_core.client:told", "a reader that comes back begins at the beginning")
+@breaks(
+    "RUN-TOLD",
+    "durable_core.client._result:told",
+    "a reader that comes back begins at the beginning",
+)
 def _(real: Callable[..., object], *arguments: object, after: int = 0) -> object:
     return real(*arguments)
 
@@ -286,7 +290,7 @@ async def _(real: Real, *arguments: object, **options: object) -> object:
         raise RuntimeError from suspended
 
 
-@breaks("RUN-START", "durable_core.client:start", "a start wakes nobody")
+@breaks("RUN-START", "durable_core.client._start:start", "a start wakes nobody")
 async def _(_real: object, client: Any, workflow: str, value: object = None) -> object:
     return await client.checkpointer.supply(workflow, "input", value)
 
@@ -586,7 +590,7 @@ def _(_real: object, _turn: object) -> None:
 
 @breaks(
     "RUN-DELETE",
-    "durable_core.client:parent_of",
+    "durable_core.client._cancel:parent_of",
     "nobody tells the parent that its child was deleted",
 )
 def _(_real: object, _records: object) -> None:

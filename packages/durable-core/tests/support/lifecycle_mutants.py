@@ -83,12 +83,16 @@ async def _(_real, _durable, _workflow):
     return False
 
 
-@breaks("RUN-ANY-QUEUE", "durable_core.client:_is_bound_to_queue", "only the caller's queue counts")
+@breaks(
+    "RUN-ANY-QUEUE",
+    "durable_core.client._manage:is_bound_to_queue",
+    "only the caller's queue counts",
+)
 def _(_real, _store):
     return False
 
 
-@breaks("RUN-TOLD", "durable_core.client:_exists", "a reader waits for a deleted workflow")
+@breaks("RUN-TOLD", "durable_core.client._result:_exists", "a reader waits for a deleted workflow")
 async def _(_real, _durable, _workflow):
     return True
 

@@ -51,7 +51,9 @@ async def _(real, durable, *arguments):
 
 
 @breaks(
-    "RUN-CHILD-ORPHAN", "durable_core.client:_delete_with_children", "children outlive `delete`"
+    "RUN-CHILD-ORPHAN",
+    "durable_core.client._cancel:_delete_with_children",
+    "children outlive `delete`",
 )
 async def _(real, durable, workflow, records):
     return await durable.delete(workflow)

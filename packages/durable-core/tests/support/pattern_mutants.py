@@ -29,7 +29,7 @@ def _(real, given, what):
     return None if "deadline" in what else real(given, what)
 
 
-@breaks("RUN-START-MANY", "durable_core.client._bulk:as_stored", "only each chunk is checked")
+@breaks("RUN-START-MANY", "durable_core.client._start:as_stored", "only each chunk is checked")
 def _(real, checkpointer, workflow, key, value):
     return value
 

@@ -1,22 +1,171 @@
-"""The client's half of a message: see `durable_core.history.messages` for how it is stored.
+"""Sends messages to a workflow's inbox: `send`, and `ask`, which waits for the reply.
+
+`durable_core.history.messages` has the other half: how a message and its reply are stored.
 
 [RUN-SEND-START] With `start`, one commit starts a workflow that is unknown or has finished, and
     delivers the message. Each run has its own idempotency keys and ids from `child_id`.
+[RUN-ASK] The caller gets the value of the first `run.reply` to its message. A repeat with the same
+    `once` delivers nothing and gets the same reply: also after `Again`, and after the workflow has
+    ended. If the workflow ends or is deleted without replying, `NoReply` is raised.
 """
+
+import asyncio
+import os
+from datetime import timedelta
+from typing import Unpack, overload
 
 from durable_core import keys
 from durable_core._values.subclasses import as_base, as_name
 from durable_core.backend.deprecation import current_store
 from durable_core.client._inbox_limit import check_room_for_message
+from durable_core.client._manage import status
+from durable_core.client._result import monotonic_of, result
 from durable_core.client._start import time_for
-from durable_core.contract import Catalog, Client, Entry
-from durable_core.errors import NotEncodable
-from durable_core.history.messages import NO_START, Envelope, is_envelope, replies_of
+from durable_core.contract import Catalog, Client, Durable, E, Entry, Failed, Finished, T
+from durable_core.errors import Misconfigured, NoReply, NotAsked, NotEncodable, shortened
+from durable_core.history.messages import NO_START, Envelope, is_envelope
 from durable_core.history.signals import is_signal
 from durable_core.history.starts import StartOptions, describe_start, starter_of
+from durable_core.parsing import Parser, check_parser, parsed
+
+_TIMEOUT = timedelta(seconds=30)
+_RECHECK = 2.0  # seconds between two checks for a delete, which no store announces
 
 
-async def deliver(
+async def send(
+    client: Client,
+    workflow: str,
+    message: object,
+    /,
+    *,
+    once: str | None = None,
+    start: object = NO_START,
+    **options: Unpack[StartOptions],
+) -> None:
+    """Adds a message to a workflow's inbox, which it reads with `run.receive`.
+
+    Args:
+        client: A store, or a client from `joined`.
+        workflow: The id of the workflow.
+        message: The message.
+        once: An idempotency key: calls with the same one deliver one message.
+        start: An input. In the same commit, a workflow that is unknown or has finished is started
+            with it. A new run replaces the records and the result of the last one.
+        **options: With `start`, the options of `durable_core.start` except `deadline`.
+
+    Raises:
+        NotAsked: The workflow has failed or, without `start`, is unknown or has finished.
+        NotEncodable: The store's codec cannot encode the message, or it is a dict with a key that
+            marks a signal, such as "durable:signal".
+        TooLarge: The message or the inbox exceeds a size limit.
+
+    Example:
+        ```python
+        await send(store, "chat/1", "Hello", once=message_id)
+        ```
+    """
+    await _deliver(client, workflow, Envelope(message, start), once, options)
+
+
+@overload
+async def ask(
+    durable: Durable[E],
+    workflow: str,
+    message: object,
+    /,
+    *,
+    once: str | None = None,
+    timeout: timedelta = _TIMEOUT,
+    start: object = NO_START,
+    **options: Unpack[StartOptions],
+) -> object: ...
+
+
+@overload
+async def ask(
+    durable: Durable[E],
+    workflow: str,
+    message: object,
+    /,
+    *,
+    returns: Parser[T],
+    once: str | None = None,
+    timeout: timedelta = _TIMEOUT,
+    start: object = NO_START,
+    **options: Unpack[StartOptions],
+) -> T: ...
+
+
+async def ask(
+    durable: Durable[E],
+    workflow: str,
+    message: object,
+    /,
+    *,
+    returns: Parser[object] = object,
+    once: str | None = None,
+    timeout: timedelta = _TIMEOUT,
+    start: object = NO_START,
+    **options: Unpack[StartOptions],
+) -> object:
+    """Sends a message, and waits until the workflow answers it with `run.reply`.
+
+    Args:
+        durable: The store.
+        workflow: The id of the workflow.
+        message: The request, which the workflow reads with `run.receive`.
+        returns: The type or parser of the reply. By default it is returned in its stored form.
+        once: An idempotency key: calls with the same one deliver one message, and get one reply.
+        timeout: How long to wait for the reply.
+        start: An input, to start the workflow unless it is running, as in `send`.
+        **options: With `start`, the options of `durable_core.start` except `deadline`.
+
+    Returns:
+        The reply.
+
+    Raises:
+        NotAsked: The workflow is unknown, has finished or has failed, and nothing was delivered.
+            Or the read that came to the request refused its type, and skipped it.
+        NoReply: It ended, continued as new or was deleted without replying.
+        TimeoutError: No reply arrived in time. The message stays delivered.
+        NotEncodable: The store's codec cannot encode the message.
+        NotParsed: `returns` refuses the reply.
+
+    Example:
+        ```python
+        total = await ask(store, "cart/7", "book", returns=int, once=request_id)
+        ```
+    """
+    workflow = as_name(workflow)
+    once = as_name(once)
+    if not hasattr(durable, "watch"):
+        raise Misconfigured(
+            f"ask() was given {shortened(durable)}, and needs a store: a workflow cannot reply to "
+            "a message in an open transaction"
+        )
+    check_parser(returns)
+    keys.check_once(once)
+    keys.check_duration(timeout, "timeout")
+    envelope = Envelope(message, start, request=once or os.urandom(16).hex())
+    entry = await _deliver(durable, workflow, envelope, once, options)
+    reply = await _wait_for_reply(
+        durable, workflow, envelope.reply_id(workflow, entry.key), timeout
+    )
+    match reply:
+        case Finished({"value": object() as value}):
+            return parsed(workflow, entry.key, returns, value)
+        case Finished({"refused": str(reason)}):
+            raise NotAsked(workflow, state="running", problem=reason)
+        case Finished({"dropped": str(end)}):
+            raise NoReply(workflow, end)
+        case _:
+            raise TimeoutError(
+                f"workflow {workflow!r} has not replied within {timeout}. It keeps the message: "
+                "an ask() that is repeated with the same once= waits for the same reply"
+            )
+
+
+async def _deliver(
     client: Client, workflow: str, envelope: Envelope, once: str | None, options: StartOptions
 ) -> Entry[object]:
     """Adds a message to an inbox, wrapped only if it has to be, and returns its entry."""
@@ -48,11 +197,60 @@ async def deliver(
     return await current_store(client).deliver(workflow, message, once=once, asked=True)
 
 
-async def delete_replies(client: Client, workflow: str) -> None:
-    """Deletes the replies of a workflow, if the store can list them."""
-    if not isinstance(client, Catalog):
-        return
-    prefix = replies_of(workflow)
-    while replies := await current_store(client).workflows(prefix=prefix):
-        for reply in replies:
-            await client.delete(reply.workflow)
+async def _wait_for_reply(
+    durable: Durable[E], workflow: str, reply_id: str, timeout: timedelta
+) -> Finished[object] | Failed | None:
+    """Returns the outcome that holds the reply, or `None` after the timeout."""
+    monotonic = monotonic_of(durable)
+    until = monotonic() + timeout.total_seconds()
+    while (left := until - monotonic()) > 0:
+        wait = timedelta(seconds=min(left, _RECHECK))
+        reply = await _watch(durable, workflow, reply_id, wait)
+        if reply is not None:
+            return reply
+        end = await _end_of(durable, workflow)
+        # it may have replied just before its end
+        if (reply := await durable.result(reply_id)) is not None:
+            return reply
+        if end:
+            raise NoReply(workflow, end)
+    return None
+
+
+async def _watch(
+    durable: Durable[E], workflow: str, reply_id: str, wait: timedelta
+) -> Finished[object] | Failed | None:
+    """Waits for the reply or for the end of the workflow, and returns the reply if it is first."""
+    replied = asyncio.ensure_future(_outcome_within(durable, reply_id, wait))
+    ended = asyncio.ensure_future(_outcome_within(durable, workflow, wait))
+    try:
+        await asyncio.wait((replied, ended), return_when=asyncio.FIRST_COMPLETED)
+    finally:
+        replied.cancel()
+        ended.cancel()
+        await asyncio.wait((replied, ended))
+    if not ended.cancelled():
+        ended.result()  # which raises what went wrong there
+    return None if replied.cancelled() else replied.result()
+
+
+async def _outcome_within(
+    durable: Durable[E], workflow: str, wait: timedelta
+) -> Finished[object] | Failed | None:
+    """Is `result` without parsing, which would drop the notes of a typed value."""
+    if (ended := await durable.result(workflow)) is not None:
+        return ended
+    await durable.watch(workflow, wait)
+    return await durable.result(workflow)
+
+
+async def _end_of(durable: Durable[E], workflow: str) -> str:
+    """Returns how a workflow has ended, or returns "" while it may yet reply."""
+    match await result(durable, workflow):
+        case Finished():
+            return "has finished"
+        case Failed(reason, cancelled):
+            return f"{'was cancelled' if cancelled else 'has failed'} ({reason or 'no reason'})"
+        case None:
+            is_gone = isinstance(durable, Catalog) and await status(durable, workflow) is None
+            return "was deleted" if is_gone else ""

@@ -1,4 +1,6 @@
-"""The client's half of a signal: see `durable_core.history.signals` for how it is stored.
+"""Sends the value that a workflow waits for: `signal` and `answer`.
+
+`durable_core.history.signals` has the other half: how a signal is stored until it is read.
 
 [RUN-SIGNAL] The value is kept until the workflow reads it, also across `Again` and while the
     workflow has failed, and it answers one wait. It never starts a workflow. If the workflow
@@ -11,35 +13,145 @@
     calls, a worker records their keys under `life:asked:`.
 [RUN-SIGNAL-COST] On a store with `Excerpts` the sender of a signal loads no results of steps. A
     wait for a signal does not look at the signals for other keys.
+[RUN-ANSWER] A value that the workflow does not wait for is refused, and nothing changes. So is one
+    of another type than the workflow asks for, as far as the store shows what that is. An answer
+    that may arrive before the wait begins needs `signal`.
 """
 
+from contextlib import suppress
 from typing import cast
 
+from durable_core import keys
 from durable_core._operations.store_calls import as_stored
-from durable_core._values.plain_form import is_dict
+from durable_core._values.notes import without_notes
+from durable_core._values.plain_form import is_dict, plain
+from durable_core._values.redaction import redacted, safe_cause
+from durable_core._values.rounding import would_round
+from durable_core._values.shape_checks import problems
+from durable_core._values.shapes import Shape
+from durable_core._values.subclasses import as_name
+from durable_core._values.wait_types import as_choice, split_type
 from durable_core.backend._excerpts import load_at_least
+from durable_core.backend.deprecation import accepts_former_name, current_store
 from durable_core.client._inbox_limit import check_room_for_signal
+from durable_core.client._manage import status
 from durable_core.codec import first_by_value, is_same_value
-from durable_core.contract import Client, Durable, Entry, Failed, Listed, Recorded
-from durable_core.errors import NotAsked, TooLarge
+from durable_core.contract import Catalog, Client, Durable, Entry, Failed, Listed, Recorded
+from durable_core.errors import NotAsked, NotEncodable, ReservedKey, TooLarge, shortened
 from durable_core.history.signals import Signal, signals_in, texts_of
 from durable_core.keys import LIFE
 
+_MAX_PROBLEMS = 5
 
-def waits_only_for(listed: Listed | None, key: str) -> bool:
+
+async def signal(
+    client: Client, workflow: str, key: str, value: object, /, *, once: str | None = None
+) -> Recorded:
+    """Answers `run.awaiting(key, ...)`, now or whenever the workflow asks.
+
+    This is the call for webhooks. The value is kept until the workflow reads it, also across
+    `Again` and while the workflow has failed. It answers one wait, and never starts a workflow.
+
+    Args:
+        client: A store, or a client from `joined`. That cannot read, so it checks no type and
+            refuses a failed workflow.
+        workflow: The id of the workflow.
+        key: The name of the wait.
+        value: The answer.
+        once: The sender's id of this event. Give it if the workflow uses the same key again after
+            `Again`.
+
+    Returns:
+        The value that came first, under the key or with this `once`. Its `first` is false if that
+        is another value.
+
+    Raises:
+        NotAsked: The workflow is unknown or has finished, or it waits for another type. Nothing was
+            changed.
+        NotEncodable: The store's codec cannot encode the value.
+        TooLarge: The value or the number of unread signals exceeds a size limit.
+
+    Example:
+        ```python
+        await signal(store, "order/42", "paid", True, once=event_id)
+        ```
+    """
+    workflow = as_name(workflow)
+    key = as_name(key)
+    once = as_name(once)
+    client = current_store(client)
+    try:
+        keys.check_open_key(workflow, key)
+    except ReservedKey:
+        if not await accepts_former_name(client, workflow, key):
+            raise
+    keys.check_once(once)
+    listed = await status(client, workflow) if isinstance(client, Catalog) else None
+    _check_answer(listed, key, value)
+    if once is None and _waits_only_for(listed, key):
+        with suppress(NotAsked):  # it has moved on since
+            recorded = await client.arrive(workflow, key, value, asked=True)
+            return first_by_value(client, value, recorded)
+    return await _keep_signal(
+        client, workflow, key, value, once, is_awaited=_waits_for(listed, key)
+    )
+
+
+async def answer(client: Client, workflow: str, key: str, value: object, /) -> Recorded:
+    """Answers a `run.awaiting(key, ...)` for which the workflow is waiting now.
+
+    Use `signal` for an answer that may come before the workflow asks.
+
+    Args:
+        client: A store, or a client from `joined`.
+        workflow: The id of the workflow.
+        key: The name of the wait.
+        value: The answer.
+
+    Returns:
+        The stored answer. Its `first` is false if another value was there before.
+
+    Raises:
+        NotAsked: The workflow does not wait under this key, or waits for another type. The error
+            says what it waits for. Nothing was changed.
+        NotEncodable: The store's codec cannot encode the value.
+        Misconfigured: The store cannot know what the workflow waits for.
+
+    Example:
+        ```python
+        await answer(store, "order/42", "approved", True)
+        ```
+    """
+    workflow = as_name(workflow)
+    key = as_name(key)
+    client = current_store(client)
+    listed = await status(client, workflow) if isinstance(client, Catalog) else None
+    _check_answer(listed, key, value)
+    try:
+        recorded = await client.arrive(workflow, key, value, asked=True)
+    except NotAsked:
+        from durable_core._compat.histories import has_unknown_waits
+
+        if not await has_unknown_waits(client, listed):
+            raise
+        recorded = await client.arrive(workflow, key, value)
+    return first_by_value(client, value, recorded)
+
+
+def _waits_only_for(listed: Listed | None, key: str) -> bool:
     """Returns whether the workflow can neither resume nor continue as new without this answer."""
     if listed is None or listed.state not in ("waiting", "sleeping"):
         return False
     return [(wait.kind, wait.key) for wait in listed.waiting] == [("value", key)]
 
 
-def waits_for(listed: Listed | None, key: str) -> bool:
+def _waits_for(listed: Listed | None, key: str) -> bool:
     """Returns whether the workflow is known to wait for an answer under this key."""
     waits = () if listed is None else listed.waiting
     return any((wait.kind, wait.key) == ("value", key) for wait in waits)
 
 
-async def keep_signal(
+async def _keep_signal(
     client: Client, workflow: str, key: str, value: object, once: str | None, *, is_awaited: bool
 ) -> Recorded:
     """Puts a signal into the inbox, unless it repeats one. Returns the value that comes first.
@@ -116,3 +228,51 @@ def _message_id(*parts: object) -> str:
     import hashlib  # costs more than the rest of the client, and few programs need it
 
     return f"signal:{hashlib.sha256(repr(parts).encode()).hexdigest()}"
+
+
+def _check_answer(listed: Listed | None, key: str, value: object) -> None:
+    """Refuses a value that a wait of the workflow could not read.
+
+    Without a wait under the key, any value passes. [RUN-ANSWER-FIELDS]
+
+    Raises: `NotAsked`, `NotEncodable`.
+    """
+    if listed is None or listed.state in ("finished", "failed"):
+        return
+    for wait in listed.waiting:
+        if (wait.kind, wait.key) != ("value", key):
+            continue
+        plain_types, shape = split_type(wait.type)
+        given = _plain_answer(listed.workflow, key, value)
+        problem = ""
+        if _has_type(given, plain_types):
+            if shape is None and would_round(given) and not _takes_int(given, plain_types):
+                shape = Shape(type="float")
+            found = () if shape is None else problems(shape, given)
+            if not found:
+                continue
+            problem = "; ".join(map(str, found[:_MAX_PROBLEMS]))
+        shown = shortened(value)
+        raise NotAsked(listed.workflow, key, listed.state, (key,), plain_types, shown, problem)
+
+
+def _plain_answer(workflow: str, key: str, value: object) -> object:
+    try:
+        return without_notes(plain(value))
+    except NotEncodable as refused:
+        raise NotEncodable(refused.reason, workflow, key) from None
+    except Exception as refused:  # of a model's serializer
+        reason, cause = redacted(refused, value), safe_cause(refused, value)
+    # outside the handler: the error that was caught may quote the value
+    raise NotEncodable(reason, workflow, key) from cause
+
+
+def _has_type(given: object, wanted: str) -> bool:
+    forms = {"", type(given).__name__, as_choice(given)}
+    if type(given) is int:  # many write 1 for 1.0, and JavaScript always does
+        forms |= {"float", f"{given}.0"}
+    return not forms.isdisjoint(wanted.split("|"))
+
+
+def _takes_int(given: object, wanted: str) -> bool:
+    return not {"", "int", as_choice(given)}.isdisjoint(wanted.split("|"))

@@ -1,19 +1,148 @@
-"""The client's half of a start with options."""
+"""Starts workflows: `start` and `start_many`.
 
-from collections.abc import Sequence
-from datetime import datetime
-from typing import cast
+`durable_core.history.starts` has the other half: how a start and its options are stored.
+
+[RUN-START] It is `arrive` under the key `input`, for which `run.input` waits; `first` is false when
+    the id was started with another one.
+[RUN-START-MANY] It is `start` for each workflow. If an id, an option or, given a store, an input is
+    invalid, none is started.
+"""
+
+from collections.abc import Iterable, Mapping, Sequence
+from datetime import datetime, timedelta
+from typing import Unpack, cast
 
 from durable_core import keys
 from durable_core._log import log
+from durable_core._operations.store_calls import as_stored
+from durable_core._values.subclasses import as_name
 from durable_core.backend.deprecation import current_store
+from durable_core.client._manage import status
 from durable_core.codec import first_by_value
-from durable_core.contract import Client, Durable, Recorded, Start, Starter
+from durable_core.contract import Catalog, Checkpointer, Client, Durable, Recorded, Start, Starter
 from durable_core.errors import Misconfigured, shortened
-from durable_core.history.starts import StartOptions, starter_of
+from durable_core.history.starts import StartOptions, describe_start, pairs_in, starter_of
+from durable_core.history.tags import TagValue
+
+_ZERO = timedelta(0)
+
+_CHUNK = 500  # starts in one call to the store
 
 
-def check_client(client: object, call: str, example: str) -> None:
+async def start(
+    client: Client,
+    workflow: str,
+    value: object = None,
+    /,
+    *,
+    ahead: timedelta = _ZERO,
+    delay: timedelta | datetime | None = None,
+    deadline: timedelta | datetime | None = None,
+    queue: str | None = None,
+    tags: Mapping[str, TagValue] | None = None,
+) -> Recorded:
+    """Starts a workflow, which reads `value` with `run.input`.
+
+    Starting the same id again with the same input changes nothing, so the call is safe to repeat.
+    The workflow keeps the options of its first start. A repeat with `ahead` and no `delay` moves a
+    workflow that waits in the queue ahead, once.
+
+    Args:
+        client: A store, or a client from `joined`.
+        workflow: The id. The part before the first `/` names the workflow function.
+        value: The input.
+        ahead: A priority: the workflow and its children are queued as if they had become due that
+            much earlier.
+        delay: When it begins: an aware `datetime`, or how long after this call.
+        deadline: When it is cancelled: an aware `datetime`, or how long after the delay.
+        queue: The queue whose workers run it. By default, that of `client`.
+        tags: Names and values by which `workflows` finds it. They are not encrypted.
+
+    Returns:
+        The stored input. Its `first` is false if the id was started with another input before.
+
+    Raises:
+        NotEncodable: The store's codec cannot encode the value.
+        Misconfigured: `client` is not a store, or does not support an option.
+
+    Example:
+        ```python
+        await start(store, "order/42", {"item": "book"})
+        ```
+    """
+    workflow = as_name(workflow)
+    _check_client(client, "start", "'order/42', value")
+    if ahead == _ZERO and delay is None and deadline is None and queue is None and tags is None:
+        written = await current_store(client).arrive(workflow, keys.INPUT, value, ahead=ahead)
+    else:
+        options = StartOptions(ahead=ahead, delay=delay, deadline=deadline, queue=queue, tags=tags)
+        described = describe_start(workflow, value, options, now=await time_for(client, options))
+        must_move = bool(ahead) and delay is None and await _may_be_queued(client, workflow)
+        (written,) = await _write_starts(client, [described], options)
+        if must_move:
+            await client.arrive(workflow, keys.INPUT, value, ahead=ahead)
+    return _compare_input(client, workflow, value, written)
+
+
+async def _may_be_queued(client: Client, workflow: str) -> bool:
+    """Returns whether a workflow may wait in a queue, where `start_many` leaves it. [STA-ONCE]"""
+    if not isinstance(client, Starter):  # its starts are `arrive`, which moves the workflow
+        return False
+    if not isinstance(client, Catalog):  # a joined client cannot read
+        return True
+    listed = await status(client, workflow)
+    return listed is not None and listed.state in ("due", "retrying")
+
+
+async def start_many(
+    client: Client,
+    inputs: Mapping[str, object] | Iterable[tuple[str, object]],
+    /,
+    **options: Unpack[StartOptions],
+) -> list[Recorded]:
+    """Starts many workflows, with far fewer commits than a loop around `start`.
+
+    They are not one transaction. If the call is interrupted, repeat it. To move a workflow that
+    exists ahead, use `start`.
+
+    Args:
+        client: A store, or a client from `joined`.
+        inputs: The input of each workflow by its id, or pairs of id and input.
+        **options: Those of `start`, which apply to each workflow.
+
+    Returns:
+        The stored input of each, in order, as `start` returns it.
+
+    Raises:
+        NotEncodable: The store's codec cannot encode an input.
+        TooLarge: An input exceeds the size limit.
+        Misconfigured: `client` is not a store, or does not support an option.
+
+    Example:
+        ```python
+        await start_many(store, {f"invoice/{customer}": customer for customer in customers})
+        ```
+    """
+    _check_client(client, "start_many", "{'order/42': value}")
+    now = await time_for(client, options)
+    starts = [
+        describe_start(workflow, value, options, now=now) for workflow, value in pairs_in(inputs)
+    ]
+    # a `Starter` checks one chunk itself, and a joined client need not show its codec
+    is_one_call = len(starts) <= _CHUNK and hasattr(client, "start_many")
+    checkpointer = current_store(cast("Checkpointer", getattr(client, "checkpointer", client)))
+    if not is_one_call and hasattr(checkpointer, "roundtrip"):
+        for one in starts:
+            as_stored(checkpointer, one.workflow, keys.INPUT, one.value)
+    recorded: list[Recorded] = []
+    for first in range(0, len(starts), _CHUNK):
+        chunk = starts[first : first + _CHUNK]
+        for one, written in zip(chunk, await _write_starts(client, chunk, options), strict=True):
+            recorded.append(_compare_input(client, one.workflow, one.value, written))
+    return recorded
+
+
+def _check_client(client: object, call: str, example: str) -> None:
     """Refuses a first argument that is not a store."""
     if not hasattr(client, "arrive"):
         raise Misconfigured(
@@ -28,7 +157,7 @@ async def time_for(client: Client, options: StartOptions) -> datetime | None:
     return await current_store(cast("Durable", client)).scheduler.now()
 
 
-async def write_starts(
+async def _write_starts(
     client: Client, starts: Sequence[Start], options: StartOptions
 ) -> Sequence[Recorded]:
     """Starts workflows that share their options. Any store can do that if `ahead` is all."""
@@ -41,7 +170,7 @@ async def write_starts(
     ]
 
 
-def compare_input(client: Client, workflow: str, value: object, written: Recorded) -> Recorded:
+def _compare_input(client: Client, workflow: str, value: object, written: Recorded) -> Recorded:
     """Returns the stored input, and logs if it differs from the given one."""
     recorded = first_by_value(client, value, written)
     if not recorded.first:

@@ -1,0 +1,134 @@
+"""Stops workflows: `cancel`, which lets them clean up, and `delete`.
+
+`durable_core.history._cancellation` has the other half: how a cancellation is stored.
+`durable_core._engine.cancellation` delivers it to the workflow function.
+
+[RUN-CANCEL] From then on no step function and no wait begins, and running calls finish. When no
+    branch can proceed, one call raises `Cancelled`. It is the same call on every pass, even if its
+    answer has come since. What that branch does next runs as usual. If the function lets the
+    exception propagate, the workflow ends as cancelled, and `result` reports that. If it returns,
+    the workflow has finished. A running pass checks for a cancellation at its next call, if it has
+    not checked for a twentieth of its lease duration. An `at_most_once` step whose outcome is
+    unknown raises `OutcomeUnknown` instead.
+[RUN-CANCEL-FAILED] A failed workflow is retried so that it receives the cancellation, and so are
+    its failed children. A workflow function that fails because a call has failed, or returned a
+    value that it cannot parse, receives the cancellation at that call. One that fails in another
+    way before it receives the cancellation ends as cancelled without cleanup, which is logged, and
+    its children are cancelled. If the function does not read all recorded results, it first gets
+    five attempts, because another version of the code may be able to. Only a cleanup that fails
+    leaves a failed workflow.
+[RUN-DELETE] A workflow that waits for the result of this one, because it started it, receives
+    `StepFailed`, with the kind "Deleted". `store.delete` alone does not notify it.
+"""
+
+from collections.abc import Mapping
+from typing import cast
+
+from durable_core import keys
+from durable_core._operations.family import PARENT_DELETED, cancel_children_of
+from durable_core._operations.store_calls import send_to_engine
+from durable_core._values.subclasses import as_name
+from durable_core.backend.deprecation import current_store
+from durable_core.backend.drivers import check_not_joined
+from durable_core.client._manage import revive
+from durable_core.contract import Catalog, Client, Durable, E, Reviver, WorkflowLocks
+from durable_core.history import RecordedFailure, parent_of
+from durable_core.history.messages import replies_of
+
+_OF_CHILDREN = (keys.STARTING, keys.CHILD)
+
+
+async def cancel(client: Client, workflow: str, reason: str = "", /) -> None:
+    """Requests the cancellation of a workflow.
+
+    Running steps finish, and no new one begins. One call of the workflow then raises `Cancelled`,
+    so that it can clean up. If it lets the exception propagate, `result` returns a `Failed` whose
+    `cancelled` is true. This also works on a failed workflow.
+
+    Args:
+        client: A store, or a client from `joined`.
+        workflow: The id of the workflow.
+        reason: For `Cancelled.reason` and the result. The first one counts.
+
+    Raises:
+        NotAsked: The workflow is unknown or has finished.
+        Misconfigured: It has failed in another queue, and the store cannot revive it from this one.
+
+    Example:
+        ```python
+        await cancel(store, "order/42", "the customer withdrew")
+        ```
+    """
+    workflow = as_name(workflow)
+    await current_store(client).arrive(workflow, keys.CANCEL, reason, asked=True)
+    if isinstance(client, Reviver):
+        await client.revive(workflow)
+    elif hasattr(client, "scheduler"):
+        # a joined client without `revive` can only leave the request
+        await revive(cast("Durable", client), workflow)
+
+
+async def delete(durable: Durable[E], workflow: str, /) -> int:
+    """Stops a workflow immediately and deletes its records. To let it clean up, use `cancel`.
+
+    A parent that waits for the workflow gets `StepFailed` with the kind "Deleted", and the children
+    of the workflow are cancelled. The store's own `delete` method does neither.
+
+    Args:
+        durable: The store.
+        workflow: The id of the workflow.
+
+    Returns:
+        How many records it had.
+
+    Example:
+        ```python
+        await delete(store, "order/42")
+        ```
+    """
+    workflow = as_name(workflow)
+    check_not_joined(durable, "delete")
+    records = await durable.checkpointer.load(workflow)
+    parent = parent_of(records)
+    has_family = parent is not None or any(key.startswith(_OF_CHILDREN) for key in records)
+    if has_family and isinstance(durable, WorkflowLocks):
+        await durable.refuse_callers_lock(workflow)
+    if parent is not None:
+        gone = RecordedFailure("Deleted", f"somebody deleted {workflow!r}").as_record()
+        await send_to_engine(current_store(durable), parent, keys.ENDED + workflow, gone)
+    if keys.OUTCOME in records:
+        count = await durable.delete(workflow)
+    else:
+        count = await _delete_with_children(current_store(durable), workflow, records)
+    await _delete_replies(durable, workflow)
+    return count
+
+
+async def _delete_with_children(
+    durable: Durable[E], workflow: str, records: Mapping[str, object]
+) -> int:
+    """Deletes an unfinished workflow, and cancels its children. [RUN-CHILD-ORPHAN]
+
+    The children come first, so that an interrupted call can be repeated. A note keeps the workflow
+    from acting on their ends meanwhile. [RUN-CHILD-DELETED]
+    """
+    if any(key.startswith(_OF_CHILDREN) for key in records):
+        await durable.checkpointer.supply(workflow, keys.DELETING, None)
+    await cancel_children_of(durable, workflow, records, PARENT_DELETED)
+    newer = await durable.checkpointer.load(workflow, skip=len(records))
+    count = await durable.delete(workflow)
+    if count and (keys.DELETING in records or keys.DELETING in newer):
+        count -= 1
+    if any(key.startswith(_OF_CHILDREN) for key in newer):
+        await cancel_children_of(durable, workflow, {**records, **newer}, PARENT_DELETED)
+    return count
+
+
+async def _delete_replies(client: Client, workflow: str) -> None:
+    """Deletes the replies of a workflow, if the store can list them."""
+    if not isinstance(client, Catalog):
+        return
+    prefix = replies_of(workflow)
+    while replies := await current_store(client).workflows(prefix=prefix):
+        for reply in replies:
+            await client.delete(reply.workflow)

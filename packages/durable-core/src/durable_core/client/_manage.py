@@ -1,0 +1,141 @@
+"""Finds workflows, and retries failed ones: `status`, `workflows` and `revive`.
+
+[RUN-ANY-QUEUE] `result`, `told` and `revive` agree with `status`, whatever queue the caller's store
+    has. With a store that cannot revive in another queue, `revive` raises an error that names the
+    queue.
+"""
+
+from collections.abc import Mapping, Sequence
+from typing import cast
+
+from durable_core import keys
+from durable_core._operations.store_calls import revive_failed
+from durable_core._values.subclasses import as_name
+from durable_core.backend.deprecation import current_store
+from durable_core.contract import Catalog, Durable, E, Listed, Locator, State
+from durable_core.errors import Misconfigured
+from durable_core.history.sealing import Sealer
+from durable_core.history.tags import TagValue, tags_as_text, tags_in
+
+
+async def status(store: Catalog, workflow: str, /) -> Listed | None:
+    """Returns a workflow's state, what it waits for, who runs it, and why it last failed.
+
+    Args:
+        store: The store.
+        workflow: The id of the workflow.
+
+    Returns:
+        The workflow's row in the catalog, or `None` if it is unknown.
+
+    Example:
+        ```python
+        listed = await status(store, "order/42")
+        if listed is not None:
+            print(listed.state, listed.waiting)
+        ```
+    """
+    workflow = as_name(workflow)
+    keys.check_workflow(workflow)
+    found = await current_store(store).workflows(prefix=workflow, limit=1)
+    listed = found[0] if found and found[0].workflow == workflow else None
+    if listed is not None and listed.other_queue and isinstance(store, Locator):
+        listed = await store.locate(workflow)
+    return Sealer.of(store).reveal(listed)
+
+
+async def workflows(
+    store: Catalog,
+    /,
+    *,
+    tags: Mapping[str, TagValue] | None = None,
+    prefix: str = "",
+    contains: str = "",
+    state: State | None = None,
+    after: str | None = None,
+    limit: int = 100,
+) -> Sequence[Listed]:
+    """Returns a page of the workflows that match every filter.
+
+    Args:
+        store: The store.
+        tags: Tags that a workflow must have, with exactly these values. The search uses an index.
+        prefix: A prefix of its id.
+        contains: A substring of its id. The search may read every id.
+        state: Its state, such as "failed".
+        after: The last id of the previous page.
+        limit: The size of a page.
+
+    Raises:
+        Misconfigured: The store has no catalog, or has no tags and `tags` or `contains` is given.
+
+    Example:
+        ```python
+        for listed in await workflows(store, tags={"customer": 42}):
+            print(listed.workflow, listed.state)
+        ```
+    """
+    prefix = as_name(prefix)
+    contains = as_name(contains)
+    after = as_name(after)
+    texts = None if tags is None else tags_as_text("", tags)
+    if texts or contains != "":
+        page = await tags_in(store).workflows(
+            prefix=prefix, state=state, after=after, limit=limit, tags=texts, contains=contains
+        )
+    elif not hasattr(store, "workflows"):
+        raise Misconfigured(
+            f"{type(store).__name__} cannot list workflows: that needs a store with the protocol "
+            "durable_core.contract.Catalog"
+        )
+    else:
+        catalog = current_store(store)
+        page = await catalog.workflows(prefix=prefix, state=state, after=after, limit=limit)
+    sealer = Sealer.of(store)
+    return [sealer.reveal(listed) for listed in page]
+
+
+async def revive(durable: Durable[E], workflow: str, /) -> bool:
+    """Retries a failed workflow, once you have fixed the cause.
+
+    It keeps its records, and resumes from there.
+
+    Args:
+        durable: The store.
+        workflow: The id of the workflow.
+
+    Returns:
+        Whether the workflow had failed.
+
+    Raises:
+        Misconfigured: It has failed in another queue, and the store cannot revive it from this one.
+
+    Example:
+        ```python
+        await revive(store, "order/42")
+        ```
+    """
+    workflow = as_name(workflow)
+    if await revive_failed(durable, workflow):
+        return True
+    if (found := await find_failed_elsewhere(durable, workflow)) is not None:
+        queue = found.other_queue
+        raise Misconfigured(
+            f"workflow {workflow!r} has failed in the queue {queue!r}: use a store opened with "
+            f"queue={queue!r}"
+        )
+    return False
+
+
+def is_bound_to_queue(store: object) -> bool:
+    """Returns whether only the store's catalog can show a failure in another queue."""
+    return not hasattr(store, "revive") and isinstance(store, Catalog)
+
+
+async def find_failed_elsewhere(store: object, workflow: str) -> Listed | None:
+    if not is_bound_to_queue(store):
+        return None
+    found = await status(cast("Catalog", store), workflow)  # as `is_bound_to_queue` checked
+    if found is not None and found.state == "failed" and found.other_queue:
+        return found
+    return None

@@ -1,0 +1,99 @@
+"""Opens a store by its URL, or joins a transaction of the application: `open` and `joined`."""
+
+from collections.abc import Callable
+from contextlib import AbstractAsyncContextManager
+from typing import Protocol, cast
+
+from durable_core._operations.size_limits import with_limits
+from durable_core.backend import urls
+from durable_core.backend.sizes import SizeLimits
+from durable_core.contract import Catalog, Client, Durable, E
+from durable_core.errors import Misconfigured
+
+ENTRY_POINTS = urls.ENTRY_POINTS
+
+
+class Store(Durable, Catalog, Protocol):
+    """A store that was opened by its URL: it runs workflows and has a catalog of them."""
+
+
+def open(url: urls.StoreUrl, /, **options: object) -> AbstractAsyncContextManager[Store]:
+    """Opens the store for a URL.
+
+    Args:
+        url: For example `sqlite:///shop.db`, `postgresql://…` or `redis://…`, or the path of an
+            SQLite file. `durable_core.backend.urls.normalize` lists the spellings.
+        **options: `queue`, `lease`, `codec`, `limits` (a `SizeLimits`), and the store's own
+            options.
+
+    Returns:
+        A context manager that yields the store, and closes it afterwards.
+
+    Raises:
+        Misconfigured: No installed package has a store for the URL. The error names the one to
+            install.
+
+    Example:
+        ```python
+        async with open("sqlite:///shop.db") as store:
+            await start(store, "order/42")
+        ```
+    """
+    url = urls.normalize(url)
+    # costs as much as all else here, and most programs never call it
+    from importlib.metadata import entry_points
+
+    scheme = url.partition("://")[0].lower()
+    points = entry_points(group=ENTRY_POINTS, name=scheme)
+    if not points and scheme == "unix":  # redis-py's spelling of a socket
+        points = entry_points(group=ENTRY_POINTS, name="redis")
+    found = {point.value: point for point in points}
+    if not found:
+        if scheme in urls.STORES:
+            what = f"install durable-{urls.STORES[scheme]} from the repository, not from PyPI"
+        else:
+            what = f"the known schemes are {', '.join(urls.STORES)}"
+        raise Misconfigured(f"no store for {scheme}:// is installed: {what}")
+    if len(found) > 1:
+        raise Misconfigured(
+            f"several stores are installed for {scheme}://: {', '.join(sorted(found))}; open one "
+            "by its own name"
+        )
+    opener: Callable[..., AbstractAsyncContextManager[Store]] = next(iter(found.values())).load()
+    limits = cast("SizeLimits | None", options.pop("limits", None))  # `set_limits` checks it
+    opening = opener(url, **options)
+    return opening if limits is None else with_limits(opening, limits)
+
+
+def joined(durable: Durable[E], connection: object, /) -> Client:
+    """Returns a client that writes in your open transaction.
+
+    Your rows and the start of their workflow are then one commit. Make the client's calls the last
+    ones before that commit.
+
+    Args:
+        durable: The store.
+        connection: To the store's database: a session or connection of SQLAlchemy, or a connection
+            of psycopg, psycopg2, asyncpg, sqlite3 or aiosqlite.
+
+    Returns:
+        A client for `start`, `start_many`, `answer`, `signal`, `send` and `cancel`.
+
+    Raises:
+        Misconfigured: The store cannot join a transaction, as on Redis.
+
+    Example:
+        ```python
+        async with connection.transaction():
+            await connection.execute("INSERT INTO orders (id) VALUES (42)")
+            await start(joined(store, connection), "order/42")
+        ```
+    """
+    # it takes a connection of the store's own type
+    join: Callable[[object], Client] | None = getattr(durable, "joined", None)
+    if join is None:
+        name = type(durable).__name__
+        raise Misconfigured(
+            f"{name} cannot write in a transaction of yours: start the workflow after your commit"
+        )
+    return join(connection)

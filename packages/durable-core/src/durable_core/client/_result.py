@@ -1,0 +1,223 @@
+"""Waits for what a workflow produces: its outcome with `result`, and its stream with `told`.
+
+[RUN-TOLD] Every entry after that number is delivered once, in order, no matter why the reader asks
+    again. It ends when the workflow has an outcome or has failed, and everything was read. A
+    workflow that is yet to be started is waited for. If it is deleted after the reader has seen it,
+    or the reader continues after a number, the reading ends within seconds.
+"""
+
+import asyncio
+import time
+from collections.abc import AsyncGenerator, Callable, Iterable
+from datetime import timedelta
+from typing import overload
+from weakref import WeakSet
+
+from durable_core import keys
+from durable_core._log import log
+from durable_core._operations.store_calls import streams_of
+from durable_core._values.subclasses import as_name
+from durable_core.backend._excerpts import load_at_least
+from durable_core.backend.deprecation import current_store
+from durable_core.client._manage import find_failed_elsewhere, is_bound_to_queue, status
+from durable_core.client._watching import Watcher, existence_check, watching
+from durable_core.contract import Catalog, Durable, E, Failed, Finished, Published, T
+from durable_core.history import read_outcome
+from durable_core.history.sealing import Sealer
+from durable_core.parsing import Parser, check_parser, parsed
+
+_ZERO = timedelta(0)
+_MINUTE = timedelta(minutes=1)
+_RECHECK = 2.0  # seconds between two checks for what a store does not announce
+_FEW_READERS = 50  # of streams; each further group of this size adds `_RECHECK` to their interval
+_SLOWEST = 30  # times `_RECHECK`
+_readers: WeakSet[object] = WeakSet()  # a task of each open `told` in this process
+
+
+@overload
+async def result(
+    durable: Durable[E], workflow: str, /, *, wait: timedelta = _ZERO
+) -> Finished[object] | Failed | None: ...
+
+
+@overload
+async def result(
+    durable: Durable[E], workflow: str, parse: Parser[T], /, *, wait: timedelta = _ZERO
+) -> Finished[T] | Failed | None: ...
+
+
+async def result(
+    durable: Durable[E],
+    workflow: str,
+    parse: Parser[object] = object,
+    /,
+    *,
+    wait: timedelta = _ZERO,
+) -> Finished[object] | Failed | None:
+    """Returns how a workflow ended, and optionally waits for that.
+
+    If the workflow has already failed when the wait begins, the log says how to retry it.
+
+    Args:
+        durable: The store.
+        workflow: The id of the workflow.
+        parse: The type of the result, or a function that parses it. By default the result is
+            returned in its stored form.
+        wait: The maximum time to wait for the workflow to end.
+
+    Returns:
+        `Finished` with the result, `Failed` if the workflow failed permanently or was cancelled, or
+        `None` if it has not ended or is unknown. `status` has the details.
+
+    Raises:
+        NotParsed: `parse` refuses the result.
+
+    Example:
+        ```python
+        match await result(store, "order/42", Receipt, wait=timedelta(seconds=10)):
+            case Finished(receipt):
+                print(receipt)
+            case Failed(reason):
+                print("failed:", reason)
+        ```
+    """
+    workflow = as_name(workflow)
+    keys.check_workflow(workflow)
+    check_parser(parse)
+    with watching(durable, workflow, keys.check_wait(wait)) as watcher:
+        return await _wait_for_result(durable, watcher, workflow, parse, wait)
+
+
+async def _wait_for_result(
+    durable: Durable[E], watcher: Watcher, workflow: str, parse: Parser[object], wait: timedelta
+) -> Finished[object] | Failed | None:
+    monotonic = monotonic_of(durable)
+    until = monotonic() + keys.check_wait(wait).total_seconds()
+    is_bound = is_bound_to_queue(durable)
+    has_waited = False
+    while True:
+        ended = await watcher.result(workflow)
+        if ended is None and is_bound:
+            ended = await _failure_elsewhere(durable, workflow)
+        if isinstance(ended, Failed) and wait and not has_waited:
+            log.warning(
+                "%s had failed before, and does not run again until revive(store, %r)",
+                workflow,
+                workflow,
+            )
+        if isinstance(ended, Finished):
+            ended = await _interpret_outcome(durable, workflow, ended)
+        if isinstance(ended, Finished):
+            return Finished(parsed(workflow, keys.OUTCOME, parse, ended.value))
+        left = until - monotonic()
+        if ended is not None or left <= 0:
+            return Sealer.of(durable).reveal(ended)
+        has_waited = True
+        if is_bound:
+            left = min(left, _RECHECK)
+        await watcher.watch(workflow, timedelta(seconds=left))
+
+
+async def _failure_elsewhere(durable: Durable[E], workflow: str) -> Failed | None:
+    """Returns a failure in another queue that the store's `result` lacks. [RUN-ANY-QUEUE]"""
+    failed = await find_failed_elsewhere(durable, workflow)
+    return None if failed is None else Failed(failed.reason or "")
+
+
+async def _interpret_outcome(
+    durable: Durable[E], workflow: str, stored: Finished[object]
+) -> Finished[object] | Failed:
+    """Returns what a stored outcome means.
+
+    In data format 1 a workflow could return the value that marks a cancellation.
+    """
+    ended = read_outcome(stored.value)
+    if isinstance(ended, Failed):
+        from durable_core._compat.histories import has_former_outcome
+
+        checkpointer = current_store(durable.checkpointer)
+        marks = (keys.FORMAT, keys.OUTCOME, keys.CANCEL)
+        if has_former_outcome(checkpointer, await load_at_least(checkpointer, workflow, marks)):
+            return stored
+    return ended
+
+
+def monotonic_of(store: object) -> Callable[[], float]:
+    """Returns the store's monotonic clock, which a test can move, or else the system's."""
+    clock: Callable[[], float] = getattr(store, "monotonic", time.monotonic)
+    return clock
+
+
+async def told(
+    durable: Durable[E], workflow: str, /, *, after: int = 0
+) -> AsyncGenerator[Published[object]]:
+    """Subscribes to what a workflow publishes with `tell`, until the workflow ends or is deleted.
+
+    A workflow that has not been started yet is waited for. A deletion is noticed within two
+    seconds. With many readers in one process it takes longer, up to a minute.
+
+    Args:
+        durable: The store.
+        workflow: The id of the workflow.
+        after: The number of the last entry that you have. Reading resumes with the next one.
+
+    Yields:
+        Each entry once, in order.
+
+    Raises:
+        Misconfigured: The store has no streams.
+
+    Example:
+        ```python
+        async for entry in told(store, "chat/1"):
+            print(entry.number, entry.value)
+        ```
+    """
+    workflow = as_name(workflow)
+    store = streams_of(durable.checkpointer)
+    was_seen = after > 0 or await _exists(durable, workflow)
+    ending = asyncio.ensure_future(result(durable, workflow, object, wait=keys.MAX_DURATION))
+    _readers.add(ending)
+    ending.add_done_callback(_readers.discard)
+    try:
+        while True:
+            has_ended = ending.done()
+            wait = _ZERO if has_ended else _MINUTE
+            reading = asyncio.ensure_future(store.published(workflow, after=after, wait=wait))
+            try:
+                awaited = (reading,) if has_ended else (reading, ending)
+                while not await _wait_for_any(awaited):
+                    exists = await _exists(durable, workflow)  # no store announces a delete
+                    if was_seen and not exists:
+                        return
+                    was_seen = exists
+                entries = reading.result() if reading.done() else ()
+            finally:
+                reading.cancel()
+            for entry in entries:
+                yield entry
+                after = entry.number
+                was_seen = True
+            if has_ended and not entries:
+                ending.result()  # which raises what went wrong there
+                return
+    finally:
+        ending.cancel()
+
+
+async def _wait_for_any(tasks: Iterable[asyncio.Task[object]]) -> bool:
+    """Returns whether one of the tasks has ended before the next periodic check is due."""
+    # Many readers check less often, so that together they cost no more than a few.
+    interval = _RECHECK * min(len(_readers) // _FEW_READERS + 1, _SLOWEST)
+    # All readers check at the same moments, so that a store can answer them together.
+    left = interval - asyncio.get_running_loop().time() % interval
+    done, _ = await asyncio.wait(tasks, timeout=left, return_when=asyncio.FIRST_COMPLETED)
+    return bool(done)
+
+
+async def _exists(durable: Durable[E], workflow: str) -> bool:
+    if (exists := existence_check(durable)) is not None:
+        return await exists(workflow)
+    if isinstance(durable, Catalog):
+        return await status(durable, workflow) is not None
+    return bool(await durable.checkpointer.load(workflow))
