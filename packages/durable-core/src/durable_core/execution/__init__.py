@@ -1,4 +1,11 @@
-"""Runs single passes of a workflow: for test tools, and applications with their own queue."""
+"""Runs single passes of a workflow: for test tools, and applications with their own queue.
+
+| module | job |
+| --- | --- |
+| `replay_check` | checks a workflow function against a real history |
+| `limits` | the interface of a step's `limit=` |
+| `transactional` | for ORMs: steps whose writes commit with their record |
+"""
 
 import time
 from collections.abc import Awaitable, Callable, Iterable, Mapping

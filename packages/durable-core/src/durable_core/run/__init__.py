@@ -1,4 +1,13 @@
-"""`Run`: the API through which a workflow runs steps, waits and reads the clock."""
+"""`Run`: the API through which a workflow runs steps, waits and reads the clock.
+
+Its methods hand each call to `durable_core._engine`. What a workflow calls without its `Run`:
+
+| module | job |
+| --- | --- |
+| `current` | `current_run`, for libraries that are not given the `Run` |
+| `caching` | `never_cache`, and the settings of the worker's cache |
+| `_progress`, `_uncommitted` | `checkpoint`, `last_checkpoint` and `raise_if_cancelled` in a step |
+"""
 
 from __future__ import annotations
 

@@ -1,11 +1,18 @@
 """The worker: takes workflows that are due, runs them, and acknowledges each pass to the store.
 
-[RUN-WORK-BESIDE] When the worker ends because of an error, the block is cancelled, and the error is
-    raised in its place.
-[RUN-SERVE] Each workflow function serves the ids that begin with its name, as in `order/42`; a
-    single one also serves every id without a slash, such as a UUID. What begins with another name
-    is left alone: it may belong to another program. Ctrl+C ends the program without a traceback.
-    The options are those of `open`.
+`Worker` and `serve` are here. A *turn* is one delivery of a workflow to this worker.
+
+| module | job |
+| --- | --- |
+| `_loop`, `_startup`, `_signals`, `_drain` | takes turns, from the start to the shutdown |
+| `_turn`, `_lease` | runs one turn, and renews it |
+| `_routing` | finds the function for an id |
+| `_decisions`, `_finalization` | what follows a pass: a retry, a wait or the end |
+| `_parent`, `_next_run`, `_timing` | a child's end, unread messages, delays and deadlines |
+| `_cache` | keeps waiting workflows in memory |
+| `_crash_loops`, `_overrun`, `_outage` | crashing workflows, overlong steps, an unavailable store |
+| `_reporting`, `_running_steps`, `_sealing` | what the log, the observer and operators see |
+| `_settings` | the configuration, as these modules see it |
 """
 
 import asyncio
@@ -168,7 +175,7 @@ class Worker(Generic[E]):
                 print(await result(store, "order/42", wait=timedelta(seconds=10)))
             ```
         """
-        errors: Sequence[BaseException] = ()
+        errors: Sequence[BaseException] = ()  # [RUN-WORK-BESIDE]
         try:
             async with asyncio.TaskGroup() as group:
                 group.create_task(self.run(bodies))
@@ -262,7 +269,7 @@ async def serve(
                 "order, refund)`"
             )
         names = by_name(functions)
-        if len(functions) == 1:
+        if len(functions) == 1:  # [RUN-SERVE]
             names = {**names, "": functions[0]}
     try:
         opening = open(url, **options)

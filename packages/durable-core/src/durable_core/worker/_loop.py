@@ -12,6 +12,8 @@
 [RUN-WORK-THREADS] A plain `def` step begins when it has a thread; a function that is cancelled
     before then never runs. When a step's `timeout` cannot stop it, the log says so while it still
     runs.
+[RUN-WORK-BESIDE] When the worker ends because of an error, the block is cancelled, and the error is
+    raised in its place.
 """
 
 import asyncio

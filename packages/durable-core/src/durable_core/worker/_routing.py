@@ -5,6 +5,10 @@
     then that reason stays. It is redelivered after a moment, later after a minute, and as soon as a
     new worker that has the function has capacity. If its last worker died, it is only requeued, and
     only the log says why: so its count of crashes is kept.
+[RUN-SERVE] Each workflow function serves the ids that begin with its name, as in `order/42`; a
+    single one also serves every id without a slash, such as a UUID. What begins with another name
+    is left alone: it may belong to another program. Ctrl+C ends the program without a traceback.
+    The options are those of `open`.
 """
 
 from collections.abc import Callable, Mapping
