@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import ast
+import importlib
 import subprocess
 import sys
 from pathlib import Path
+from unittest import mock
 
 import pytest
 
@@ -24,20 +27,22 @@ def loaded(program: str) -> set[str]:
     return set(answer.stdout.split())
 
 
-def loaded_alone(module: str) -> set[str]:
-    """Give what a module loads by itself, without the package's own `__init__`."""
-    folder = Path(durable_core.__file__).parent
-    stub = (
-        "import sys, types; package = types.ModuleType('durable_core'); package.__path__ = "
-        f"[{str(folder)!r}]"
-    )
-    return loaded(f"{stub}; sys.modules['durable_core'] = package; import durable_core.{module}")
+def test_the_contract_loads_nothing_else_of_core() -> None:
+    modules = loaded("import durable_core.contract")
+    assert {name for name in modules if name.startswith("durable")} == {
+        "durable_core",
+        "durable_core.contract",
+    }
 
 
 @pytest.mark.parametrize("module", ["contract", "errors", "codec", "keys", "parsing"])
 def test_the_contract_and_its_helpers_load_no_asyncio(module: str) -> None:
     """A store's own modules and a parser can be used where there is no event loop."""
-    assert "asyncio" not in loaded_alone(module)
+    assert "asyncio" not in loaded(f"import durable_core.{module}")
+
+
+def test_a_program_that_only_starts_workflows_loads_no_engine() -> None:
+    assert "durable_core._engine" not in loaded("from durable_core import open, result, start")
 
 
 def test_the_inner_ring_does_not_load_the_outer_one() -> None:
@@ -66,7 +71,69 @@ def test_the_library_needs_nothing_but_the_standard_library(module: str) -> None
             "-I",
             "-S",
             "-c",
-            f"import sys; sys.path.append({source!r}); import {module}",
+            f"import sys; sys.path.append({source!r}); from {module} import *",
         ],
         check=True,
     )
+
+
+def test_every_name_is_listed_before_its_first_use_and_kept_after_it() -> None:
+    loaded(
+        "import durable_core as core; "
+        "assert set(core.__all__) <= set(dir(core)); "
+        "assert 'start' not in vars(core); "
+        "from durable_core import *; "
+        "assert set(core.__all__) <= set(globals()); "
+        "assert vars(core)['start'] is start"
+    )
+
+
+def test_type_checkers_see_the_objects_that_a_program_gets() -> None:
+    source = ast.parse(Path(durable_core.__file__).read_text())
+    for_checkers = next(node for node in source.body if isinstance(node, ast.If))
+    seen = {
+        alias.name: getattr(importlib.import_module(line.module), alias.name)
+        for line in for_checkers.body
+        for alias in line.names
+    }
+    assert seen == {name: getattr(durable_core, name) for name in durable_core.__all__}
+
+
+def test_an_unknown_name_is_an_attribute_error() -> None:
+    with pytest.raises(AttributeError, match="module 'durable_core' has no attribute 'strat'"):
+        _ = durable_core.strat
+
+
+def test_a_name_that_is_first_used_under_a_patch_is_the_real_one_afterwards(monkeypatch) -> None:
+    real = durable_core.start
+    monkeypatch.delitem(vars(durable_core), "start")
+    with mock.patch("durable_core.client.start") as replacement:
+        assert durable_core.start is replacement
+    assert durable_core.start is real
+
+
+IN_THREADS = """
+import sys, threading
+from concurrent.futures import ThreadPoolExecutor
+
+import durable_core
+
+statements = sys.argv[1:]
+together = threading.Barrier(len(statements))
+
+def run(statement):
+    together.wait()
+    exec(statement, {})
+
+sys.setswitchinterval(1e-5)
+with ThreadPoolExecutor(len(statements)) as threads:
+    list(threads.map(run, statements))
+"""
+
+
+def test_threads_may_import_at_once() -> None:
+    names = "start signal Run Worker tell resume checkpoint set_limits Retry keys urls urls"
+    statements = [f"from durable_core import {name}" for name in names.split()]
+    statements += 2 * ["from durable_core.starting import StartOptions"]
+    statements += ["from durable_core.execution.replay_check import replay"]
+    subprocess.run([sys.executable, "-c", IN_THREADS, *statements], check=True, timeout=120)

@@ -1,73 +1,92 @@
 """Durable execution without a server: the API for workflows and their applications.
 
-Everything else is imported by module: `durable_core.contract` and `.errors` (the whole of both),
-`.events`, `.execution`.
+The common names are here. Each is imported when it is first used, so a web handler that only starts
+workflows loads no engine, and a store loads no client.
+
+The modules, each of which imports only those above it:
+
+| module | job |
+| --- | --- |
+| `contract`, `errors`, `keys` | the specification of a store |
+| `_log`, `events` | the logger, and the events that an observer receives |
+| `_values/` | typed values on their way into a store and back |
+| `backend/` | helpers for those who write a store |
+| `codec`, `parsing` | serialization and deserialization |
+| `history/` | how starts, signals, retries, cancellations and the rest are stored |
+| `_operations/` | operations on a store that the client, the engine and the worker share |
+| `client/` | what applications call: `start`, `signal`, `cancel`, `result` |
+| `_engine/` | runs one pass of a workflow |
+| `run/` | what workflows and their steps call: `Run`, `checkpoint` |
+| `execution/` | single passes, for tools and integrations |
+| `worker/` | `Worker` and `serve` |
+
+`_compat/`, `answer_types`, `caching`, `current` and `home` serve programs for earlier releases.
 """
 
 import os
 from importlib import import_module
 from typing import TYPE_CHECKING
 
-from durable_core._engine.streams import tell
-from durable_core._operations.size_limits import set_limits
-from durable_core.backend.deprecation import former_names
-from durable_core.backend.sizes import SizeLimits
-from durable_core.client import (
-    Store,
-    answer,
-    ask,
-    cancel,
-    delete,
-    joined,
-    open,
-    result,
-    revive,
-    send,
-    signal,
-    start,
-    status,
-    told,
-)
-from durable_core.client._bulk import start_many, workflows
-from durable_core.codec import JsonCodec
-from durable_core.contract import (
-    Catalog,
-    Checkpointer,
-    Client,
-    Durable,
-    Entry,
-    Failed,
-    Finished,
-    Listed,
-    Recorded,
-    Scheduler,
-)
-from durable_core.errors import (
-    Cancelled,
-    Contended,
-    DurableError,
-    EffectTorn,
-    Fenced,
-    GiveUp,
-    NoReply,
-    NotAsked,
-    NotEncodable,
-    NotParsed,
-    OutcomeUnknown,
-    StepFailed,
-    Suspended,
-    Swallowed,
-    TooLarge,
-)
-from durable_core.parsing import optional
-
 if TYPE_CHECKING:
+    from durable_core._engine.retry import Retry
+    from durable_core._engine.streams import tell
     from durable_core._engine.threads import in_thread
+    from durable_core._operations.size_limits import set_limits
+    from durable_core.backend.sizes import SizeLimits
+    from durable_core.client import (
+        Store,
+        answer,
+        ask,
+        cancel,
+        delete,
+        joined,
+        open,
+        result,
+        revive,
+        send,
+        signal,
+        start,
+        start_many,
+        status,
+        told,
+        workflows,
+    )
+    from durable_core.codec import JsonCodec
+    from durable_core.contract import (
+        Catalog,
+        Checkpointer,
+        Client,
+        Durable,
+        Entry,
+        Failed,
+        Finished,
+        Listed,
+        Recorded,
+        Scheduler,
+    )
+    from durable_core.errors import (
+        Cancelled,
+        Contended,
+        DurableError,
+        EffectTorn,
+        Fenced,
+        GiveUp,
+        NoReply,
+        NotAsked,
+        NotEncodable,
+        NotParsed,
+        OutcomeUnknown,
+        StepFailed,
+        Suspended,
+        Swallowed,
+        TooLarge,
+    )
     from durable_core.execution import Blocked, Completed, Outcome, Sleeping, resume
+    from durable_core.parsing import optional
     from durable_core.run import Again, Run
     from durable_core.run._progress import checkpoint, last_checkpoint, raise_if_cancelled
     from durable_core.run.caching import WorkflowCache
-    from durable_core.worker import Retry, Worker, serve
+    from durable_core.worker import Worker, serve
 
 # What a workflow is written with, and what runs it
 __all__ = ["Again", "JsonCodec", "Retry", "Run", "Worker", "in_thread", "optional", "serve", "tell"]
@@ -113,34 +132,66 @@ __all__ += ["SizeLimits", "TooLarge", "set_limits"]
 # What a store is
 __all__ += ["Catalog", "Checkpointer", "Client", "Durable", "Scheduler", "Store"]
 
-_ENGINE = {
-    "Again": "run",
-    "Run": "run",
-    "in_thread": "_engine.threads",
-    "Retry": "_engine.retry",
-    "Worker": "worker",
-    "WorkflowCache": "run.caching",
-    "serve": "worker",
+# The names of `__all__`, by the module that has them
+_NAMES = {
+    "_engine.retry": "Retry",
+    "_engine.streams": "tell",
+    "_engine.threads": "in_thread",
+    "_operations.size_limits": "set_limits",
+    "backend.sizes": "SizeLimits",
+    "client": (
+        "Store answer ask cancel delete joined open result revive send signal start start_many "
+        "status told workflows"
+    ),
+    "codec": "JsonCodec",
+    "contract": (
+        "Catalog Checkpointer Client Durable Entry Failed Finished Listed Recorded Scheduler"
+    ),
+    "errors": (
+        "Cancelled Contended DurableError EffectTorn Fenced GiveUp NoReply NotAsked "
+        "NotEncodable NotParsed OutcomeUnknown StepFailed Suspended Swallowed TooLarge"
+    ),
+    "execution": "Blocked Completed Outcome Sleeping resume",
+    "parsing": "optional",
+    "run": "Again Run",
+    "run._progress": "checkpoint last_checkpoint raise_if_cancelled",
+    "run.caching": "WorkflowCache",
+    "worker": "Worker serve",
 }
-_ENGINE.update(
-    dict.fromkeys(("Blocked", "Completed", "Outcome", "Sleeping", "resume"), "execution")
-)
-_ENGINE.update(
-    dict.fromkeys(("checkpoint", "last_checkpoint", "raise_if_cancelled"), "run._progress")
-)
+_MODULE_OF = {name: module for module, names in _NAMES.items() for name in names.split()}
+
+# Modules that are attributes without an import of their own
+_CURRENT = "backend client codec contract errors events execution history keys parsing run worker"
+_MOVED = "asking bulk deprecation messages sealing signalling sizes starting tagging urls"
+_MODULES = {*_CURRENT.split(), *_MOVED.split()}
 
 _DEPRECATED = ("dict_of", "fork", "list_of", "moment", "nothing")
-# deprecated modules, such as `memory`
+# the former paths of modules, such as `memory` and `urls`
 __path__.append(os.path.join(os.path.dirname(__file__), "_compat", "modules"))
 
 
 def _load(name: str) -> object:
-    """Loads the engine on demand: a web handler that only starts workflows does not need it."""
+    """Imports an attribute at its first use.
+
+    It has no lock of its own, which could deadlock with the locks of the import system.
+    """
+    if name in _MODULE_OF:
+        found: object = getattr(import_module(f"{__name__}.{_MODULE_OF[name]}"), name)
+        # anything else may be a test's replacement, which must not outlive its patch
+        if str(getattr(found, "__module__", "")).startswith(__name__):
+            globals()[name] = found
+        return found
+    if name in _MODULES or name == "outcome":  # which is deprecated, and so not in `dir()`
+        return import_module(f"{__name__}.{name}")
     if name in _DEPRECATED:
+        from durable_core.backend.deprecation import former_names
+
         return former_names(__name__, "durable_core._compat.names")(name)
-    if name not in _ENGINE:
-        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    return getattr(import_module(f"{__name__}.{_ENGINE[name]}"), name)
+    raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+
+
+def __dir__() -> list[str]:
+    return sorted({*globals(), *__all__, *_MODULES})
 
 
 if not TYPE_CHECKING:  # or type checkers would accept any name
