@@ -35,7 +35,7 @@ def test_every_clause_of_the_engine_has_a_test() -> None:
     """Its docstring begins with the clause's id."""
     shown = set[str]()
     for path in (
-        *ROOT.glob("packages/durable-core/tests/test_*.py"),
+        *ROOT.glob("packages/durable-core/tests/**/test_*.py"),
         *ROOT.glob("packages/durable-flow/tests/**/test_*.py"),
     ):
         for node in ast.parse(path.read_text()).body:

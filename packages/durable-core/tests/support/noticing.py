@@ -25,13 +25,16 @@ def _is_quick(item: pytest.Item) -> bool:
 
 
 def by_clause(request: pytest.FixtureRequest, *others: Path) -> Mapping[str, Sequence[pytest.Item]]:
-    """Find the quick tests of each clause, beside the module that asks and in others: their
-    docstring begins with its id.
+    """Find the quick tests of each clause, in and below the folder of the module that asks, and in
+    others: their docstring begins with its id.
     """
     found: defaultdict[str, list[pytest.Item]] = defaultdict(list)
     folder = request.node.parent
     assert isinstance(folder, pytest.Collector)
-    for path in (*sorted(request.path.parent.glob("test_*.py")), *others):
+    for path in (
+        *sorted(request.path.parent.rglob("test_*.py"), key=lambda one: one.name),
+        *others,
+    ):
         module = pytest.Module.from_parent(folder, path=path)  # pyright: ignore[reportUnknownMemberType]
         for item in request.session.genitems(module) if path != request.path else ():
             if isinstance(item, pytest.Function) and _is_quick(item):
