@@ -126,13 +126,14 @@ def checksum(file: Path) -> str:
 def migrations(tree: Path) -> dict[str, str]:
     """Returns the checksum of each migration file, by its path in the tree.
 
-    The scripts of the Citus layout are none: they are applied again after every migration.
+    The scripts of the Citus layout are none: they are applied again after every migration. Nor
+    is `current.sql`, which is generated from the migrations.
     """
     files = sorted(tree.glob("packages/*/src/**/*.sql"))
     return {
         file.relative_to(tree).as_posix(): checksum(file)
         for file in files
-        if file.parent.name != "citus"
+        if file.parent.name != "citus" and file.name != "current.sql"
     }
 
 

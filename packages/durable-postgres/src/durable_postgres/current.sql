@@ -1,0 +1,2066 @@
+-- The current schema of durable-postgres, for reading: each table, view and function once, as the
+-- last migration leaves it. On Citus, the files in citus/ replace some of these functions.
+--
+-- Generated from migrations/ by `python -m conformance.repository.postgres_schema`. Do not edit it,
+-- and do not apply it: it has the marks of the migrations, such as @schema@, and records no
+-- version. `python -m durable_postgres schema` prints the SQL to apply.
+
+-- ============================================================================================================ Introductions of the migrations
+
+-- (from 0001_tables.sql)
+-- The tables of durable-postgres. Where this is a template, @schema@ is the quoted name of the schema that they live in, and @lock@ the
+-- number that the locks of workflows begin from. A table marked `partitions` may be partitioned by hash of the workflow.
+
+-- (from 0002_functions.sql)
+-- The operations, as functions: under READ COMMITTED each statement in a function sees what was committed before it, also what was committed
+-- while the function waited for a lock. A plain statement would not. A function that changes gets a new name, so that two releases can run side
+-- by side. A function marked @owner@ runs with the rights of its owner, so the role of an application needs no right to change tables.
+--
+-- Locks are taken in this order everywhere: rows of the queue, the lock of the workflow, its claim, its records. The lock of a workflow is
+-- held for one short transaction of the store. A transaction of the application's (`joined`) does not take it to add records, since the server
+-- keeps each such lock in memory until the commit. It relies on row locks instead: only one transaction can write the next position, and a
+-- transaction that deletes records waits for all that hold a shared lock on the first record.
+--
+-- Functions that every pass calls write `unused := f()`, since an assignment costs the server less than `PERFORM f()`.
+--
+-- SQLSTATEs of ours: DU001 another isolation than READ COMMITTED, DU002 fenced, DU003 the effect ended its transaction, DU004 somebody else
+-- recorded it, DU006 a message is unread.
+
+-- (from 0003_starts_tags_queues.sql)
+-- Options of a start, tags, and paused queues. No existing table changes, so this waits for no transaction and reads no row.
+--
+-- Some functions of 0002 are replaced under their names, with the same arguments and results. So the programs of the release before also
+-- respect a paused queue and a priority, and delete a workflow's tags with it. The rules at the top of 0002 hold here too.
+
+-- (from 0004_wait_lists.sql)
+-- The wait lists of limits. A list has the name of the first slot that a call names, and that name's lock. The slots of a call are a JSON list
+-- of objects with name, step, most and keep.
+
+-- (from 0005_portable_functions.sql)
+-- The remaining functions of 0002, written so that they also run on tables that Citus has distributed. What they do is unchanged, and described
+-- there. Every later function of one workflow keeps the same rules, and is listed in citus/functions.sql:
+--
+-- - It takes the workflow's lock through `workflow_lock_v1` or `workflow_try_lock_v1`.
+-- - Each statement names the workflow by a variable, in every table that it reads.
+-- - An UPDATE or a DELETE has no clock and adds no interval to a column: a variable holds the result.
+-- - VALUES has no subquery, and WITH changes no rows.
+-- - A statement that reads a table calls no function of the store.
+
+-- (from 0006_withdrawals.sql)
+-- Lets a workflow leave a wait list before its turn. Workers that do not know this function use the lists as before.
+
+-- (from 0007_hints_statistics_queue_pages.sql)
+-- Hints that name their queues, statistics that follow a burst, and the page of one queue. Workers that do not know these functions work as before.
+
+-- ===================================================================================================================================== Tables
+
+-- (from 0001_tables.sql)
+CREATE TABLE @schema@.workflow_schema (
+    version integer PRIMARY KEY,
+    oldest integer NOT NULL DEFAULT 1
+);
+COMMENT ON TABLE @schema@.workflow_schema IS 'The migrations of durable-postgres that were applied here.';
+COMMENT ON COLUMN @schema@.workflow_schema.oldest IS 'Code that was written for this version of the schema still works on it.';
+
+-- (from 0001_tables.sql)
+-- The position is counted for each workflow, and not by a sequence: a reader can go on from the last one it saw, the index holds writers of
+-- one workflow apart, and nothing is lost when a database is moved without its sequences. [CKP-LOAD-SKIP] [CKP-LOAD-PREFIX]
+CREATE TABLE @schema@.workflow_checkpoint (
+    workflow text COLLATE "C" NOT NULL,
+    key text COLLATE "C" NOT NULL,
+    value text COLLATE "C" NOT NULL,
+    position integer NOT NULL,
+    at timestamptz NOT NULL,
+    token bigint,
+    took interval,
+    worker text,
+    once text COLLATE "C",
+    PRIMARY KEY (workflow, position),
+    UNIQUE (workflow, key)
+) /* partitions */;
+ALTER TABLE @schema@.workflow_checkpoint ALTER COLUMN value SET STORAGE EXTERNAL;  -- to compress a value takes longer than to write it
+CREATE UNIQUE INDEX workflow_checkpoint_once ON @schema@.workflow_checkpoint (workflow, once) WHERE once IS NOT NULL;
+-- `position > 0` is always true. Only queries for the outcomes of many workflows include it, so only they can use this index. Otherwise, while
+-- there are few outcomes, the planner would scan the whole index to find a single one, and keep that plan when there are many.
+CREATE INDEX workflow_checkpoint_outcome ON @schema@.workflow_checkpoint (at, workflow) WHERE key = 'outcome:' AND position > 0;
+COMMENT ON TABLE @schema@.workflow_checkpoint IS 'What each workflow has recorded: its input, results of steps, messages, its outcome.';
+COMMENT ON COLUMN @schema@.workflow_checkpoint.position IS 'The place among the records of this workflow: 1, 2, 3 and so on, without a gap.';
+COMMENT ON COLUMN @schema@.workflow_checkpoint.key IS 'The name of the step, or a reserved name such as input, outcome: or inbox:0…1.';
+COMMENT ON COLUMN @schema@.workflow_checkpoint.value IS 'What the codec gave: by default JSON, so that value::jsonb reads it.';
+COMMENT ON COLUMN @schema@.workflow_checkpoint.at IS 'When it was written.';
+COMMENT ON COLUMN @schema@.workflow_checkpoint.token IS 'The token of the pass that wrote it. NULL: it came from outside.';
+COMMENT ON COLUMN @schema@.workflow_checkpoint.took IS 'How long the effect ran that gave the value.';
+COMMENT ON COLUMN @schema@.workflow_checkpoint.worker IS 'The worker that wrote it.';
+COMMENT ON COLUMN @schema@.workflow_checkpoint.once IS 'The id that the sender of a message gave it, so that a repeat adds nothing.';
+
+-- (from 0001_tables.sql)
+-- Without this table, a search for waiting workflows would read all finished ones too. Most workflows never get a row: they have a wakeup until
+-- they finish. A workflow that runs again keeps its row until it ends or sleeps for long, which is cheaper than deleting and inserting it.
+-- [CAT-LIST] [CAT-COUNTS]
+CREATE TABLE @schema@.workflow_waiting (
+    workflow text COLLATE "C" PRIMARY KEY
+) /* partitions */ WITH (autovacuum_vacuum_scale_factor = 0.02, autovacuum_vacuum_threshold = 1000);
+COMMENT ON TABLE @schema@.workflow_waiting IS 'The workflows that have waited without a wakeup, and have not finished. For those that wait now see workflow_overview.';
+
+-- (from 0001_tables.sql)
+CREATE TABLE @schema@.workflow_sent (
+    workflow text COLLATE "C" NOT NULL,
+    once text COLLATE "C" NOT NULL,
+    key text COLLATE "C" NOT NULL,
+    at timestamptz NOT NULL,
+    PRIMARY KEY (workflow, once)
+) /* partitions */;
+COMMENT ON TABLE @schema@.workflow_sent IS 'Messages that went (at) when their workflow began again. For a day a repeat by the sender (once) adds nothing, and gives the old key. With an empty once: the last key that the inbox had then.';
+
+-- (from 0001_tables.sql)
+-- The numbers of a stream begin at the clock in microseconds and count up. So they are above those of an earlier workflow of the same id,
+-- without a memory of it. [STR-PUBLISH-RISING]
+CREATE TABLE @schema@.workflow_stream (
+    workflow text COLLATE "C" NOT NULL,
+    number bigint NOT NULL,
+    at timestamptz NOT NULL,
+    step text NOT NULL,
+    token bigint NOT NULL,
+    value text NOT NULL,
+    PRIMARY KEY (workflow, number)
+) /* partitions */;
+ALTER TABLE @schema@.workflow_stream ALTER COLUMN value SET STORAGE EXTERNAL;
+COMMENT ON TABLE @schema@.workflow_stream IS 'What workflows tell while they run, apart from their records: number, time (at) and value, and the step that told it.';
+COMMENT ON COLUMN @schema@.workflow_stream.token IS 'The token of the pass that told it: a step that is tried again tells it again, with another one.';
+
+-- (from 0001_tables.sql)
+-- No column that a sign of life changes is indexed, and pages keep room: so a sign of life touches no index.
+CREATE TABLE @schema@.workflow_claim (
+    workflow text COLLATE "C" PRIMARY KEY,
+    token bigint NOT NULL,
+    held boolean NOT NULL,
+    moved timestamptz NOT NULL,  -- next to `held`: the write-ahead log also stores the bytes between two changed columns
+    until timestamptz NOT NULL,
+    alive interval NOT NULL,
+    seen timestamptz NOT NULL,
+    wanted boolean NOT NULL,
+    worker text,
+    waiting jsonb,
+    queue text COLLATE "C",
+    reason text,
+    trace text,
+    failed timestamptz
+) /* partitions */ WITH (fillfactor = 70, autovacuum_vacuum_scale_factor = 0.02, autovacuum_vacuum_threshold = 1000);
+CREATE INDEX workflow_claim_failed ON @schema@.workflow_claim (workflow) WHERE reason IS NOT NULL;
+COMMENT ON TABLE @schema@.workflow_claim IS 'Who may write the records of each workflow, and how its last pass ended.';
+COMMENT ON COLUMN @schema@.workflow_claim.token IS 'The last one that was granted. It only rises, and whoever has an older one can write no more.';
+COMMENT ON COLUMN @schema@.workflow_claim.held IS 'Whether a pass holds it: until seen + alive, or until its budget ends, whichever comes first.';
+COMMENT ON COLUMN @schema@.workflow_claim.until IS 'The end of the budget.';
+COMMENT ON COLUMN @schema@.workflow_claim.alive IS 'How long a sign of life counts.';
+COMMENT ON COLUMN @schema@.workflow_claim.seen IS 'The last sign of life.';
+COMMENT ON COLUMN @schema@.workflow_claim.wanted IS 'Whether a worker wanted the workflow meanwhile, and is to be told when it is free.';
+COMMENT ON COLUMN @schema@.workflow_claim.moved IS 'When the last pass began or, if it has ended, when that was.';
+COMMENT ON COLUMN @schema@.workflow_claim.worker IS 'The worker that the claim was granted to.';
+COMMENT ON COLUMN @schema@.workflow_claim.waiting IS 'What the last pass waited for when it ended.';
+COMMENT ON COLUMN @schema@.workflow_claim.queue IS 'The queue where the workflow paused last, if it ever did: there it is woken.';
+COMMENT ON COLUMN @schema@.workflow_claim.reason IS 'Why the last pass failed, if it did; trace is the traceback, and failed is when.';
+
+-- (from 0001_tables.sql)
+-- A row is in one of three indexes: it waits to run, it is held, or it has failed. So a search for due rows reads no others. [DUR-BEGIN-ALL]
+-- [SCH-NEXT-DEEP]
+CREATE TABLE @schema@.workflow_queue (
+    workflow text COLLATE "C" NOT NULL,
+    queue text COLLATE "C" NOT NULL,
+    due timestamptz NOT NULL,
+    attempt bigint NOT NULL,
+    lapses bigint NOT NULL,
+    newer boolean NOT NULL,
+    look timestamptz,
+    receipt bigint,
+    seen timestamptz,
+    lease interval,
+    reason text,
+    PRIMARY KEY (workflow, queue)
+) /* partitions */ WITH (fillfactor = 70, autovacuum_vacuum_scale_factor = 0.02, autovacuum_vacuum_threshold = 1000);
+CREATE INDEX workflow_queue_due ON @schema@.workflow_queue (queue, due) WHERE look IS NULL AND reason IS NULL;
+CREATE INDEX workflow_queue_look ON @schema@.workflow_queue (queue, look) WHERE look IS NOT NULL;
+CREATE INDEX workflow_queue_failed ON @schema@.workflow_queue (workflow) WHERE reason IS NOT NULL;
+COMMENT ON TABLE @schema@.workflow_queue IS 'The workflows that are to run: now, later, or again when their worker has died. Also those given up.';
+COMMENT ON COLUMN @schema@.workflow_queue.due IS 'When it may run. Of one that has failed: when that happened.';
+COMMENT ON COLUMN @schema@.workflow_queue.attempt IS 'Which attempt the next pass is.';
+COMMENT ON COLUMN @schema@.workflow_queue.lapses IS 'How many passes in a row gave no more sign of life.';
+COMMENT ON COLUMN @schema@.workflow_queue.newer IS 'Whether something came since it was taken: then it runs once more.';
+COMMENT ON COLUMN @schema@.workflow_queue.look IS 'Set while somebody holds the workflow: when to look whether he still does.';
+COMMENT ON COLUMN @schema@.workflow_queue.receipt IS 'Set while it is taken: the number by which the taker answers.';
+COMMENT ON COLUMN @schema@.workflow_queue.seen IS 'The last sign of life of the taker. It counts for lease.';
+COMMENT ON COLUMN @schema@.workflow_queue.reason IS 'Set when it has failed: why. It does not run until somebody revives it.';
+
+-- (from 0001_tables.sql)
+-- While an effect runs its transaction has a row here that refers to nothing, so that every commit fails. [CKP-TRANSACT-OWN]
+-- Why not a cursor WITH HOLD that raises, which costs less: an effect could close that, and then commit.
+CREATE TABLE @schema@.workflow_guard (
+    id bigint PRIMARY KEY CHECK (id > 0),
+    never integer NOT NULL DEFAULT -1 REFERENCES @schema@.workflow_schema DEFERRABLE INITIALLY DEFERRED
+) WITH (autovacuum_vacuum_scale_factor = 0.02, autovacuum_vacuum_threshold = 1000);
+COMMENT ON TABLE @schema@.workflow_guard IS 'Always empty, but for transactions that are open: it keeps an effect from committing by itself.';
+
+-- (from 0001_tables.sql)
+CREATE TABLE @schema@.workflow_worker (
+    worker text COLLATE "C" PRIMARY KEY,
+    at timestamptz NOT NULL
+);
+COMMENT ON TABLE @schema@.workflow_worker IS 'When (at) each worker last asked for work, to the minute.';
+
+-- (from 0001_tables.sql)
+CREATE TABLE @schema@.workflow_place (
+    name text COLLATE "C" NOT NULL,
+    workflow text COLLATE "C" NOT NULL,
+    token bigint NOT NULL,
+    step text COLLATE "C" NOT NULL,
+    until timestamptz,
+    PRIMARY KEY (name, workflow, token, step)
+);
+COMMENT ON TABLE @schema@.workflow_place IS 'The places that are taken under each name: by which step of which pass (token). See workflow_places.';
+COMMENT ON COLUMN @schema@.workflow_place.until IS 'When it ends. NULL: when the pass with this token no longer holds the workflow.';
+
+-- (from 0003_starts_tags_queues.sql)
+CREATE TABLE @schema@.workflow_tag (
+    workflow text COLLATE "C" NOT NULL,
+    name text COLLATE "C" NOT NULL,
+    value text COLLATE "C" NOT NULL,
+    PRIMARY KEY (workflow, name)
+) /* partitions */;
+CREATE INDEX workflow_tag_value ON @schema@.workflow_tag (name, value, workflow);
+COMMENT ON TABLE @schema@.workflow_tag IS 'The tags of each workflow: name and value, as plain text.';
+
+-- (from 0003_starts_tags_queues.sql)
+CREATE TABLE @schema@.workflow_priority (
+    workflow text COLLATE "C" PRIMARY KEY,
+    ahead interval NOT NULL,
+    queue text COLLATE "C",
+    due timestamptz
+) /* partitions */;
+CREATE INDEX workflow_priority_due ON @schema@.workflow_priority (queue, due) WHERE due IS NOT NULL;
+COMMENT ON TABLE @schema@.workflow_priority IS 'The workflows that were started with a priority: each wakeup is queued as if it had come earlier (ahead).';
+COMMENT ON COLUMN @schema@.workflow_priority.due IS 'The time of a wakeup that is still to be moved ahead, once it is due.';
+
+-- (from 0003_starts_tags_queues.sql)
+CREATE TABLE @schema@.workflow_paused (
+    queue text COLLATE "C" PRIMARY KEY
+);
+COMMENT ON TABLE @schema@.workflow_paused IS 'The queues that are paused: no worker gets their workflows.';
+
+-- (from 0003_starts_tags_queues.sql)
+CREATE TABLE @schema@.workflow_asked (
+    queue text COLLATE "C" PRIMARY KEY,
+    at timestamptz NOT NULL
+);
+COMMENT ON TABLE @schema@.workflow_asked IS 'When (at) a worker last asked each queue for work, to the minute.';
+
+-- (from 0004_wait_lists.sql)
+CREATE TABLE @schema@.workflow_waiter (
+    name text COLLATE "C" NOT NULL,
+    ticket bigint NOT NULL,
+    workflow text COLLATE "C" NOT NULL,
+    queue text COLLATE "C" NOT NULL,
+    since timestamptz NOT NULL,
+    asks timestamptz,
+    PRIMARY KEY (name, ticket),
+    UNIQUE (name, workflow)
+) WITH (autovacuum_vacuum_scale_factor = 0.02, autovacuum_vacuum_threshold = 1000);
+COMMENT ON TABLE @schema@.workflow_waiter IS 'The workflows that wait for a slot under each name, in the order of their tickets, and since when.';
+COMMENT ON COLUMN @schema@.workflow_waiter.asks IS 'When it will ask again. NULL: when it is woken.';
+-- A list is mostly empty when it is analyzed, and then the planner takes any index that has the name to look for a ticket. So only the primary
+-- key has it as a column. For the same reason a list is read in the order of that key, and never sorted.
+ALTER TABLE @schema@.workflow_waiter DROP CONSTRAINT workflow_waiter_name_workflow_key;
+CREATE UNIQUE INDEX workflow_waiter_workflow ON @schema@.workflow_waiter (workflow, (name || ''));
+
+-- ====================================================================================================================================== Views
+
+-- (from 0001_tables.sql)
+CREATE VIEW @schema@.workflow_places AS
+SELECT p.name, p.workflow, p.token, p.step, coalesce(p.until, (
+    SELECT least(c.seen + c.alive, c.until) FROM @schema@.workflow_claim c WHERE c.workflow = p.workflow AND c.token = p.token AND c.held
+), '-infinity') AS ends
+FROM @schema@.workflow_place p;
+COMMENT ON VIEW @schema@.workflow_places IS 'Which step of which pass (token) has a place under which name, and when it ends if nothing more is heard. Some may have ended already.';
+
+-- (from 0001_tables.sql)
+-- One row for each workflow. Each state is a part of its own, so that `WHERE state = 'failed'` reads nothing but those, and columns that are
+-- not asked for cost nothing. A workflow that is in two queues shows the worse of the two. [CAT-LIST]
+CREATE VIEW @schema@.workflow_overview AS
+WITH held AS NOT MATERIALIZED (
+    SELECT c.workflow, c.worker, least(c.seen + c.alive, c.until) AS until
+    FROM @schema@.workflow_claim c WHERE c.held AND now() < least(c.seen + c.alive, c.until)
+), outcome AS NOT MATERIALIZED (
+    SELECT p.workflow FROM @schema@.workflow_checkpoint p WHERE p.key = 'outcome:'
+), queued AS NOT MATERIALIZED (
+    SELECT q.*, h.workflow IS NOT NULL OR coalesce(now() < q.seen + q.lease, false) AS running
+    FROM @schema@.workflow_queue q LEFT JOIN held h ON h.workflow = q.workflow
+    WHERE NOT EXISTS (SELECT FROM outcome o WHERE o.workflow = q.workflow) AND NOT EXISTS (
+        SELECT FROM @schema@.workflow_queue o
+        WHERE o.workflow = q.workflow AND o.queue <> q.queue AND (o.reason IS NULL, o.queue) < (q.reason IS NULL, q.queue))
+)
+SELECT w.workflow, w.state,
+    coalesce(w.queue, (SELECT c.queue FROM @schema@.workflow_claim c WHERE c.workflow = w.workflow)) AS queue, w.due, w.attempt,
+    (SELECT p.position FROM @schema@.workflow_checkpoint p WHERE p.workflow = w.workflow ORDER BY p.position DESC LIMIT 1) AS records,
+    (SELECT p.at FROM @schema@.workflow_checkpoint p WHERE p.workflow = w.workflow AND p.position = 1) AS first,
+    (SELECT p.at FROM @schema@.workflow_checkpoint p WHERE p.workflow = w.workflow ORDER BY p.position DESC LIMIT 1) AS last,
+    (SELECT h.until FROM held h WHERE h.workflow = w.workflow) AS held_until,
+    (SELECT h.worker FROM held h WHERE h.workflow = w.workflow) AS worker,
+    (SELECT c.waiting FROM @schema@.workflow_claim c WHERE c.workflow = w.workflow) AS waiting,
+    coalesce(w.reason, (SELECT c.reason FROM @schema@.workflow_claim c WHERE c.workflow = w.workflow)) AS reason,
+    coalesce(w.failed_at, (SELECT c.failed FROM @schema@.workflow_claim c WHERE c.workflow = w.workflow)) AS failed_at,
+    (SELECT c.moved FROM @schema@.workflow_claim c WHERE c.workflow = w.workflow) AS moved
+FROM (
+    SELECT o.workflow, 'finished' AS state, NULL AS queue, NULL::timestamptz AS due, NULL::bigint AS attempt,
+        NULL AS reason, NULL::timestamptz AS failed_at FROM outcome o
+    UNION ALL
+    SELECT q.workflow, 'failed', q.queue, NULL, q.attempt, q.reason, q.due FROM queued q WHERE q.reason IS NOT NULL
+    UNION ALL
+    SELECT q.workflow, 'running', q.queue, q.due, q.attempt, NULL, NULL FROM queued q WHERE q.reason IS NULL AND q.running
+    UNION ALL
+    SELECT h.workflow, 'running', NULL, NULL, NULL, NULL, NULL FROM held h
+    WHERE NOT EXISTS (SELECT FROM @schema@.workflow_queue q WHERE q.workflow = h.workflow)
+        AND NOT EXISTS (SELECT FROM outcome o WHERE o.workflow = h.workflow)
+    UNION ALL
+    SELECT q.workflow, 'due', q.queue, q.due, q.attempt, NULL, NULL
+    FROM queued q WHERE q.reason IS NULL AND NOT q.running AND q.due <= now()
+    UNION ALL
+    SELECT q.workflow, 'retrying', q.queue, q.due, q.attempt, NULL, NULL
+    FROM queued q WHERE q.reason IS NULL AND NOT q.running AND q.due > now()
+        AND EXISTS (SELECT FROM @schema@.workflow_claim c WHERE c.workflow = q.workflow AND c.reason IS NOT NULL)
+    UNION ALL
+    SELECT q.workflow, 'sleeping', q.queue, q.due, q.attempt, NULL, NULL
+    FROM queued q WHERE q.reason IS NULL AND NOT q.running AND q.due > now()
+        AND NOT EXISTS (SELECT FROM @schema@.workflow_claim c WHERE c.workflow = q.workflow AND c.reason IS NOT NULL)
+    UNION ALL
+    SELECT x.workflow, 'waiting', NULL, NULL, NULL, NULL, NULL FROM @schema@.workflow_waiting x
+    WHERE NOT EXISTS (SELECT FROM @schema@.workflow_queue q WHERE q.workflow = x.workflow)
+        AND NOT EXISTS (SELECT FROM held h WHERE h.workflow = x.workflow)
+) AS w;
+COMMENT ON VIEW @schema@.workflow_overview IS 'For operators: every workflow, its state, who holds it, what it waits for and why it failed last.';
+COMMENT ON COLUMN @schema@.workflow_overview.state IS 'running, due, retrying, sleeping, waiting, failed or finished.';
+COMMENT ON COLUMN @schema@.workflow_overview.due IS 'When it may run next.';
+COMMENT ON COLUMN @schema@.workflow_overview.attempt IS 'Which attempt the current or next pass is.';
+COMMENT ON COLUMN @schema@.workflow_overview.records IS 'How many records it has.';
+COMMENT ON COLUMN @schema@.workflow_overview.first IS 'When its first record was written.';
+COMMENT ON COLUMN @schema@.workflow_overview.last IS 'When its last record was written.';
+COMMENT ON COLUMN @schema@.workflow_overview.held_until IS 'When its worker loses it, unless that gives a sign of life.';
+COMMENT ON COLUMN @schema@.workflow_overview.worker IS 'The worker that holds it now.';
+COMMENT ON COLUMN @schema@.workflow_overview.waiting IS 'What it waits for: a list of kind, key, time and type.';
+COMMENT ON COLUMN @schema@.workflow_overview.reason IS 'Why its last pass failed, if it did.';
+COMMENT ON COLUMN @schema@.workflow_overview.failed_at IS 'When that pass failed.';
+COMMENT ON COLUMN @schema@.workflow_overview.moved IS 'When its last pass began or, if that has ended, when it ended.';
+
+-- (from 0001_tables.sql)
+-- How many workflows are in each state that has some, as the overview shows them. Here each wakeup is looked at once. [CAT-COUNTS]
+-- (replaced in 0007_hints_statistics_queue_pages.sql)
+-- As in 0001, with a grouping in place of joins: the planner cannot know how many workflows are held or have failed by now, and would compare
+-- each of them with each wakeup. Of two wakeups, the first in the order of the array counts. [CAT-COUNTS]
+CREATE VIEW @schema@.workflow_counts AS
+SELECT w.state, count(*) AS workflows FROM (
+    SELECT workflow, CASE WHEN (min(wakeup))[3] = 'failed' THEN 'failed' WHEN bool_or(fact = 'held') THEN 'running'
+        WHEN (min(wakeup))[3] = 'sleeping' AND bool_or(fact = 'has failed') THEN 'retrying'
+        ELSE coalesce((min(wakeup))[3], CASE WHEN bool_or(fact = 'has waited') THEN 'waiting' END) END COLLATE "default" AS state
+    FROM (
+        SELECT workflow, NULL AS fact, ARRAY[(reason IS NULL)::text, queue, CASE WHEN reason IS NOT NULL THEN 'failed'
+            WHEN now() < seen + lease THEN 'running' WHEN due <= now() THEN 'due' ELSE 'sleeping' END] AS wakeup
+        FROM @schema@.workflow_queue
+        UNION ALL SELECT workflow, 'held', NULL FROM @schema@.workflow_claim WHERE held AND now() < least(seen + alive, until)
+        UNION ALL SELECT workflow, 'has failed', NULL FROM @schema@.workflow_claim WHERE reason IS NOT NULL
+        UNION ALL SELECT workflow, 'has waited', NULL FROM @schema@.workflow_waiting
+    ) AS facts GROUP BY workflow
+) AS w
+WHERE CASE WHEN w.state <> 'waiting'
+    THEN (SELECT true FROM @schema@.workflow_checkpoint o WHERE o.workflow = w.workflow AND o.key = 'outcome:') IS NULL ELSE w.state = 'waiting' END
+GROUP BY w.state
+UNION ALL SELECT 'finished', count(*) FROM @schema@.workflow_checkpoint WHERE key = 'outcome:' AND position > 0;
+COMMENT ON VIEW @schema@.workflow_counts IS 'For operators: how many workflows are in each state. Faster than to count them in the overview.';
+
+-- ================================================================================================================================== Functions
+
+-- (from 0002_functions.sql)
+-- Refuse an isolation in which the snapshot of a statement is older than its locks. In a transaction of the store (`alone`) nothing waits long
+-- for a lock: the caller is told (55P03) and asks again, so that others get the connection meanwhile. The planner puts the text of the second
+-- function in the place of its calls.
+CREATE FUNCTION @schema@.workflow_refuse_v1() RETURNS text LANGUAGE plpgsql AS $durable$
+BEGIN
+    RAISE EXCEPTION 'durable needs READ COMMITTED' USING ERRCODE = 'DU001';
+END $durable$;
+
+-- (from 0002_functions.sql)
+CREATE FUNCTION @schema@.workflow_check_v1(alone boolean) RETURNS text LANGUAGE sql AS $durable$
+    SELECT CASE WHEN current_setting('transaction_isolation') <> 'read committed' THEN @schema@.workflow_refuse_v1()
+        WHEN alone THEN set_config('lock_timeout', '50ms', true) END $durable$;
+
+-- (from 0002_functions.sql)
+-- Note that a workflow may be waiting, since it has no wakeup: unless it has finished, or has no records. The lock holds off whoever ends or
+-- deletes it. [CAT-LIST]
+-- (replaced in 0005_portable_functions.sql)
+CREATE FUNCTION @schema@.workflow_waiting_v1(w text) RETURNS void LANGUAGE plpgsql AS $durable$
+DECLARE
+    unused text;
+BEGIN
+    unused := @schema@.workflow_lock_v1(w);
+    INSERT INTO @schema@.workflow_waiting (workflow) SELECT p.workflow FROM @schema@.workflow_checkpoint p
+    WHERE p.workflow = w AND p.position = 1
+        AND NOT EXISTS (SELECT FROM @schema@.workflow_checkpoint o WHERE o.workflow = w AND o.key = 'outcome:')
+    ON CONFLICT DO NOTHING;
+END $durable$;
+
+-- (from 0002_functions.sql)
+-- The records after the first `skip`, or NULL for more than about 16 kB: many of these calls share one answer. [CKP-LOAD-ORDER] [CKP-LOAD-SKIP]
+CREATE FUNCTION @schema@.workflow_load_v1(w text, skip bigint, OUT keys text[], OUT vals text[]) LANGUAGE plpgsql STABLE
+SET enable_seqscan = off SET jit = off SET plan_cache_mode = force_generic_plan AS $durable$
+BEGIN
+    SELECT coalesce(array_agg(p.key), '{}'), coalesce(array_agg(p.value) FILTER (WHERE p.size_ <= 16000), '{}') INTO keys, vals
+    FROM (
+        SELECT p.key, p.value, sum(100 + octet_length(p.value)) OVER (ORDER BY p.position ROWS UNBOUNDED PRECEDING) AS size_
+        FROM @schema@.workflow_checkpoint p WHERE p.workflow = w AND p.position > skip
+        ORDER BY p.position LIMIT (SELECT 161)  -- see LOAD in sql.py
+    ) AS p HAVING coalesce(max(p.size_), 0) <= 16000;
+END $durable$;
+
+-- (from 0002_functions.sql)
+-- Record a value after all others; `t` is NULL for a supply. Without `patient` it does not wait for the lock of the workflow.
+-- Gives NULL when it is written, '=' when the same is there already, ':' and what is there instead, '!' when fenced, '?' when busy: one text,
+-- since the server takes longer for a row. [CKP-RECORD-ONCE] [CKP-RECORD-FENCED] [CKP-RECORD-LIVE] [CKP-RECORD-STILL] [CKP-LOAD-PREFIX]
+-- [CKP-HISTORY-MAKER]
+-- (replaced in 0005_portable_functions.sql)
+CREATE FUNCTION @schema@.workflow_record_v1(w text, t bigint, k text, val text, took_ interval, patient boolean) RETURNS text
+@owner@ SET lock_timeout = '50ms' AS $durable$
+DECLARE
+    moment timestamptz;
+    maker text;
+    is_held boolean;
+    seen_ timestamptz;
+    window_ interval;
+    stored text;
+    last integer;
+BEGIN
+    IF current_setting('transaction_isolation') <> 'read committed' THEN
+        PERFORM @schema@.workflow_check_v1(true);
+    END IF;
+    IF NOT @schema@.workflow_try_lock_v1(w) THEN  -- a condition costs the server less than a PERFORM
+        IF NOT patient THEN
+            RETURN '?';
+        END IF;
+        PERFORM @schema@.workflow_lock_v1(w);
+    END IF;
+    moment := clock_timestamp();
+    IF t IS NOT NULL THEN
+        SELECT c.worker, c.held, c.seen, c.alive INTO maker, is_held, seen_, window_
+        FROM @schema@.workflow_claim c WHERE c.workflow = w AND c.token = t;
+        IF NOT FOUND THEN
+            RETURN '!';
+        ELSIF is_held AND seen_ NOT BETWEEN moment - window_ / 3 AND moment THEN
+            UPDATE @schema@.workflow_claim c SET seen = moment WHERE c.workflow = w AND c.token = t AND c.held;
+        END IF;
+    END IF;
+    -- Why not ON CONFLICT: each record would write more to the server's log.
+    SELECT p.value INTO stored FROM @schema@.workflow_checkpoint p WHERE p.workflow = w AND p.key = k;
+    IF FOUND THEN
+        RETURN CASE WHEN stored = val THEN '=' ELSE ':' || stored END;
+    END IF;
+    SELECT p.position INTO last FROM @schema@.workflow_checkpoint p WHERE p.workflow = w ORDER BY p.position DESC LIMIT 1;
+    INSERT INTO @schema@.workflow_checkpoint (workflow, key, value, position, at, token, took, worker)
+    VALUES (w, k, val, coalesce(last, 0) + 1, moment, t, took_, maker);
+    IF k = 'outcome:' THEN
+        DELETE FROM @schema@.workflow_waiting x WHERE x.workflow = w;
+    ELSIF last IS NULL THEN
+        PERFORM @schema@.workflow_waiting_v1(w);
+    END IF;
+    RETURN NULL;
+END $durable$;
+
+-- (from 0002_functions.sql)
+-- Let a workflow run, before those that became due less than `ahead` ago. [SCH-READY-EVENTUALLY] [SCH-READY-COALESCE] [DUR-ARRIVE-AHEAD]
+-- (replaced in 0003_starts_tags_queues.sql)
+-- As in 0002, and with the workflow's own priority where that is higher. [STA-AHEAD]
+CREATE FUNCTION @schema@.workflow_make_due_v1(w text, q text, revive boolean, ahead interval, alone boolean) RETURNS void @owner@
+AS $durable$
+DECLARE
+    moment timestamptz := clock_timestamp();
+    unused text;
+BEGIN
+    unused := @schema@.workflow_check_v1(alone);
+    IF revive THEN
+        DELETE FROM @schema@.workflow_queue r WHERE r.workflow = w AND r.queue = q AND r.reason IS NOT NULL;
+    END IF;
+    unused := @schema@.workflow_wake_v1(w, q, least(moment - ahead, @schema@.workflow_ranked_v1(w, q, moment)));
+END $durable$;
+
+-- (from 0002_functions.sql)
+-- Add a record from outside any pass, and let the workflow run where `q` names a queue. Without a key it is a message: its key is above every
+-- other, and a repeat with the same `sender` returns the first message. Returns the key, and the stored value if that differs from `val`. With
+-- `asked` it may refuse: then it changes nothing and returns no key, only the `state` of the workflow (NULL: unknown) and what it `waits` for.
+-- A workflow that has paused is woken in its own queue. [DUR-ARRIVE-QUEUE]
+-- [DUR-ARRIVE] [DUR-ARRIVE-ASKED] [DUR-DELIVER] [DUR-DELIVER-ASKED] [DUR-JOINED] [CKP-APPEND-ABOVE] [CKP-APPEND-ONCE] [CKP-APPEND-SORTED]
+-- (replaced in 0003_starts_tags_queues.sql)
+-- As in 0002, with the workflow's priority. An input is mostly the first record, so that is tried first. [STA-AHEAD]
+CREATE FUNCTION @schema@.workflow_add_v1(
+    w text, q text, k text, val text, sender text, asked boolean, ahead interval, alone boolean,
+    OUT key text, OUT stored text, OUT state text, OUT waits jsonb
+) @owner@ AS $durable$
+DECLARE
+    shared boolean;
+    last integer;
+    number bigint;
+    moment timestamptz;
+    has_priority boolean;
+    unused text;
+BEGIN
+    unused := @schema@.workflow_check_v1(alone);
+    IF q IS NOT NULL THEN
+        SELECT coalesce((SELECT c.queue FROM @schema@.workflow_claim c WHERE c.workflow = w),
+            (SELECT r.queue FROM @schema@.workflow_queue r WHERE r.workflow = w LIMIT 1), q),
+            EXISTS (SELECT FROM @schema@.workflow_priority x WHERE x.workflow = w)
+        INTO q, has_priority;
+    END IF;
+    IF asked THEN  -- these locks hold off whoever ends, gives up or deletes the workflow
+        PERFORM 1 FROM @schema@.workflow_queue r WHERE r.workflow = w AND r.queue = q FOR NO KEY UPDATE;
+        PERFORM @schema@.workflow_lock_v1(w);
+        IF NOT EXISTS (SELECT FROM @schema@.workflow_checkpoint p WHERE p.workflow = w AND (p.key = k OR p.once = sender))
+            AND NOT EXISTS (SELECT FROM @schema@.workflow_sent s WHERE s.workflow = w AND s.once = sender) THEN
+            SELECT o.state, o.waiting INTO state, waits FROM @schema@.workflow_state_v1(w) o;
+            IF NOT FOUND OR state = 'finished' OR (k = 'cancel:' OR k LIKE 'ended:%') IS NOT TRUE AND (  -- [DUR-ARRIVE-ENGINE]
+                state = 'failed' OR k IS NOT NULL AND NOT EXISTS (
+                    SELECT FROM jsonb_array_elements(waits) AS x WHERE x ->> 0 = 'value' AND x ->> 1 = k)
+            ) THEN
+                RETURN;
+            END IF;
+        END IF;
+    END IF;
+    IF q IS NOT NULL THEN
+        moment := clock_timestamp();
+        unused := @schema@.workflow_wake_v1(w, q, least(moment - ahead, CASE WHEN has_priority THEN @schema@.workflow_ranked_v1(w, q, moment) END));
+    END IF;
+    IF alone THEN
+        unused := @schema@.workflow_lock_v1(w);
+    END IF;
+    IF k = 'input' AND q IS NOT NULL THEN
+        INSERT INTO @schema@.workflow_checkpoint (workflow, key, value, position, at) VALUES (w, k, val, 1, clock_timestamp()) ON CONFLICT DO NOTHING;
+        IF FOUND THEN
+            key := k;
+            RETURN;
+        END IF;
+    END IF;
+    LOOP
+        PERFORM 1 FROM @schema@.workflow_checkpoint p WHERE p.workflow = w AND p.position = 1 FOR KEY SHARE;
+        shared := FOUND;  -- from now on nobody deletes the records
+        IF k IS NOT NULL THEN
+            SELECT p.key, p.value INTO key, stored FROM @schema@.workflow_checkpoint p WHERE p.workflow = w AND p.key = k;
+        ELSIF sender IS NOT NULL THEN
+            SELECT p.key, p.value INTO key, stored FROM @schema@.workflow_checkpoint p WHERE p.workflow = w AND p.once = sender;
+            IF NOT FOUND THEN
+                SELECT s.key INTO key FROM @schema@.workflow_sent s WHERE s.workflow = w AND s.once = sender;  -- [DUR-RESTART-ONCE]
+            END IF;
+        END IF;
+        IF key IS NOT NULL THEN
+            stored := nullif(stored, val);
+            RETURN;
+        END IF;
+        IF k IS NULL THEN
+            SELECT substr(p.key, 7)::bigint INTO number FROM @schema@.workflow_checkpoint p
+            WHERE p.workflow = w AND p.key >= 'inbox:' AND p.key < 'inbox;' ORDER BY p.key DESC LIMIT 1;
+            number := greatest(
+                number, (SELECT substr(s.key, 7)::bigint FROM @schema@.workflow_sent s WHERE s.workflow = w AND s.once = '')
+            );
+            IF number >= 9007199254740991 THEN
+                state := 'full';
+                RETURN;
+            END IF;
+        END IF;
+        SELECT p.position INTO last FROM @schema@.workflow_checkpoint p WHERE p.workflow = w ORDER BY p.position DESC LIMIT 1;
+        IF shared OR last IS NULL THEN
+            key := coalesce(k, 'inbox:' || lpad((coalesce(number, 0) + 1)::text, 20, '0'));
+            -- This waits for any transaction that is writing the same position. If that one commits, the loop starts again.
+            INSERT INTO @schema@.workflow_checkpoint AS p (workflow, key, value, position, at, once)
+            VALUES (w, key, val, coalesce(last, 0) + 1, clock_timestamp(), sender) ON CONFLICT DO NOTHING;
+            IF FOUND THEN
+                IF last IS NULL AND q IS NULL THEN
+                    PERFORM @schema@.workflow_waiting_v1(w);
+                END IF;
+                RETURN;
+            END IF;
+            key := NULL;
+        END IF;
+    END LOOP;
+END $durable$;
+
+-- (from 0002_functions.sql)
+-- Make takers look again, at `ends` or now, at the wakeups that wait for the claim of a workflow. Locked rows are skipped: the transaction that
+-- locked them checks them itself. [DUR-BEGIN]
+-- (replaced in 0005_portable_functions.sql)
+CREATE FUNCTION @schema@.workflow_look_v1(w text, ends timestamptz) RETURNS void LANGUAGE plpgsql AS $durable$
+DECLARE
+    q text;
+BEGIN
+    FOR q IN SELECT x.queue FROM @schema@.workflow_queue x
+        WHERE x.workflow = w AND x.receipt IS NULL AND x.look > coalesce(ends, '-infinity') FOR NO KEY UPDATE SKIP LOCKED
+    LOOP
+        UPDATE @schema@.workflow_queue r SET look = ends WHERE r.workflow = w AND r.queue = q;
+    END LOOP;
+END $durable$;
+
+-- (from 0002_functions.sql)
+-- Forget the wakeup. [SCH-CANCEL-ALL]
+CREATE FUNCTION @schema@.workflow_cancel_v1(w text, q text, alone boolean) RETURNS void @owner@ AS $durable$
+BEGIN
+    PERFORM @schema@.workflow_check_v1(alone);
+    DELETE FROM @schema@.workflow_queue r WHERE r.workflow = w AND r.queue = q;
+    IF FOUND THEN
+        PERFORM @schema@.workflow_waiting_v1(w);
+    END IF;
+END $durable$;
+
+-- (from 0002_functions.sql)
+-- Forget records, stream and claim, and the wakeup where `q` names a queue. [CKP-DISCARD-ALL] [CKP-DISCARD-FENCE] [DUR-DELETE]
+-- (replaced in 0003_starts_tags_queues.sql)
+-- As in 0002, and it forgets tags and priority. [TAG-KEPT]
+CREATE FUNCTION @schema@.workflow_discard_v1(w text, q text, alone boolean) RETURNS bigint @owner@ AS $durable$
+DECLARE
+    gone bigint;
+    met boolean;
+BEGIN
+    PERFORM @schema@.workflow_cancel_v1(w, q, alone);
+    PERFORM @schema@.workflow_lock_v1(w);
+    PERFORM 1 FROM @schema@.workflow_checkpoint p WHERE p.workflow = w AND p.position = 1 FOR UPDATE;  -- waits for joined transactions
+    DELETE FROM @schema@.workflow_claim c WHERE c.workflow = w RETURNING c.wanted INTO met;
+    IF met THEN
+        PERFORM @schema@.workflow_look_v1(w, NULL);
+    END IF;
+    DELETE FROM @schema@.workflow_stream p WHERE p.workflow = w;
+    DELETE FROM @schema@.workflow_sent p WHERE p.workflow = w;
+    DELETE FROM @schema@.workflow_waiting p WHERE p.workflow = w;
+    DELETE FROM @schema@.workflow_tag p WHERE p.workflow = w;
+    DELETE FROM @schema@.workflow_priority p WHERE p.workflow = w;
+    DELETE FROM @schema@.workflow_checkpoint p WHERE p.workflow = w;
+    GET DIAGNOSTICS gone = ROW_COUNT;
+    RETURN gone;
+END $durable$;
+
+-- (from 0002_functions.sql)
+-- Take a workflow for one pass. If no token is returned, another pass holds it, until `ends` at most. A token is the time in microseconds, or one more
+-- than the last: so it also rises for ids that were deleted, and after a failover that lost some commits.
+-- [CKP-CLAIM-ONE] [CKP-CLAIM-RISING] [CKP-CLAIM-REFUSED] [CKP-CLAIM-CLOCK] [CKP-CLAIM-BACK]
+-- (replaced in 0005_portable_functions.sql)
+CREATE FUNCTION @schema@.workflow_claim_v1(
+    w text, budget interval, window_ interval, worker_ text, OUT token bigint, OUT at timestamptz, OUT ends timestamptz
+) @owner@ AS $durable$
+DECLARE
+    claim @schema@.workflow_claim;
+    unused text;
+BEGIN
+    unused := @schema@.workflow_check_v1(true);
+    unused := @schema@.workflow_lock_v1(w);
+    SELECT * INTO claim FROM @schema@.workflow_claim c WHERE c.workflow = w FOR NO KEY UPDATE;
+    at := clock_timestamp();
+    IF claim.held AND claim.seen > at THEN  -- the clock was set back: what is left counts from now on
+        ends := claim.until - (claim.seen - at);
+        UPDATE @schema@.workflow_claim c SET until = ends, seen = at WHERE c.workflow = w RETURNING * INTO claim;
+    END IF;
+    ends := least(claim.seen + claim.alive, claim.until);
+    IF claim.held AND at < ends THEN
+        RETURN;
+    END IF;
+    token := greatest(claim.token + 1, (extract(epoch FROM at) * 1000000)::bigint);
+    INSERT INTO @schema@.workflow_claim AS c (workflow, token, held, until, alive, seen, wanted, moved, worker)
+    VALUES (w, token, true, at + budget, window_, at, false, at, worker_)
+    ON CONFLICT (workflow) DO UPDATE SET token = excluded.token, held = true, until = excluded.until, alive = excluded.alive,
+        seen = excluded.seen, wanted = false, moved = excluded.moved, worker = excluded.worker;
+END $durable$;
+
+-- (from 0002_functions.sql)
+-- Note a sign of life, and extend the budget if `budget` is given. Returns false when this token no longer holds the claim. If the claim now
+-- lapses earlier, workers that wait for it look again earlier. [CKP-EXTEND-GRANT] [CKP-EXTEND-LAPSED] [CKP-RENEW-LIVE] [CKP-RENEW-BUDGET]
+-- [CKP-HOLD-LOST]
+-- (replaced in 0005_portable_functions.sql)
+CREATE FUNCTION @schema@.workflow_renew_v1(w text, t bigint, budget interval, window_ interval) RETURNS boolean @owner@ AS $durable$
+DECLARE
+    met boolean;
+    moment timestamptz := clock_timestamp();
+    until_ timestamptz := moment + budget;
+BEGIN
+    PERFORM @schema@.workflow_check_v1(true);
+    UPDATE @schema@.workflow_claim c SET alive = window_, seen = moment, until = greatest(c.until, until_)
+    WHERE c.workflow = w AND c.token = t AND c.held AND (budget IS NOT NULL OR moment < c.until) RETURNING c.wanted INTO met;
+    IF met THEN
+        PERFORM @schema@.workflow_look_v1(w, clock_timestamp() + window_);
+    END IF;
+    RETURN met IS NOT NULL;
+END $durable$;
+
+-- (from 0002_functions.sql)
+-- Keep what a pass waits for while it goes on. [DUR-KEEP-SAID]
+CREATE FUNCTION @schema@.workflow_waits_v1(w text, t bigint, waiting_ jsonb) RETURNS void @owner@ AS $durable$
+BEGIN
+    PERFORM @schema@.workflow_check_v1(true);
+    UPDATE @schema@.workflow_claim c SET waiting = waiting_ WHERE c.workflow = w AND c.token = t AND c.held;
+END $durable$;
+
+-- (from 0002_functions.sql)
+-- Note a sign of life for a delivery. One that `begin` gave lives as long as its claim, and needs none. [SCH-RENEW-SILENT]
+-- (replaced in 0005_portable_functions.sql)
+CREATE FUNCTION @schema@.workflow_keep_v1(w text, q text, receipt_ bigint, lease_ interval) RETURNS void @owner@ AS $durable$
+DECLARE
+    moment timestamptz := clock_timestamp();
+BEGIN
+    PERFORM @schema@.workflow_check_v1(true);
+    UPDATE @schema@.workflow_queue r SET seen = moment, lease = lease_
+    WHERE r.workflow = w AND r.queue = q AND r.receipt = receipt_;
+END $durable$;
+
+-- (from 0002_functions.sql)
+-- Note that a worker asks for work, and forget those that no longer do. [CAT-WORKERS]
+CREATE FUNCTION @schema@.workflow_seen_v1(worker_ text) RETURNS void LANGUAGE plpgsql AS $durable$
+BEGIN
+    INSERT INTO @schema@.workflow_worker AS x (worker, at) VALUES (worker_, now()) ON CONFLICT (worker) DO UPDATE SET at = excluded.at;
+    DELETE FROM @schema@.workflow_worker x WHERE x.worker IN (
+        SELECT o.worker FROM @schema@.workflow_worker o WHERE o.at < now() - interval '1 hour' FOR UPDATE SKIP LOCKED);
+END $durable$;
+
+-- (from 0002_functions.sql)
+-- Take up to `most` workflows that can run, oldest first, and claim them for `budget`. Without a budget, take only the deliveries. Records are
+-- included while they fit into `room`, which is no more than the network takes from the server at once. So a client that does not read cannot
+-- delay the commit and keep the locks. If nothing was taken, one row without a workflow says when to look again. `more` says that the search
+-- found many workflows that cannot run, and stopped early to avoid holding many locks. Locked workflows are skipped. `asks` notes that the
+-- worker asked for work, which is not needed in every call. [CAT-WORKERS]
+-- [DUR-BEGIN] [DUR-BEGIN-ALL] [DUR-BEGIN-FRESH] [SCH-NEXT-OLDEST] [SCH-NEXT-ONE] [SCH-NEXT-LAPSED] [SCH-NEXT-DEEP]
+-- (replaced in 0003_starts_tags_queues.sql)
+-- For the release before, which expects the row without a workflow only by itself.
+CREATE FUNCTION @schema@.workflow_begin_v1(
+    q text, lease_ interval, budget interval, most integer, room integer, worker_ text, asks boolean
+) RETURNS TABLE (
+    workflow text, token bigint, at timestamptz, attempt bigint, lapses bigint, due timestamptz, more boolean, keys text[], vals text[]
+) @owner@ AS $durable$
+BEGIN
+    RETURN QUERY SELECT b.workflow, b.token, b.at, b.attempt, b.lapses, b.due, b.more, b.keys, b.vals
+    FROM @schema@.workflow_begin_v2(q, lease_, budget, most, room, worker_, asks) WITH ORDINALITY AS b
+    WHERE b.workflow IS NOT NULL OR b.ordinality = 1;
+END $durable$;
+
+-- (from 0002_functions.sql)
+-- Record the outcome, release, answer. With `seen_`, refuse if there is a message with a later key. `stored` is the stored outcome if that
+-- differs from `val`. `met` says that somebody waits for the claim. [DUR-FINISH] [DUR-FINISH-UNREAD] [DUR-TURN-FENCED]
+-- (replaced in 0005_portable_functions.sql)
+CREATE FUNCTION @schema@.workflow_finish_v1(
+    w text, t bigint, q text, receipt_ bigint, val text, seen_ text, OUT stored text, OUT met boolean
+) @owner@ AS $durable$
+DECLARE
+    ended boolean;
+    has_unread boolean;
+    maker text;
+    last integer;
+    moment timestamptz;
+    unused text;
+BEGIN
+    unused := @schema@.workflow_check_v1(true);
+    DELETE FROM @schema@.workflow_queue r WHERE r.workflow = w AND r.queue = q AND r.receipt = receipt_;
+    unused := @schema@.workflow_lock_v1(w);
+    SELECT p.value INTO stored FROM @schema@.workflow_checkpoint p WHERE p.workflow = w AND p.key = 'outcome:';
+    ended := FOUND;
+    moment := clock_timestamp();
+    UPDATE @schema@.workflow_claim c SET held = false, waiting = NULL, reason = NULL, trace = NULL, failed = NULL,
+        moved = CASE WHEN c.held THEN moment ELSE c.moved END
+    WHERE c.workflow = w AND c.token = t AND (c.held OR ended) RETURNING c.wanted, c.worker INTO met, maker;
+    IF NOT FOUND THEN
+        RAISE EXCEPTION 'fenced' USING ERRCODE = 'DU002';
+    END IF;
+    IF ended THEN
+        stored := nullif(stored, val);
+    ELSE
+        SELECT EXISTS (SELECT FROM @schema@.workflow_checkpoint p WHERE p.workflow = w AND p.key >= 'inbox:' AND p.key > seen_ AND p.key < 'inbox;'),
+            (SELECT p.position FROM @schema@.workflow_checkpoint p WHERE p.workflow = w ORDER BY p.position DESC LIMIT 1)
+        INTO has_unread, last;
+        IF has_unread THEN
+            RAISE EXCEPTION 'a message is unread' USING ERRCODE = 'DU006';
+        END IF;
+        INSERT INTO @schema@.workflow_checkpoint (workflow, key, value, position, at, token, worker)
+        VALUES (w, 'outcome:', val, coalesce(last, 0) + 1, clock_timestamp(), t, maker);
+        DELETE FROM @schema@.workflow_waiting x WHERE x.workflow = w;
+    END IF;
+    IF met THEN
+        PERFORM @schema@.workflow_look_v1(w, NULL);
+    END IF;
+END $durable$;
+
+-- (from 0002_functions.sql)
+-- Release, answer, and begin again: `val` is the next input, `life` the encoded token, and of the old records only `parent:`,
+-- `cancel:` and messages after the key `after_` stay.
+-- [DUR-RESTART] [DUR-RESTART-FENCED] [DUR-RESTART-ONCE] [CKP-RESTART]
+-- (replaced in 0003_starts_tags_queues.sql)
+-- As in 0002. It keeps the options of the start, and the priority. [STA-NOTE] [STA-AHEAD]
+CREATE FUNCTION @schema@.workflow_restart_v1(w text, t bigint, q text, receipt_ bigint, val text, life text, after_ text)
+RETURNS void @owner@
+AS $durable$
+DECLARE
+    moment timestamptz;
+    due_ timestamptz;
+    claim @schema@.workflow_claim;
+    kept integer;
+BEGIN
+    PERFORM @schema@.workflow_check_v1(true);
+    due_ := @schema@.workflow_ranked_v1(w, q, clock_timestamp());
+    UPDATE @schema@.workflow_queue r SET due = due_, attempt = 1, lapses = 0, newer = false, receipt = NULL, look = NULL,
+        seen = NULL, lease = NULL
+    WHERE r.workflow = w AND r.queue = q AND r.receipt = receipt_;
+    PERFORM @schema@.workflow_lock_v1(w);
+    PERFORM 1 FROM @schema@.workflow_checkpoint p WHERE p.workflow = w AND p.position = 1 FOR UPDATE;  -- waits for joined transactions
+    moment := clock_timestamp();
+    UPDATE @schema@.workflow_claim c SET held = false, waiting = NULL, reason = NULL, trace = NULL, failed = NULL, moved = moment
+    WHERE c.workflow = w AND c.token = t AND c.held
+        AND NOT EXISTS (SELECT FROM @schema@.workflow_checkpoint p WHERE p.workflow = w AND p.key = 'outcome:')
+    RETURNING * INTO claim;
+    IF NOT FOUND THEN
+        IF EXISTS (SELECT FROM @schema@.workflow_checkpoint p WHERE p.workflow = w AND p.key = 'input' AND p.token = t) THEN
+            RETURN;  -- it has landed already
+        END IF;
+        RAISE EXCEPTION 'fenced' USING ERRCODE = 'DU002';
+    END IF;
+    kept := @schema@.workflow_clear_v1(w, after_, true);
+    INSERT INTO @schema@.workflow_checkpoint (workflow, key, value, position, at, token, worker)
+    VALUES (w, 'input', val, kept + 1, moment, t, claim.worker), (w, 'life:', life, kept + 2, moment, t, claim.worker);
+    IF NOT EXISTS (SELECT FROM @schema@.workflow_queue r WHERE r.workflow = w AND r.queue = q) THEN  -- it may have been cancelled
+        PERFORM @schema@.workflow_waiting_v1(w);
+    END IF;
+    IF claim.wanted THEN
+        PERFORM @schema@.workflow_look_v1(w, NULL);
+    END IF;
+END $durable$;
+
+-- (from 0002_functions.sql)
+-- Answer for a delivery (`receipt_`), release a claim (`t`), or both in one commit; true when there is something to look at. The workflow runs
+-- again at `due_` or after `delay`; with `given_up` never. How the pass ended is kept unless both `waiting_` and
+-- `reason_` are NULL; without `waiting_` alone, what the workflow waited for stays.
+-- [SCH-WAKE-ANSWERS] [SCH-WAKE-NEWER] [SCH-WAKE-STALE] [SCH-WAKE-CANCELLED] [SCH-DONE-NEWER] [SCH-BURY-KEEPS]
+-- [CKP-RELEASE-FREE] [CKP-RELEASE-FINAL] [DUR-PAUSE] [DUR-PAUSE-SAID] [DUR-FAIL] [DUR-FAIL-SAID] [DUR-HAND-BACK]
+-- (replaced in 0003_starts_tags_queues.sql)
+-- As in 0002, and the next wakeup has the workflow's priority. [STA-AHEAD]
+CREATE FUNCTION @schema@.workflow_end_v1(
+    w text, t bigint, q text, receipt_ bigint, due_ timestamptz, delay interval, attempt_ bigint, lapses_ bigint, given_up text,
+    waiting_ jsonb, reason_ text, trace_ text
+) RETURNS boolean @owner@ AS $durable$
+DECLARE
+    newer_ boolean;
+    met boolean := false;
+    moment timestamptz;
+    unused text;
+BEGIN
+    unused := @schema@.workflow_check_v1(true);
+    IF q IS NOT NULL THEN
+        SELECT r.newer INTO newer_ FROM @schema@.workflow_queue r
+        WHERE r.workflow = w AND r.queue = q AND r.receipt = receipt_ FOR NO KEY UPDATE;
+    END IF;
+    moment := clock_timestamp();
+    due_ := coalesce(due_, moment + delay);
+    IF newer_ THEN
+        due_ := least(due_, moment);
+    END IF;
+    IF newer_ IS NULL THEN  -- answered already, taken by another, or cancelled
+        due_ := NULL;
+    ELSIF given_up IS NULL AND due_ IS NULL THEN
+        DELETE FROM @schema@.workflow_queue r WHERE r.workflow = w AND r.queue = q;
+        PERFORM @schema@.workflow_waiting_v1(w);
+    ELSE
+        IF given_up IS NULL THEN
+            due_ := @schema@.workflow_ranked_v1(w, q, due_);
+        END IF;
+        UPDATE @schema@.workflow_queue r SET due = CASE WHEN given_up IS NULL THEN due_ ELSE moment END, reason = given_up,
+            attempt = attempt_, lapses = lapses_, newer = false, receipt = NULL, look = NULL, seen = NULL, lease = NULL
+        WHERE r.workflow = w AND r.queue = q;
+    END IF;
+    IF waiting_ IS NULL AND reason_ IS NULL THEN
+        UPDATE @schema@.workflow_claim c SET held = false, moved = moment
+        WHERE c.workflow = w AND c.token = t AND c.held RETURNING c.wanted INTO met;
+    ELSE
+        UPDATE @schema@.workflow_claim c SET held = false, moved = moment, waiting = coalesce(waiting_, c.waiting), reason = reason_,
+            trace = trace_, queue = CASE WHEN reason_ IS NULL THEN q ELSE c.queue END,
+            failed = CASE WHEN reason_ IS NOT NULL THEN moment END
+        WHERE c.workflow = w AND c.token = t AND c.held RETURNING c.wanted INTO met;
+    END IF;
+    IF due_ > moment + interval '1 minute' THEN  -- otherwise a search for waiting workflows would also read all that waited once and sleep now
+        DELETE FROM @schema@.workflow_waiting x WHERE x.workflow = w;
+    END IF;
+    IF met THEN
+        PERFORM @schema@.workflow_look_v1(w, NULL);
+    END IF;
+    RETURN coalesce(met, false) OR (due_ IS NOT NULL AND given_up IS NULL);
+END $durable$;
+
+-- (from 0002_functions.sql)
+-- Begin an effect; no lock is held while it runs. Gives '+' and the caller's role to go on, ':' and what is recorded, '!' when fenced.
+-- [CKP-TRANSACT-RECORDED] [CKP-TRANSACT-FENCED] [CKP-TRANSACT-OWN] [CKP-TRANSACT-LIVE]
+CREATE FUNCTION @schema@.workflow_transact_v1(w text, t bigint, k text) RETURNS text @owner@ AS $durable$
+DECLARE
+    stored text := @schema@.workflow_check_v1(false);
+BEGIN
+    SELECT (SELECT p.value FROM @schema@.workflow_checkpoint p WHERE p.workflow = w AND p.key = k) INTO stored
+    FROM @schema@.workflow_claim c WHERE c.workflow = w AND c.token = t;
+    IF NOT FOUND THEN
+        RETURN '!';
+    ELSIF stored IS NULL THEN
+        INSERT INTO @schema@.workflow_guard (id) VALUES (txid_current());
+        RETURN '+' || current_setting('role');
+    END IF;
+    UPDATE @schema@.workflow_claim c SET seen = clock_timestamp()
+    WHERE c.workflow = w AND c.token = t AND c.held AND clock_timestamp() - c.seen >= c.alive / 3;
+    RETURN ':' || stored;
+END $durable$;
+
+-- (from 0002_functions.sql)
+-- End an effect: record what it gave, or raise, which undoes it. The locks may take longer here, since the work of the effect would be lost.
+-- [CKP-TRANSACT-FENCED] [CKP-TRANSACT-SUPPLIED] [CKP-TRANSACT-OWN]
+CREATE FUNCTION @schema@.workflow_transacted_v1(w text, t bigint, k text, val text, took_ interval) RETURNS void @owner@ AS $durable$
+DECLARE
+    state text;
+BEGIN
+    DELETE FROM @schema@.workflow_guard g WHERE g.id = txid_current();
+    IF NOT FOUND THEN
+        RAISE EXCEPTION 'the effect ended its transaction' USING ERRCODE = 'DU003';
+    END IF;
+    state := @schema@.workflow_check_v1(false);
+    state := set_config('lock_timeout', '10s', true);
+    state := pg_advisory_xact_lock(hashtextextended(w, @lock@));
+    PERFORM 1 FROM @schema@.workflow_checkpoint p WHERE p.workflow = w AND p.position = 1 FOR UPDATE;  -- waits for joined transactions
+    state := @schema@.workflow_record_v1(w, t, k, val, took_, true);
+    IF state IS NOT NULL THEN
+        RAISE EXCEPTION 'the effect is undone' USING ERRCODE = CASE state WHEN '!' THEN 'DU002' ELSE 'DU004' END;
+    END IF;
+END $durable$;
+
+-- (from 0002_functions.sql)
+-- Add to the stream of a workflow; gives the number of the last entry, or NULL when the pass is fenced. Old entries go five hundred at a time.
+-- The lock makes entries commit in the order of their numbers. [STR-PUBLISH-FENCED] [STR-PUBLISH-RISING] [STR-PUBLISH-KEEP]
+-- (replaced in 0005_portable_functions.sql)
+CREATE FUNCTION @schema@.workflow_publish_v1(w text, t bigint, step_ text, vals text[], keep integer) RETURNS bigint @owner@ AS $durable$
+DECLARE
+    before bigint;
+    last bigint;
+BEGIN
+    PERFORM @schema@.workflow_check_v1(true);
+    PERFORM @schema@.workflow_lock_v1(w);
+    IF NOT EXISTS (SELECT FROM @schema@.workflow_claim c WHERE c.workflow = w AND c.token = t) THEN
+        RETURN NULL;
+    END IF;
+    SELECT s.number INTO before FROM @schema@.workflow_stream s WHERE s.workflow = w ORDER BY s.number DESC LIMIT 1;
+    before := coalesce(before, (extract(epoch FROM clock_timestamp()) * 1000000)::bigint);
+    last := before + cardinality(vals);
+    INSERT INTO @schema@.workflow_stream (workflow, number, at, step, token, value)
+    SELECT w, before + i.place, clock_timestamp(), step_, t, i.val FROM unnest(vals) WITH ORDINALITY AS i (val, place);
+    IF last / 500 > before / 500 THEN
+        DELETE FROM @schema@.workflow_stream s WHERE s.workflow = w AND s.number <= last - keep;
+    END IF;
+    RETURN last;
+END $durable$;
+
+-- (from 0002_functions.sql)
+-- Take one of `most` places under a name, or say after how long (`again`) one ends. The lock holds off others who ask for the same name: else
+-- both would count the same free place. Places that have ended go for good. [PLC-MOST] [PLC-END] [PLC-REPEAT] [PLC-FULL] [PLC-FENCED]
+CREATE FUNCTION @schema@.workflow_enter_v1(
+    name_ text, w text, t bigint, step_ text, most integer, keep interval, OUT fenced boolean, OUT again interval
+) @owner@ AS $durable$
+DECLARE
+    moment timestamptz;
+BEGIN
+    PERFORM @schema@.workflow_check_v1(true);
+    PERFORM pg_advisory_xact_lock(hashtextextended(name_, @lock@ + 1));
+    moment := clock_timestamp();
+    fenced := NOT EXISTS (SELECT FROM @schema@.workflow_claim c
+        WHERE c.workflow = w AND c.token = t AND c.held AND moment < least(c.seen + c.alive, c.until));
+    DELETE FROM @schema@.workflow_places p WHERE p.name = name_ AND p.ends <= moment;
+    IF fenced OR EXISTS (
+        SELECT FROM @schema@.workflow_place p WHERE p.name = name_ AND p.workflow = w AND p.token = t AND p.step = step_
+    ) THEN
+        RETURN;
+    END IF;
+    SELECT min(p.ends) - moment INTO again FROM @schema@.workflow_places p WHERE p.name = name_ HAVING count(*) >= most;
+    IF again IS NULL THEN
+        INSERT INTO @schema@.workflow_place (name, workflow, token, step, until) VALUES (name_, w, t, step_, moment + keep);
+    END IF;
+END $durable$;
+
+-- (from 0002_functions.sql)
+-- Give a place back, unless it was taken for a time. [PLC-END]
+CREATE FUNCTION @schema@.workflow_leave_v1(name_ text, w text, t bigint, step_ text) RETURNS void @owner@ AS $durable$
+BEGIN
+    PERFORM @schema@.workflow_check_v1(true);
+    DELETE FROM @schema@.workflow_place p
+    WHERE p.name = name_ AND p.workflow = w AND p.token = t AND p.step = step_ AND p.until IS NULL;
+END $durable$;
+
+-- (from 0002_functions.sql)
+-- Discard workflows that finished before an instant, after a place in the order of (at, workflow). The first part also removes places that
+-- ended under names that nobody asks for any more. [CAT-SWEEP]
+CREATE FUNCTION @schema@.workflow_sweep_v1(before timestamptz, after_at timestamptz, after_workflow text, most integer)
+RETURNS TABLE (at timestamptz, workflow text, swept boolean) @owner@ AS $durable$
+BEGIN
+    PERFORM @schema@.workflow_check_v1(true);
+    DELETE FROM @schema@.workflow_places p WHERE p.ends <= clock_timestamp() AND after_workflow = '';
+    FOR at, workflow IN
+        SELECT p.at, p.workflow FROM @schema@.workflow_checkpoint p
+        WHERE p.key = 'outcome:' AND p.position > 0 AND (p.at, p.workflow) > (after_at, after_workflow) AND p.at < before
+        ORDER BY p.at, p.workflow LIMIT most
+    LOOP
+        swept := pg_try_advisory_xact_lock(hashtextextended(workflow, @lock@));
+        IF swept THEN
+            PERFORM 1 FROM @schema@.workflow_checkpoint p
+            WHERE p.workflow = workflow_sweep_v1.workflow AND p.position = 1 FOR UPDATE SKIP LOCKED;
+            swept := FOUND AND NOT EXISTS (SELECT FROM @schema@.workflow_queue r WHERE r.workflow = workflow_sweep_v1.workflow)
+                AND NOT EXISTS (SELECT FROM @schema@.workflow_claim c WHERE c.workflow = workflow_sweep_v1.workflow
+                    AND c.held AND clock_timestamp() < least(c.seen + c.alive, c.until));
+        END IF;
+        IF swept THEN
+            PERFORM @schema@.workflow_discard_v1(workflow, NULL, true);
+        END IF;
+        RETURN NEXT;
+    END LOOP;
+END $durable$;
+
+-- (from 0002_functions.sql)
+-- A page of the overview, in the order of ids. The planner would look at every workflow before it sorts them: so here each state is looked for
+-- where an index has it in order, and the overview is asked for these ids only. [CAT-LIST]
+CREATE FUNCTION @schema@.workflow_page_v1(state_ text, after_ text, first_ text, last_ text, most integer)
+RETURNS SETOF @schema@.workflow_overview LANGUAGE plpgsql STABLE
+SET enable_seqscan = off SET enable_hashjoin = off SET enable_mergejoin = off SET jit = off
+SET enable_sort = off AS $durable$
+DECLARE
+    ids text[];
+    count_ integer;
+BEGIN
+    LOOP
+        ids := CASE
+            WHEN state_ = 'failed' THEN ARRAY(
+                SELECT q.workflow FROM @schema@.workflow_queue q
+                WHERE q.reason IS NOT NULL AND q.workflow > after_ AND q.workflow BETWEEN first_ AND last_ ORDER BY q.workflow LIMIT most)
+            WHEN state_ = 'retrying' THEN ARRAY(
+                SELECT c.workflow FROM @schema@.workflow_claim c WHERE c.reason IS NOT NULL AND EXISTS (
+                        SELECT FROM @schema@.workflow_queue q WHERE q.workflow = c.workflow AND q.reason IS NULL AND q.due > now())
+                    AND c.workflow > after_ AND c.workflow BETWEEN first_ AND last_ ORDER BY c.workflow LIMIT most)
+            WHEN state_ IN ('due', 'sleeping') THEN ARRAY(
+                SELECT q.workflow FROM @schema@.workflow_queue q WHERE q.reason IS NULL AND (q.due > now()) = (state_ = 'sleeping')
+                    AND (state_ = 'due' OR NOT EXISTS (
+                        SELECT FROM @schema@.workflow_claim c WHERE c.workflow = q.workflow AND c.reason IS NOT NULL))
+                    AND q.workflow > after_ AND q.workflow BETWEEN first_ AND last_ ORDER BY q.workflow LIMIT most)
+            WHEN state_ = 'running' THEN ARRAY(
+                SELECT c.workflow FROM @schema@.workflow_claim c WHERE c.held AND now() < least(c.seen + c.alive, c.until)
+                    AND c.workflow > after_ AND c.workflow BETWEEN first_ AND last_
+                UNION SELECT q.workflow FROM @schema@.workflow_queue q WHERE q.look IS NOT NULL
+                    AND q.workflow > after_ AND q.workflow BETWEEN first_ AND last_ ORDER BY 1 LIMIT most)
+            WHEN state_ = 'finished' THEN ARRAY(
+                SELECT p.workflow FROM @schema@.workflow_checkpoint p WHERE p.key = 'outcome:'
+                    AND p.workflow > after_ AND p.workflow BETWEEN first_ AND last_ ORDER BY p.workflow LIMIT most)
+            WHEN state_ = 'waiting' THEN ARRAY(
+                SELECT x.workflow FROM @schema@.workflow_waiting x
+                WHERE NOT EXISTS (SELECT FROM @schema@.workflow_queue q WHERE q.workflow = x.workflow)
+                    AND x.workflow > after_ AND x.workflow BETWEEN first_ AND last_ ORDER BY x.workflow LIMIT most)
+            ELSE ARRAY(  -- it goes from workflow to workflow, and not through their records
+                WITH RECURSIVE recorded AS (
+                    (SELECT p.workflow FROM @schema@.workflow_checkpoint p
+                        WHERE p.workflow > after_ AND p.workflow BETWEEN first_ AND last_ ORDER BY p.workflow LIMIT 1)
+                    UNION ALL SELECT (SELECT p.workflow FROM @schema@.workflow_checkpoint p
+                        WHERE p.workflow > r.workflow AND p.workflow <= last_ ORDER BY p.workflow LIMIT 1)
+                    FROM recorded r WHERE r.workflow IS NOT NULL
+                )
+                (SELECT r.workflow FROM recorded r WHERE r.workflow IS NOT NULL LIMIT most)
+                UNION (SELECT q.workflow FROM @schema@.workflow_queue q
+                    WHERE q.workflow > after_ AND q.workflow BETWEEN first_ AND last_ ORDER BY q.workflow LIMIT most)
+                UNION (SELECT c.workflow FROM @schema@.workflow_claim c
+                    WHERE c.workflow > after_ AND c.workflow BETWEEN first_ AND last_ ORDER BY c.workflow LIMIT most)
+                ORDER BY 1 LIMIT most)
+            END;
+        RETURN QUERY SELECT * FROM @schema@.workflow_overview o
+            WHERE o.workflow = ANY(ids) AND (state_ IS NULL OR o.state = state_) ORDER BY o.workflow LIMIT most;
+        GET DIAGNOSTICS count_ = ROW_COUNT;
+        EXIT WHEN cardinality(ids) < most OR count_ = most;
+        most := most - count_;
+        after_ := ids[cardinality(ids)];
+    END LOOP;
+END $durable$;
+-- To plan the overview for each call takes several times as long as to read one workflow's row of it.
+ALTER FUNCTION @schema@.workflow_page_v1 SET plan_cache_mode = force_generic_plan;
+
+-- (from 0002_functions.sql)
+-- A page of the overview, latest `moved` first, before the given (moved, workflow). There is no index for that order, because every pass would
+-- have to update it. [CAT-RECENT]
+CREATE FUNCTION @schema@.workflow_recent_v1(before_at timestamptz, before_workflow text, most integer)
+RETURNS SETOF @schema@.workflow_overview LANGUAGE plpgsql STABLE
+SET enable_hashjoin = off SET enable_mergejoin = off SET jit = off AS $durable$
+DECLARE
+    ids text[];
+    count_ integer;
+BEGIN
+    LOOP
+        SELECT array_agg(c.workflow), min(c.moved), (array_agg(c.workflow))[count(*)] INTO ids, before_at, before_workflow FROM (
+            SELECT c.workflow, c.moved FROM @schema@.workflow_claim c
+            WHERE (c.moved, c.workflow) < (before_at, before_workflow) ORDER BY c.moved DESC, c.workflow DESC LIMIT most
+        ) AS c;
+        RETURN QUERY SELECT * FROM @schema@.workflow_overview o WHERE o.workflow = ANY(ids) ORDER BY o.moved DESC, o.workflow DESC;
+        GET DIAGNOSTICS count_ = ROW_COUNT;
+        EXIT WHEN coalesce(cardinality(ids), 0) < most OR count_ = most;
+        most := most - count_;
+    END LOOP;
+END $durable$;
+
+-- (from 0003_starts_tags_queues.sql)
+-- The lock of a workflow, and its state. The planner puts the text of these in the place of their calls. The Citus layout has others.
+CREATE FUNCTION @schema@.workflow_lock_v1(w text) RETURNS void LANGUAGE sql AS $durable$
+    SELECT pg_advisory_xact_lock(hashtextextended(w, @lock@)) $durable$;
+
+-- (from 0003_starts_tags_queues.sql)
+CREATE FUNCTION @schema@.workflow_try_lock_v1(w text) RETURNS boolean LANGUAGE sql AS $durable$
+    SELECT pg_try_advisory_xact_lock(hashtextextended(w, @lock@)) $durable$;
+
+-- (from 0003_starts_tags_queues.sql)
+CREATE FUNCTION @schema@.workflow_state_v1(w text) RETURNS TABLE (state text, waiting jsonb) LANGUAGE sql STABLE AS $durable$
+    SELECT o.state, o.waiting FROM @schema@.workflow_overview o WHERE o.workflow = w $durable$;
+
+-- (from 0003_starts_tags_queues.sql)
+-- The `due` of a wakeup at `at_`: earlier by the workflow's priority, if that time has come. Otherwise `workflow_promote_v1` moves it then.
+-- [STA-AHEAD]
+CREATE FUNCTION @schema@.workflow_ranked_v1(w text, q text, at_ timestamptz) RETURNS timestamptz LANGUAGE plpgsql AS $durable$
+DECLARE
+    ahead_ interval;
+BEGIN
+    SELECT x.ahead INTO ahead_ FROM @schema@.workflow_priority x WHERE x.workflow = w;
+    IF NOT FOUND THEN
+        RETURN at_;
+    ELSIF at_ <= clock_timestamp() THEN
+        RETURN greatest(at_ - ahead_, '0001-01-01 00:00 UTC');  -- Python has no earlier instant
+    END IF;
+    UPDATE @schema@.workflow_priority x SET queue = q, due = at_ WHERE x.workflow = w;
+    RETURN at_;
+END $durable$;
+
+-- (from 0003_starts_tags_queues.sql)
+-- Move a wakeup ahead that has become due at `due_`, unless it has changed since. A locked one is left to the next call. [STA-AHEAD]
+CREATE FUNCTION @schema@.workflow_promote_v1(w text, q text, due_ timestamptz) RETURNS void LANGUAGE plpgsql AS $durable$
+DECLARE
+    ranked timestamptz;
+BEGIN
+    PERFORM 1 FROM @schema@.workflow_priority x WHERE x.workflow = w AND x.due = due_ FOR NO KEY UPDATE SKIP LOCKED;
+    IF NOT FOUND THEN
+        RETURN;
+    END IF;
+    PERFORM 1 FROM @schema@.workflow_queue r WHERE r.workflow = w AND r.queue = q FOR NO KEY UPDATE SKIP LOCKED;
+    IF FOUND THEN
+        ranked := @schema@.workflow_ranked_v1(w, q, due_);
+        UPDATE @schema@.workflow_queue r SET due = ranked
+        WHERE r.workflow = w AND r.queue = q AND r.due BETWEEN ranked AND due_ AND r.receipt IS NULL AND r.reason IS NULL;
+    ELSIF EXISTS (SELECT FROM @schema@.workflow_queue r WHERE r.workflow = w AND r.queue = q) THEN
+        RETURN;
+    END IF;
+    UPDATE @schema@.workflow_priority x SET due = NULL WHERE x.workflow = w;
+END $durable$;
+
+-- (from 0003_starts_tags_queues.sql)
+-- Set the tags in a JSON object, and remove those whose value is null.
+CREATE FUNCTION @schema@.workflow_set_tags_v1(w text, tags jsonb) RETURNS void LANGUAGE plpgsql AS $durable$
+DECLARE
+    one record;
+BEGIN
+    FOR one IN SELECT * FROM jsonb_each_text(tags) LOOP
+        IF one.value IS NULL THEN
+            DELETE FROM @schema@.workflow_tag x WHERE x.workflow = w AND x.name = one.key;
+        ELSE
+            INSERT INTO @schema@.workflow_tag (workflow, name, value) VALUES (w, one.key, one.value)
+            ON CONFLICT (workflow, name) DO UPDATE SET value = excluded.value;
+        END IF;
+    END LOOP;
+END $durable$;
+
+-- (from 0003_starts_tags_queues.sql)
+-- Change tags as the holder. False when the pass is fenced. [TAG-SET]
+CREATE FUNCTION @schema@.workflow_tag_v1(w text, t bigint, tags jsonb) RETURNS boolean @owner@ AS $durable$
+BEGIN
+    PERFORM @schema@.workflow_check_v1(true);
+    PERFORM @schema@.workflow_lock_v1(w);
+    IF NOT EXISTS (SELECT FROM @schema@.workflow_claim c WHERE c.workflow = w AND c.token = t) THEN
+        RETURN false;
+    END IF;
+    PERFORM @schema@.workflow_set_tags_v1(w, tags);
+    RETURN true;
+END $durable$;
+
+-- (from 0003_starts_tags_queues.sql)
+-- Start a workflow that has no input. Gives NULL when it is started, and otherwise the input that it has.
+-- [STA-ATOMIC] [STA-ONCE] [STA-QUEUE] [STA-DELAY] [STA-AHEAD]
+CREATE FUNCTION @schema@.workflow_start_v1(
+    w text, q text, val text, note text, delay interval, ahead_ interval, tags jsonb, alone boolean
+) RETURNS text @owner@ AS $durable$
+DECLARE
+    moment timestamptz := clock_timestamp();
+    due_ timestamptz := moment + delay;
+    stored text;
+    is_new_wakeup boolean;
+    shared boolean;
+    last integer;
+BEGIN
+    stored := @schema@.workflow_check_v1(alone);
+    SELECT p.value INTO stored FROM @schema@.workflow_checkpoint p WHERE p.workflow = w AND p.key = 'input';
+    IF FOUND THEN
+        RETURN stored;
+    END IF;
+    -- The wakeup comes first because of the order of locks. It is taken back if another start wins.
+    INSERT INTO @schema@.workflow_queue (workflow, queue, due, attempt, lapses, newer) VALUES (w, q, due_, 1, 0, false) ON CONFLICT DO NOTHING;
+    is_new_wakeup := FOUND;
+    PERFORM 1 FROM @schema@.workflow_queue r WHERE r.workflow = w FOR UPDATE;
+    IF alone THEN
+        PERFORM @schema@.workflow_lock_v1(w);
+    END IF;
+    LOOP  -- as in workflow_add_v1: whoever has written the next position is the only writer until the commit
+        PERFORM 1 FROM @schema@.workflow_checkpoint p WHERE p.workflow = w AND p.position = 1 FOR KEY SHARE;
+        shared := FOUND;
+        SELECT p.position INTO last FROM @schema@.workflow_checkpoint p WHERE p.workflow = w ORDER BY p.position DESC LIMIT 1;
+        IF last IS NOT NULL THEN
+            CONTINUE WHEN NOT shared;
+            SELECT p.value INTO stored FROM @schema@.workflow_checkpoint p WHERE p.workflow = w AND p.key = 'input';
+            IF FOUND THEN
+                DELETE FROM @schema@.workflow_queue r WHERE r.workflow = w AND r.queue = q AND is_new_wakeup;
+                RETURN stored;
+            ELSIF EXISTS (SELECT FROM @schema@.workflow_checkpoint p WHERE p.workflow = w AND p.key = 'life:start') THEN
+                note := NULL;
+            END IF;
+        END IF;
+        last := coalesce(last, 0);
+        moment := clock_timestamp();
+        INSERT INTO @schema@.workflow_checkpoint (workflow, key, value, position, at)
+        VALUES (w, CASE WHEN note IS NULL THEN 'input' ELSE 'life:start' END, coalesce(note, val), last + 1, moment) ON CONFLICT DO NOTHING;
+        EXIT WHEN FOUND;
+    END LOOP;
+    IF note IS NOT NULL THEN
+        INSERT INTO @schema@.workflow_checkpoint (workflow, key, value, position, at) VALUES (w, 'input', val, last + 2, moment);
+    END IF;
+    IF tags IS NOT NULL THEN
+        PERFORM @schema@.workflow_set_tags_v1(w, tags);
+    END IF;
+    IF ahead_ > interval '0' THEN
+        INSERT INTO @schema@.workflow_priority (workflow, ahead) VALUES (w, ahead_) ON CONFLICT (workflow) DO UPDATE SET ahead = excluded.ahead;
+        due_ := @schema@.workflow_ranked_v1(w, q, due_);
+    END IF;
+    IF ahead_ > interval '0' OR NOT is_new_wakeup THEN
+        PERFORM @schema@.workflow_wake_v1(w, q, due_);
+    END IF;
+    IF last > 0 THEN  -- a message or an answer came before the start, and may have woken it in another queue
+        DELETE FROM @schema@.workflow_queue r WHERE r.workflow = w AND r.queue <> q;
+        UPDATE @schema@.workflow_claim c SET queue = q WHERE c.workflow = w AND c.queue <> q;
+    END IF;
+    RETURN NULL;
+END $durable$;
+
+-- (from 0003_starts_tags_queues.sql)
+-- Give a workflow a wakeup at `due_`, unless it has an earlier one. [SCH-READY-EVENTUALLY] [SCH-READY-COALESCE]
+CREATE FUNCTION @schema@.workflow_wake_v1(w text, q text, due_ timestamptz) RETURNS void LANGUAGE plpgsql AS $durable$
+BEGIN
+    INSERT INTO @schema@.workflow_queue AS r (workflow, queue, due, attempt, lapses, newer) VALUES (w, q, due_, 1, 0, false)
+    ON CONFLICT (workflow, queue) DO UPDATE SET
+        newer = r.receipt IS NOT NULL OR r.reason IS NOT NULL,
+        due = CASE WHEN r.receipt IS NULL AND r.reason IS NULL THEN least(r.due, excluded.due) ELSE r.due END;
+END $durable$;
+
+-- (from 0003_starts_tags_queues.sql)
+-- Remove a workflow's records, and remember the keys of its messages up to `after_`. The caller holds the workflow's lock and its first
+-- record. With `keeps`, what a restart keeps is written again. Gives the number of those records. [DUR-RESTART-ONCE] [STA-NOTE]
+CREATE FUNCTION @schema@.workflow_clear_v1(w text, after_ text, keeps boolean) RETURNS integer LANGUAGE plpgsql AS $durable$
+DECLARE
+    moment timestamptz := clock_timestamp();
+    last_key text;
+    was_told boolean := EXISTS (SELECT FROM @schema@.workflow_checkpoint p WHERE p.workflow = w AND p.key = 'cancelled:');
+    one @schema@.workflow_checkpoint;
+    count_ integer := 0;
+BEGIN
+    DELETE FROM @schema@.workflow_sent s WHERE s.workflow = w AND s.at < moment - interval '1 day';
+    SELECT max(p.key) INTO last_key FROM @schema@.workflow_checkpoint p WHERE p.workflow = w AND p.key >= 'inbox:' AND p.key < 'inbox;';
+    IF last_key IS NOT NULL THEN
+        INSERT INTO @schema@.workflow_sent (workflow, once, key, at) VALUES (w, '', last_key, 'infinity')
+        ON CONFLICT (workflow, once) DO UPDATE SET key = excluded.key;
+        INSERT INTO @schema@.workflow_sent (workflow, once, key, at)
+        SELECT p.workflow, p.once, p.key, moment FROM @schema@.workflow_checkpoint p
+        WHERE p.workflow = w AND p.once IS NOT NULL AND p.key <= after_;
+    END IF;
+    DELETE FROM @schema@.workflow_checkpoint p WHERE p.workflow = w AND NOT (keeps AND (
+        (p.key > after_ AND p.key >= 'inbox:' AND p.key < 'inbox;') OR p.key IN ('parent:', 'life:start') OR (p.key = 'cancel:' AND NOT was_told)));
+    FOR one IN SELECT * FROM @schema@.workflow_checkpoint p WHERE p.workflow = w ORDER BY p.position LOOP
+        count_ := count_ + 1;
+        -- Not an UPDATE: who waits for a lock on the first record must find it gone, and look again.
+        DELETE FROM @schema@.workflow_checkpoint p WHERE p.workflow = w AND p.position = one.position;
+        INSERT INTO @schema@.workflow_checkpoint (workflow, key, value, position, at, token, took, worker, once)
+        VALUES (w, one.key, one.value, count_, one.at, one.token, one.took, one.worker, one.once);
+    END LOOP;
+    RETURN count_;
+END $durable$;
+
+-- (from 0003_starts_tags_queues.sql)
+-- Add a message, and start the workflow unless it is running; the results are those of `workflow_add_v1`. A finished workflow begins anew with
+-- the token `t`, which the caller has encoded as `life`. Without one that is high enough nothing changes, and `token` is one to call again with.
+-- [STA-DELIVER] [STA-AGAIN] [STA-REPEAT] [STA-ENDING]
+CREATE FUNCTION @schema@.workflow_deliver_or_start_v1(
+    w text, q text, val text, note text, delay interval, ahead_ interval, tags jsonb, alone boolean, message text, sender text, t bigint, life text,
+    OUT key text, OUT stored text, OUT state text, OUT waits jsonb, OUT token bigint
+) @owner@ AS $durable$
+DECLARE
+    is_repeat boolean;
+    is_anew boolean;
+    is_running boolean := false;
+    last_token bigint;
+    moment timestamptz;
+BEGIN
+    PERFORM @schema@.workflow_check_v1(alone);
+    PERFORM 1 FROM @schema@.workflow_queue r WHERE r.workflow = w FOR UPDATE;
+    PERFORM @schema@.workflow_lock_v1(w);
+    is_repeat := EXISTS (SELECT FROM @schema@.workflow_checkpoint p WHERE p.workflow = w AND p.once = sender)
+        OR EXISTS (SELECT FROM @schema@.workflow_sent s WHERE s.workflow = w AND s.once = sender);
+    is_anew := NOT is_repeat AND EXISTS (SELECT FROM @schema@.workflow_checkpoint p WHERE p.workflow = w AND p.key = 'outcome:');
+    IF is_anew THEN
+        SELECT c.token INTO last_token FROM @schema@.workflow_claim c WHERE c.workflow = w;
+        IF t IS NULL OR t <= last_token THEN
+            token := greatest(last_token + 1, (extract(epoch FROM clock_timestamp()) * 1000000)::bigint);
+            RETURN;
+        END IF;
+        DELETE FROM @schema@.workflow_queue r WHERE r.workflow = w;
+        UPDATE @schema@.workflow_claim c SET token = t, held = false, wanted = false, waiting = NULL, queue = NULL, reason = NULL, trace = NULL,
+            failed = NULL
+        WHERE c.workflow = w;
+        PERFORM 1 FROM @schema@.workflow_checkpoint p WHERE p.workflow = w AND p.position = 1 FOR UPDATE;  -- waits for joined transactions
+        PERFORM @schema@.workflow_clear_v1(w, 'inbox;', false);
+        DELETE FROM @schema@.workflow_tag x WHERE x.workflow = w;
+        DELETE FROM @schema@.workflow_priority x WHERE x.workflow = w;
+        INSERT INTO @schema@.workflow_checkpoint (workflow, key, value, position, at) VALUES (w, 'life:', life, 1, clock_timestamp());
+    END IF;
+    IF NOT is_repeat THEN
+        is_running := @schema@.workflow_start_v1(w, q, val, note, delay, ahead_, tags, alone) IS NOT NULL;
+        moment := clock_timestamp();
+        UPDATE @schema@.workflow_claim c SET held = false, moved = moment
+        WHERE c.workflow = w AND c.held
+            AND EXISTS (SELECT FROM @schema@.workflow_checkpoint p WHERE p.workflow = w AND p.key = 'life:ending:' || c.token);
+    END IF;
+    SELECT * INTO key, stored, state, waits
+    FROM @schema@.workflow_add_v1(w, CASE WHEN is_running THEN q END, NULL, message, sender, is_running, interval '0', alone);
+END $durable$;
+
+-- (from 0003_starts_tags_queues.sql)
+-- Pause a queue, or resume it. The lock waits for the takers that have seen it running. [QUE-PAUSE] [QUE-RESUME]
+CREATE FUNCTION @schema@.workflow_pause_v1(q text, paused boolean) RETURNS void @owner@ AS $durable$
+BEGIN
+    PERFORM @schema@.workflow_check_v1(true);
+    PERFORM set_config('lock_timeout', '1s', true), pg_advisory_xact_lock(hashtextextended(q, @lock@ - 1));
+    IF paused THEN
+        INSERT INTO @schema@.workflow_paused (queue) VALUES (q) ON CONFLICT DO NOTHING;
+    ELSE
+        DELETE FROM @schema@.workflow_paused x WHERE x.queue = q;
+    END IF;
+END $durable$;
+
+-- (from 0003_starts_tags_queues.sql)
+-- Those of some workflows that have a tag.
+CREATE FUNCTION @schema@.workflow_tagged_v1(ids text[], name_ text, value_ text) RETURNS text[] LANGUAGE plpgsql STABLE AS $durable$
+BEGIN
+    RETURN ARRAY(
+        SELECT id FROM unnest(ids) AS id WHERE (SELECT x.value FROM @schema@.workflow_tag x WHERE x.workflow = id AND x.name = name_) = value_);
+END $durable$;
+
+-- (from 0003_starts_tags_queues.sql)
+-- A page of the overview, of the workflows that have all `tags` and `part` in their ids. Each round takes the next ids of the tag that is
+-- rarest there, and begins at the next workflow that is in the state. So the rarest filter decides what it costs. [TAG-FIND] [TAG-CONTAINS]
+CREATE FUNCTION @schema@.workflow_find_v1(state_ text, after_ text, first_ text, last_ text, most integer, tags jsonb, part text)
+RETURNS SETOF @schema@.workflow_overview LANGUAGE plpgsql STABLE
+SET enable_seqscan = off SET enable_bitmapscan = off SET enable_hashjoin = off SET enable_mergejoin = off SET enable_sort = off SET jit = off
+SET plan_cache_mode = force_generic_plan AS $durable$
+DECLARE
+    size_ integer := greatest(most, 100);
+    ids text[];
+    others text[];
+    is_last boolean;
+    one record;
+    count_ integer;
+BEGIN
+    LOOP
+        IF state_ IS NOT NULL THEN
+            SELECT o.workflow INTO first_ FROM @schema@.workflow_page_v1(state_, after_, first_, last_, 1) o;
+            EXIT WHEN NOT FOUND;
+        END IF;
+        ids := NULL;
+        FOR one IN SELECT * FROM jsonb_each_text(tags) LOOP
+            others := ARRAY(
+                SELECT x.workflow FROM @schema@.workflow_tag x WHERE x.name = one.key AND x.value = one.value
+                    AND x.workflow > after_ AND x.workflow BETWEEN first_ AND last_ AND strpos(x.workflow, part) > 0
+                ORDER BY x.name, x.value, x.workflow LIMIT size_);
+            IF ids IS NULL OR cardinality(others) < cardinality(ids) OR others[size_] > ids[size_] COLLATE "C" THEN
+                ids := others;
+            END IF;
+        END LOOP;
+        IF ids IS NULL THEN
+            ids := ARRAY(
+                (SELECT p.workflow FROM @schema@.workflow_checkpoint p WHERE p.position = 1 AND strpos(p.workflow, part) > 0
+                    AND p.workflow > after_ AND p.workflow BETWEEN first_ AND last_ ORDER BY p.workflow LIMIT size_)
+                UNION (SELECT DISTINCT q.workflow FROM @schema@.workflow_queue q WHERE strpos(q.workflow, part) > 0
+                    AND q.workflow > after_ AND q.workflow BETWEEN first_ AND last_ ORDER BY q.workflow LIMIT size_)
+                UNION (SELECT c.workflow FROM @schema@.workflow_claim c WHERE strpos(c.workflow, part) > 0
+                    AND c.workflow > after_ AND c.workflow BETWEEN first_ AND last_ ORDER BY c.workflow LIMIT size_)
+                ORDER BY 1 LIMIT size_);
+        END IF;
+        is_last := cardinality(ids) < size_;
+        after_ := ids[size_];
+        FOR one IN SELECT * FROM jsonb_each_text(tags) LOOP
+            ids := @schema@.workflow_tagged_v1(ids, one.key, one.value);
+        END LOOP;
+        IF cardinality(ids) > 0 THEN
+            RETURN QUERY SELECT * FROM @schema@.workflow_overview o
+                WHERE o.workflow = ANY(ids) AND (state_ IS NULL OR o.state = state_) ORDER BY o.workflow LIMIT most;
+            GET DIAGNOSTICS count_ = ROW_COUNT;
+            most := most - count_;
+        END IF;
+        EXIT WHEN is_last OR most = 0;
+    END LOOP;
+END $durable$;
+
+-- (from 0003_starts_tags_queues.sql)
+-- What `workflow_record_v1` gives for each list of its first five arguments. The usual records are written by one INSERT: a new step, alone of
+-- its workflow here, of a pass whose last sign of life is recent. All others are left to that function. [CKP-RECORD-CONCURRENT]
+CREATE FUNCTION @schema@.workflow_record_all_v1(calls jsonb) RETURNS SETOF text @owner@ AS $durable$
+DECLARE
+    locked text[];
+    written text[];
+    moment timestamptz;
+    unused text;
+BEGIN
+    unused := @schema@.workflow_check_v1(true);
+    locked := ARRAY(
+        SELECT one ->> 0 FROM jsonb_array_elements(calls) AS one GROUP BY 1
+        HAVING count(*) = 1 AND pg_try_advisory_xact_lock(hashtextextended(one ->> 0, @lock@)));
+    moment := clock_timestamp();
+    WITH usual AS (
+        INSERT INTO @schema@.workflow_checkpoint (workflow, key, value, position, at, token, took, worker)
+        SELECT one ->> 0, one ->> 2, one ->> 3, last.position + 1, moment, claim.token, (one ->> 4)::interval, claim.worker
+        FROM jsonb_array_elements(calls) AS one, LATERAL (
+            SELECT c.token, c.worker FROM @schema@.workflow_claim c
+            WHERE c.workflow = one ->> 0 AND c.token = (one ->> 1)::bigint AND c.seen BETWEEN moment - c.alive / 3 AND moment LIMIT 1
+        ) AS claim, LATERAL (
+            SELECT p.position FROM @schema@.workflow_checkpoint p WHERE p.workflow = one ->> 0 ORDER BY p.position DESC LIMIT 1
+        ) AS last
+        WHERE one ->> 0 = ANY (locked) AND one ->> 2 <> 'outcome:'
+            AND (SELECT true FROM @schema@.workflow_checkpoint p WHERE p.workflow = one ->> 0 AND p.key = one ->> 2) IS NULL
+        RETURNING workflow
+    )
+    SELECT array_agg(usual.workflow) INTO written FROM usual;
+    RETURN QUERY SELECT CASE WHEN one ->> 0 = ANY (written) THEN NULL
+        ELSE @schema@.workflow_record_v1(one ->> 0, (one ->> 1)::bigint, one ->> 2, one ->> 3, (one ->> 4)::interval, false) END
+    FROM jsonb_array_elements(calls) AS one;
+END $durable$;
+
+-- (from 0003_starts_tags_queues.sql)
+-- What `workflow_add_v1` gives for each list of its arguments. The usual calls take two INSERTs together: the input of a workflow that the
+-- store does not know, alone of its workflow here. All others are left to that function. [DUR-ARRIVE]
+CREATE FUNCTION @schema@.workflow_add_all_v1(calls jsonb) RETURNS TABLE (key text, stored text, state text, waits jsonb) @owner@ AS $durable$
+DECLARE
+    inputs text[];
+    woken text[];
+    written text[];
+    one jsonb;
+    unused text;
+BEGIN
+    unused := @schema@.workflow_check_v1(true);
+    inputs := ARRAY(
+        SELECT x ->> 0 FROM jsonb_array_elements(calls) AS x GROUP BY 1
+        HAVING count(*) = 1 AND bool_and(x ->> 1 IS NOT NULL AND x ->> 2 = 'input' AND NOT (x ->> 5)::boolean AND (x ->> 6)::interval = '0'));
+    IF inputs <> '{}' THEN
+        WITH usual AS (
+            INSERT INTO @schema@.workflow_queue (workflow, queue, due, attempt, lapses, newer)
+            SELECT x ->> 0, x ->> 1, clock_timestamp(), 1, 0, false FROM jsonb_array_elements(calls) AS x
+            WHERE x ->> 0 = ANY (inputs) AND coalesce(
+                (SELECT false FROM @schema@.workflow_claim c WHERE c.workflow = x ->> 0),
+                (SELECT false FROM @schema@.workflow_queue r WHERE r.workflow = x ->> 0 LIMIT 1),
+                (SELECT false FROM @schema@.workflow_priority p WHERE p.workflow = x ->> 0), true)
+            ON CONFLICT DO NOTHING RETURNING workflow
+        )
+        SELECT array_agg(usual.workflow) INTO woken FROM usual;
+        WITH usual AS (
+            INSERT INTO @schema@.workflow_checkpoint (workflow, key, value, position, at)
+            SELECT x ->> 0, 'input', x ->> 3, 1, clock_timestamp() FROM jsonb_array_elements(calls) AS x
+            WHERE CASE WHEN x ->> 0 = ANY (woken) THEN pg_try_advisory_xact_lock(hashtextextended(x ->> 0, @lock@)) END
+            ON CONFLICT DO NOTHING RETURNING workflow
+        )
+        SELECT array_agg(usual.workflow) INTO written FROM usual;
+    END IF;
+    FOR one IN SELECT jsonb_array_elements(calls) LOOP
+        IF one ->> 0 = ANY (written) THEN
+            key := 'input';
+            RETURN NEXT;
+        ELSE
+            RETURN QUERY SELECT * FROM @schema@.workflow_add_v1(
+                one ->> 0, one ->> 1, one ->> 2, one ->> 3, one ->> 4, (one ->> 5)::boolean, (one ->> 6)::interval, (one ->> 7)::boolean);
+        END IF;
+    END LOOP;
+END $durable$;
+
+-- (from 0003_starts_tags_queues.sql)
+-- What `workflow_finish_v1` gives for each list of its arguments. The usual calls share their statements: the pass holds its claim, nobody
+-- waits for that, and there is neither an outcome nor an unread message. All others are left to that function. [DUR-FINISH]
+-- Rows are found by `= ANY` and not by a join, which a plan that was made for empty tables would begin at the table.
+CREATE FUNCTION @schema@.workflow_finish_all_v1(calls jsonb) RETURNS TABLE (stored text, met boolean) @owner@ AS $durable$
+DECLARE
+    workflows text[] := ARRAY(SELECT x ->> 0 FROM jsonb_array_elements(calls) AS x);
+    written integer[];
+    place integer := 0;
+    one jsonb;
+    unused text;
+BEGIN
+    unused := @schema@.workflow_check_v1(true);
+    -- `array_position` finds the first call of a workflow, and the places of a JSON list count from 0.
+    DELETE FROM @schema@.workflow_queue r WHERE r.workflow = ANY (workflows)
+        AND (r.queue = calls -> (array_position(workflows, r.workflow) - 1) ->> 2
+            AND r.receipt = (calls -> (array_position(workflows, r.workflow) - 1) ->> 3)::bigint) IS TRUE;
+    PERFORM pg_advisory_xact_lock(hashtextextended(w, @lock@)) FROM unnest(workflows) AS w;
+    WITH released AS (
+        UPDATE @schema@.workflow_claim c SET held = false, waiting = NULL, reason = NULL, trace = NULL, failed = NULL, moved = clock_timestamp()
+        WHERE c.workflow = ANY (workflows) AND c.held AND NOT c.wanted
+            AND c.token = (calls -> (array_position(workflows, c.workflow) - 1) ->> 1)::bigint
+            AND coalesce(
+                (SELECT false FROM @schema@.workflow_checkpoint p WHERE p.workflow = c.workflow AND p.key = 'outcome:'),
+                (SELECT false FROM @schema@.workflow_checkpoint p WHERE p.workflow = c.workflow AND p.key >= 'inbox:' AND p.key < 'inbox;'
+                    AND p.key > calls -> (array_position(workflows, c.workflow) - 1) ->> 5 LIMIT 1), true)
+        RETURNING c.workflow, c.token, c.worker, array_position(workflows, c.workflow) - 1 AS call
+    ), outcomes AS (
+        INSERT INTO @schema@.workflow_checkpoint (workflow, key, value, position, at, token, worker)
+        SELECT c.workflow, 'outcome:', calls -> c.call ->> 4, 1 + coalesce(
+            (SELECT p.position FROM @schema@.workflow_checkpoint p WHERE p.workflow = c.workflow ORDER BY p.position DESC LIMIT 1), 0),
+            clock_timestamp(), c.token, c.worker
+        FROM released c
+    ), ended AS (
+        DELETE FROM @schema@.workflow_waiting x WHERE x.workflow = ANY (ARRAY(SELECT c.workflow FROM released c))
+    )
+    SELECT array_agg(c.call) INTO written FROM released c;
+    met := false;
+    FOR one IN SELECT jsonb_array_elements(calls) LOOP
+        IF place = ANY (written) THEN
+            RETURN NEXT;
+        ELSE
+            RETURN QUERY SELECT * FROM @schema@.workflow_finish_v1(
+                one ->> 0, (one ->> 1)::bigint, one ->> 2, (one ->> 3)::bigint, one ->> 4, one ->> 5);
+        END IF;
+        place := place + 1;
+    END LOOP;
+END $durable$;
+
+-- (from 0003_starts_tags_queues.sql)
+-- As `workflow_begin_v1` in 0002. It takes nothing from a paused queue, and first moves ahead the wakeups with a priority that have become due.
+-- The row without a workflow ends every answer of fewer than `most`, so that the caller need not ask again at once.
+-- [QUE-PAUSE] [QUE-LIST] [STA-AHEAD]
+CREATE FUNCTION @schema@.workflow_begin_v2(
+    q text, lease_ interval, budget interval, most integer, room integer, worker_ text, asks boolean
+) RETURNS TABLE (
+    workflow text, token bigint, at timestamptz, attempt bigint, lapses bigint, due timestamptz, more boolean, keys text[], vals text[]
+) @owner@ SET enable_bitmapscan = off SET enable_sort = off AS $durable$
+DECLARE
+    moment timestamptz := clock_timestamp();
+    -- Some whose holder may have died, then all that are due. A cursor meets each row once, and locks no more than it gives.
+    rows_ CURSOR FOR SELECT * FROM (
+        SELECT * FROM @schema@.workflow_queue x WHERE x.queue = q AND x.look <= moment
+        ORDER BY x.look LIMIT 50 FOR NO KEY UPDATE SKIP LOCKED
+    ) AS held UNION ALL SELECT * FROM (
+        SELECT * FROM @schema@.workflow_queue x WHERE x.queue = q AND x.look IS NULL AND x.reason IS NULL AND x.due <= moment
+        ORDER BY x.due FOR NO KEY UPDATE SKIP LOCKED
+    ) AS free;
+    taken integer := 0;
+    passed integer := 0;
+    busy boolean;
+    ends timestamptz;
+    lapsed integer;
+    size_ bigint;
+    claim record;
+    is_first boolean;
+    last record;
+    is_paused boolean;
+    has_urgent boolean;
+    was_set_back boolean;
+    unused text;
+BEGIN
+    unused := @schema@.workflow_check_v1(true);
+    busy := NOT pg_try_advisory_xact_lock_shared(hashtextextended(q, @lock@ - 1));  -- somebody pauses or resumes the queue
+    SELECT EXISTS (SELECT FROM @schema@.workflow_paused x WHERE x.queue = q),
+        EXISTS (SELECT FROM @schema@.workflow_priority x WHERE x.queue = q AND x.due <= moment),
+        -- `look` is at most one lease away, unless the clock was set back. In that case the lease counts from now. [CKP-CLAIM-BACK]
+        (SELECT x.look > moment + x.lease + interval '1 second' FROM @schema@.workflow_queue x
+            WHERE x.queue = q AND x.look IS NOT NULL ORDER BY x.look DESC LIMIT 1)
+    INTO is_paused, has_urgent, was_set_back;
+    IF asks THEN
+        PERFORM @schema@.workflow_seen_v1(worker_);
+        INSERT INTO @schema@.workflow_asked AS x (queue, at) VALUES (q, moment) ON CONFLICT (queue) DO UPDATE SET at = excluded.at;
+    END IF;
+    IF is_paused OR busy THEN
+        at := moment;
+        due := CASE WHEN busy THEN moment END;
+        RETURN NEXT;
+        RETURN;
+    END IF;
+    IF has_urgent THEN
+        PERFORM @schema@.workflow_promote_v1(urgent.workflow, q, urgent.due) FROM (
+            SELECT x.workflow, x.due FROM @schema@.workflow_priority x WHERE x.queue = q AND x.due <= moment ORDER BY x.due LIMIT 1000
+        ) AS urgent;
+    END IF;
+    IF was_set_back THEN
+        UPDATE @schema@.workflow_queue x SET look = moment + x.lease, seen = least(x.seen, moment)
+        WHERE x.queue = q AND x.look > moment + x.lease;
+    END IF;
+    FOR r IN rows_ LOOP
+        token := NULL;
+        ends := NULL;
+        at := moment;
+        IF budget IS NOT NULL AND EXISTS (SELECT FROM @schema@.workflow_checkpoint p WHERE p.workflow = r.workflow AND p.key = 'outcome:') THEN
+            DELETE FROM @schema@.workflow_queue x WHERE x.workflow = r.workflow AND x.queue = q;
+        ELSIF r.receipt IS NOT NULL AND moment < r.seen + r.lease THEN
+            ends := r.seen + r.lease;
+        ELSIF budget IS NULL THEN
+            SELECT least(c.seen + c.alive, c.until) INTO ends FROM @schema@.workflow_claim c
+            WHERE c.workflow = r.workflow AND c.token = r.receipt AND c.held AND moment < least(c.seen + c.alive, c.until);
+            IF ends IS NULL THEN
+                token := greatest(r.receipt + 1, (extract(epoch FROM clock_timestamp()) * 1000000)::bigint);
+            END IF;
+        ELSIF pg_try_advisory_xact_lock(hashtextextended(r.workflow, @lock@)) THEN
+            at := clock_timestamp();
+            token := (extract(epoch FROM at) * 1000000)::bigint;
+            -- the first claim of a workflow, as `workflow_claim_v1` would make it
+            INSERT INTO @schema@.workflow_claim (workflow, token, held, until, alive, seen, wanted, moved, worker)
+            VALUES (r.workflow, token, true, at + budget, lease_, at, false, at, worker_) ON CONFLICT DO NOTHING;
+            is_first := FOUND;
+            IF NOT is_first THEN
+                claim := @schema@.workflow_claim_v1(r.workflow, budget, lease_, worker_);
+                token := claim.token;
+                at := claim.at;
+                ends := claim.ends;
+            END IF;
+            IF token IS NULL THEN
+                UPDATE @schema@.workflow_claim c SET wanted = true
+                WHERE c.workflow = r.workflow AND c.token IS DISTINCT FROM r.receipt AND NOT c.wanted;
+            END IF;
+        ELSE
+            busy := true;
+        END IF;
+        IF token IS NOT NULL THEN
+            taken := taken + 1;
+            lapsed := CASE WHEN r.receipt IS NULL THEN 0 ELSE 1 END;
+            workflow := r.workflow;
+            attempt := r.attempt + lapsed;
+            lapses := r.lapses + lapsed;
+            due := r.due;
+            ends := at + lease_;
+            UPDATE @schema@.workflow_queue x SET due = ends, look = ends, seen = at, lease = lease_, newer = false,
+                attempt = x.attempt + lapsed, lapses = x.lapses + lapsed, receipt = token
+            WHERE x.workflow = r.workflow AND x.queue = q;
+            keys := NULL;
+            vals := NULL;
+            IF is_first THEN  -- then it has mostly its input and nothing else
+                SELECT p.position, p.key, 100 + octet_length(p.value) AS size_, CASE WHEN p.position = 1 AND octet_length(p.value) <= room THEN p.value END AS value
+                INTO last FROM @schema@.workflow_checkpoint p WHERE p.workflow = r.workflow ORDER BY p.position DESC LIMIT 1;
+                IF last.position = 1 AND last.size_ <= room THEN
+                    room := room - last.size_;
+                    keys := ARRAY[last.key];
+                    vals := ARRAY[last.value];
+                END IF;
+            END IF;
+            IF keys IS NULL THEN
+                -- The size comes first: the server knows it without reading large values.
+                SELECT coalesce(sum(100 + octet_length(c.value)), 0) INTO size_
+                FROM (SELECT p.value FROM @schema@.workflow_checkpoint p WHERE p.workflow = r.workflow LIMIT room / 100 + 1) c;
+                IF size_ <= room THEN
+                    room := room - size_;
+                    SELECT coalesce(array_agg(p.key), '{}'), array_agg(p.value) INTO keys, vals FROM (
+                        SELECT p.key, p.value FROM @schema@.workflow_checkpoint p WHERE p.workflow = r.workflow ORDER BY p.position
+                    ) AS p;
+                END IF;
+            END IF;
+            RETURN NEXT;
+        ELSE
+            passed := passed + 1;
+            IF ends IS NOT NULL THEN
+                UPDATE @schema@.workflow_queue x SET look = ends,
+                    lease = CASE WHEN x.receipt IS NULL THEN ends - moment ELSE x.lease END
+                WHERE x.workflow = r.workflow AND x.queue = q;
+            END IF;
+        END IF;
+        EXIT WHEN taken >= most OR passed >= 100;
+    END LOOP;
+    IF taken < most THEN
+        workflow := NULL;
+        token := NULL;
+        keys := NULL;
+        vals := NULL;
+        at := clock_timestamp();
+        more := passed >= 100;
+        due := CASE WHEN busy THEN at ELSE least(
+            (SELECT min(x.due) FROM @schema@.workflow_queue x WHERE x.queue = q AND x.look IS NULL AND x.reason IS NULL),
+            (SELECT min(x.look) FROM @schema@.workflow_queue x WHERE x.queue = q AND x.look IS NOT NULL)
+        ) END;
+        RETURN NEXT;
+    END IF;
+END $durable$;
+
+-- (from 0003_starts_tags_queues.sql)
+-- The outcome of a workflow, or why it has failed. A large outcome is left out: many of these calls share one answer. [DUR-RESULT]
+CREATE FUNCTION @schema@.workflow_result_v1(w text, OUT outcome text, OUT reason text, OUT is_large boolean) LANGUAGE plpgsql STABLE
+SET enable_seqscan = off SET jit = off SET plan_cache_mode = force_generic_plan AS $durable$
+BEGIN
+    SELECT CASE WHEN octet_length(p.value) <= 64000 THEN p.value END INTO outcome
+    FROM @schema@.workflow_checkpoint p WHERE p.workflow = w AND p.key = 'outcome:';
+    is_large := FOUND AND outcome IS NULL;
+    IF NOT FOUND THEN
+        SELECT r.reason INTO reason FROM @schema@.workflow_queue r WHERE r.workflow = w AND r.reason IS NOT NULL ORDER BY r.reason DESC;
+    END IF;
+END $durable$;
+
+-- (from 0003_starts_tags_queues.sql)
+-- Whether the overview has a row for a workflow, at a small part of the cost of that row. [RUN-TOLD]
+CREATE FUNCTION @schema@.workflow_exists_v1(w text) RETURNS boolean LANGUAGE plpgsql STABLE
+SET enable_seqscan = off SET jit = off SET plan_cache_mode = force_generic_plan AS $durable$
+BEGIN
+    RETURN EXISTS (SELECT FROM @schema@.workflow_checkpoint p WHERE p.workflow = w)
+        OR EXISTS (SELECT FROM @schema@.workflow_queue r WHERE r.workflow = w)
+        OR EXISTS (SELECT FROM @schema@.workflow_claim c WHERE c.workflow = w AND c.held AND now() < least(c.seen + c.alive, c.until));
+END $durable$;
+
+-- (from 0003_starts_tags_queues.sql)
+-- One poll for all who wait in a process. Each probe is a list of a workflow and a number. Gives the places, from zero, of those whose stream has
+-- a later entry or, without a number, whose workflow has a result. [DUR-RESULT] [STR-READ]
+CREATE FUNCTION @schema@.workflow_changed_v1(probes jsonb) RETURNS SETOF integer LANGUAGE plpgsql STABLE
+SET enable_seqscan = off SET jit = off SET plan_cache_mode = force_generic_plan AS $durable$
+BEGIN
+    RETURN QUERY SELECT (x.place - 1)::integer FROM jsonb_array_elements(probes) WITH ORDINALITY AS x (probe, place)
+    WHERE CASE WHEN x.probe ->> 1 IS NULL THEN coalesce(
+        (SELECT true FROM @schema@.workflow_checkpoint p WHERE p.workflow = x.probe ->> 0 AND p.key = 'outcome:'),
+        (SELECT true FROM @schema@.workflow_queue r WHERE r.workflow = x.probe ->> 0 AND r.reason IS NOT NULL LIMIT 1))
+    ELSE (SELECT true FROM @schema@.workflow_stream s WHERE s.workflow = x.probe ->> 0 AND s.number > (x.probe ->> 1)::bigint LIMIT 1) END;
+END $durable$;
+
+-- (from 0004_wait_lists.sql)
+-- Take the locks of the names, and remove the places that have ended.
+CREATE FUNCTION @schema@.workflow_lock_slots_v1(slots jsonb) RETURNS void LANGUAGE plpgsql AS $durable$
+DECLARE
+    name_ text;
+BEGIN
+    FOR name_ IN SELECT s ->> 'name' FROM jsonb_array_elements(slots) AS s ORDER BY 1 LOOP
+        PERFORM pg_advisory_xact_lock(hashtextextended(name_, @lock@ + 1));
+        DELETE FROM @schema@.workflow_places p WHERE p.name = name_ AND p.ends <= clock_timestamp();
+    END LOOP;
+END $durable$;
+
+-- (from 0004_wait_lists.sql)
+-- How many slots are free, and when the first waiter who gets none of them should ask. [LIM-NEXT]
+CREATE FUNCTION @schema@.workflow_vacancy_v1(slots jsonb, patience interval, OUT free bigint, OUT soon timestamptz) LANGUAGE plpgsql AS $durable$
+DECLARE
+    slot record;
+    taken bigint;
+    first_end timestamptz;
+BEGIN
+    FOR slot IN SELECT * FROM jsonb_to_recordset(slots) AS s (name text, most bigint) LOOP
+        SELECT count(*), min(p.ends) INTO taken, first_end FROM @schema@.workflow_places p WHERE p.name = slot.name;
+        free := least(free, greatest(slot.most - taken, 0));
+        IF taken >= slot.most THEN
+            soon := greatest(soon, first_end, clock_timestamp() + interval '1 millisecond');
+        END IF;
+    END LOOP;
+    soon := coalesce(soon, clock_timestamp() + patience);
+END $durable$;
+
+-- (from 0004_wait_lists.sql)
+-- Make a workflow due at `due_` at the latest. False if it has no wakeup, or has failed. [LIM-GONE]
+CREATE FUNCTION @schema@.workflow_bring_forward_v1(w text, q text, due_ timestamptz) RETURNS boolean LANGUAGE plpgsql AS $durable$
+BEGIN
+    UPDATE @schema@.workflow_queue r SET newer = r.receipt IS NOT NULL, due = CASE WHEN r.receipt IS NULL THEN least(r.due, due_) ELSE r.due END
+    WHERE r.workflow = w AND r.queue = q AND r.reason IS NULL;
+    RETURN FOUND;
+END $durable$;
+
+-- (from 0004_wait_lists.sql)
+-- Wake those for whom there is a slot, 64 at most, and set the timer of the next. Gives whether a wakeup changed.
+-- [LIM-WAKE] [LIM-NEXT] [LIM-OVERDUE] [LIM-GONE]
+CREATE FUNCTION @schema@.workflow_advance_v1(slots jsonb, patience interval) RETURNS boolean LANGUAGE plpgsql AS $durable$
+DECLARE
+    name_ text := slots -> 0 ->> 'name';
+    moment timestamptz := clock_timestamp();
+    waiter @schema@.workflow_waiter;
+    left_ bigint;
+    soon timestamptz;
+    asks_ timestamptz;
+    has_woken boolean := false;
+BEGIN
+    FOR waiter IN SELECT * FROM @schema@.workflow_waiter x WHERE x.name = name_ ORDER BY x.ticket LOOP
+        IF left_ IS NULL THEN
+            SELECT least(v.free, 64), v.soon INTO left_, soon FROM @schema@.workflow_vacancy_v1(slots, patience) AS v;
+        END IF;
+        IF waiter.asks < moment - patience * 60 THEN
+            DELETE FROM @schema@.workflow_waiter x WHERE x.name = name_ AND x.ticket = waiter.ticket;
+        END IF;
+        CONTINUE WHEN waiter.asks < moment - patience;
+        asks_ := CASE WHEN left_ > 0 THEN moment ELSE soon END;
+        IF waiter.asks IS NULL OR waiter.asks > (CASE WHEN left_ > 0 THEN asks_ ELSE asks_ + interval '1 second' END) THEN
+            IF NOT @schema@.workflow_bring_forward_v1(waiter.workflow, waiter.queue, CASE WHEN left_ > 0 THEN asks_ - patience ELSE asks_ END) THEN
+                DELETE FROM @schema@.workflow_waiter x WHERE x.name = name_ AND x.ticket = waiter.ticket;
+                CONTINUE;
+            END IF;
+            UPDATE @schema@.workflow_waiter x SET asks = asks_ WHERE x.name = name_ AND x.ticket = waiter.ticket;
+            has_woken := true;
+        END IF;
+        EXIT WHEN left_ = 0;
+        left_ := left_ - 1;
+    END LOOP;
+    RETURN has_woken;
+END $durable$;
+
+-- (from 0004_wait_lists.sql)
+-- Take the slots, or join the wait list: then `behind` is not NULL. [LIM-SLOTS] [LIM-ORDER] [LIM-KEPT]
+-- (replaced in 0006_withdrawals.sql)
+-- As in 0004, without `min` and `max`, for which a plan that was made for an empty list reads all of it.
+CREATE FUNCTION @schema@.workflow_acquire_v1(
+    w text, t bigint, q text, slots jsonb, patience interval,
+    OUT fenced boolean, OUT has_woken boolean, OUT behind bigint, OUT waited interval, OUT ask_in interval
+) @owner@ SET enable_bitmapscan = off SET enable_sort = off AS $durable$
+DECLARE
+    name_ text := slots -> 0 ->> 'name';
+    moment timestamptz;
+    lacking jsonb;
+    free bigint;
+    soon timestamptz;
+    ticket_ bigint;
+    ahead bigint;
+BEGIN
+    PERFORM @schema@.workflow_check_v1(true);
+    PERFORM @schema@.workflow_lock_slots_v1(slots);
+    moment := clock_timestamp();
+    fenced := NOT EXISTS (SELECT FROM @schema@.workflow_claim c
+        WHERE c.workflow = w AND c.token = t AND c.held AND moment < least(c.seen + c.alive, c.until));
+    SELECT jsonb_agg(s) INTO lacking FROM jsonb_array_elements(slots) AS s WHERE NOT EXISTS (
+        SELECT FROM @schema@.workflow_place p WHERE p.name = s ->> 'name' AND p.workflow = w AND p.token = t AND p.step = s ->> 'step');
+    IF fenced OR lacking IS NULL THEN
+        RETURN;
+    END IF;
+    SELECT v.free, v.soon INTO free, soon FROM @schema@.workflow_vacancy_v1(lacking, patience) AS v;
+    ticket_ := coalesce(
+        (SELECT x.ticket FROM @schema@.workflow_waiter x WHERE x.name = name_ AND x.workflow = w),
+        (SELECT x.ticket + 1 FROM @schema@.workflow_waiter x WHERE x.name = name_ ORDER BY x.ticket DESC LIMIT 1), 0);
+    SELECT count(*) INTO ahead FROM (
+        SELECT FROM @schema@.workflow_waiter x WHERE x.name = name_ AND x.ticket < ticket_ AND coalesce(x.asks >= moment - patience, true)
+        ORDER BY x.ticket LIMIT free + 1
+    ) AS before;
+    IF ahead < free THEN
+        INSERT INTO @schema@.workflow_place (name, workflow, token, step, until)
+        SELECT s.name, w, t, s.step, moment + s.keep FROM jsonb_to_recordset(lacking) AS s (name text, step text, keep interval);
+        DELETE FROM @schema@.workflow_waiter x WHERE x.name = name_ AND x.ticket = ticket_;
+    ELSE
+        INSERT INTO @schema@.workflow_waiter AS x (name, ticket, workflow, queue, since, asks)
+        VALUES (name_, ticket_, w, q, moment, CASE WHEN ahead = free THEN soon END)
+        ON CONFLICT (name, ticket) DO UPDATE SET asks = excluded.asks, queue = excluded.queue
+        RETURNING moment - x.since, x.asks - moment INTO waited, ask_in;
+        SELECT ticket_ - x.ticket INTO behind FROM @schema@.workflow_waiter x WHERE x.name = name_ ORDER BY x.ticket LIMIT 1;
+    END IF;
+    has_woken := @schema@.workflow_advance_v1(slots, patience);
+END $durable$;
+
+-- (from 0004_wait_lists.sql)
+-- Give the slots back, and wake the next waiters. Gives whether a wakeup changed. [LIM-WAKE]
+CREATE FUNCTION @schema@.workflow_vacate_v1(w text, t bigint, slots jsonb, patience interval) RETURNS boolean @owner@ AS $durable$
+DECLARE
+    slot record;
+BEGIN
+    PERFORM @schema@.workflow_check_v1(true);
+    PERFORM @schema@.workflow_lock_slots_v1(slots);
+    FOR slot IN SELECT * FROM jsonb_to_recordset(slots) AS s (name text, step text) LOOP
+        PERFORM @schema@.workflow_leave_v1(slot.name, w, t, slot.step);
+    END LOOP;
+    RETURN @schema@.workflow_advance_v1(slots, patience);
+END $durable$;
+ALTER FUNCTION @schema@.workflow_vacate_v1 SET enable_bitmapscan = off SET enable_sort = off;
+
+-- (from 0005_portable_functions.sql)
+-- Make a failed workflow due in its own queue. Gives whether it had failed. [DUR-REVIVE]
+CREATE FUNCTION @schema@.workflow_revive_v1(w text, alone boolean) RETURNS boolean @owner@ AS $durable$
+DECLARE
+    q text;
+BEGIN
+    PERFORM @schema@.workflow_check_v1(alone);
+    FOR q IN SELECT r.queue FROM @schema@.workflow_queue r WHERE r.workflow = w AND r.reason IS NOT NULL LOOP
+        PERFORM @schema@.workflow_make_due_v1(w, q, true, interval '0', alone);
+    END LOOP;
+    RETURN FOUND;
+END $durable$;
+
+-- (from 0005_portable_functions.sql)
+-- Forget a workflow with its wakeup, which is in the queue `q` or else in another one. Gives the number of its records. [DUR-DELETE]
+CREATE FUNCTION @schema@.workflow_delete_v1(w text, q text, alone boolean) RETURNS bigint @owner@ AS $durable$
+BEGIN
+    PERFORM @schema@.workflow_check_v1(alone);
+    q := coalesce((SELECT r.queue FROM @schema@.workflow_queue r WHERE r.workflow = w ORDER BY r.queue <> q LIMIT 1), q);
+    RETURN @schema@.workflow_discard_v1(w, q, alone);
+END $durable$;
+
+-- (from 0006_withdrawals.sql)
+-- Remove a workflow from the list of a name, or from all if that is NULL. If it was woken or had a timer, the next waiter gets that instead.
+-- In a transaction of the application, a list whose lock is taken is skipped: that transaction may hold rows that its owner waits for.
+-- Gives whether a wakeup changed. [LIM-WITHDRAW] [LIM-DELETED]
+CREATE FUNCTION @schema@.workflow_withdraw_v1(w text, only_ text, alone boolean) RETURNS boolean @owner@
+SET enable_bitmapscan = off AS $durable$
+DECLARE
+    name_ text;
+    gone @schema@.workflow_waiter;
+    waiter @schema@.workflow_waiter;
+    asks_ timestamptz;
+    has_woken boolean := false;
+BEGIN
+    PERFORM @schema@.workflow_check_v1(alone);
+    FOR name_ IN SELECT x.name FROM @schema@.workflow_waiter x WHERE x.workflow = w AND (only_ IS NULL OR x.name || '' = only_) ORDER BY x.name || '' LOOP
+        IF alone THEN
+            PERFORM pg_advisory_xact_lock(hashtextextended(name_, @lock@ + 1));
+        ELSE
+            CONTINUE WHEN NOT pg_try_advisory_xact_lock(hashtextextended(name_, @lock@ + 1));
+        END IF;
+        DELETE FROM @schema@.workflow_waiter x WHERE x.name = name_ AND x.workflow = w RETURNING * INTO gone;
+        CONTINUE WHEN gone.asks IS NULL;
+        asks_ := greatest(gone.asks, clock_timestamp());
+        FOR waiter IN SELECT * FROM @schema@.workflow_waiter x WHERE x.name = name_ AND x.ticket > gone.ticket ORDER BY x.ticket LOOP
+            CONTINUE WHEN waiter.asks <= asks_;
+            IF @schema@.workflow_bring_forward_v1(waiter.workflow, waiter.queue, asks_) THEN
+                UPDATE @schema@.workflow_waiter x SET asks = asks_ WHERE x.name = name_ AND x.workflow = waiter.workflow;
+                has_woken := true;
+                EXIT;
+            END IF;
+            DELETE FROM @schema@.workflow_waiter x WHERE x.name = name_ AND x.workflow = waiter.workflow;
+        END LOOP;
+    END LOOP;
+    RETURN has_woken;
+END $durable$;
+
+-- (from 0007_hints_statistics_queue_pages.sql)
+-- Send a hint. `changed` is a JSON list of pairs: 'workflow' or 'wait list', and its name. The payload gets a word for each queue in which these
+-- have wakeups, and the topic that releases up to 0.2 listen for. A wait list wakes its first waiters only. See _notifications.py. [SCH-NEXT-WAIT]
+CREATE FUNCTION @schema@.workflow_hint_v1(channel text, payload text, changed jsonb) RETURNS void LANGUAGE plpgsql
+SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off SET plan_cache_mode = force_generic_plan AS $durable$
+DECLARE
+    workflows text[] := ARRAY(SELECT one ->> 1 FROM jsonb_array_elements(changed) AS one WHERE one ->> 0 = 'workflow');
+    queues text[];
+    name_ text;
+    waiter record;
+    is_for_all boolean := false;
+    words text;
+BEGIN
+    queues := ARRAY(SELECT r.queue FROM @schema@.workflow_queue r WHERE r.workflow = ANY (workflows));
+    FOR name_ IN SELECT one ->> 1 FROM jsonb_array_elements(changed) AS one WHERE one ->> 0 = 'wait list' LOOP
+        -- Those who were woken come first, and then one with a timer.
+        FOR waiter IN SELECT x.queue, x.asks FROM @schema@.workflow_waiter x WHERE x.name = name_ ORDER BY x.ticket LOOP
+            EXIT WHEN waiter.asks IS NULL;
+            queues := queues || waiter.queue;
+            is_for_all := cardinality(queues) > 1000;
+            EXIT WHEN is_for_all;
+        END LOOP;
+    END LOOP;
+    SELECT string_agg(DISTINCT ' due:' || left(encode(sha256(convert_to(q, 'UTF8')), 'hex'), 12), '') INTO words FROM unnest(queues) AS q;
+    IF is_for_all OR length(words) > 800 THEN
+        words := ' due:*';
+    END IF;
+    PERFORM pg_notify(channel, payload || coalesce(' ready' || words, ''));
+END $durable$;
+
+-- (from 0007_hints_statistics_queue_pages.sql)
+-- Analyze the tables that have outgrown their statistics, so that every session plans anew. A healthy queue is empty when autovacuum analyzes it,
+-- and for an empty table all plans cost the same: the planner may take the wrong index, or read a whole table for each row of another. After a
+-- burst such plans would stay until autovacuum comes back. Pages alone do not tell, since new rows fill those of deleted ones.
+-- The same goes for the rows of a partial index, such as those that have failed, once they are enough for a sample to find them.
+-- It gives way to a lock, such as a migration's, without an error and before the default deadlock_timeout.
+CREATE FUNCTION @schema@.workflow_analyze_v1() RETURNS void @owner@ SET lock_timeout = '500ms' AS $durable$
+DECLARE
+    one record;
+    part record;
+    pages bigint;
+    is_outgrown boolean;
+BEGIN
+    IF pg_is_in_recovery() THEN
+        RETURN;
+    END IF;
+    FOR one IN
+        SELECT c.oid::regclass AS name, c.reltuples, c.relpages
+        FROM unnest('{checkpoint, claim, queue, waiting, sent, stream, tag, priority, place, waiter}'::text[]) AS name,
+            to_regclass(format('%s.%s', '@literal@', 'workflow_' || name)) AS root,
+            LATERAL (SELECT root::oid AS id UNION SELECT i.inhrelid FROM pg_inherits i WHERE i.inhparent = root) AS tables,
+            LATERAL (SELECT * FROM pg_class c WHERE c.oid = tables.id AND c.relkind = 'r' AND pg_has_role(c.relowner, 'USAGE') LIMIT 1) AS c
+    LOOP
+        BEGIN
+            pages := pg_relation_size(one.name) / current_setting('block_size')::integer;
+            CONTINUE WHEN pages <= 1;
+            is_outgrown := pages > 4 * one.relpages::bigint + 10;
+            FOR part IN SELECT one.reltuples AS known, 'true' AS condition
+                UNION ALL SELECT (SELECT c.reltuples FROM pg_class c WHERE c.oid = i.indexrelid), pg_get_expr(i.indpred, i.indrelid)
+                FROM pg_index i WHERE i.indrelid = one.name AND i.indpred IS NOT NULL AND i.indisvalid AND one.reltuples >= 0
+            LOOP
+                CONTINUE WHEN is_outgrown OR part.known NOT BETWEEN 0 AND 100;
+                EXECUTE format('SELECT EXISTS (SELECT FROM %s WHERE %s OFFSET %s)', one.name, part.condition,
+                    (2 * part.known + 100 + one.reltuples / 3000)::bigint) INTO is_outgrown;
+            END LOOP;
+            CONTINUE WHEN NOT is_outgrown;
+            IF NOT pg_try_advisory_xact_lock(hashtextextended('', @lock@ + 2)) THEN  -- another session does it: wait for that
+                PERFORM pg_advisory_xact_lock(hashtextextended('', @lock@ + 2));
+                RETURN;
+            END IF;
+            EXECUTE format('ANALYZE (SKIP_LOCKED) %s', one.name);
+        EXCEPTION WHEN lock_not_available THEN
+            RETURN;
+        END;
+    END LOOP;
+END $durable$;
+
+-- (from 0007_hints_statistics_queue_pages.sql)
+-- A page of the overview, of the unfinished workflows that are in the queue `q` or in none. Of other queues it reads only the keys, and the
+-- claims of those that wait. [QUE-WORKFLOWS]
+CREATE FUNCTION @schema@.workflow_queue_page_v1(q text, after_ text, first_ text, last_ text, most integer)
+RETURNS SETOF @schema@.workflow_overview LANGUAGE plpgsql STABLE
+SET enable_seqscan = off SET enable_hashjoin = off SET enable_mergejoin = off SET enable_sort = off SET jit = off
+SET plan_cache_mode = force_generic_plan AS $durable$
+DECLARE
+    ids text[];
+    until text;
+    count_ integer;
+BEGIN
+    LOOP
+        ids := ARRAY(SELECT r.workflow FROM @schema@.workflow_queue r
+            WHERE r.queue = q AND r.workflow > after_ AND r.workflow BETWEEN first_ AND last_ ORDER BY r.workflow LIMIT most);
+        until := coalesce(ids[most], last_);
+        ids := ids || ARRAY(SELECT x.workflow FROM @schema@.workflow_waiting x
+            WHERE coalesce((SELECT c.queue FROM @schema@.workflow_claim c WHERE c.workflow = x.workflow), q) = q
+                AND x.workflow > after_ AND x.workflow BETWEEN first_ AND until ORDER BY x.workflow LIMIT most);
+        ids := ARRAY(SELECT DISTINCT id COLLATE "C" FROM unnest(ids) AS id ORDER BY 1 LIMIT most);
+        EXIT WHEN cardinality(ids) = 0;
+        RETURN QUERY SELECT * FROM @schema@.workflow_overview o
+            WHERE o.workflow = ANY (ids) AND o.state <> 'finished' AND coalesce(o.queue, q) = q ORDER BY o.workflow;
+        GET DIAGNOSTICS count_ = ROW_COUNT;
+        EXIT WHEN cardinality(ids) < most OR count_ = most;
+        after_ := ids[most];
+        most := most - count_;
+    END LOOP;
+END $durable$;
+
+-- ==================================================================================================================== Privileges and settings
+
+-- The owner of the schema decides who may use it: see the how-to.
+REVOKE ALL ON FUNCTION @schema@.workflow_record_v1, @schema@.workflow_make_due_v1, @schema@.workflow_add_v1, @schema@.workflow_cancel_v1,
+    @schema@.workflow_discard_v1, @schema@.workflow_claim_v1, @schema@.workflow_renew_v1, @schema@.workflow_waits_v1, @schema@.workflow_keep_v1,
+    @schema@.workflow_begin_v1, @schema@.workflow_finish_v1, @schema@.workflow_restart_v1, @schema@.workflow_end_v1, @schema@.workflow_transact_v1,
+    @schema@.workflow_transacted_v1, @schema@.workflow_publish_v1, @schema@.workflow_enter_v1, @schema@.workflow_leave_v1,
+    @schema@.workflow_sweep_v1 FROM PUBLIC;
+
+REVOKE ALL ON FUNCTION @schema@.workflow_tag_v1, @schema@.workflow_start_v1, @schema@.workflow_deliver_or_start_v1, @schema@.workflow_pause_v1,
+    @schema@.workflow_begin_v2, @schema@.workflow_record_all_v1, @schema@.workflow_add_all_v1, @schema@.workflow_finish_all_v1 FROM PUBLIC;
+
+REVOKE ALL ON FUNCTION @schema@.workflow_acquire_v1, @schema@.workflow_vacate_v1 FROM PUBLIC;
+
+REVOKE ALL ON FUNCTION @schema@.workflow_revive_v1, @schema@.workflow_delete_v1 FROM PUBLIC;
+
+REVOKE ALL ON FUNCTION @schema@.workflow_withdraw_v1 FROM PUBLIC;
+
+-- After a burst of starts nearly every workflow has one record. With such statistics the planner would look for a position in the index of keys,
+-- and read a long history whole. So it is told that a workflow has three records. Citus cannot set this on a distributed table.
+DO $durable$
+DECLARE
+    table_ regclass;
+BEGIN
+    FOR table_ IN SELECT c.oid FROM pg_class c WHERE to_regclass('@literal@.workflow_layout') IS NULL AND c.relkind = 'r'
+        AND c.relnamespace = '@literal@'::regnamespace AND coalesce(pg_partition_root(c.oid), c.oid) = '@literal@.workflow_checkpoint'::regclass
+    LOOP
+        EXECUTE format('ALTER TABLE %s ALTER COLUMN workflow SET (n_distinct = -0.33)', table_);
+    END LOOP;
+END;
+$durable$;
+
+REVOKE ALL ON FUNCTION @schema@.workflow_analyze_v1 FROM PUBLIC;
