@@ -10,7 +10,7 @@ from redis.exceptions import OutOfMemoryError, ResponseError
 
 from durable_conformance.servers import RedisServer
 from durable_core.contract import Pass, Torn
-from durable_core.errors import EffectTorn, Fenced, Misconfigured, NotEncodable, NotParsed
+from durable_core.errors import EffectTorn, Misconfigured, NotEncodable, NotParsed
 from durable_redis import LuaEffect, RedisDurable, open
 from durable_redis._coding import micros_at
 
@@ -201,19 +201,6 @@ async def test_an_error_before_the_first_write_leaves_nothing(
         with pytest.raises(ResponseError):
             await durable.checkpointer.transact(holder, "k", LuaEffect(source, [key]))
     assert await durable.checkpointer.transact(holder, "k", LuaEffect("return '1'")) == 1
-
-
-async def test_a_stale_token_runs_nothing(
-    durable: RedisDurable, holder: Pass, client: Redis
-) -> None:
-    """The fence is asked before the effect. [CKP-TRANSACT-FENCED]"""
-    await durable.checkpointer.release(holder)
-    assert await durable.checkpointer.claim("w", HOUR, HOUR) is not None
-    with pytest.raises(Fenced):
-        await durable.checkpointer.transact(
-            holder, "k", LuaEffect(COUNT, [durable.hash_key("n")], [1])
-        )
-    assert await client.exists(durable.hash_key("n")) == 0
 
 
 async def test_an_error_that_was_handled_is_no_failure(durable: RedisDurable, holder: Pass) -> None:

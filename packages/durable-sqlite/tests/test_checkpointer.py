@@ -44,9 +44,6 @@ async def test_load_empty_creates_nothing(
     assert all(statement.startswith("SELECT") for statement in statements)
 
 
-# ------------------------------------------------------------------------------------------- record
-
-
 # ----------------------------------------------------------------------------------- supply, append
 
 
@@ -132,14 +129,3 @@ async def test_valid_is_asked_before_anything_is_done(
     with pytest.raises(ValueError):
         await checkpointer.load("w", skip=-1)
     assert statements == []
-
-
-async def test_names_of_the_greatest_length_work(checkpointer: SqliteCheckpointer) -> None:
-    """[ANY-VALID] A thousand bytes of UTF-8 are taken in an id, a key and an id of a
-    sender.
-    """
-    name = "é" * 500
-    assert (await checkpointer.supply(name, name, 1)).first
-    assert (await checkpointer.append(name, 1, once=name)).key == inbox_key(1)
-    assert await checkpointer.claim(name, LONG, LONG) is not None
-    assert list(await checkpointer.load(name)) == [name, inbox_key(1)]

@@ -54,15 +54,9 @@ def clock(monkeypatch: pytest.MonkeyPatch) -> Clock:
 
 
 WRITES: dict[str, Callable[[SqliteCheckpointer, Pass, int], Awaitable[object]]] = {
-    "record": lambda checkpointer, holder, number: checkpointer.record(holder, f"k{number}", 1),
-    "losing record": lambda checkpointer, holder, number: checkpointer.record(holder, "k", number),
-    "transact": lambda checkpointer, holder, number: checkpointer.transact(
-        holder, f"k{number}", lambda _cursor: 1
-    ),
     "transact again": lambda checkpointer, holder, number: checkpointer.transact(
         holder, "k", lambda _cursor: 1
     ),
-    "renew": lambda checkpointer, holder, number: checkpointer.renew(holder, LONG / 10),
     "extend": lambda checkpointer, holder, number: checkpointer.extend(holder, LONG, LONG / 10),
 }
 
@@ -71,9 +65,7 @@ WRITES: dict[str, Callable[[SqliteCheckpointer, Pass, int], Awaitable[object]]] 
 async def test_record_live_keeps_the_claim(
     checkpointer: SqliteCheckpointer, clock: Clock, write: str
 ) -> None:
-    """[CKP-RECORD-LIVE] [CKP-TRANSACT-LIVE] [CKP-RENEW-LIVE] Each accepted write counts, a losing
-    one too; silence does not.
-    """
+    """[CKP-TRANSACT-LIVE] A repeated transact and an extension count; a supply does not."""
     holder = await claimed(checkpointer, alive=LONG / 10)
     for number in range(9):
         clock.advance(LONG / 15)

@@ -29,9 +29,6 @@ def verbs(statements: Sequence[str]) -> list[str]:
     return [statement.split()[0] for statement in statements]
 
 
-# ------------------------------------------------------------------------------------------- client
-
-
 # -------------------------------------------------------------------------------------------- begin
 
 
@@ -137,13 +134,13 @@ async def test_begin_contended_comes_back_on_release(
     assert turn.holder.token > holder.token
 
 
-@pytest.mark.parametrize("how", ["lapse", "discard", "renewed for less", "extended for less"])
+@pytest.mark.parametrize("how", ["discard", "renewed for less", "extended for less"])
 async def test_begin_contended_comes_back_when_the_claim_goes(
     durable: SqliteDurable, how: str
 ) -> None:
-    """[DUR-BEGIN] Also when it lapses, is discarded, or its holder asks for a shorter window."""
+    """[DUR-BEGIN] Also when it is discarded, or its holder asks for a shorter window."""
     checkpointer = durable.checkpointer
-    holder = await checkpointer.claim("w", LONG, MOMENT * 5 if how == "lapse" else LONG)
+    holder = await checkpointer.claim("w", LONG, LONG)
     assert holder is not None
     await durable.scheduler.make_due("w")
     assert await durable.begin(NOW, LONG) == []

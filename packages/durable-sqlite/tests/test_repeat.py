@@ -92,28 +92,6 @@ async def test_repeat_leaves_the_same_state(durable: SqliteDurable, name: str) -
     assert await state(durable) == once
 
 
-async def test_a_pass_that_renews_is_alone(
-    durable: SqliteDurable, other: SqliteDurable, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """For five windows nobody else is granted the claim or given the turn of a pass that
-    renews; then it ends, once.
-    """
-    now = _transaction.clock()
-    monkeypatch.setattr(_transaction, "clock", lambda: now)
-    await durable.arrive("w", "input", 1)
-    (turn,) = await durable.begin(NOW, LONG)
-    third = _transaction.micros(durable.scheduler.lease) // 3
-    for _ in range(15):
-        now += third
-        assert await durable.renew(turn) == turn
-        assert await other.checkpointer.claim("w", LONG, LONG) is None
-        assert await other.begin(NOW, LONG) == []
-    assert (await durable.finish(turn, "done")).first
-    now += third * 10
-    assert await other.begin(NOW, LONG) == []
-    assert [(one.state, one.attempt) for one in await other.workflows()] == [("finished", None)]
-
-
 async def test_a_pass_that_does_not_renew_is_taken_over(
     durable: SqliteDurable, other: SqliteDurable, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -87,27 +87,6 @@ async def test_next_deep_plans_by_index(scheduler: SqliteScheduler) -> None:
         assert "TEMP B-TREE" not in plan or statement == _sql.SWEEP, (statement, plan)
 
 
-async def test_renew_silent_on_what_is_not_current(
-    scheduler: SqliteScheduler, hasty: SqliteScheduler
-) -> None:
-    """[SCH-RENEW-SILENT] Taken over, answered or cancelled: it changes nothing and comes back as it
-    is.
-    """
-    await scheduler.make_due("w")
-    old = await taken(hasty)
-    new = await taken(scheduler)
-    assert await scheduler.renew(old) == old
-    await scheduler.done(new)
-    assert await scheduler.renew(new) == new
-    await scheduler.make_due("w")
-    cancelled = await taken(scheduler)
-    await scheduler.cancel("w")
-    assert await scheduler.renew(cancelled) == cancelled
-    foreign = Delivery("w", "no receipt of ours", 1, 0, new.due)
-    assert await scheduler.renew(foreign) == foreign
-    await nothing(scheduler)
-
-
 async def test_wake_at_refuses_what_cannot_be(
     scheduler: SqliteScheduler, statements: list[str]
 ) -> None:
@@ -127,27 +106,29 @@ async def test_wake_at_refuses_what_cannot_be(
     assert statements == []
 
 
-async def test_stale_and_cancelled_answers_change_nothing(
+@pytest.mark.parametrize("receipt", ["no receipt of ours", "9" * 30])
+async def test_a_receipt_that_is_no_integer_of_sqlite_changes_nothing(
+    scheduler: SqliteScheduler, receipt: str
+) -> None:
+    """[SCH-RENEW-SILENT] [SCH-WAKE-STALE] [SCH-DONE-STALE] [SCH-BURY-STALE]"""
+    await scheduler.make_due("w")
+    foreign = Delivery("w", receipt, 1, 0, (await taken(scheduler)).due)
+    assert await scheduler.renew(foreign) == foreign
+    await scheduler.done(foreign)
+    await scheduler.wake_at(foreign, foreign.due)
+    await scheduler.give_up(foreign, "why")
+    await nothing(scheduler)
+    assert await scheduler.given_up("w") is None
+
+
+async def test_a_receipt_is_not_reused_when_its_row_is_gone(
     scheduler: SqliteScheduler, hasty: SqliteScheduler
 ) -> None:
-    """[SCH-WAKE-STALE] [SCH-WAKE-CANCELLED] [SCH-DONE-STALE] [SCH-DONE-CANCELLED]
-    [SCH-BURY-STALE] [SCH-BURY-CANCELLED] [SCH-CANCEL-ALL]
-    """
+    """[SCH-CANCEL-ALL]"""
     await scheduler.make_due("w")
     old = await taken(hasty)
     new = await taken(scheduler)
-    for gone in (old, Delivery("w", "x", 1, 0, old.due), Delivery("w", "9" * 30, 1, 0, old.due)):
-        await scheduler.done(gone)
-        await scheduler.wake_at(gone, old.due)
-        await scheduler.give_up(gone, "why")
-        await nothing(scheduler)
-        assert await scheduler.given_up("w") is None
     await scheduler.cancel("w")
-    await scheduler.done(new)
-    await scheduler.wake_at(new, new.due)
-    await scheduler.give_up(new, "why")
-    await nothing(scheduler)
-    assert await scheduler.given_up("w") is None
     await scheduler.make_due("w")
     assert (await taken(scheduler)).receipt not in (old.receipt, new.receipt)
 

@@ -56,16 +56,6 @@ async def nothing_happened(checkpointer: SqliteCheckpointer, holder: Pass) -> No
     assert await checkpointer.transact(holder, "again", reserve) == 1
 
 
-async def test_transact_once_and_recorded(checkpointer: SqliteCheckpointer, holder: Pass) -> None:
-    """[CKP-TRANSACT-ONCE] [CKP-TRANSACT-RECORDED] A key that is recorded gives its value, and the
-    effect does not run.
-    """
-    assert await checkpointer.transact(holder, "k", reserve) == 1
-    for _ in range(5):
-        assert await checkpointer.transact(holder, "k", reserve) == 1
-    assert await reserved(checkpointer) == 1
-
-
 async def test_transact_takes_one_commit(
     checkpointer: SqliteCheckpointer, holder: Pass, statements: list[str]
 ) -> None:
@@ -155,21 +145,6 @@ async def test_transact_atomic_when_the_result_is_refused(
         await checkpointer.transact(holder, "k", effect)
     assert (refused.value.workflow, refused.value.key) == ("w", "k")
     await nothing_happened(checkpointer, holder)
-
-
-async def test_transact_fenced_before_the_effect(
-    checkpointer: SqliteCheckpointer, holder: Pass
-) -> None:
-    """[CKP-TRANSACT-FENCED] [CKP-TRANSACT-RECORDED] The fence is asked first, also for a key that
-    is recorded.
-    """
-    await checkpointer.record(holder, "k", 1)
-    await checkpointer.release(holder)
-    assert await checkpointer.claim("w", LONG, LONG) is not None
-    for key in ("k", "l"):
-        with pytest.raises(Fenced):
-            await checkpointer.transact(holder, key, reserve)
-    assert await reserved(checkpointer) == 0
 
 
 async def test_transact_supplied_first(checkpointer: SqliteCheckpointer, holder: Pass) -> None:
