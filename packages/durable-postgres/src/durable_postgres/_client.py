@@ -1,4 +1,4 @@
-"""A client's calls, in a transaction of the store. `_guest` has those of `joined`."""
+"""Starts, signals, messages and deletes. `_guest` runs them in the application's transaction."""
 
 from __future__ import annotations
 

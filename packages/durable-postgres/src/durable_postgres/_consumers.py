@@ -1,4 +1,4 @@
-"""Takes due wakeups from a queue, and waits while there are none. [SCH-NEXT-WAIT]"""
+"""Takes due wakeups from a queue, and waits while there are none."""
 
 from __future__ import annotations
 
@@ -54,6 +54,8 @@ class Consumers:
 
     One of them waits for work, and stands for the process in the queue's `PollRotation`. The others
     wait for that one.
+
+    Clauses: [SCH-NEXT-WAIT]
     """
 
     def __init__(self, connections: Connections, notifier: Notifier, queue: str) -> None:

@@ -1,4 +1,4 @@
-"""The store's guarantees under the server's current configuration. [DUR-DESCRIBE]"""
+"""The store's guarantees under the server's current configuration."""
 
 from __future__ import annotations
 
@@ -22,7 +22,10 @@ $$) ORDER BY 1
 
 
 async def describe(connections: Connections, notifier: Notifier) -> Description:
-    """Asks the server how durable a write is that was acknowledged on a pooled connection."""
+    """Asks the server how durable a write is that was acknowledged on a pooled connection.
+
+    Clauses: [DUR-DESCRIBE]
+    """
     ((version, fsync, commit, pages, standbys),) = await connections.call(_sql.SETTINGS)
     servers: list[Durability | None] = [
         Durability(text(fsync), text(commit), text(pages), bool(standbys))

@@ -7,8 +7,6 @@ of the rotation, which it can because notifications reach all processes in the s
 Nothing depends on the first one: each further one polls `_PATIENCE` later, unless it was notified
 of a poll by then, and removes those ahead of it. A process that is not in its own copy of the
 rotation always polls. So copies that differ cost a poll or a delay, and never a wakeup.
-
-Clauses: [SCH-NEXT-WAIT]
 """
 
 from __future__ import annotations
@@ -43,7 +41,10 @@ def rotation_name(queue: str) -> str:
 
 
 class PollRotation:
-    """This process's copy of one queue's rotation. `broadcast` sends a word to all processes."""
+    """This process's copy of one queue's rotation. `broadcast` sends a word to all processes.
+
+    Clauses: [SCH-NEXT-WAIT]
+    """
 
     def __init__(self, name: str, me: str, broadcast: Callable[[str], None]) -> None:
         self._name, self._me, self._broadcast = name, me, broadcast

@@ -6,8 +6,6 @@ Its payload is the sender's id and words, with spaces between them. A word is a 
 the rotation of a queue: see `_idle_workers`. The first word is `#` and the notification's number,
 which releases up to 0.2 do not send. They know no rotations, and the topic `READY` wakes all their
 workers.
-
-Clauses: [SCH-NEXT-WAIT]
 """
 
 from __future__ import annotations
@@ -91,6 +89,8 @@ class Notifier:
 
     A notification wakes the calls that wait in this process. Other processes get a hint after the
     commit; one hint may cover many notifications. No hint is sent while no other process listens.
+
+    Clauses: [SCH-NEXT-WAIT]
     """
 
     def __init__(self, connections: Connections) -> None:

@@ -17,7 +17,7 @@ from durable_postgres._driver_check import check_pool
 from durable_postgres._libpq import Answers
 from durable_postgres._tasks import start_now
 
-# connections that a `WarmPool` keeps at hand: a start, a take, an end and a read may overlap
+# connections that a `WarmPool` keeps ready: a start, a take, an end and a read may overlap
 _SPARES = 4
 
 
@@ -99,7 +99,7 @@ class WarmPool(AsyncConnectionPool[Connection]):
 
     @cached_property
     def _spares(self) -> list[tuple[Connection, Answers | None]]:
-        """The connections at hand, each with the reader that still listens to it, if any."""
+        """The spare connections, each with the reader that still listens to it, if any."""
         return []
 
     @cached_property
@@ -129,7 +129,7 @@ class WarmPool(AsyncConnectionPool[Connection]):
         return connection
 
     def take_spare(self, seconds: float) -> tuple[Connection, Answers] | None:
-        """Lends a connection that is at hand, with a reader of replies that waits `seconds`.
+        """Lends a spare connection, with a reader of replies that waits `seconds`.
 
         To keep the reader saves each statement a timer, and registering the socket.
         """

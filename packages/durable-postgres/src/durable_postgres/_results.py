@@ -1,4 +1,4 @@
-"""Reads how workflows ended, and waits for that with few statements. [DUR-RESULT]"""
+"""Reads how workflows ended, and waits for that with few statements."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from durable_postgres._notifications import Notifier, Probe, topic_of
 
 
 class Results:
-    """The results of a store's workflows, and who waits for them in this process."""
+    """The results of a store's workflows, and who waits for them in this process. [DUR-RESULT]"""
 
     def __init__(self, connections: Connections, notifier: Notifier, coding: Coding[str]) -> None:
         self._connections = connections

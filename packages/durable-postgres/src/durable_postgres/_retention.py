@@ -1,4 +1,4 @@
-"""Deletes the workflows that finished longer ago than a retention period. [DUR-RETENTION]"""
+"""Deletes the workflows that finished longer ago than a retention period."""
 
 from __future__ import annotations
 
@@ -22,6 +22,8 @@ class Retention:
     """Purges in the background, so that a worker takes workflows meanwhile.
 
     `sweep` deletes what finished longer ago than the period that it is given.
+
+    Clauses: [DUR-RETENTION]
     """
 
     def __init__(self, period: timedelta, sweep: Callable[[timedelta], Awaitable[object]]) -> None:

@@ -1,4 +1,4 @@
-"""The wait lists of limits."""
+"""Takes and frees the slots of limits, and keeps the workflows that wait for one in order."""
 
 from __future__ import annotations
 

@@ -1,7 +1,4 @@
-"""Group commit: concurrent records share a commit, and none waits for another's workflow.
-
-Clauses: [CKP-RECORD-CONCURRENT]
-"""
+"""Group commit: concurrent records share a commit, and none waits for another's workflow."""
 
 from __future__ import annotations
 
@@ -49,6 +46,8 @@ class Writer:
     """Writes the waiting records in one statement, one statement at a time.
 
     A single record does not wait for others.
+
+    Clauses: [CKP-RECORD-CONCURRENT]
     """
 
     def __init__(self, connections: Connections) -> None:

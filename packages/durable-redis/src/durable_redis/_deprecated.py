@@ -1,4 +1,4 @@
-"""Where deprecated arguments are noticed, out of sight of type checkers.
+"""Detects deprecated arguments, without showing them to type checkers.
 
 `_compat.arguments` handles them.
 """

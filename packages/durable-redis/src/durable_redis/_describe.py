@@ -1,7 +1,4 @@
-"""What the server is, whether it can host the store, and which guarantees it gives.
-
-Clauses: [DUR-DESCRIBE]
-"""
+"""What the server is, whether it can host the store, and which guarantees it gives."""
 
 from __future__ import annotations
 
@@ -76,7 +73,10 @@ def may_evict(policy: str, *, retention: bool) -> bool:
 async def describe(
     server: Server, *, lists: bool = False, co_commits: bool = False, poll: timedelta = timedelta(0)
 ) -> Description:
-    """Queries the server's settings, and returns the guarantees that follow from them."""
+    """Queries the server's settings, and returns the guarantees that follow from them.
+
+    Clauses: [DUR-DESCRIBE]
+    """
     fields, settings = await info(server), await _settings(server, "*append*")
     # What is acknowledged with `flushed` is on the disk: without an append-only file nothing is
     # acknowledged.

@@ -1,4 +1,4 @@
-"""One workflow as operators see it, and what its last pass left.
+"""Decodes a workflow's entry in a listing, and encodes and decodes the report of a pass.
 
 `lua/include/listed.lua` says what a script returns for each.
 """

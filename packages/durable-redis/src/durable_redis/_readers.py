@@ -1,4 +1,4 @@
-"""How readers wait for the entries of streams. [STR-READ]"""
+"""How readers wait for the entries of streams."""
 
 from __future__ import annotations
 
@@ -22,7 +22,10 @@ _ERRORS = (RedisError, RedisClusterException, OSError)
 
 
 class Readers:
-    """Gives the first readers a connection each; the others share one for each partition."""
+    """Gives the first readers a connection each; the others share one for each partition.
+
+    Clauses: [STR-READ]
+    """
 
     def __init__(self, server: Server, partitions: int) -> None:
         self._server = server

@@ -1,4 +1,4 @@
-"""Every key of the store is made here, with the hash tag that places it on a cluster."""
+"""Builds every key of the store, with the hash tag that places it on a cluster."""
 
 from __future__ import annotations
 

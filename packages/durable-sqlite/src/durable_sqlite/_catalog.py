@@ -1,4 +1,4 @@
-"""Listings for operators, and the purge, which works in batches so as not to block writers."""
+"""What operators use: listings, pausing a queue, and the purge, which works in batches."""
 
 from __future__ import annotations
 

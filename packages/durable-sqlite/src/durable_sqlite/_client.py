@@ -1,4 +1,4 @@
-"""The client half, in a transaction of the store's or of the application's. [DUR-JOINED]"""
+"""Starts, signals, messages and deletes, in a transaction of the store or of the application."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ Ts = TypeVarTuple("Ts")
 
 
 class ClientHalf:
-    """The client's methods. `_write` determines their transaction."""
+    """The client's methods. `_write` determines their transaction. [DUR-JOINED]"""
 
     _most_starts = 1_000  # in one write, so that other writers get their turn
 

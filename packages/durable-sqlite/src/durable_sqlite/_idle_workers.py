@@ -1,4 +1,4 @@
-"""Wakes one idle worker of a queue for a commit, however many there are. [SCH-NEXT-WAIT]
+"""Wakes one idle worker of a queue for a commit, however many there are.
 
 Each queue has a channel, and a notification goes to its listeners in turn. One that does not wait
 for work passes it on. If the one that got it hangs or dies, the others find the commit by polling.
@@ -25,6 +25,8 @@ class IdleWorkers:
 
     `is_waiting` says whether a call waits for a queue, and `wake` makes such calls poll. `poll` is
     the number of seconds between two checks of the file.
+
+    Clauses: [SCH-NEXT-WAIT]
     """
 
     def __init__(

@@ -1,4 +1,4 @@
-"""Proof that a process has died: the operating system has released its lock."""
+"""Detects that a process has died: the operating system has released its file lock."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Deleting the workflows that finished longer ago than a retention period. [DUR-RETENTION]"""
+"""Deleting the workflows that finished longer ago than a retention period."""
 
 from __future__ import annotations
 
@@ -16,7 +16,10 @@ _MINUTE = timedelta(minutes=1)
 
 
 class Retention:
-    """Deletes expired workflows twice in a period or in a minute, whichever is shorter."""
+    """Deletes expired workflows twice in a period or in a minute, whichever is shorter.
+
+    Clauses: [DUR-RETENTION]
+    """
 
     def __init__(self, connection: SqliteConnection, period: timedelta) -> None:
         check_duration(period, "retention")

@@ -1,4 +1,4 @@
-"""A page of the workflows that match some filters. [CAT-LIST] [TAG-FIND] [TAG-CONTAINS]"""
+"""A page of the workflows that match some filters."""
 
 from __future__ import annotations
 
@@ -44,7 +44,10 @@ class SortedIds:
 
 
 def workflows(tx: Tx, own: str, filters: Filters, after: str | None, limit: int) -> list[Listed]:
-    """Returns a page as it is at one moment. `own` is the caller's queue."""
+    """Returns a page as it is at one moment. `own` is the caller's queue.
+
+    Clauses: [CAT-LIST] [TAG-FIND] [TAG-CONTAINS]
+    """
     low = _lowest(filters.prefix, after)
     with _catalog.one_moment(tx):
         ids = _in_all(_sources(tx, filters, limit), low)

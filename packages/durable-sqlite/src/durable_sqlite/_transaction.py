@@ -1,4 +1,4 @@
-"""What every operation is given: an open transaction, and the clock as read inside it."""
+"""The open transaction that every operation gets, and the store's clock."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The callers that wait for a result, or for an entry of a stream. [DUR-RESULT] [STR-READ]
+"""The callers that wait for a result, or for an entry of a stream.
 
 A commit of this store wakes only the watchers of the workflows that it changed. After a commit of
 another connection, one query checks all watched workflows.
@@ -73,6 +73,8 @@ class Watchers:
     """The watchers of one store, in one event loop.
 
     `on_writer` reads on the connection that writes, where SQLite counts the commits of others.
+
+    Clauses: [DUR-RESULT] [STR-READ]
     """
 
     def __init__(

@@ -1,7 +1,4 @@
-"""Group commit: every write goes through here, and concurrent writes share a transaction.
-
-Clauses: [CKP-RECORD-CONCURRENT]
-"""
+"""Group commit: every write goes through here, and concurrent writes share a transaction."""
 
 from __future__ import annotations
 
@@ -118,6 +115,8 @@ class Writer:
     No call returns before its commit. When a call fails in the database its transaction is rolled
     back, and each of its calls is retried alone. All state belongs to the event loop; only what is
     handed over runs in the thread.
+
+    Clauses: [CKP-RECORD-CONCURRENT]
     """
 
     def __init__(

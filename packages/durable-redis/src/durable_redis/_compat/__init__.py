@@ -1,4 +1,4 @@
-"""Keeps the programs and the data of the first release working.
+"""Keeps the programs and the data of earlier releases working.
 
 Each module is loaded when one of them needs it.
 """

@@ -1,4 +1,4 @@
-"""Keeps the programs and files of the first release working.
+"""Keeps the programs and files of earlier releases working.
 
 Each module is loaded when it is needed.
 """
