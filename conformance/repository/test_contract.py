@@ -24,7 +24,7 @@ CLAUSES = {
         "durable_flow.workflows",
         "durable_flow.worker",
         "durable_flow.blocking",
-        "durable_flow._body_thread",
+        "durable_flow.workflows._workflow_thread",
         "durable_flow._bridge.store_thread",
     ),
 }

@@ -12,7 +12,7 @@ from datetime import datetime, timedelta
 import pytest
 
 from durable_conformance.testing import ManualClock
-from durable_flow._body_thread import BodyThread
+from durable_flow.workflows._workflow_thread import BodyThread
 
 _PATIENCE = 100  # real seconds for a thread that has only a few lines to run
 _TURN = 0.000_02  # seconds

@@ -32,7 +32,6 @@ from durable_core.history.messages import NO_START
 from durable_core.history.starts import StartOptions
 from durable_core.history.tags import TagValue, tags_in
 from durable_core.parsing import Parser
-from durable_flow._blocking_run import BlockingRun
 from durable_flow._bridge.store_thread import StoreThread, Url
 from durable_flow._bridge.writes import AnyWorkflow, BlockingWrites, typed_form
 from durable_flow.fork import fork
@@ -52,6 +51,7 @@ from durable_flow.schedule import (
     trigger,
 )
 from durable_flow.workflows import ASK_TIMEOUT, OMITTED, Key, NoStart, Workflow
+from durable_flow.workflows._blocking_run import BlockingRun
 
 __all__ = ["BlockingClient", "BlockingRun", "BlockingWrites"]
 

@@ -8,7 +8,7 @@ breaks = MUTANTS.breaks
 
 @breaks(
     "RUN-BLOCKING",
-    "durable_flow._body_thread:_Variables.follow",
+    "durable_flow.workflows._workflow_thread:_Variables.follow",
     "steps do not see the body's context variables",
 )
 def _(_real, _variables, _context):
@@ -17,7 +17,7 @@ def _(_real, _variables, _context):
 
 @breaks(
     "RUN-BLOCKING-ENDS",
-    "durable_flow._body_thread:BodyThread._begin_unwinding",
+    "durable_flow.workflows._workflow_thread:BodyThread._begin_unwinding",
     "a worker waits for a stuck thread",
 )
 def _(_real, _thread):

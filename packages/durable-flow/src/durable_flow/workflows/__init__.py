@@ -34,9 +34,9 @@ from durable_core.history.messages import NO_START
 from durable_core.history.starts import StartOptions, pairs_in
 from durable_core.parsing import Parser, annotation_of, check_parser, optional, parsed
 from durable_core.run import Again, Run
-from durable_flow._blocking_run import BlockingRun
-from durable_flow._body_thread import BodyThread
+from durable_flow.workflows._blocking_run import BlockingRun
 from durable_flow.workflows._inspection import RunParameter, layers_of
+from durable_flow.workflows._workflow_thread import BodyThread
 
 __all__ = ["Key", "Workflow", "WorkflowDecorator", "workflow"]
 

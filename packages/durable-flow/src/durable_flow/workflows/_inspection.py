@@ -22,7 +22,7 @@ from typing import (
 from durable_core.errors import Misconfigured
 from durable_core.parsing import annotation_of
 from durable_core.run import Run
-from durable_flow._blocking_run import BlockingRun
+from durable_flow.workflows._blocking_run import BlockingRun
 
 _RUNS: tuple[type[object], ...] = (Run, BlockingRun)
 _OF_PLAIN_VALUES = ("builtins", "datetime", "decimal", "uuid")  # modules

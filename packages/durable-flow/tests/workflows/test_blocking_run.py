@@ -23,9 +23,10 @@ from durable_core import (
     start,
 )
 from durable_core.errors import DuplicateStep, Misconfigured, NotParsed
-from durable_flow import _body_thread, workflow
+from durable_flow import workflow
 from durable_flow.blocking import BlockingRun
 from durable_flow.graph import Node, compute
+from durable_flow.workflows import _workflow_thread
 
 DAY = timedelta(days=1)
 tenant = ContextVar("tenant", default="none")
@@ -46,7 +47,7 @@ async def threads_end():
 
 @pytest.fixture
 def impatient(monkeypatch):
-    monkeypatch.setattr(_body_thread, "_UNWINDING", 0.01)
+    monkeypatch.setattr(_workflow_thread, "_UNWINDING", 0.01)
 
 
 @workflow
@@ -352,9 +353,9 @@ async def recorded(probe):
 async def test_a_replay_switches_threads_once_for_many_steps(recorded, monkeypatch):
     """RUN-READ-AHEAD: and the run knows of each."""
     switches = []
-    call = _body_thread.BodyThread.call
+    call = _workflow_thread.BodyThread.call
     monkeypatch.setattr(
-        _body_thread.BodyThread, "call", lambda *args: switches.append(1) or call(*args)
+        _workflow_thread.BodyThread, "call", lambda *args: switches.append(1) or call(*args)
     )
     body = replaying(lambda run, numbers: [sum(numbers), list(run.unasked)])
     assert await recorded.advance(body) == Completed([299 * 300, []])

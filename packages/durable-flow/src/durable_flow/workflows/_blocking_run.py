@@ -24,7 +24,7 @@ from durable_core.errors import StepFailed
 from durable_core.history.tags import TagValue
 from durable_core.parsing import Parser
 from durable_core.run import EachOptions, Options, Run, TypedWorkflow
-from durable_flow._body_thread import BodyThread
+from durable_flow.workflows._workflow_thread import BodyThread
 
 A = TypeVar("A")
 P = ParamSpec("P")
