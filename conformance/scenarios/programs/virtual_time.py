@@ -12,7 +12,7 @@ from datetime import datetime, timedelta
 import pytest
 
 from durable_conformance.testing import ManualClock
-from durable_flow.workflows._workflow_thread import BodyThread
+from durable_flow.workflows._workflow_thread import WorkflowThread
 
 _PATIENCE = 100  # real seconds for a thread that has only a few lines to run
 _TURN = 0.000_02  # seconds
@@ -75,7 +75,7 @@ class VirtualClock(ManualClock):
         return seconds
 
 
-class _AwaitedThread(BodyThread):
+class _AwaitedThread(WorkflowThread):
     """Stops the event loop while a `def` workflow runs, so that no time passes."""
 
     def __init__(self, run) -> None:
@@ -97,7 +97,7 @@ def virtual_time(seed: int) -> Generator[asyncio.Runner]:
     with pytest.MonkeyPatch.context() as patch, asyncio.Runner(loop_factory=VirtualLoop) as runner:
         patch.setattr("durable_core._engine.lane._SLICE", math.inf)
         patch.setattr("durable_core.worker._loop._MOVED_CLOCK", 1.0)  # as with a real clock
-        patch.setattr("durable_flow.workflows.BodyThread", _AwaitedThread)
+        patch.setattr("durable_flow.workflows.WorkflowThread", _AwaitedThread)
         state = random.getstate()
         random.seed(seed)  # for the jitter of backoffs
         try:

@@ -9,7 +9,7 @@ breaks = MUTANTS.breaks
 @breaks(
     "RUN-BLOCKING",
     "durable_flow.workflows._workflow_thread:_Variables.follow",
-    "steps do not see the body's context variables",
+    "steps do not see the workflow's context variables",
 )
 def _(_real, _variables, _context):
     return None
@@ -17,7 +17,7 @@ def _(_real, _variables, _context):
 
 @breaks(
     "RUN-BLOCKING-ENDS",
-    "durable_flow.workflows._workflow_thread:BodyThread._begin_unwinding",
+    "durable_flow.workflows._workflow_thread:WorkflowThread._begin_unwinding",
     "a worker waits for a stuck thread",
 )
 def _(_real, _thread):

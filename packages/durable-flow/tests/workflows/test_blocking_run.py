@@ -353,9 +353,9 @@ async def recorded(probe):
 async def test_a_replay_switches_threads_once_for_many_steps(recorded, monkeypatch):
     """RUN-READ-AHEAD: and the run knows of each."""
     switches = []
-    call = _workflow_thread.BodyThread.call
+    call = _workflow_thread.WorkflowThread.call
     monkeypatch.setattr(
-        _workflow_thread.BodyThread, "call", lambda *args: switches.append(1) or call(*args)
+        _workflow_thread.WorkflowThread, "call", lambda *args: switches.append(1) or call(*args)
     )
     body = replaying(lambda run, numbers: [sum(numbers), list(run.unasked)])
     assert await recorded.advance(body) == Completed([299 * 300, []])

@@ -36,7 +36,7 @@ from durable_core.parsing import Parser, annotation_of, check_parser, optional, 
 from durable_core.run import Again, Run
 from durable_flow.workflows._blocking_run import BlockingRun
 from durable_flow.workflows._inspection import RunParameter, layers_of
-from durable_flow.workflows._workflow_thread import BodyThread
+from durable_flow.workflows._workflow_thread import WorkflowThread
 
 __all__ = ["Key", "Workflow", "WorkflowDecorator", "workflow"]
 
@@ -110,7 +110,7 @@ class Workflow(Generic[Input_contra, Result_co]):
         args = () if self._parameter is None else (await self._read_input(run),)
         if self._is_async:
             return await cast("Awaitable[Result_co]", self._function(run, *args))  # by `workflow`
-        thread = BodyThread(run)
+        thread = WorkflowThread(run)
         returned = await thread.run(partial(self._function, BlockingRun(run, thread), *args))
         if inspect.isawaitable(returned):
             raise Misconfigured(

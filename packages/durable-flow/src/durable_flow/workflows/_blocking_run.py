@@ -24,7 +24,7 @@ from durable_core.errors import StepFailed
 from durable_core.history.tags import TagValue
 from durable_core.parsing import Parser
 from durable_core.run import EachOptions, Options, Run, TypedWorkflow
-from durable_flow.workflows._workflow_thread import BodyThread
+from durable_flow.workflows._workflow_thread import WorkflowThread
 
 A = TypeVar("A")
 P = ParamSpec("P")
@@ -49,7 +49,7 @@ class BlockingRun(Generic[E_contra]):
         ```
     """
 
-    def __init__(self, run: Run[E_contra], thread: BodyThread) -> None:
+    def __init__(self, run: Run[E_contra], thread: WorkflowThread) -> None:
         self._run = run
         self._thread = thread
 
@@ -84,7 +84,7 @@ class BlockingRun(Generic[E_contra]):
     def step(
         self,
         key: str,
-        effect: Callable[[*Ts], Awaitable[T]],
+        function: Callable[[*Ts], Awaitable[T]],
         /,
         *args: *Ts,
         **options: Unpack[Options],
@@ -92,14 +92,14 @@ class BlockingRun(Generic[E_contra]):
 
     @overload
     def step(
-        self, key: str, effect: Callable[[*Ts], T], /, *args: *Ts, **options: Unpack[Options]
+        self, key: str, function: Callable[[*Ts], T], /, *args: *Ts, **options: Unpack[Options]
     ) -> T: ...
 
     @overload
     def step(
         self,
         key: str,
-        effect: Callable[[*Ts], object],
+        function: Callable[[*Ts], object],
         /,
         *args: *Ts,
         returns: Parser[T],
@@ -109,28 +109,28 @@ class BlockingRun(Generic[E_contra]):
     def step(
         self,
         key: str,
-        effect: Callable[..., object],
+        function: Callable[..., object],
         /,
         *args: object,
         returns: Parser[object] | None = None,
         **options: object,
     ) -> object:
-        """Calls `effect(*args)` and records its result, unless one is recorded. See `Run.step`.
+        """Calls `function(*args)` and records its result, unless one is recorded. See `Run.step`.
 
         A plain function runs in one of the worker's threads for steps, not in the workflow's. An
         async one runs in the worker's event loop.
         """
         self._thread.check_caller()
-        replayed = self._thread.ahead.take(key, effect, args, returns)
+        replayed = self._thread.ahead.take(key, function, args, returns)
         if replayed is not None:
             return replayed.value
-        return self._forward(self._run.step, key, effect, *args, returns=returns, **options)
+        return self._forward(self._run.step, key, function, *args, returns=returns, **options)
 
     @overload
     def each(
         self,
         key: str,
-        effect: Callable[[A], Awaitable[T]],
+        function: Callable[[A], Awaitable[T]],
         items: Iterable[A],
         /,
         **options: Unpack[EachOptions],
@@ -140,7 +140,7 @@ class BlockingRun(Generic[E_contra]):
     def each(
         self,
         key: str,
-        effect: Callable[[A], Awaitable[T]],
+        function: Callable[[A], Awaitable[T]],
         items: Iterable[A],
         /,
         *,
@@ -152,7 +152,7 @@ class BlockingRun(Generic[E_contra]):
     def each(
         self,
         key: str,
-        effect: Callable[[A], T],
+        function: Callable[[A], T],
         items: Iterable[A],
         /,
         **options: Unpack[EachOptions],
@@ -162,7 +162,7 @@ class BlockingRun(Generic[E_contra]):
     def each(
         self,
         key: str,
-        effect: Callable[[A], T],
+        function: Callable[[A], T],
         items: Iterable[A],
         /,
         *,
@@ -171,10 +171,10 @@ class BlockingRun(Generic[E_contra]):
     ) -> list[T | StepFailed]: ...
 
     def each(
-        self, key: str, effect: Callable[[A], object], items: Iterable[A], /, **options: object
+        self, key: str, function: Callable[[A], object], items: Iterable[A], /, **options: object
     ) -> object:
-        """Runs `effect(item)` as a step for each item, in parallel. See `Run.each`."""
-        return self._forward(self._run.each, key, effect, _read_here(items), **options)
+        """Runs `function(item)` as a step for each item, in parallel. See `Run.each`."""
+        return self._forward(self._run.each, key, function, _read_here(items), **options)
 
     def transact(
         self, key: str, effect: E_contra, returns: Parser[T], *, within: timedelta | None = None
@@ -371,7 +371,7 @@ class BlockingRun(Generic[E_contra]):
 
 
 def _read_here(items: Iterable[A]) -> Iterable[A]:
-    """Reads a lazy iterable in the body's thread, where it may block and call the run."""
+    """Reads a lazy iterable in the workflow's thread, where it may block and call the run."""
     is_in_memory = isinstance(items, (Sequence, set, frozenset))  # the engine refuses a set
     if is_in_memory:
         return items

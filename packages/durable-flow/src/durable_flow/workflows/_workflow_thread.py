@@ -33,8 +33,8 @@ from durable_core.run.caching import never_cache
 
 T = TypeVar("T")
 
-_UNWINDING = 1.0  # seconds that a body gets to end once its pass is over
-_LATE_CALLS = 100  # after so many calls in a pass that is over, a body is taken to be in a loop
+_UNWINDING = 1.0  # seconds that a function gets to end once its pass is over
+_LATE_CALLS = 100  # after so many calls in a pass that is over, a function is taken to be in a loop
 _UNSET = object()
 
 
@@ -48,7 +48,7 @@ class _Call:
 
 @dataclass(slots=True)
 class _Outcome:
-    """How a call or the body ended."""
+    """How a call or the function ended."""
 
     value: object = None
     error: BaseException | None = None
@@ -64,7 +64,7 @@ class _Outcome:
 
 
 class _Variables:
-    """Repeats in the body's task what the thread does to its context variables."""
+    """Repeats in the workflow's task what the thread does to its context variables."""
 
     def __init__(self) -> None:
         self._last = copy_context()
@@ -83,8 +83,8 @@ class _Variables:
         self._last = context
 
 
-class BodyThread:
-    """The thread of one pass. `call` is for the thread, and `run` for the body's task."""
+class WorkflowThread:
+    """The thread of one pass. `call` is for the thread, and `run` for the workflow's task."""
 
     def __init__(self, run: Run[Never]) -> None:
         self.ahead: ReadAhead[Never] = read_ahead(run)
@@ -105,7 +105,7 @@ class BodyThread:
     # In the thread
 
     def call(self, function: Callable[[], Awaitable[T]]) -> T:
-        """Has the body's task await `function()`, and returns or raises what comes of it."""
+        """Has the workflow's task await `function()`, and returns or raises what comes of it."""
         self.check_caller()
         self.ahead.note_caller()
         self._post(_Call(function, copy_context()))
@@ -124,9 +124,9 @@ class BodyThread:
                 time.sleep(_UNWINDING)  # nothing can end it, but it need not take a whole core
             raise self._ended()
 
-    def _run_body(self, body: Callable[[], object]) -> None:
+    def _run_function(self, function: Callable[[], object]) -> None:
         try:
-            self._post(_Outcome(body()))
+            self._post(_Outcome(function()))
         except BaseException as error:
             self._post(_Outcome(error=error))
 
@@ -134,14 +134,14 @@ class BodyThread:
         with suppress(RuntimeError):  # the event loop is closed, so the thread was left behind
             self._loop.call_soon_threadsafe(self._deliver, message)
 
-    # In the body's task
+    # In the workflow's task
 
-    async def run(self, body: Callable[[], T]) -> T:
-        """Runs the body in the thread, makes its calls, and returns or raises what it does."""
+    async def run(self, function: Callable[[], T]) -> T:
+        """Runs the function in the thread, makes its calls, and returns or raises what it does."""
         never_cache()  # a workflow that waits holds no thread
         self._thread = threading.Thread(
             target=copy_context().run,
-            args=(self._run_body, body),
+            args=(self._run_function, function),
             name=f"durable workflow {self._workflow}",
             daemon=True,  # one that hangs must not keep the process alive
         )
@@ -160,7 +160,7 @@ class BodyThread:
             self._replies.put(_Outcome(error=self._ended()))  # for a call that it has just posted
         if self._cancellation is not None:
             raise self._cancellation
-        return cast("T", message.unwrap())  # what the body returned
+        return cast("T", message.unwrap())  # what the function returned
 
     async def _receive(self) -> _Call | _Outcome:
         """Waits for the thread's next call or its end. Raises `Ended` if that takes too long."""
