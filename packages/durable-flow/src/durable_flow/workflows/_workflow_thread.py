@@ -3,13 +3,6 @@
 The thread and the workflow's task take turns. The thread posts a call and blocks; the task makes
 that call of the async `Run`, and returns its value or its exception. So the engine sees an
 ordinary async workflow function.
-
-[RUN-BLOCKING] A synchronous workflow function leaves the records that the same function leaves when
-    it is async. Its context variables reach its steps. Its thread is not one of those that run
-    steps, and ends with the pass: a workflow that waits holds none.
-[RUN-BLOCKING-ENDS] When the pass suspends, is requeued or loses its claim, the function's current
-    or next call raises, and nothing begins afterwards, whatever the function catches. A thread that
-    has not ended a second later is left behind, and the log names its line.
 """
 
 import asyncio
@@ -84,7 +77,15 @@ class _Variables:
 
 
 class WorkflowThread:
-    """The thread of one pass. `call` is for the thread, and `run` for the workflow's task."""
+    """The thread of one pass. `call` is for the thread, and `run` for the workflow's task.
+
+    [RUN-BLOCKING] A synchronous workflow function leaves the records that the same function leaves
+        when it is async. Its context variables reach its steps. Its thread is not one of those that
+        run steps, and ends with the pass: a workflow that waits holds none.
+    [RUN-BLOCKING-ENDS] When the pass suspends, is requeued or loses its claim, the function's
+        current or next call raises, and nothing begins afterwards, whatever the function catches. A
+        thread that has not ended a second later is left behind, and the log names its line.
+    """
 
     def __init__(self, run: Run[Never]) -> None:
         self.ahead: ReadAhead[Never] = read_ahead(run)
