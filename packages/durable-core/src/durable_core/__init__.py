@@ -28,9 +28,9 @@ from importlib import import_module
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
+    from durable_core._engine.functions.threads import in_thread
     from durable_core._engine.retry import Retry
     from durable_core._engine.streams import tell
-    from durable_core._engine.threads import in_thread
     from durable_core._operations.size_limits import set_limits
     from durable_core.backend.sizes import SizeLimits
     from durable_core.client import (
@@ -136,7 +136,7 @@ __all__ += ["Catalog", "Checkpointer", "Client", "Durable", "Scheduler", "Store"
 _NAMES = {
     "_engine.retry": "Retry",
     "_engine.streams": "tell",
-    "_engine.threads": "in_thread",
+    "_engine.functions.threads": "in_thread",
     "_operations.size_limits": "set_limits",
     "backend.sizes": "SizeLimits",
     "client": (

@@ -13,7 +13,7 @@ import pytest
 from orders import HOUR, Orders
 
 from durable_core import Finished, GiveUp, Run, StepFailed
-from durable_core._engine.exception_form import form_of_exception, rebuild
+from durable_core._engine.records.exception_form import form_of_exception, rebuild
 
 
 class Reason(enum.Enum):

@@ -6,7 +6,7 @@ import pytest
 from shop import HOUR, Shop
 
 from durable_core import Cancelled, Finished, Retry, Run, cancel, start
-from durable_core._engine import held_back
+from durable_core._engine.failures import held_back
 
 
 @pytest.fixture(autouse=True)

@@ -34,10 +34,10 @@ async def waiting(coroutine):
 
 
 def test_no_other_module_of_the_engine_or_the_worker_reads_internals():
-    core = Path(introspection.__file__).parents[1]
-    sources = [*core.glob("_engine/*.py"), *core.glob("worker/*.py"), core / "run/__init__.py"]
-    found = [path.name for path in sources if re.search(INTERNALS, path.read_text())]
-    assert found == ["introspection.py"]
+    core = Path(introspection.__file__).parents[2]
+    sources = [*core.glob("_engine/**/*.py"), *core.glob("worker/*.py"), core / "run/__init__.py"]
+    found = [path for path in sources if re.search(INTERNALS, path.read_text())]
+    assert found == [Path(introspection.__file__)]
 
 
 def test_references_are_counted_and_found():
@@ -150,7 +150,7 @@ async def test_it_finds_the_functions_that_set_a_timer(monkeypatch):
         await asyncio.wait([asyncio.Future()], timeout=3600)
 
     with monkeypatch.context() as patch:
-        engine = {"__name__": "durable_core._engine.host", "introspection": introspection}
+        engine = {"__name__": "durable_core._engine.lane.host", "introspection": introspection}
         wrapper = FunctionType(noting.__code__, engine, closure=noting.__closure__)
         patch.setattr(loop, "call_later", wrapper)
         await poll()

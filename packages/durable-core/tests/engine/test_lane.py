@@ -10,7 +10,7 @@ import pytest
 from durable_conformance.memory import MemoryDurable
 from durable_conformance.passes import Completed, Waiting
 from durable_core import Worker, WorkflowCache, start
-from durable_core._engine.host import Host
+from durable_core._engine.lane.host import Host
 from durable_core.errors import Misconfigured
 from probe import Effect, Held
 

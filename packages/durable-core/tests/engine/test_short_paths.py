@@ -16,6 +16,10 @@ import durable_core
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import Memory, MemoryDurable
 from durable_core import Finished, Retry, Worker, result, start
+from durable_core._engine import children, steps, versions
+from durable_core._engine.functions import interception
+from durable_core._engine.records import step_events
+from durable_core._engine.steps import cancellable, transactional
 from durable_core._values.effects import is_async
 
 CORE = os.path.dirname(durable_core.__file__) + os.sep
@@ -46,7 +50,7 @@ async def calls_of(steps, effect=fetch, **options):
     def note(frame, event, _):
         path = frame.f_code.co_filename
         if event == "call" and path.startswith(CORE) and not is_in_heartbeat(frame):
-            calls[path.removeprefix(CORE).removesuffix(".py").replace(os.sep, ".")] += 1
+            calls[frame.f_globals["__name__"]] += 1
 
     store = MemoryDurable(memory=Memory(ManualClock()))
     worker = Worker(store)
@@ -83,9 +87,9 @@ async def test_one_more_step_takes_few_calls(effect, most, options):
 
 async def test_a_plain_workflow_runs_nothing_of_the_features_that_it_does_not_use():
     calls = await calls_of(3, retry=Retry(attempts=3))
-    features = "cancellable children interception step_events transactional versions"
-    assert "_engine.steps" in calls
-    assert calls.keys().isdisjoint(f"_engine.{module}" for module in features.split())
+    assert steps.__name__ in calls
+    for feature in (cancellable, children, interception, step_events, transactional, versions):
+        assert feature.__name__ not in calls
 
 
 @pytest.mark.skipif(sys.version_info < (3, 12), reason="functions can be marked from 3.12 on")

@@ -15,7 +15,7 @@ import pytest
 
 from durable_conformance.memory import MemoryCheckpointer, MemoryEffect
 from durable_conformance.passes import Completed, Waiting, resume
-from durable_core._engine.threads import in_thread
+from durable_core._engine.functions.threads import in_thread
 from durable_core.codec import JsonCodec
 from durable_core.errors import (
     DuplicateStep,

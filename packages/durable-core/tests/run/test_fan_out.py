@@ -17,7 +17,7 @@ from durable_core import (
     start,
     workflows,
 )
-from durable_core._engine import fan_out
+from durable_core._engine.children import fan_out
 from durable_core._engine.records import Records
 
 

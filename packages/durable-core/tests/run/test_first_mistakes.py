@@ -22,7 +22,7 @@ from durable_core import (
     serve,
     start,
 )
-from durable_core._engine.step_options import Options
+from durable_core._engine.steps.options import Options
 from durable_core.errors import Misconfigured, NotParsed
 from durable_flow.fork import fork
 

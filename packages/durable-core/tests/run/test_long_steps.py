@@ -22,7 +22,7 @@ from durable_core import (
     raise_if_cancelled,
     start,
 )
-from durable_core._engine import cancellable
+from durable_core._engine.steps import cancellable
 from durable_core.history import checkpoint_count
 
 QUICK = Retry(first=SECOND, most=SECOND)

@@ -9,7 +9,7 @@ import pytest
 
 from durable_conformance.memory import MemoryEffect
 from durable_conformance.passes import Completed
-from durable_core._engine.step_options import Options
+from durable_core._engine.steps.options import Options
 from durable_core.errors import DurableError, Fenced, Misconfigured, NotEncodable, ReservedKey
 from durable_core.run import Run
 from probe import ALIVE, Effect, Probe

@@ -7,7 +7,7 @@ MUTANTS = Mutants()
 breaks = MUTANTS.breaks
 
 FAILURES = "durable_core._engine.failures:Failures"
-UNRECORDED = "durable_core._engine.unrecorded:Unrecorded"
+UNRECORDED = "durable_core._engine.failures.unrecorded:Unrecorded"
 
 
 @breaks("RUN-CAUGHT", f"{UNRECORDED}.make_due", "a caught exception is not recorded")
@@ -30,23 +30,33 @@ def _(real, failures, error):
     return True
 
 
-@breaks("RUN-CAUGHT-FINAL", "durable_core._engine.revival:revive_steps", "a crash revives the step")
+@breaks(
+    "RUN-CAUGHT-FINAL",
+    "durable_core._engine.records.revival:revive_steps",
+    "a crash revives the step",
+)
 async def _(real, records, *, is_redelivered):
     await real(records, is_redelivered=False)
 
 
-@breaks("RUN-CAUGHT-FINAL", "durable_core._engine.revival:note_revivable", "reviving does nothing")
+@breaks(
+    "RUN-CAUGHT-FINAL",
+    "durable_core._engine.records.revival:note_revivable",
+    "reviving does nothing",
+)
 async def _(real, records, steps):
     return None
 
 
-@breaks("RUN-CAUGHT-CLASS", "durable_core._engine.exception_form:rebuild", "the class is lost")
+@breaks(
+    "RUN-CAUGHT-CLASS", "durable_core._engine.records.exception_form:rebuild", "the class is lost"
+)
 def _(real, workflow, key, form):
     return StepFailed(workflow, key, "unknown", form["text"])
 
 
 CANCELLATION = "durable_core._engine.cancellation:Cancellation"
-STRAYS = "durable_core._engine.strays"
+STRAYS = "durable_core._engine.cancellation.strays"
 
 
 @breaks("RUN-CANCEL-BRANCHES", f"{STRAYS}:Strays.begin", "the other branches go on")

@@ -8,7 +8,7 @@ breaks = MUTANTS.breaks
 
 @breaks(
     "RUN-ORDER-CHANGED",
-    "durable_core._engine.order_log:OrderLog.is_past",
+    "durable_core._engine.order.recorded:OrderLog.is_past",
     "an added call overtakes what it has lost to",
 )
 def _(real, log, note):

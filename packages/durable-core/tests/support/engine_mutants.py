@@ -226,7 +226,7 @@ async def _(real: Real, *arguments: object, **options: object) -> object:
 
 @breaks(
     "RUN-AWAIT",
-    "durable_core._engine.unawaited:check_all_awaited",
+    "durable_core._engine.functions.unawaited:check_all_awaited",
     "a call that nobody awaited is not missed",
 )
 def _(_real: object, *_arguments: object) -> None:
@@ -235,7 +235,7 @@ def _(_real: object, *_arguments: object) -> None:
 
 @breaks(
     "RUN-AWAIT",
-    "durable_core._engine.unawaited:Unawaited.__bool__",
+    "durable_core._engine.functions.unawaited:Unawaited.__bool__",
     "a call that nobody awaited is true",
 )
 def _(_real: object, _call: object) -> bool:
@@ -297,7 +297,7 @@ async def _(_real: object, client: Any, workflow: str, value: object = None) -> 
 
 @breaks(
     "RUN-STEP-FRESH",
-    "durable_core._engine.claim:Claim.ready",
+    "durable_core._engine.records.claim:Claim.ready",
     "nothing is asked of the store before an effect",
 )
 async def _(_real: object, *_arguments: object) -> None:
@@ -351,7 +351,7 @@ async def _(
 
 @breaks(
     "RUN-SUSPEND-OUTSIDE",
-    "durable_core._engine.outside:waits_outside",
+    "durable_core._engine.suspension.outside:waits_outside",
     "a branch that waits for something outside the run is cut off",
 )
 def _(_real: object, *_arguments: object) -> bool:
@@ -623,7 +623,9 @@ def _(real: Callable[..., object], url: str, *bodies: object) -> object:
 
 
 @breaks(
-    "RUN-STORE", "durable_core._engine.claim:Claim.insist", "a body is told that the store is away"
+    "RUN-STORE",
+    "durable_core._engine.records.claim:Claim.insist",
+    "a body is told that the store is away",
 )
 async def _(_real: object, _claim: object, _key: object, ask: Effect) -> object:
     return await ask()
@@ -643,7 +645,7 @@ ORDER = "durable_core._engine.order:Order"
 
 @breaks(
     "RUN-ORDER",
-    "durable_core._engine.order_log:OrderLog._load",
+    "durable_core._engine.order.recorded:OrderLog._load",
     "a later pass ignores the recorded order",
 )
 def _(real, log):
@@ -698,7 +700,7 @@ def _(real, order):
 
 @breaks(
     "RUN-SUSPEND-SHARED",
-    "durable_core._engine.sharing:shared_among",
+    "durable_core._engine.suspension.sharing:shared_among",
     "every lock counts as the body's own",
 )
 def _(real, *arguments, **options):
@@ -707,7 +709,7 @@ def _(real, *arguments, **options):
 
 @breaks(
     "RUN-SUSPEND-SHARED",
-    "durable_core._engine.sharing:_roots",
+    "durable_core._engine.suspension.sharing:_roots",
     "a queue that a step was given counts as shared",
 )
 def _(real, branches):
@@ -735,7 +737,7 @@ def _(real, *arguments):
 
 @breaks(
     "RUN-CANCEL-RACE",
-    "durable_core._engine.overlooked:Overlooked.take",
+    "durable_core._engine.cancellation.overlooked:Overlooked.take",
     "a cancelled call wins its race",
 )
 def _(real, overlooked):

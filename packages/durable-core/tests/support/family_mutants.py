@@ -33,7 +33,9 @@ def _(real, failures):
     return []
 
 
-@breaks("RUN-CAUGHT-UNREAD", "durable_core._engine.unread:waits_around", "any wait is a sign")
+@breaks(
+    "RUN-CAUGHT-UNREAD", "durable_core._engine.failures.unread:waits_around", "any wait is a sign"
+)
 def _(real, future):
     return []
 

@@ -21,12 +21,12 @@ async def _(real, records, key, refused):
     return StepFailed(refused.workflow, key, "TooLarge", refused.reason)
 
 
-@breaks("RUN-EACH-LAZY", "durable_core._engine.each:Window.__init__", "every item has a task")
+@breaks("RUN-EACH-LAZY", "durable_core._engine.steps.each:Window.__init__", "every item has a task")
 def _(real, window, step, names, items, at_once):
     real(window, step, names, items, len(items))
 
 
-KEEPING = "durable_core._engine.keeping:Keeping"
+KEEPING = "durable_core._engine.passes.keeping:Keeping"
 
 
 @breaks("RUN-CACHE", f"{KEEPING}.keep", "no workflow is kept")
@@ -85,6 +85,10 @@ async def _(real, cache):
     await real(cache)
 
 
-@breaks("RUN-SUSPEND-WALK", "durable_core._engine.heap:TaskWalks.is_due", "each check makes a walk")
+@breaks(
+    "RUN-SUSPEND-WALK",
+    "durable_core._engine.suspension.heap:TaskWalks.is_due",
+    "each check makes a walk",
+)
 def _(real, walks, waited):
     return True

@@ -8,7 +8,7 @@ breaks = MUTANTS.breaks
 ORDER = "durable_core._engine.order:Order"
 
 
-@breaks("RUN-LOOP", "durable_core._engine.host:Host.leave", "the loop stays wrapped")
+@breaks("RUN-LOOP", "durable_core._engine.lane.host:Host.leave", "the loop stays wrapped")
 def _(real, host):
     return None
 
@@ -20,7 +20,7 @@ def _(real, order, timer):
 
 @breaks(
     "RUN-ORDER-TIMER",
-    "durable_core._engine.outside_events:OutsideEvents.is_renamed",
+    "durable_core._engine.order.outside_events:OutsideEvents.is_renamed",
     "a moved sleep leaves its position to a later one",
 )
 def _(real, outside, timer):
@@ -38,7 +38,9 @@ def _(real, order):
     return lambda timer: True
 
 
-@breaks("RUN-ORDER-TICKS", "durable_core._engine.ticks:Ticks.ends_at", "each tick has an entry")
+@breaks(
+    "RUN-ORDER-TICKS", "durable_core._engine.order.ticks:Ticks.ends_at", "each tick has an entry"
+)
 def _(real, ticks, index):
     return False
 
@@ -48,12 +50,18 @@ def _(real, order):
     return False
 
 
-@breaks("RUN-SUSPEND-LISTEN", "durable_core._engine.listening:Listening._wake", "it stays deaf")
+@breaks(
+    "RUN-SUSPEND-LISTEN", "durable_core._engine.passes.listening:Listening._wake", "it stays deaf"
+)
 def _(real, listening):
     return None
 
 
-@breaks("RUN-SUSPEND-HEAP", "durable_core._engine.heap:Heap.settle", "every wait walks the heap")
+@breaks(
+    "RUN-SUSPEND-HEAP",
+    "durable_core._engine.suspension.heap:Heap.settle",
+    "every wait walks the heap",
+)
 def _(real, heap, shared):
     return None
 

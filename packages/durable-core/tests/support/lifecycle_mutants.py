@@ -26,7 +26,7 @@ def _(_real, _turn):
 
 @breaks(
     "RUN-WORK-THREADS",
-    "durable_core._engine.threads:is_blocking",
+    "durable_core._engine.functions.threads:is_blocking",
     "a step begins before it has a thread",
 )
 def _(_real, _function):
@@ -35,7 +35,7 @@ def _(_real, _function):
 
 @breaks(
     "RUN-STEP-BUDGET",
-    "durable_core._engine.claim:Claim.top_up",
+    "durable_core._engine.records.claim:Claim.top_up",
     "a step gets what is left of the budget",
 )
 async def _(_real, _claim, _checkpointer):
@@ -44,7 +44,7 @@ async def _(_real, _claim, _checkpointer):
 
 @breaks(
     "RUN-SIGNAL",
-    "durable_core._engine.early_answers:EarlyAnswers.carry_over",
+    "durable_core._engine.waits.early_answers:EarlyAnswers.carry_over",
     "Again treats signals as messages",
 )
 async def _(_real, _early, seen):
@@ -58,7 +58,7 @@ async def _(_real, client, _durable, workflow, message, once):
 
 @breaks(
     "RUN-EARLY",
-    "durable_core._engine.early_answers:log_discarded",
+    "durable_core._engine.waits.early_answers:log_discarded",
     "Again discards an answer in silence",
 )
 def _(_real, _workflow, _answers):

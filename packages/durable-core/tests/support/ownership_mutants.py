@@ -6,12 +6,14 @@ MUTANTS = Mutants()
 breaks = MUTANTS.breaks
 
 
-@breaks("RUN-OWN-COPY", "durable_core._engine.copies:copy_of", "the workflow gets the record")
+@breaks(
+    "RUN-OWN-COPY", "durable_core._engine.records.copies:copy_of", "the workflow gets the record"
+)
 def _(real, stored):
     return stored
 
 
-@breaks("RUN-OWN-COPY", "durable_core._engine.copies:_copy_object", "only JSON is copied")
+@breaks("RUN-OWN-COPY", "durable_core._engine.records.copies:_copy_object", "only JSON is copied")
 def _(real, stored, made):
     return stored
 
@@ -44,7 +46,9 @@ async def _(real, *arguments):
 
 
 @breaks(
-    "RUN-CHILD-ORPHAN", "durable_core._engine.restart:prepare_restart", "children outlive `Again`"
+    "RUN-CHILD-ORPHAN",
+    "durable_core._engine.passes.restart:prepare_restart",
+    "children outlive `Again`",
 )
 async def _(real, durable, *arguments):
     await real(None, *arguments)
@@ -82,7 +86,7 @@ async def _(real, *arguments):
     return True
 
 
-REQUESTS = "durable_core._engine.requests"
+REQUESTS = "durable_core._engine.waits.requests"
 
 
 @breaks("RUN-ASK-REFUSED", f"{REQUESTS}:Refusals._objection", "a bad request fails the workflow")
@@ -102,7 +106,7 @@ def _(real, *arguments):
 
 @breaks(
     "RUN-PATCHED",
-    "durable_core._engine.read_answers:ReadAnswers.record",
+    "durable_core._engine.waits.read_answers:ReadAnswers.record",
     "an answer that was read does not count",
 )
 async def _(real, *arguments):

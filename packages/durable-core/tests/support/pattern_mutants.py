@@ -63,14 +63,18 @@ def _(real, attempt):
 
 @breaks(
     "RUN-CHECKPOINT",
-    "durable_core._engine.checkpoints:StepCheckpoints._gap",
+    "durable_core._engine.steps.checkpoints:StepCheckpoints._gap",
     "every checkpoint is a record",
 )
 def _(real, checkpoints):
     return 0.0
 
 
-@breaks("RUN-CHILDREN", "durable_core._engine.fan_out:Batch.part", "each group has all of at_once")
+@breaks(
+    "RUN-CHILDREN",
+    "durable_core._engine.children.fan_out:Batch.part",
+    "each group has all of at_once",
+)
 def _(real, batch, positions, at_once):
     return real(batch, positions, batch.at_once)
 

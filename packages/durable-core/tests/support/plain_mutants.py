@@ -10,7 +10,7 @@ breaks = MUTANTS.breaks
 
 @breaks(
     "RUN-STEP-PLAIN",
-    "durable_core._engine.threads:as_async",
+    "durable_core._engine.functions.threads:as_async",
     "a plain function runs in the event loop",
 )
 def _(_real, function):
@@ -22,13 +22,13 @@ def _(_real, function):
 
 @breaks(
     "RUN-STEP-EXECUTOR",
-    "durable_core._engine.threads:step_executor",
+    "durable_core._engine.functions.threads:step_executor",
     "the application's executor is ignored",
 )
 def _(_real, _executor):
     return nullcontext()
 
 
-@breaks("RUN-BODY", "durable_core._engine.bodies:check_body", "no signature is refused")
+@breaks("RUN-BODY", "durable_core._engine.functions:check_body", "no signature is refused")
 def _(_real, _body):
     return None

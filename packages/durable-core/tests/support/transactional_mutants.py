@@ -5,7 +5,7 @@ from replacing import Mutants
 MUTANTS = Mutants()
 breaks = MUTANTS.breaks
 
-MODULE = "durable_core._engine.transactional"
+MODULE = "durable_core._engine.steps.transactional"
 
 
 @breaks("RUN-STEP-TRANSACTIONAL", f"{MODULE}:_Attempt._has_landed", "an error outranks a commit")

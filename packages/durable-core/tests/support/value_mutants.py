@@ -114,7 +114,7 @@ def _(_real, _error):
 
 @breaks(
     "RUN-REJECT",
-    "durable_core._engine.rejections:Rejections.record",
+    "durable_core._engine.records.rejections:Rejections.record",
     "a malformed result is replayed on every attempt",
 )
 async def _(_real, _rejections):

@@ -17,7 +17,9 @@ def _(real, *arguments):
     return Verdict.RUN
 
 
-@breaks("RUN-WORK-OVERRUN", "durable_core._engine.claim:Claim.write_under", "its result is lost")
+@breaks(
+    "RUN-WORK-OVERRUN", "durable_core._engine.records.claim:Claim.write_under", "its result is lost"
+)
 def _(real, claim, later):
     return None
 

@@ -19,7 +19,7 @@ from near_misses import STRAYS, NearMisses
 from special_classes import SPECIAL_CLASSES
 
 from durable_core import JsonCodec, NotEncodable, NotParsed, TooLarge, codec
-from durable_core._engine.results import Planned, record_result
+from durable_core._engine.records.results import Planned, record_result
 from durable_core._operations.store_calls import as_stored
 from durable_core._values import ambiguity, conversions, plans, verification
 from durable_core._values.plans import planned_form

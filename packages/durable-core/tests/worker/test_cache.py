@@ -387,7 +387,7 @@ async def test_a_body_that_would_not_notice_is_kept(body):
 
 
 async def test_the_log_suggests_the_option_once(monkeypatch, caplog):
-    monkeypatch.setattr("durable_core._engine.keeping._EXPENSIVE", 1)
+    monkeypatch.setattr("durable_core._engine.passes.keeping._EXPENSIVE", 1)
     monkeypatch.setattr(sizes, "_warned", set())
     async with caching(lambda run: in_finally(run, [])) as world:
         await world.answer("a")

@@ -6,7 +6,7 @@ from zoneinfo import ZoneInfo
 from shop import HOUR, Shop
 
 from durable_core import Finished, Run, checkpoint, last_checkpoint, result, start
-from durable_core._engine import fan_out
+from durable_core._engine.children import fan_out
 from durable_flow import workflow
 from durable_flow.fork import fork
 

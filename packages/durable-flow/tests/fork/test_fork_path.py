@@ -8,7 +8,7 @@ import pytest
 
 from durable_conformance.testing import ManualClock, MemoryDurable
 from durable_core import Finished, Run, Worker, result, revive, send, signal, start
-from durable_core._engine.early_answers import EarlyAnswers
+from durable_core._engine.waits.early_answers import EarlyAnswers
 from durable_flow.fork import copied_before, fork
 
 DAY = timedelta(days=1)

@@ -26,7 +26,7 @@ def _(_real, _thread):
 
 @breaks(
     "RUN-READ-AHEAD",
-    "durable_core._engine.read_ahead:ReadAhead.catch_up",
+    "durable_core._engine.passes.read_ahead:ReadAhead.catch_up",
     "the run does not learn of replayed steps",
 )
 def _(_real, _ahead):
@@ -35,7 +35,7 @@ def _(_real, _ahead):
 
 @breaks(
     "RUN-READ-AHEAD",
-    "durable_core._engine.read_ahead:ReadAhead._result_under",
+    "durable_core._engine.passes.read_ahead:ReadAhead._result_under",
     "a value outranks a failure",
 )
 def _(_real, ahead, key):
@@ -44,7 +44,7 @@ def _(_real, ahead, key):
 
 @breaks(
     "RUN-THREAD-TURN",
-    "durable_core._engine.read_ahead:ReadAhead._hold_other_branches",
+    "durable_core._engine.passes.read_ahead:ReadAhead._hold_other_branches",
     "other branches run beside the thread",
 )
 def _(_real, _ahead):

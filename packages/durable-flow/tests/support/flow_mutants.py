@@ -143,7 +143,7 @@ def _(real, present, records, copied):
     return list(present.items())
 
 
-LIMITS = "durable_core._engine.limits:Limits"
+LIMITS = "durable_core._engine.steps.limits:Limits"
 
 
 @breaks("RUN-STEP-WITHDRAW", f"{LIMITS}.note_end", "a workflow that gave up stays in the list")

@@ -1,1 +1,22 @@
-"""Runs one pass of a workflow: the calls of its `Run`, their records, and how the pass ends."""
+"""Runs one pass of a workflow: the calls of its `Run`, their records, and how the pass ends.
+
+A package has its main class and its clauses in `__init__.py`. Each imports only those above it:
+
+| module | job |
+| --- | --- |
+| `introspection/` | what is read from the inside of CPython and asyncio |
+| `failure_report`, `retry` | how a failure is described, and whether and when it is retried |
+| `branches`, `streams` | the tasks of a workflow function, and what its steps publish |
+| `lane/` | the callbacks and timers of a pass, on the application's event loop |
+| `records/` | reads and writes the records of a pass, under its claim |
+| `functions/` | calls the application's workflow functions and step functions |
+| `suspension/` | finds out when no branch can make progress |
+| `order/` | the order in which parallel calls return |
+| `cancellation/` | delivers `Cancelled` to a workflow |
+| `failures/` | what follows from a step's exception that has no record |
+| `replay` | what every call does: it returns its record, or runs |
+| `versions` | `patched` |
+| `steps/`, `waits/`, `children/` | steps and retries; sleeps, signals and messages; children |
+| `patterns` | the calls that are made of other calls |
+| `passes/` | one pass from its beginning to its end, and the cached pass |
+"""

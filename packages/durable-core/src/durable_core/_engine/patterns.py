@@ -7,13 +7,13 @@ from functools import partial
 from typing import Generic, cast
 
 from durable_core import keys
-from durable_core._engine.bodies import resolve_children
 from durable_core._engine.children import Children
-from durable_core._engine.each import items_of
-from durable_core._engine.fan_out import Batch, FanOut, describe_batch
+from durable_core._engine.children.fan_out import Batch, FanOut, describe_batch
+from durable_core._engine.functions import resolve_children
 from durable_core._engine.replay import Replay
-from durable_core._engine.requests import reply_key
 from durable_core._engine.steps import Steps
+from durable_core._engine.steps.each import items_of
+from durable_core._engine.waits.requests import reply_key
 from durable_core.codec import as_name
 from durable_core.contract import Durable, E_contra, Entry
 from durable_core.errors import Misconfigured, TooLarge, shortened

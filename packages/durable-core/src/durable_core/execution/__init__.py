@@ -13,14 +13,14 @@ from datetime import datetime, timedelta
 from typing import Generic, TypeAlias, cast
 
 from durable_core._engine.cancellation import cancel_children
-from durable_core._engine.claim import Claim
-from durable_core._engine.interception import StepInterceptor
+from durable_core._engine.functions.interception import StepInterceptor
+from durable_core._engine.functions.step_contexts import step_context
+from durable_core._engine.functions.threads import step_executor
 from durable_core._engine.passes import BUDGET, ActivePass, PassResult
-from durable_core._engine.read_ahead import ReadAhead
+from durable_core._engine.passes.read_ahead import ReadAhead
+from durable_core._engine.passes.restart import prepare_restart
 from durable_core._engine.records import Records
-from durable_core._engine.restart import prepare_restart
-from durable_core._engine.step_contexts import step_context
-from durable_core._engine.threads import step_executor
+from durable_core._engine.records.claim import Claim
 from durable_core._operations.family import PARENT_ENDED
 from durable_core.backend.deprecation import current_store
 from durable_core.contract import Checkpointer, Durable, E, Finished, Pass, T, T_co, Value, Wait

@@ -3,9 +3,9 @@
 `durable_flow.limit.Limit` is such a limit.
 """
 
-from durable_core._engine.claim import Claim
 from durable_core._engine.introspection import until_done
-from durable_core._engine.limits import Entrance, Limiting
+from durable_core._engine.records.claim import Claim
+from durable_core._engine.steps.limits import Entrance, Limiting
 from durable_core._engine.suspension import Call
 
 __all__ = ["Call", "Claim", "Entrance", "Limiting", "until_done"]

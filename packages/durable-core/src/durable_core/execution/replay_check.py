@@ -10,9 +10,9 @@ from datetime import UTC, datetime, timedelta
 from typing import Generic, TypeVar, cast
 
 from durable_core import keys
-from durable_core._engine.claim import Claim
 from durable_core._engine.failure_report import leaves, reason_of
 from durable_core._engine.records import Records
+from durable_core._engine.records.claim import Claim
 from durable_core._engine.versions import unreached_calls
 from durable_core.backend.deprecation import current_store
 from durable_core.client import status

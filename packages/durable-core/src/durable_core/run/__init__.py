@@ -15,15 +15,15 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Generic, Literal, TypeVar, TypeVarTuple, Unpack, overload
 
-from durable_core._engine.again import Again
-from durable_core._engine.bodies import NOT_GIVEN, TypedWorkflow, resolve_child
-from durable_core._engine.former_run import with_former_internals
-from durable_core._engine.rejections import Rejections
+from durable_core._engine.functions import NOT_GIVEN, TypedWorkflow, resolve_child
+from durable_core._engine.functions.unawaited import Unawaited, must_be_awaited
+from durable_core._engine.passes.again import Again
+from durable_core._engine.passes.former_run import with_former_internals
+from durable_core._engine.records.rejections import Rejections
 from durable_core._engine.replay import NOTHING
-from durable_core._engine.step_options import EachOptions, Options, Returns
 from durable_core._engine.steps import AnyEffect, Effect, publish
+from durable_core._engine.steps.options import EachOptions, Options, Returns
 from durable_core._engine.suspension import Ended
-from durable_core._engine.unawaited import Unawaited, must_be_awaited
 from durable_core._values.subclasses import as_name
 from durable_core.contract import E_contra, Entry, T
 from durable_core.errors import StepFailed

@@ -28,7 +28,7 @@ from functools import partial
 from typing import Generic
 
 from durable_core._engine.failure_report import reason_of
-from durable_core._engine.threads import executor, slots
+from durable_core._engine.functions.threads import executor, slots
 from durable_core._log import enable_loggers
 from durable_core.contract import E, Turn
 from durable_core.errors import Misconfigured, SchemaMismatch

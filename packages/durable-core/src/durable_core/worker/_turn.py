@@ -13,7 +13,6 @@ from datetime import timedelta
 from typing import Generic, Protocol, cast
 
 import durable_core.worker._overrun as overrun
-from durable_core._engine.early_answers import log_discarded
 from durable_core._engine.failure_report import (
     MAX_REASON,
     log_failure,
@@ -23,8 +22,9 @@ from durable_core._engine.failure_report import (
     trace_of,
 )
 from durable_core._engine.records import Records
+from durable_core._engine.records.revival import revive_steps
 from durable_core._engine.retry import SOON
-from durable_core._engine.revival import revive_steps
+from durable_core._engine.waits.early_answers import log_discarded
 from durable_core.contract import E, Finished, Turn, Value, Wait
 from durable_core.errors import Cancelled, DurableError, Fenced, Unread
 from durable_core.events import ClaimLost, PassBegan, PassEnded, log, notify

@@ -1,0 +1,422 @@
+"""How a cancellation reaches the workflow: as `Cancelled`, from the same call in every replay.
+
+Clauses: [RUN-CANCEL] [RUN-CANCEL-FAILED]
+
+`cancel()` only writes the record `cancel:`. The engine does the rest, in three stages:
+
+1. **Notice.** A pass finds that record when it begins, or later in `check`. From then on it begins
+   nothing: each new call waits at the *gate*.
+2. **Choose.** When all branches wait, the pass suspends. `choose_call` cancels the children, and
+   once they have ended records `cancelled:`, which names the call that will raise.
+3. **Deliver.** Each later pass replays the history. `must_wait` sends the chosen call to the gate,
+   and all that had no result at the time of the choice. When the workflow is idle, `release` raises
+   `Cancelled` in the chosen call. The next time it is idle, the other calls continue, or
+   raise it too: see `strays`.
+
+The first pass does not raise, because its branches may have got further than they will in a replay.
+
+[RUN-CANCEL-RACE] If `Cancelled` ends a task in `asyncio.wait`, and the workflow does not read the
+    result of that task, its next call raises `Cancelled`, or its `return` does. So a cancelled call
+    is never mistaken for the winner of a race.
+[RUN-CANCEL-BRANCHES] A branch that exists when `Cancelled` is first raised gets it too, at its next
+    call without a result, and so do the branches that it creates until then. That is recorded, so
+    it is the same call on every pass. Exempt is a branch that has had `Cancelled` from a task of
+    its own, is cancelled, is in a cleanup, or is shielded. A workflow function that ends waits for
+    the cleanup steps of these branches. If no call is left, a branch that still waits at a lock, a
+    queue or an event gets `Cancelled` there. So does a cleanup that waits for such a branch, which
+    is logged.
+[RUN-CANCEL-AGAIN] An iteration that begins with a cancellation, and returns `Again` without any
+    call but `run.input`, ends as cancelled.
+"""
+
+import asyncio
+import sys
+from collections.abc import Collection
+from datetime import datetime
+from typing import Generic
+
+from durable_core import history, keys
+from durable_core._engine.branches import Task
+from durable_core._engine.cancellation.overlooked import Overlooked
+from durable_core._engine.cancellation.strays import Strays, is_cancellation
+from durable_core._engine.failure_report import leaves, step_of
+from durable_core._engine.introspection import awaited_by, blocked_at, line_of, waits_for_peer
+from durable_core._engine.records import Records
+from durable_core._engine.suspension import Call, Calls
+from durable_core._log import log
+from durable_core._operations.family import cancel_children_of, is_left_over
+from durable_core.backend import sizes
+from durable_core.contract import Durable, E_contra, Finished, Wait
+from durable_core.errors import Cancelled, NotParsed, StepFailed
+
+_RESULT_PREFIXES = ("", keys.CLOCK, keys.READ)  # of the keys that may hold the result of a call
+
+
+def _gate(key: str) -> Wait:
+    """Returns what a call waits for at the gate: no deadline, and nothing from outside."""
+    return Wait("time", key, None)
+
+
+class Cancellation(Generic[E_contra]):
+    """What one pass knows of its workflow's cancellation. It is the `Gate` of the pass's calls."""
+
+    def __init__(
+        self, calls: Calls, records: Records[E_contra], durable: Durable[E_contra] | None
+    ) -> None:
+        self._calls = calls
+        self._records = records
+        self._durable = durable
+        self._workflow = records.claim.holder.workflow
+        self.is_noticed: bool = False
+        self.is_delivered: bool = False  # whether this pass has raised `Cancelled` in the body
+        self._chosen_call: str | None = None  # if an earlier pass has chosen it
+        self._chosen_at = records.claim.holder.at
+        self._after_choice: set[str] = set()  # the keys that were recorded later
+        self._expected_children: dict[str, str] = {}  # ids, by the names of calls at the gate
+        self._for_other_queues: set[str] = set()  # those of the names whose child has `queue=`
+        self._overlooked = Overlooked()
+        self._strays = Strays()
+        self._told: set[str] = set()  # the calls that have raised `Cancelled` in this pass
+        self.notice()
+
+    @property
+    def _reason(self) -> str:
+        return str(self._records[keys.CANCEL])
+
+    # 1. Notice
+
+    def notice(self) -> None:
+        """Takes note of a cancellation, if the records that the pass knows have one."""
+        if self.is_noticed or keys.CANCEL not in self._records:
+            return
+        self.is_noticed = True
+        self._calls.gate = self
+        point = history.cancellation_point(self._records)
+        if point is None:
+            self._chosen_at = self._records.claim.now()
+        else:
+            self._chosen_call = point.call
+            self._chosen_at = point.at
+            self._after_choice = self._records.after(keys.CANCELLED)
+            self._calls.lane.around_creation = self._strays.create_task
+
+    async def check(self, call: Call) -> Wait | None:
+        """Returns the gate if a call may not begin anything. A long pass polls the store here."""
+        if not self.is_noticed:
+            records = self._records
+            if not records.is_stale and (records.deadline is None or not records.is_overdue):
+                return None
+            self._calls.raise_if_over()
+            await self.poll()
+        return self.gate_for(call)
+
+    async def poll(self) -> None:
+        """Looks for a cancellation in the store, and records one if the deadline has passed."""
+        await self._records.refresh()
+        if self._records.is_overdue and keys.CANCEL not in self._records:
+            await self._records.cancel_for_deadline()
+        self.notice()
+
+    def gate_for(self, call: Call) -> Wait | None:
+        """Returns the gate if a call may not begin anything before the choice is recorded."""
+        if not self.is_noticed or keys.CANCELLED in self._records:
+            return None
+        if self._is_in_effect(call) or self._is_outcome_unknown(call.key):
+            return None
+        return _gate(call.key)
+
+    def _is_in_effect(self, call: Call) -> bool:
+        """Returns whether an effect has made the call. An effect runs to completion."""
+        return call.made_in is not self._calls.mark
+
+    def _is_outcome_unknown(self, key: str) -> bool:
+        """Returns whether a step raises `OutcomeUnknown`, which takes precedence.
+
+        With `Cancelled` the body would assume that the step did not run, and not undo it.
+        """
+        return history.is_outcome_unknown(self._records, key)
+
+    # 2. Choose
+
+    def failed_calls(
+        self,
+        error: BaseException,
+        called: Collection[str],
+        just_failed: Collection[str],
+        *,
+        may_be_outdated: bool,
+    ) -> tuple[Wait, ...]:
+        """Returns the calls whose errors ended a cancelled body, as if they waited at the gate.
+
+        The body never gets past them, so one of them has to raise `Cancelled`. With
+        `may_be_outdated`, a record that this body cannot parse is left to another version.
+        """
+        if self.is_delivered or not history.is_cancellation_pending(self._records):
+            return ()
+        names: list[str] = []
+        for leaf in leaves(error):
+            if isinstance(leaf, StepFailed) and leaf.key in just_failed:
+                names.append(leaf.key)
+            elif isinstance(leaf, NotParsed) and not may_be_outdated:
+                names.append(step_of(leaf) or leaf.key)
+        return tuple(_gate(name) for name in names if name != keys.INPUT and name in called)
+
+    def expect_child(self, key: str, child: str, queue: str) -> None:
+        """Notes the child of a call at the gate: a pass that died may have started it."""
+        if queue:
+            self._for_other_queues.add(key)
+        self._expected_children[key] = child
+
+    async def choose_call(self) -> None:
+        """Records which call of a suspended pass raises `Cancelled`, and makes the next pass due.
+
+        It records no choice until the children have ended: one may finish work that the body has
+        to undo.
+        """
+        if self.is_noticed:
+            await self._records.claim.insist(keys.CANCELLED, self._record_choice)
+
+    async def _record_choice(self) -> None:
+        if keys.CANCELLED in self._records:
+            return
+        if self._durable is not None:
+            await self._record_expected_children(self._durable)
+            if await cancel_children(self._durable, self._records, self._reason):
+                return
+        now = self._records.claim.now()
+        point = history.CancellationPoint(self._calls.suspended[0].key, now)
+        await self._records.record(keys.CANCELLED, point.as_record())
+        self._calls.suspended = (Wait("time", keys.CANCEL, now),)
+
+    async def _record_expected_children(self, durable: Durable[E_contra]) -> None:
+        """Records the children that a pass started just before it died."""
+        recorded = self._records.children()
+        for key, child in self._expected_children.items():
+            if key in recorded:
+                continue
+            child_records = await durable.checkpointer.load(child)
+            if child_records.get(keys.PARENT) != self._records.parent_record(key):
+                continue
+            if is_left_over(child_records):  # of an earlier workflow with this id
+                continue
+            if keys.INPUT not in child_records and key in self._for_other_queues:
+                # a cancellation would wake it in this queue, where no worker may know it
+                await durable.delete(child)
+                continue
+            if keys.OUTCOME in child_records:  # it may have reported to an earlier workflow
+                end = history.child_end_record(Finished(child_records[keys.OUTCOME]))
+                with sizes.copying():
+                    await self._records.record(keys.ENDED + child, end)
+            await self._records.record(keys.CHILD + key, child)
+
+    # 3. Deliver
+
+    def must_wait(self, key: str) -> bool:
+        """Returns whether a call waits at the gate: it is the chosen one, or had no result then."""
+        if not self.is_noticed or key == keys.INPUT or self._is_outcome_unknown(key):
+            return False
+        if self.is_delivered:
+            return self._was_told(key) or (self._strays.is_caller_stray() and self._is_new(key))
+        records = self._records
+        caught = records.caught.upcoming(records, key)
+        if caught and self._precedes_choice(caught[0]):
+            return False  # a later call of that name may be the chosen one
+        if key == self._chosen_call:
+            return True
+        if self._precedes_choice(keys.SLEEP + key):
+            return datetime.fromisoformat(str(records[keys.SLEEP + key])) > self._chosen_at
+        child_end = history.child_end_key(records, key)
+        if child_end is not None and self._was_cancelled_with_parent(child_end):
+            return True
+        results = [prefix + key for prefix in _RESULT_PREFIXES]
+        return not any(map(self._precedes_choice, [records.failure_of(key), child_end, *results]))
+
+    def _precedes_choice(self, record: str | None) -> bool:
+        return record is not None and record in self._records and record not in self._after_choice
+
+    def _was_cancelled_with_parent(self, child_end: str) -> bool:
+        """Returns whether a child ended because of this cancellation: that is no result."""
+        is_cancelled = history.child_failure_kind(self._records.get(child_end)) == "Cancelled"
+        return is_cancelled and child_end in self._records.after(keys.CANCEL)
+
+    async def wait_at_gate(self, call: Call) -> None:
+        """Raises `Cancelled` in the chosen call, and after that in the calls of strays."""
+        if self._is_in_effect(call):
+            return
+        was_held = not self.is_delivered
+        try:
+            # an eager task gets its shield only after its first step
+            await (self._calls.hold(call, _gate(call.key)) if was_held else asyncio.sleep(0))
+        except asyncio.CancelledError:
+            if self.is_delivered:  # its `TaskGroup` raises `Cancelled` next
+                self._strays.note_told(call.task)
+            raise
+        if self._was_told(call.key) or (self._strays.is_caller_stray() and self._is_new(call.key)):
+            await self._tell(call)
+        if was_held and self._calls.has_returned:  # like any wait that the body leaves behind
+            await self._calls.hold(call, Wait("time", keys.CANCEL, None))
+
+    def _was_told(self, key: str) -> bool:
+        """Returns whether an earlier pass raised `Cancelled` in the next call of this name."""
+        if key in self._told or keys.TOLD + self._calls.whole_of(key) not in self._records:
+            return False
+        if key in self._calls.together:
+            return self._is_new(key)
+        caught = self._records.caught.upcoming(self._records, key)
+        return not caught or caught[0] in self._records.after(keys.TOLD + key)
+
+    def _is_new(self, key: str) -> bool:
+        """Returns whether a call has no result."""
+        records = self._records
+        if keys.SLEEP + key in records:
+            return datetime.fromisoformat(str(records[keys.SLEEP + key])) > records.claim.now()
+        child_end = history.child_end_key(records, key)
+        if child_end is not None and self._was_cancelled_with_parent(child_end):
+            # an older worker gave the workflow that end, and the order has its position
+            return self._calls.order is None or not self._calls.order.expects_return(key)
+        return records.result_of(key) is None
+
+    async def _tell(self, call: Call) -> None:
+        """Raises `Cancelled` in the call of a stray, which may yet get an answer."""
+        self._calls.raise_if_over()
+        note = keys.TOLD + self._calls.whole_of(call.key)
+        if note not in self._records:
+            await self._records.note(note, None)
+        self._told.add(call.key)
+        self._strays.note_told(call.task)
+        raise self._cancelled_at(call.key)
+
+    def _cancelled_at(self, key: str) -> Cancelled:
+        return Cancelled(self._workflow, key, self._reason)
+
+    @property
+    def is_body_stray(self) -> bool:
+        """Whether `Cancelled` was raised in another branch, and the body has not heard of it."""
+        body = self._calls.body
+        is_running = body is not None and not body.done()
+        return self.is_delivered and body is not None and is_running and self._strays.is_stray(body)
+
+    @property
+    def may_hang(self) -> bool:
+        """Whether the body may wait, outside the run, for a branch that `Cancelled` has ended."""
+        return self.is_body_stray or bool(self._waiting_cleanups())
+
+    def _waiting_cleanups(self) -> list[Task]:
+        """Returns the branches that have heard of the cancellation, and may wait for a stray."""
+        if not self._told or self._calls.has_returned:
+            return []
+        waiting = filter(waits_for_peer, self._strays.living())
+        return [task for task in waiting if not self._strays.is_stray(task)]
+
+    def wake_strays(self, branches: Collection[Task]) -> bool:
+        """Raises `Cancelled` in the branches that wait for one which it has ended."""
+        is_any_woken = False
+        for task in filter(self._strays.is_stray, branches if self.is_body_stray else ()):
+            if blocked_at(task) is not None and (awaited := awaited_by(task)) is not None:
+                self._strays.note_told(task)
+                awaited.set_exception(self._cancelled_at(self._chosen_call or keys.CANCEL))
+                is_any_woken = True
+        return is_any_woken or self._wake_cleanups()
+
+    def _wake_cleanups(self) -> bool:
+        cleanups = self._waiting_cleanups()
+        for task in cleanups:
+            log.warning(
+                "%s: its cleanup is cut short in %s, where it waits for a branch that was "
+                "cancelled too: make the call in the cleanup itself, or shield that branch",
+                self._workflow,
+                line_of(task),
+            )
+            if (awaited := awaited_by(task)) is not None:
+                awaited.set_exception(self._cancelled_at(self._chosen_call or keys.CANCEL))
+        return bool(cleanups)
+
+    def other_branches(self) -> list[Task]:
+        """Returns the branches that may have a cleanup left, as the body raises `Cancelled`."""
+        return [task for task in self._strays.living() if task is not self._calls.body]
+
+    def holds(self, call: Call) -> bool:
+        """Returns whether a call waits at the gate."""
+        return call.wait == _gate(call.key)
+
+    def next_released(self, held: Collection[Call]) -> list[str]:
+        """Returns the keys of the calls at the gate that continue when the body is next idle."""
+        if self._chosen_call is None:
+            return []
+        names = [call.key for call in held]
+        if not self.is_delivered and self._chosen_call in names:
+            return [self._chosen_call]
+        return names
+
+    def release(self, held: list[Call], branches: Collection[Task]) -> bool:
+        """Lets calls at the gate continue, as the body is idle. Returns whether there were any."""
+        is_too_late = self._calls.has_returned and not self.is_delivered
+        if self._chosen_call is None or not held or is_too_late:
+            return False
+        if self.is_delivered:
+            for call in held:
+                call.go_on()
+        else:
+            self._overlooked.watch(branches)
+            in_order = () if self._calls.order is None else self._calls.order.callers()
+            at_gate = (call.task for call in held)
+            self._strays.begin([*self._calls.lane.branches(), *in_order, *at_gate])
+            self._deliver(held)
+        return True
+
+    def _deliver(self, held: list[Call]) -> None:
+        """Raises `Cancelled` in the chosen call, and in the other steps of its `each`."""
+        self.is_delivered = True
+        chosen = next((call for call in held if call.key == self._chosen_call), held[0])
+        each_of = self._calls.together
+        group = each_of.get(chosen.key, chosen)
+        for call in held:
+            if each_of.get(call.key, call) is group:
+                self._strays.note_told(call.task)
+                call.go_on(self._cancelled_at(call.key))
+
+    def deliver_at_input(self, refused: NotParsed) -> None:
+        """Raises `Cancelled` for an input that cannot be parsed: there is nothing to undo yet."""
+        if self.is_noticed and not self.is_delivered:
+            self.is_delivered = True
+            raise Cancelled(self._workflow, keys.INPUT, self._reason) from refused
+
+    def deliver_at_restart(self, called: Collection[str]) -> None:
+        """Raises `Cancelled` for a body that returns `Again`, if no call could have raised it.
+
+        After any other iteration the cancellation stays for the next one, which may clean up.
+        """
+        is_pending = keys.CANCEL in self._records.loaded and keys.CANCELLED not in self._records
+        if is_pending and all(key == keys.INPUT for key in called):
+            self.is_delivered = True
+            raise self._cancelled_at(keys.INPUT)
+
+    def take_overlooked(self, key: str | None = None) -> Cancelled | None:
+        """Returns, once, a `Cancelled` that the body has overlooked in `asyncio.wait`.
+
+        `key` is the body's next call, or `None` if it returns. A recorded call does not raise it,
+        and neither does the cleanup of a branch that is being cancelled.
+        """
+        if key is not None and self._records.result_of(key) is not None:
+            return None
+        handled = sys.exception()
+        if isinstance(handled, asyncio.CancelledError) or is_cancellation(handled):
+            return None
+        return self._overlooked.take()
+
+    def close(self) -> None:
+        """Lets go of the tasks of a pass that is over."""
+        self._overlooked.forget()
+        self._strays.forget()
+
+
+# Children
+
+
+async def cancel_children(
+    durable: Durable[E_contra], records: Records[E_contra], reason: str
+) -> bool:
+    """Cancels the children that have not ended, and returns whether there are any. [RUN-CHILD]"""
+    workflow = records.claim.holder.workflow
+    verify = records.has_former_names
+    return await cancel_children_of(durable, workflow, records, reason, verify=verify)

@@ -1,0 +1,144 @@
+"""Which branches of a cancelled workflow have not heard of it: its *strays*.
+
+`Cancelled` is raised in one call. A `TaskGroup` then cancels the other branches, but `gather` and
+`create_task` let them go on, beside the cleanup or after it.
+
+A branch that exists at that moment is a stray, and so is one that a stray creates. It stops being
+one when it gets `Cancelled`, from the engine or from a task that it has created, or is cancelled.
+While it is shielded, or in a cleanup, its calls run.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import sys
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass, field
+from weakref import WeakKeyDictionary, ref
+
+from durable_core._engine.branches import Task
+from durable_core._engine.failure_report import leaves
+from durable_core._engine.introspection import has_unretrieved_error
+from durable_core._engine.introspection.blocks import Block, blocks_around_caller
+from durable_core._engine.introspection.shields import has_shield, is_in_shielded_scope
+from durable_core.errors import Cancelled
+
+
+@dataclass(slots=True, eq=False)
+class _Node:
+    """A task in the tree of a body's tasks.
+
+    `reporting` are the tasks that it has created in which, or below which, `Cancelled` was raised.
+    """
+
+    creator: _Node | None
+    is_stray: bool = False
+    is_shielded: bool = False
+    # weak: what an ended task refers to would count as shared with the application
+    reference: ref[Task] | None = None
+    reporting: dict[_Node, None] = field(default_factory=dict["_Node", None])
+
+    @property
+    def task(self) -> Task | None:
+        """The task, unless it is gone."""
+        return None if self.reference is None else self.reference()
+
+
+class Strays:
+    """Follows the tasks of a pass in which `Cancelled` is raised."""
+
+    def __init__(self) -> None:
+        self._nodes: WeakKeyDictionary[Task, _Node] = WeakKeyDictionary()
+        self._starting: list[_Node] = []  # an eager task runs before its creator knows it
+
+    def create_task(self, create: Callable[[], Task]) -> Task:
+        """Creates a task for the calling branch."""
+        caller = asyncio.current_task()
+        creator = None if caller is None else self._node_of(caller)
+        node = _Node(creator, is_stray=caller is not None and self.is_caller_stray())
+        self._starting.append(node)
+        try:
+            task = create()
+        finally:
+            self._starting.pop()
+        node.reference = ref(task)
+        self._nodes[task] = node
+        return task
+
+    def _node_of(self, task: Task) -> _Node:
+        if task not in self._nodes:
+            node = self._nodes[task] = self._starting[-1] if self._starting else _Node(None)
+            node.reference = ref(task)
+        return self._nodes[task]
+
+    def begin(self, branches: Iterable[Task]) -> None:
+        """Notes the branches that exist as the first `Cancelled` is raised."""
+        for task in branches:
+            node = self._node_of(task)
+            node.is_stray = True
+            node.is_shielded = has_shield(task)  # a shield is gone once its owner is cancelled
+
+    def note_told(self, task: Task) -> None:
+        """Notes that `Cancelled` is raised in a task."""
+        node = self._node_of(task)
+        node.is_stray = False
+        while node.creator is not None and node not in node.creator.reporting:
+            node.creator.reporting[node] = None
+            node = node.creator
+
+    def is_stray(self, task: Task) -> bool:
+        """Returns whether a task has not heard of the cancellation, and is not shielded."""
+        node = self._node_of(task)
+        return not _has_heard(node) and not _is_in_shield(node) and not is_in_shielded_scope(task)
+
+    def is_caller_stray(self) -> bool:
+        """Returns whether the running task is a stray, and is not unwinding."""
+        task = asyncio.current_task()
+        if task is None or not self.is_stray(task):
+            return False
+        if is_cancellation(sys.exception()):
+            self.note_told(task)
+            return False
+        return Block.CLEANUP not in blocks_around_caller(task)
+
+    def living(self) -> list[Task]:
+        """Returns the tasks that have not ended."""
+        return [task for task in self._nodes if not task.done()]
+
+    def forget(self) -> None:
+        """Breaks the reference cycles of the tree."""
+        if not self._nodes:  # as in every pass that is not cancelled
+            return
+        for node in self._nodes.values():
+            node.reporting.clear()
+        self._nodes.clear()
+
+
+def _has_heard(node: _Node) -> bool:
+    if node.is_stray and (task := node.task) is not None:
+        node.is_stray = not (task.cancelling() or any(map(_has_reported, node.reporting)))
+    return not node.is_stray
+
+
+def _has_reported(node: _Node) -> bool:
+    """Returns whether a task has ended, and its creator may know how."""
+    task = node.task
+    return task is None or (task.done() and not has_unretrieved_error(task))
+
+
+def _is_in_shield(node: _Node | None) -> bool:
+    """Returns whether a task is shielded, or one above it that `Cancelled` has not reached."""
+    while node is not None and node.is_stray:
+        if node.is_shielded or has_shield(node.task):
+            return True
+        node = node.creator
+    return False
+
+
+def is_cancellation(handled: BaseException | None) -> bool:
+    """Returns whether an exception is `Cancelled`, holds it, or was raised while it was handled."""
+    while handled is not None:
+        if any(isinstance(leaf, Cancelled) for leaf in leaves(handled)):
+            return True
+        handled = handled.__context__
+    return False

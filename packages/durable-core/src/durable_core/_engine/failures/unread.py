@@ -1,0 +1,69 @@
+"""Finds an exception that has ended a task, and that no other branch has asked for yet.
+
+Clauses: [RUN-CAUGHT-UNREAD]
+"""
+
+import asyncio
+from collections.abc import Iterator
+from weakref import WeakSet
+
+from durable_core._engine.branches import Task
+from durable_core._engine.introspection import (
+    WAIT_CALLBACK,
+    callback_names,
+    error_in,
+    futures_around,
+    has_unretrieved_error,
+    waits_around,
+)
+from durable_core._engine.introspection.blocks import is_caller_in_try
+from durable_core._engine.lane import Lane
+
+# Callbacks that only drop a task that has ended. They tell no more than `task.done()` does.
+_BOOKKEEPING = frozenset({"set.discard", "set.remove", "list.remove"})
+
+
+class Unread:
+    """The tasks and futures in which an exception may come to lie. The lane forgets ended tasks."""
+
+    def __init__(self, lane: Lane) -> None:
+        self._lane = lane
+        self._futures: WeakSet[object] = WeakSet()
+
+    def follow(self, task: Task) -> None:
+        """Notes where an exception of a task may end up."""
+        if task not in self._futures:  # otherwise those that created it are known too
+            self._futures.update([task, *self._lane.branches()])
+        self._futures.update(futures_around(task))
+
+    def errors(self) -> Iterator[Exception]:
+        """Returns the exceptions that lie in them."""
+        for future in filter(has_unretrieved_error, list(self._futures)):
+            if isinstance(error := error_in(future), Exception):
+                yield error
+
+
+class Privacy:
+    """Knows whether an error that is raised in the running task can have shown itself to others.
+
+    A `finally` may give them a sign, and so does an `asyncio.wait` once it wakes. `gather` waits
+    for all its tasks.
+    """
+
+    def __init__(self, task: Task, error: Exception) -> None:
+        self._task = task
+        self._waits: list[asyncio.Future[object]] = waits_around(task)
+        callbacks = set(callback_names(task)) - _BOOKKEEPING
+        if self._waits:
+            callbacks.remove(WAIT_CALLBACK)
+        if callbacks:
+            self._gives_sign = not all(name.startswith("gather.") for name in callbacks)
+        else:
+            self._gives_sign = is_caller_in_try(task, error)
+
+    @property
+    def is_kept(self) -> bool:
+        """Whether the error lies in the task, and only one who asks the task can learn of it."""
+        if self._gives_sign or any(wait.done() for wait in self._waits):
+            return False
+        return has_unretrieved_error(self._task)

@@ -1,0 +1,159 @@
+"""Keeps the exceptions of steps that have no record, and writes those that `failures` makes due.
+
+Clauses: [RUN-CAUGHT]
+"""
+
+import asyncio
+import traceback
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
+from typing import Generic
+
+from durable_core import history, keys
+from durable_core._engine.branches import Task, branch
+from durable_core._engine.failure_report import message_of
+from durable_core._engine.failures.unread import Privacy
+from durable_core._engine.records import Records
+from durable_core._engine.records.caught import Caught
+from durable_core._engine.records.exception_form import form_of_exception
+from durable_core._engine.suspension import Calls
+from durable_core.contract import E_contra
+from durable_core.errors import NotEncodable
+
+_TRACE_FRAMES = 4
+
+
+@dataclass(slots=True)
+class Raised:
+    """The exceptions of one step since its last record, and the task that got the last one.
+
+    `path` is that of the task's branch, and `cause` the number of what the lane had let in last.
+    """
+
+    caught: list[Caught]
+    task: Task
+    privacy: Privacy
+    path: str
+    cause: int
+    first_position: int = 0  # among the step's `again:` records, once a write is sent
+
+
+class Unrecorded(Generic[E_contra]):
+    """The exceptions of one pass, by step, on their way from the body into the history.
+
+    Attributes:
+        errors: The last exception of each step, while it has no record.
+        raised: What else is known about each of them.
+        repeating: Those of these steps that the body has called again.
+        due: Those that are to be recorded before the next work.
+        recorded: The last recorded exception of each step.
+        for_cleanup: The steps whose record no `except` block has called for.
+        bar_old_workers: Is awaited before one is recorded. A test helper has none.
+    """
+
+    def __init__(self, calls: Calls, records: Records[E_contra]) -> None:
+        self._calls = calls
+        self._records = records
+        self._writing: asyncio.Lock | None = None
+        self.errors: dict[str, Exception] = {}
+        self.raised: dict[str, Raised] = {}
+        self.repeating: set[str] = set()
+        self.due: dict[str, None] = {}
+        self.recorded: dict[str, Exception] = {}
+        self.for_cleanup: set[str] = set()
+        self.bar_old_workers: Callable[[], Awaitable[None]] | None = None
+
+    def add(self, step: str, error: Exception, cause: Exception) -> None:
+        """Notes that the running task gets an error because a step has raised `cause`."""
+        trace = "".join(traceback.format_tb(cause.__traceback__, limit=-_TRACE_FRAMES))
+        form = form_of_exception(cause)
+        caught = self.raised[step].caught if step in self.raised else []
+        caught.append(Caught(type(cause).__name__, message_of(cause), form, keys.storable(trace)))
+        task = self._calls.current_task()
+        privacy = Privacy(task, error)
+        path = branch.get().path
+        self.raised[step] = Raised(caught, task, privacy, path, self._calls.lane.causes)
+        self.errors[step] = error
+
+    def note_repetition(self, step: str) -> bool:
+        """Returns whether a call repeats a step whose exception needs no record so far."""
+        if step not in self.errors or step in self.due:
+            return False
+        self.repeating.add(step)
+        self.raised[step].caught[-1].is_repeated = True
+        return True
+
+    def note_recorded(self, step: str, error: Exception, is_for_cleanup: bool) -> None:
+        """Notes an exception that has a record, from this pass or an earlier one."""
+        self.recorded[step] = error
+        self.for_cleanup.discard(step)
+        if is_for_cleanup:
+            self.for_cleanup.add(step)
+
+    def keep_position(self, step: str) -> None:
+        """Gives the exception of a step a position in the recorded order."""
+        if self._calls.order is not None:
+            self._calls.order.keep_return(self._calls.whole_of(step))
+
+    def steps_in_view(self) -> list[str]:
+        """Returns the steps whose unrecorded exceptions the body may act on.
+
+        It cannot while an exception lies in a task that has ended, and nobody has looked at it.
+        """
+        for step in [step for step in self.repeating if step in self._records]:
+            self._forget(step)  # it has succeeded after all
+        return [
+            step
+            for step, raised in self.raised.items()
+            if not raised.privacy.is_kept and step not in self.due and step not in self.repeating
+        ]
+
+    def _forget(self, step: str) -> None:
+        self.errors.pop(step, None)
+        self.raised.pop(step, None)
+        self.repeating.discard(step)
+
+    def make_due(self, steps: list[str], *, is_for_cleanup: bool) -> None:
+        """Notes that the exceptions of some steps have to be recorded."""
+        for step in steps:
+            self.due[step] = None
+            self.raised[step].caught[-1].is_for_cleanup = is_for_cleanup
+            self.keep_position(step)
+
+    async def record_due(self) -> None:
+        """Records them, unless the next pass raises `Cancelled` at the step itself."""
+        if not self.due or history.is_cancellation_pending(self._records):
+            return
+        self._writing = self._writing or asyncio.Lock()
+        async with self._writing:
+            while self.due:
+                step = next(iter(self.due))
+                await self._record(step)
+                del self.due[step]
+
+    async def _record(self, step: str) -> None:
+        records = self._records
+        raised = self.raised[step]
+        if self.bar_old_workers is not None:
+            await self.bar_old_workers()
+        if not raised.first_position:  # a write that was cancelled may have arrived
+            raised.first_position = history.attempt_count(records, step) + 1
+        records.caught.skip_own(step)
+        for position, caught in enumerate(raised.caught, raised.first_position):
+            key = history.attempt_key(step, position)
+            try:
+                await records.record(key, caught.as_record(position))
+            except NotEncodable:  # it is too large, or the codec refuses an attribute
+                await records.record(key, caught.shortened().as_record(position))
+        self.note_recorded(step, self.errors[step], raised.caught[-1].is_for_cleanup)
+        self._forget(step)
+
+    def ended_tasks(self) -> list[Task]:
+        """Returns the tasks that have ended, and that this object keeps."""
+        return [raised.task for raised in self.raised.values() if raised.task.done()]
+
+    def clear(self) -> None:
+        """Lets go of the tasks and frames of a pass that is over."""
+        self.errors.clear()
+        self.raised.clear()
+        self.recorded.clear()

@@ -1,0 +1,127 @@
+"""What counts as a workflow function, and the errors for what does not.
+
+[RUN-BODY] A workflow function takes only the run, and returns an awaitable. One that takes its
+    input as a parameter, or is a plain function that makes the run's calls, is refused with an
+    error that says to decorate it. A worker refuses it at its start if its signature shows that.
+"""
+
+import inspect
+from collections.abc import Awaitable, Callable
+from types import FunctionType
+from typing import TYPE_CHECKING, Protocol, TypeVar, cast
+
+from durable_core._engine.functions.unawaited import NotAwaited
+from durable_core._values.effects import is_async_def
+from durable_core._values.hints import written_annotations
+from durable_core.contract import T, T_co
+from durable_core.errors import Misconfigured
+from durable_core.parsing import Parser
+
+if TYPE_CHECKING:
+    from uuid import UUID
+
+R = TypeVar("R")
+Input_contra = TypeVar("Input_contra", contravariant=True)
+
+_DECORATE = "decorate it with `@durable_flow.workflow`"
+_IS_PLAIN = f"is a plain function: write `async def`, or {_DECORATE}"
+NOT_GIVEN = cast("Parser[object]", object())  # for `returns`, where `None` is a type
+
+
+class TypedWorkflow(Protocol[Input_contra, T_co]):
+    """A workflow function that knows its name and its types, as `durable_flow.workflow` makes."""
+
+    @property
+    def workflow_name(self) -> str:
+        """What the ids of its workflows begin with."""
+        ...
+
+    @property
+    def returns(self) -> Callable[[object], T_co]:
+        """The parser of its result."""
+        ...
+
+    def id(self, key: "int | str | UUID", /) -> str:
+        """Returns the id of the workflow with this key."""
+        ...
+
+    def check_input(self, workflow: str, value: Input_contra, /) -> None:
+        """Refuses an input that the function could not read."""
+        ...
+
+
+def resolve_child(
+    key: str, workflow: object, args: tuple[object, ...], returns: Parser[object]
+) -> tuple[str, object, Parser[object]]:
+    """Returns the id, the input and the parser that the arguments of `Run.child` stand for."""
+    if hasattr(workflow, "workflow_name") and len(args) in (1, 2):
+        typed = cast("TypedWorkflow[object, object]", workflow)  # by that attribute
+        child = typed.id(cast("str", args[0]))  # which refuses what is no key
+        value = args[1] if len(args) == 2 else None
+        typed.check_input(child, value)
+        return child, value, typed.returns if returns is NOT_GIVEN else returns
+    if callable(workflow) or len(args) > 1 or returns is NOT_GIVEN:
+        raise Misconfigured(
+            f"write run.child({key!r}, id, input, returns=type), or run.child({key!r}, function, "
+            "key, input) for a function with `@workflow`"
+        )
+    return cast("str", workflow), args[0] if args else None, returns  # the call checks the id
+
+
+def resolve_children(
+    key: str, workflow: object, items: list[object], returns: Parser[object]
+) -> tuple[str, Parser[object]]:
+    """Returns the name and the parser that the arguments of `Run.children` stand for."""
+    if hasattr(workflow, "workflow_name"):
+        typed = cast("TypedWorkflow[object, object]", workflow)  # by that attribute
+        for number, item in enumerate(items):
+            typed.check_input(f"{typed.workflow_name}/…/{number}", item)
+        return typed.workflow_name, typed.returns if returns is NOT_GIVEN else returns
+    if callable(workflow) or returns is NOT_GIVEN:
+        raise Misconfigured(
+            f"write run.children({key!r}, name, items, returns=type), or run.children({key!r}, "
+            "function, items) for a function with `@workflow`"
+        )
+    return cast("str", workflow), returns  # the call checks the name
+
+
+def check_body(body: object) -> None:
+    """Refuses a function whose signature shows that it needs the decorator."""
+    if not isinstance(body, FunctionType):
+        return
+    code = body.__code__
+    has_parameters = code.co_argcount > 0
+    run_type = written_annotations(body).get(code.co_varnames[0]) if has_parameters else None
+    if "BlockingRun" in str(run_type) and not inspect.iscoroutinefunction(body):
+        raise Misconfigured(f"the workflow function {body.__qualname__} {_IS_PLAIN}")
+    if code.co_argcount - len(body.__defaults__ or ()) > 1:
+        raise Misconfigured(
+            f"the workflow function {body.__qualname__} takes more than the run: {_DECORATE}, or "
+            "read the input with `run.input`"
+        )
+
+
+def call_body(
+    body: Callable[[R], Awaitable[T]], run: R, workflow: str, not_awaited: NotAwaited
+) -> Awaitable[T]:
+    """Calls a body, and returns what is to be awaited."""
+    cause = None
+    returned: object = None
+    if not is_async_def(body):
+        check_body(body)
+    try:
+        returned = body(run)
+    except Exception as error:
+        if not not_awaited:
+            check_body(body)
+            raise
+        cause = error  # it took a call of the run for its result
+    if inspect.isawaitable(returned):
+        return returned
+    for call in not_awaited.values():
+        call.close()
+    has_yield = inspect.isasyncgen(returned)
+    problem = (
+        "has a `yield`: a workflow function must return its result" if has_yield else _IS_PLAIN
+    )
+    raise Misconfigured(f"the function of workflow {workflow!r} {problem}") from cause

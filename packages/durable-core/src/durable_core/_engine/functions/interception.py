@@ -1,0 +1,87 @@
+"""Hooks for test tools: observe a pass, replace its step functions, or stop its calls."""
+
+from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
+from typing import Generic
+
+from durable_core._engine.functions.threads import ReturnedLate
+from durable_core.contract import E
+
+
+class StepInterceptor(Generic[E]):
+    """Observes the calls of a pass, and decides what its steps do.
+
+    It is for test tools. The defaults change nothing, so override only the methods that you need.
+
+    Example:
+        ```python
+        class Names(StepInterceptor):
+            def on_call(self, key: str) -> None:
+                print(key)
+
+
+        await resume(checkpointer, holder, order, interceptor=Names())
+        ```
+    """
+
+    sleeps_by_clock: bool = False
+    """Whether a sleep waits for its deadline even if the recorded order says that it has ended.
+
+    For a tool that gives a pass the order of a later time.
+    """
+
+    records_caught_exceptions: bool = True
+    """Whether an exception of a step is recorded when the workflow catches it and goes on."""
+
+    will_retry: Callable[[BaseException], bool] | None = None
+    """For a tool that retries a workflow as a worker does: says whether it will after an error.
+
+    Steps in `finally` then wait for the retry.
+    """
+
+    def on_call(self, key: str) -> None:
+        """Is called in the calling task when the workflow makes a call, recorded or not."""
+
+    def on_cancelled(self, keys: Sequence[str]) -> None:
+        """Is called when the task of a call is cancelled, as that of the loser of a race is.
+
+        Args:
+            keys: The key of the call; for an `each`, also the keys of its steps.
+        """
+
+    def may_run(self, key: str) -> bool:
+        """Returns whether a step or a transaction without a record may run.
+
+        If not, it waits as if for an answer, and the pass suspends.
+        """
+        return True
+
+    def may_record(self, key: str) -> bool:
+        """Returns whether a call that is no step may write: a deadline, the time, a child's start.
+
+        If not, it waits as if for an answer, and the pass suspends.
+        """
+        return True
+
+    async def run_effect(self, key: str, effect: Callable[[], Awaitable[object]]) -> object:
+        """Runs one attempt of a step, or the start of a child, and returns its result."""
+        return await effect()
+
+    def wrap_transaction(self, key: str, effect: E) -> E:
+        """Returns the effect that the store applies for `run.transact`."""
+        return effect
+
+
+def intercept_effect(
+    interceptor: StepInterceptor[E], key: str, effect: Callable[[], Awaitable[object]]
+) -> Callable[[], Awaitable[object]]:
+    """Returns an effect that runs through the interceptor."""
+    return partial(interceptor.run_effect, key, partial(_accept_late_result, effect))
+
+
+async def _accept_late_result(effect: Callable[[], Awaitable[object]]) -> object:
+    """Runs an effect. What a thread returns after its cancellation is an ordinary result."""
+    try:
+        return await effect()
+    except ReturnedLate as late:
+        return late.value

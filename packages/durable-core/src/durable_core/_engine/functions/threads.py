@@ -1,0 +1,166 @@
+"""Runs blocking step functions in a thread, and waits for them.
+
+[RUN-STEP-PLAIN] A step function that is not async runs in a thread, with the context variables of
+    its step. If it returns an awaitable, that is awaited, and its value is the result.
+[RUN-STEP-EXECUTOR] Inside `step_executor`, every such function runs in that executor.
+"""
+
+import asyncio
+import contextvars
+import functools
+import inspect
+import threading
+from collections.abc import Awaitable, Callable, Coroutine, Generator
+from concurrent.futures import Executor
+from contextlib import contextmanager
+from typing import ParamSpec, TypeVar, cast
+
+from durable_core._engine.functions.step_contexts import await_in_contexts, call_in_contexts
+from durable_core._engine.introspection import until_done
+from durable_core._values.effects import is_async
+from durable_core.errors import Misconfigured
+
+P = ParamSpec("P")
+R = TypeVar("R")
+
+USES_THREAD = "_durable_uses_thread"  # an attribute of the engine's own effects
+
+executor: contextvars.ContextVar[Executor | None] = contextvars.ContextVar(
+    "durable_executor", default=None
+)
+# One for each thread of the executor. A blocking step takes one before it begins, so that it then
+# need not queue.
+slots: contextvars.ContextVar[asyncio.Semaphore | None] = contextvars.ContextVar(
+    "durable_slots", default=None
+)
+_supplied: contextvars.ContextVar[Executor | None] = contextvars.ContextVar(
+    "durable_supplied_executor", default=None
+)
+
+
+class ReturnedLate(asyncio.CancelledError):
+    """The effect was cancelled and could not be stopped; this is what it returned."""
+
+    def __init__(self, effect: object, value: object) -> None:
+        super().__init__()
+        self.effect = effect
+        self.value = value
+
+
+@contextmanager
+def step_executor(supplied: Executor, /) -> Generator[None]:
+    """Makes the blocking steps of the workers and passes that begin in the block use an executor.
+
+    With it an application can prepare and clean up the thread around each step, or choose the
+    thread. Give it as many threads as the worker's `limit`. It is not shut down afterwards.
+
+    Args:
+        supplied: An executor that runs functions in this process.
+
+    Raises:
+        Misconfigured: It is not an executor.
+
+    Example:
+        ```python
+        with ThreadPoolExecutor(50, initializer=connect) as pool, step_executor(pool):
+            await Worker(store).run({"order": order})
+        ```
+    """
+    if not hasattr(supplied, "submit"):
+        raise Misconfigured(
+            f"step_executor() takes a concurrent.futures.Executor, not {type(supplied).__name__}"
+        )
+    token = _supplied.set(supplied)
+    try:
+        yield
+    finally:
+        _supplied.reset(token)
+
+
+def as_async(effect: Callable[P, object]) -> Callable[P, Awaitable[object]]:
+    """Returns an async effect as it is, and a plain one as `in_thread` makes it."""
+    if is_async(effect):
+        return cast("Callable[P, Awaitable[object]]", effect)  # as `is_async` found
+    return _threaded(effect)
+
+
+def is_blocking(function: object) -> bool:
+    """Returns whether a step function was made by `in_thread`, or is marked as awaiting one."""
+    is_marked = getattr(function, USES_THREAD, False) is True
+    return is_marked or getattr(function, "__code__", None) is _EFFECT_CODE
+
+
+def in_thread(function: Callable[P, R], /) -> Callable[P, Awaitable[R]]:
+    """Makes an async function of a blocking one. A step does this itself with a plain function.
+
+    It runs in one of the worker's threads, so that the event loop can renew the lease. A thread
+    cannot be stopped: when the step is cancelled or times out, a function that has begun is waited
+    for, and what it returns is recorded. [RUN-STEP-KEPT] [RUN-CLOSED] [RUN-WORK-THREADS]
+
+    Args:
+        function: A plain function that may block.
+
+    Raises:
+        Misconfigured: The function is async.
+
+    Example:
+        await run.step("resized", in_thread(resize), path)
+    """
+    if inspect.iscoroutinefunction(function):
+        raise Misconfigured(
+            f"{function.__qualname__} is async: pass it to the step directly, without in_thread"
+        )
+    effect = _threaded(function)
+    functools.update_wrapper(effect, function)
+    return effect
+
+
+def _threaded(function: Callable[P, R]) -> Callable[P, Awaitable[R]]:
+    """Is `in_thread` for a function that is known to block, without its name and annotations."""
+
+    async def effect(*args: P.args, **kwargs: P.kwargs) -> R:
+        context = contextvars.copy_context()
+        # taken by what comes first: the start of the function, or a cancellation
+        decided = threading.Lock()
+
+        def call() -> R:
+            if not decided.acquire(blocking=False):
+                raise asyncio.CancelledError
+            try:
+                return context.run(call_in_contexts, functools.partial(function, *args, **kwargs))
+            except StopIteration as stop:  # which no future can hold
+                raise RuntimeError(f"{function!r} raised StopIteration") from stop
+
+        def withdraw() -> None:
+            if decided.acquire(blocking=False):
+                future.cancel()
+
+        pool = _supplied.get() or executor.get()
+        future = asyncio.get_running_loop().run_in_executor(pool, call)
+        try:
+            await until_done(future, withdraw)
+        except asyncio.CancelledError:
+            if future.cancelled():
+                raise
+            late = future.result()
+            if not inspect.isawaitable(late):
+                raise ReturnedLate(effect, late) from None
+            if isinstance(late, Coroutine):
+                late.close()
+            raise
+        value = cast("object", future.result())  # it may be an awaitable, whatever its type says
+        if inspect.isawaitable(value):
+            value = await await_in_contexts(functools.partial(_resolve, value))
+        return cast("R", value)
+
+    return effect
+
+
+async def _resolve(value: object) -> object:
+    while inspect.isawaitable(value):
+        value = await value
+    return value
+
+
+# all that `in_thread` returns share it, and decorators around them do not
+_EFFECT_CODE = _threaded(print).__code__

@@ -1,0 +1,107 @@
+"""Whether code runs in an `except` block, or cleans up while an exception passes through it.
+
+Both look the same to `sys.exception()`, so this reads the exception table, as `unwinding` does.
+CPython compiles every block that runs for an exception alike: it begins with `PUSH_EXC_INFO`, and
+all of it is protected by one *exit*, which restores the previous exception. On a Python that does
+it differently no block is found, and a failure is recorded: that is safe, and only costs a retry.
+"""
+
+from __future__ import annotations
+
+import dis
+import inspect
+from collections.abc import Iterable, Iterator
+from enum import Enum, auto
+from functools import lru_cache
+from types import CodeType, CoroutineType, FrameType
+
+from durable_core._engine.introspection import Task, coroutines_of
+from durable_core._engine.introspection.unwinding import may_run_code
+
+_MATCHES = frozenset({"CHECK_EXC_MATCH", "CHECK_EG_MATCH"})
+
+
+class Block(Enum):
+    """A block that runs because of an exception."""
+
+    EXCEPT = auto()
+    CLEANUP = auto()  # `finally`, or the end of `with`
+
+
+def blocks_around_caller(task: Task | None) -> list[Block]:
+    """Returns the blocks that the running task, or else the thread, is in: the innermost first."""
+    return list(_blocks_in(_stack_up_to(None if task is None else next(_frames_of(task), None))))
+
+
+def blocks_around(task: Task) -> list[Block]:
+    """Returns the blocks in which a task waits, the innermost first."""
+    outermost = next(coroutines_of(task), None)
+    if isinstance(outermost, CoroutineType) and outermost.cr_running:  # it starts an eager task
+        return blocks_around_caller(task)
+    return list(_blocks_in(reversed(list(_frames_of(task)))))
+
+
+def is_caller_in_try(task: Task, error: BaseException) -> bool:
+    """Returns whether an error would enter a block on its way out of the running task."""
+    frames = filter(_is_of_application, _stack_up_to(next(_frames_of(task), None)))
+    return any(may_run_code(frame, error) for frame in frames)
+
+
+def _is_of_application(frame: FrameType) -> bool:
+    return not str(frame.f_globals.get("__name__")).startswith(("asyncio.", "durable_core."))
+
+
+def _frames_of(task: Task) -> Iterator[FrameType]:
+    for running in coroutines_of(task):
+        frame = running.cr_frame if isinstance(running, CoroutineType) else running.ag_frame
+        if frame is not None:
+            yield frame
+
+
+def _stack_up_to(outermost: FrameType | None) -> Iterator[FrameType]:
+    frame = inspect.currentframe()
+    while frame is not None:
+        yield frame
+        frame = None if frame is outermost else frame.f_back
+
+
+def _blocks_in(frames: Iterable[FrameType]) -> Iterator[Block]:
+    for frame in filter(_is_of_application, frames):
+        yield from _blocks_at(frame.f_code, frame.f_lasti)
+
+
+@lru_cache(maxsize=1_000)
+def _blocks_at(code: CodeType, offset: int) -> tuple[Block, ...]:
+    """Returns the blocks around an instruction, by following an exception from it."""
+    bytecode = dis.Bytecode(code)
+    entries = getattr(bytecode, "exception_entries", ())
+
+    def handler_of(at: int) -> int | None:
+        return next((entry.target for entry in entries if entry.start <= at < entry.end), None)
+
+    instructions = list(bytecode)
+    exits: dict[int | None, Block] = {}
+    beginnings: set[int] = set()
+    for index, instruction in enumerate(instructions):
+        if instruction.opname == "PUSH_EXC_INFO":
+            beginnings.add(instruction.offset)
+            is_bare_except = instructions[index + 1].opname == "POP_TOP"
+            exits[handler_of(instruction.offset)] = (
+                Block.EXCEPT if is_bare_except else Block.CLEANUP
+            )
+    for instruction in instructions:
+        if instruction.opname in _MATCHES:
+            exits[handler_of(instruction.offset)] = Block.EXCEPT
+
+    blocks: list[Block] = []
+    for _ in entries:  # no handler is entered twice
+        handler = handler_of(offset)
+        if handler in beginnings:  # of a `try` around the instruction, whose block does not run
+            offset = handler_of(handler) or offset
+        elif handler is None:
+            break
+        else:
+            offset = handler
+            if handler in exits:
+                blocks.append(exits[handler])
+    return tuple(blocks)

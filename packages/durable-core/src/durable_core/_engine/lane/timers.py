@@ -1,0 +1,202 @@
+"""The timers that the branches of a pass have set, and the names by which the order knows them.
+
+A name has to be the same on every pass, also after a deploy. A timer has up to two:
+
+- its *origin* says which function of which branch set it: `sleep in poll/watch#2#7`;
+- once its branch makes a call, its *name* has that call instead: `timeout before quote#1`.
+
+The name survives a deploy that adds timers or tasks. The origin survives one that adds a step.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import Counter
+from collections.abc import Sequence
+from contextvars import Context, ContextVar
+from typing import Literal, TypeAlias
+
+from durable_core._engine.branches import Task, branch
+from durable_core._engine.introspection import setters_of_timer
+from durable_core._engine.lane.host import Arguments, Function
+
+Kind: TypeAlias = Literal["timeout", "scope", "wait", "sleep", "timer"]
+"""Of `asyncio.timeout` or `wait_for`; of anyio; of `asyncio.wait`; of a sleep; or any other."""
+
+_KINDS: dict[str, Kind] = {"wait_for": "timeout", "_wait": "wait", "sleep": "sleep"}
+
+# the timers that a branch has set since its last call; tasks that it creates inherit them
+_recent: ContextVar[tuple[Timer, ...]] = ContextVar("durable_recent_timers", default=())
+
+
+class Callback:
+    """What `loop.call_soon` returns in a lane. It has the methods of `asyncio.Handle`."""
+
+    __slots__ = ("args", "context", "function")
+
+    def __init__(self, function: Function, args: Arguments, context: Context) -> None:
+        self.function: Function | None = function
+        self.args: Arguments = args
+        self.context: Context = context
+
+    def cancel(self) -> None:
+        self.function = None
+        self.args = ()
+        self.context = Context()
+
+    def cancelled(self) -> bool:
+        return self.function is None
+
+    def get_context(self) -> Context:
+        return self.context
+
+
+class Timer(Callback):
+    """What `loop.call_at` returns to a branch. The order decides when it fires.
+
+    Attributes:
+        time: Its deadline by the loop's own clock. `when` has that by the clock of branches.
+        branch: The path of the branch that set it.
+        call: The first call that its branch made after it was set, or a task that it waits for.
+        is_whole_task: It is a sleep, and its task has no other code.
+        number: How many timers the lane had before.
+        task: The task that set it, while it is pending.
+        alarm: The loop's timer that makes it due.
+    """
+
+    __slots__ = (
+        "_timers",
+        "_when",
+        "alarm",
+        "branch",
+        "call",
+        "is_whole_task",
+        "kind",
+        "name",
+        "number",
+        "origin",
+        "task",
+        "time",
+    )
+
+    def __init__(
+        self,
+        function: Function,
+        args: Arguments,
+        context: Context,
+        timers: Timers,
+        when: float,
+        time: float,
+    ) -> None:
+        super().__init__(function, args, context)
+        self._timers = timers
+        self._when = when
+        self.time: float = time
+        inner, outer = setters_of_timer()
+        self.kind: Kind = _kind_of(function, inner)
+        self.is_whole_task: bool = self.kind == "sleep" and not outer
+        self.branch: str = branch.get().path
+        self.origin: str = branch.get().name_timer(f"{self.kind} in {outer or 'a task'}")
+        self.name: str = self.origin
+        self.call: str | None = None
+        self.number: int = timers.count
+        self.task: Task | None = asyncio.current_task()
+        self.alarm: asyncio.Handle | None = None
+
+    def when(self) -> float:
+        return self._when
+
+    def cancel(self) -> None:
+        super().cancel()
+        self._timers.remove(self)
+
+    @property
+    def wakes_its_task(self) -> bool:
+        """Whether its task does nothing but wait for it, or for other tasks."""
+        return self.kind in ("sleep", "wait")
+
+    @property
+    def is_pending(self) -> bool:
+        """Whether it has neither fired nor been cancelled."""
+        return self._timers.pending.get(self.name) is self
+
+
+def kind_in(name: str) -> str:
+    """Returns the kind of the timer that has a recorded name."""
+    return name.partition(" ")[0]
+
+
+def setter_in(origin: str) -> str:
+    """Returns the kind and the function of an origin, without the branch and the number."""
+    return origin.partition("/")[0].partition("#")[0]
+
+
+def _kind_of(callback: Function, setter: str) -> Kind:
+    owner: object = getattr(callback, "__self__", None)
+    if isinstance(owner, asyncio.Timeout):
+        return "timeout"
+    return "scope" if type(owner).__name__ == "CancelScope" else _KINDS.get(setter, "timer")
+
+
+class Timers:
+    """The timers of one lane.
+
+    Attributes:
+        pending: Those that have neither fired nor been cancelled, by name.
+        due: Those of them whose time is over, in that order.
+        count: How many were ever set.
+    """
+
+    def __init__(self) -> None:
+        self.pending: dict[str, Timer] = {}
+        self.due: dict[Timer, None] = {}
+        self.count: int = 0
+        self._by_task: dict[Task | None, list[Timer]] = {}
+        self._waits: dict[str | None, Timer] = {}  # those of `asyncio.wait`, by branch
+        self._counts: Counter[str] = Counter()
+
+    def add(self, timer: Timer) -> None:
+        """Notes a timer that the calling branch has set."""
+        self.count += 1
+        self.pending[timer.name] = timer
+        self._by_task.setdefault(timer.task, []).append(timer)
+        if timer.kind == "wait":
+            self._waits[timer.branch] = timer
+        _recent.set((*filter(_lacks_call, _recent.get()), timer))
+
+    def remove(self, timer: Timer) -> None:
+        """Forgets a timer, because it fires or is cancelled."""
+        if not timer.is_pending:
+            return
+        del self.pending[timer.name]
+        self.due.pop(timer, None)
+        if timer.kind == "wait":
+            self._waits.pop(timer.branch, None)
+        self._by_task[timer.task].remove(timer)
+        if not self._by_task[timer.task]:
+            del self._by_task[timer.task]
+        if timer.alarm is not None:
+            timer.alarm.cancel()
+        timer.task = timer.alarm = None
+
+    def set_by(self, task: Task) -> Sequence[Timer]:
+        """Returns the pending timers of a task, the oldest first."""
+        return self._by_task.get(task, ())
+
+    def name_after(self, call: str) -> None:
+        """Names the timers that the calling branch has set since its last call after this one."""
+        # a branch sets the timer of an `asyncio.wait` after it has created the tasks
+        place = branch.get(None)
+        around = None if place is None else self._waits.get(place.parent)
+        for timer in _recent.get() if around is None else (around, *_recent.get()):
+            if timer.call is None and self.pending.get(timer.name) is timer:
+                del self.pending[timer.name]
+                stem = f"{timer.kind} before {call}"
+                self._counts[stem] += 1
+                timer.name = f"{stem}#{self._counts[stem]}"
+                timer.call = call
+                self.pending[timer.name] = timer
+
+
+def _lacks_call(timer: Timer) -> bool:
+    return timer.call is None and timer.is_pending

@@ -1,0 +1,243 @@
+"""What a workflow does when a timer of the event loop or something else outside the run wakes it.
+
+[RUN-ORDER-TIMER] A timer that a branch has set fires only when the pass is quiet. If it has met a
+    call or another timer, that has a position in the order. A later pass fires it at that position,
+    without the delay, and not before. When something else outside the run makes the workflow begin
+    or cancel a call, that has a position too, and a later pass waits for it. If a pass cannot
+    repeat what happened, it raises `Nondeterministic` and begins nothing.
+
+Histories of version 0.2 have no timers, but only the calls that they began or interrupted.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+from itertools import filterfalse
+from typing import Generic
+
+from durable_core._engine.branches import Task
+from durable_core._engine.failure_report import log_outside_cancellation
+from durable_core._engine.introspection import awaited_futures, is_in_wait
+from durable_core._engine.lane import Lane
+from durable_core._engine.lane.timeouts import awaiters_among, timers_around, timers_in
+from durable_core._engine.lane.timers import Timer, kind_in, setter_in
+from durable_core._engine.order.recorded import Entry, Event, OrderLog
+from durable_core._engine.order.tickets import LIVE, Ticket
+from durable_core._engine.suspension.outside import Outside
+from durable_core._log import log
+from durable_core.contract import E_contra
+from durable_core.errors import Nondeterministic
+
+_WHAT_IT_DID = {
+    "began": "once made the workflow start it",
+    "interrupted": "once cancelled it",
+    "fired": "once fired it",
+}
+
+
+class OutsideEvents(Generic[E_contra]):
+    """Adds the events `began` and `interrupted` to the order, and finds the timers of a replay.
+
+    Attributes:
+        is_spontaneous: The body is moving, though no call was released.
+        is_unexplained: The order does not say so yet.
+        interrupted: The calls that the body has cancelled since the pass was last quiet.
+    """
+
+    def __init__(
+        self, workflow: str, order: OrderLog[E_contra], tickets: Mapping[str, Ticket], lane: Lane
+    ) -> None:
+        self._lane = lane
+        self._workflow = workflow
+        self._log = order
+        self._tickets = tickets
+        self._has_logged_skip = False
+        self.is_spontaneous: bool = False
+        self.is_unexplained: bool = False
+        self.interrupted: list[Ticket] = []
+
+    # On the pass in which it happens
+
+    def notice(self) -> None:
+        """Notes that the body moves, though no call was released."""
+        self.is_spontaneous = self.is_unexplained = True
+
+    def explain_beginning(self, key: str) -> None:
+        """Notes that the body has begun a call by itself, unless the order has it already."""
+        if key in self._log.known and self._log.is_replaying:
+            self.is_unexplained = False
+        else:
+            self._insert(Entry(Event("began", key)))
+
+    def explain_interruptions(self) -> Nondeterministic | None:
+        """Notes which calls something outside has cancelled, and frees their positions.
+
+        Returns an error if a timer has cancelled a call that an earlier pass saw return.
+        """
+        interrupted, self.interrupted = self.interrupted, []
+        is_unexplained = self.is_unexplained  # for all of them
+        for ticket in filter(self.is_unexpected, interrupted):
+            returned = Event("returned", ticket.key)
+            has_place = self._log.expects(returned)
+            had_returned = has_place and self._log.is_replaying and ticket.rank is not LIVE
+            if self.is_spontaneous and had_returned:
+                reason = "a timer has cancelled it, and on an earlier pass it returned in time"
+                return Nondeterministic(self._workflow, ticket.key, reason)
+            if is_unexplained:
+                log_outside_cancellation(self._workflow, ticket.key)
+                self._insert(Entry(Event("interrupted", ticket.key)))
+            if has_place:
+                self._log.skip(returned)
+        return None
+
+    def settle(self) -> None:
+        """Notes that the pass is quiet again."""
+        self.is_spontaneous = self.is_unexplained = False
+        self.interrupted.clear()
+
+    def is_unexpected(self, ticket: Ticket) -> bool:
+        """Returns whether the order lacks the cancellation of a call."""
+        is_listed = self._log.expects(Event("cancelled", ticket.key))
+        return not is_listed and not self._log.expects(Event("interrupted", ticket.key))
+
+    def _insert(self, entry: Entry) -> None:
+        self.is_unexplained = False
+        self._log.insert(entry)
+        self._log.require_open_calls()
+
+    # On replay
+
+    @property
+    def expected(self) -> Entry | None:
+        """The next event of the order, if the body has to cause it by itself."""
+        head = self._log.head
+        return head if head is not None and head.event.kind in _WHAT_IT_DID else None
+
+    @property
+    def awaits_interruption(self) -> bool:
+        """Whether something that the engine cannot see has to cancel a call next."""
+        expected = self.expected
+        if expected is None or expected.event.kind != "interrupted":
+            return False
+        return expected.timer is None and expected.event.key in self._tickets
+
+    def next_timer(self) -> Timer | None:
+        """Returns the timer that the order has next, if it is set."""
+        head = self._log.head
+        if head is None or head.event.kind != "fired":
+            return None
+        return self._lane.timers.pending.get(head.event.key)
+
+    def unexpected_timers(self) -> list[Timer]:
+        """Returns the timers that are due, and have no position in the order."""
+        return list(filterfalse(self._has_position, self._lane.timers.due))
+
+    def overdue_timer(self, outside: Outside) -> Timer | None:
+        """Returns a timer without a position that is due, and that an idle replay may wait for.
+
+        A sleep may be new, or from a history without timers. A timeout that did not fire before is
+        left pending as long as something else may bring the next event.
+        """
+        if outside.is_contended:
+            return None
+        timers = list(filterfalse(self.is_decided, self.unexpected_timers()))
+        sleeps = [timer for timer in timers if timer.kind in ("sleep", "timer")]
+        others = set[object](outside.tasks).difference(timer.task for timer in timers)
+        if sleeps or (others and not self._expects_call_event()):
+            timers = sleeps
+        return timers[0] if timers else None
+
+    def is_decided(self, timer: Timer) -> bool:
+        """Returns whether the order has a timer later, or shows that it is not what is missing."""
+        if self._has_position(timer):
+            return True
+        if self._expects_call_event():
+            return False
+        if (expected := self.expected) is not None and kind_in(expected.event.key) == "timer":
+            return timer.kind != "timer"  # a library need not set its timers on every pass
+        is_in_time = timer.call is not None and self._log.expects(Event("returned", timer.call))
+        return (timer.kind == "wait" and is_in_time) or self._has_lost_race(timer)
+
+    def _has_lost_race(self, timer: Timer) -> bool:
+        """Returns whether a task that only sleeps is raced against a call that returns later."""
+        if not timer.is_whole_task or not self._log.is_replaying:
+            return False
+        races = (awaited_futures(task) for task in self._lane.branches() if is_in_wait(task))
+        rivals = {rival for race in races if timer.task in race for rival in race}
+        calls = (ticket.key for ticket in self._tickets.values() if ticket.task in rivals)
+        return any(self._log.expects(Event("returned", call)) for call in calls)
+
+    def _expects_call_event(self) -> bool:
+        """Returns whether a call has to begin or be interrupted next, by an unknown cause."""
+        expected = self.expected
+        return expected is not None and expected.event.kind != "fired"
+
+    def _has_position(self, timer: Timer) -> bool:
+        return self._log.expects(Event("fired", timer.name))
+
+    def timer_to_fire(self, branches: Collection[Task], *, waits_outside: bool) -> Timer | None:
+        """Returns the timer that the next event came from, if only one can be meant."""
+        expected = self.expected
+        timers: list[Timer] = []
+        if (named := self.next_timer()) is not None:
+            timers = [named]
+        elif expected is not None and expected.event.kind == "fired":
+            timers = self._renamed(expected, waits_outside=waits_outside)
+        elif expected is not None and expected.timer is not None:
+            if (ticket := self._tickets.get(expected.event.key)) is not None:
+                around = timers_around(self._lane, ticket.task, awaiters_among(branches))
+                timers = around[expected.timer : expected.timer + 1]
+        elif expected is not None and not waits_outside:
+            timers = [timer for task in branches for timer in timers_in(self._lane, task)]
+            timers = [timer for timer in timers if timer.kind == "wait"] or timers
+        return timers[0] if len(timers) == 1 else None
+
+    def is_renamed(self, timer: Timer) -> bool:
+        """Returns whether the order has a timer next, under its name from before a deploy."""
+        expected = self.expected
+        if expected is None or expected.event.kind != "fired" or self.next_timer() is not None:
+            return False
+        return self._renamed(expected, waits_outside=True) == [timer]
+
+    def _renamed(self, fired: Entry, *, waits_outside: bool = False) -> list[Timer]:
+        """Returns the timers that an entry may mean, now that the code has changed."""
+        origin = fired.origin or fired.event.key
+        timers = list(filterfalse(self._has_position, self._lane.timers.pending.values()))
+        if same := [timer for timer in timers if timer.origin == origin]:
+            return same
+        kind = kind_in(origin)
+        if fired.origin is not None or kind == "timer":
+            return []
+        timers = [timer for timer in timers if timer.kind == kind and timer.call is None]
+        # set by the same function, in a task that has moved
+        moved = [timer for timer in timers if setter_in(timer.origin) == setter_in(origin)]
+        if len(moved) > 1:
+            task = origin.rpartition("/")[2]
+            moved = [timer for timer in moved if timer.origin.rpartition("/")[2] == task] or moved
+        return moved or ([] if waits_outside else timers)
+
+    def check_skipping(
+        self, branches: Collection[Task], *, waits_outside: bool
+    ) -> Nondeterministic | None:
+        """Returns an error if the next event is from outside, and its cause may still be there.
+
+        If the code has lost the cause, the event can be skipped, and that is logged.
+        """
+        expected = self.expected
+        if expected is None:
+            return None
+        key = expected.event.key
+        if expected.event.kind == "fired":
+            is_ambiguous = bool(self._renamed(expected))
+        else:
+            has_timers = any(timers_in(self._lane, task) for task in branches)
+            is_ambiguous = has_timers and expected.timer is None
+        if waits_outside or self.awaits_interruption or is_ambiguous:
+            what = _WHAT_IT_DID[expected.event.kind]
+            reason = f"something outside the run {what}, and does not do so again"
+            return Nondeterministic(self._workflow, key, reason)
+        if not self._has_logged_skip:  # a loop may have had thousands
+            self._has_logged_skip = True
+            message = "%s: the timer that the order has at %r is gone: the replay may diverge"
+            log.warning(message, self._workflow, key)
+        return None

@@ -1,0 +1,140 @@
+"""A call as the order sees it, and which of several calls goes first. [RUN-ORDER]"""
+
+from __future__ import annotations
+
+import asyncio
+import heapq
+from collections.abc import Collection
+from dataclasses import dataclass, field
+from datetime import datetime
+from enum import IntEnum
+from functools import cached_property
+from itertools import chain, compress, count, repeat
+from operator import eq
+from typing import Generic, NamedTuple
+
+from durable_core import keys
+from durable_core._engine.branches import Task
+from durable_core._engine.order.recorded import Event, OrderLog
+from durable_core._engine.records import Records
+from durable_core.contract import E_contra
+
+_FAILURES = (keys.FAILED, keys.AGAIN)
+
+
+class Source(IntEnum):
+    """Where the end of a call comes from.
+
+    If several calls could be released, the lowest goes first.
+    """
+
+    CANCELLATION = 0
+    LOADED = 1  # a result that was in the store when the pass began
+    FOUND = 2  # a message or a signal that a wait found at its first look
+    DUE = 3  # a deadline that has passed
+    LIVE = 4  # work of this pass
+
+
+class Rank(NamedTuple):
+    """The position of a call among those that could be released.
+
+    `place` is its position in the store or the inbox, or its deadline.
+    """
+
+    source: Source
+    place: float = 0
+
+
+LIVE = Rank(Source.LIVE)
+CANCELLATION = Rank(Source.CANCELLATION)
+
+
+@dataclass(slots=True, eq=False)
+class Ticket:
+    """A call that has not returned to the body yet."""
+
+    key: str
+    # until it is closed: the task keeps its exception, and that the frame which has this ticket
+    task: Task | None
+    rank: Rank
+    is_known: bool  # whether the order named it when it began
+    is_early: bool = False  # it was added, and events have to be replayed before it counts as new
+    overlaps: bool = False
+    has_begun: bool = False
+    is_interrupted: bool = False
+    turns: int = 0  # of the event loop, since it was interrupted
+
+
+@dataclass(order=True, slots=True)
+class Parked:
+    """A call that has ended, and waits for `released`. Of several, the lowest goes first."""
+
+    rank: Rank
+    arrival: int
+    event: Event = field(compare=False)
+    ticket: Ticket = field(compare=False)
+    released: asyncio.Future[None] = field(compare=False)
+
+
+def first_parked(heap: list[Parked]) -> Parked | None:
+    """Returns the first call of a heap that is still parked."""
+    while heap and heap[0].released.done():
+        heapq.heappop(heap)
+    return heap[0] if heap else None
+
+
+class Ranking(Generic[E_contra]):
+    """Ranks calls by what is recorded for them.
+
+    A sleep whose return is in the order is over, whatever the clock says.
+    """
+
+    def __init__(self, records: Records[E_contra], order: OrderLog[E_contra]) -> None:
+        self._order = order
+        self._records = records
+
+    @cached_property
+    def _positions(self) -> dict[str, int]:
+        return dict(zip(self._records.loaded, count()))
+
+    def extend(self, news: Collection[str]) -> None:
+        """Notes the positions of records that were added to the loaded ones."""
+        first = len(self._records.loaded) - len(news)
+        self._positions.update(zip(news, count(first)))
+
+    def of_last(self, parts: Collection[str]) -> Rank:
+        """Returns the highest rank of some steps. An `each` may have a million."""
+        positions = self._positions
+        failed: set[str] = set()
+        if self._records.has_failures:
+            failed = {keys.call_of(key) for key in self._records if key.startswith(_FAILURES)}
+        places = list(map(positions.get, parts, repeat(-1)))
+        last = Rank(Source.LOADED, max(places))
+        if min(places) >= 0 and not failed:
+            return last
+        without_record = compress(parts, map(eq, places, repeat(-1)))
+        for part in chain(without_record, filter(failed.__contains__, parts)):
+            last = max(last, self.of(part))
+            if last is LIVE:
+                break
+        return last
+
+    def of(self, key: str) -> Rank:
+        """Returns the rank of a call. It is `LIVE` itself for one that has work to do."""
+        records = self._records
+        if (due := records.get(keys.SLEEP + key)) is not None:
+            return self._of_sleep(key, due)
+        record = records.result_of(key)
+        if record is None:
+            return LIVE
+        return Rank(Source.LOADED, self._positions.get(record, len(self._positions)))
+
+    def _of_sleep(self, key: str, due: object) -> Rank:
+        try:
+            deadline = datetime.fromisoformat(str(due))
+            is_over = deadline <= self._records.claim.now()
+        except (TypeError, ValueError):  # the sleep itself reports that
+            return LIVE
+        if is_over or self._order.has_ended_sleep(key):
+            return Rank(Source.DUE, deadline.timestamp())
+        return LIVE

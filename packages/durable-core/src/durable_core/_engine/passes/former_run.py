@@ -1,0 +1,52 @@
+"""The internals that `Run` had as public attributes in an earlier release.
+
+They are added at run time, so that neither type checkers nor the reference show them. This is
+not in `_compat`, which a current program never imports.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Never, TypeVar
+
+from durable_core._engine.functions.unawaited import NotAwaited, check_all_awaited
+
+if TYPE_CHECKING:
+    from durable_core._engine.passes import ActivePass
+
+Class = TypeVar("Class", bound=type)
+
+
+class _FormerInternals:
+    _pass: ActivePass[Never]
+
+    @property
+    def seen(self) -> str | None:
+        return self._pass.waits.seen
+
+    @property
+    def empty_looks(self) -> dict[str, None]:
+        return self._pass.replay.empty_reads
+
+    @property
+    def not_begun(self) -> NotAwaited:
+        return self._pass.replay.not_awaited
+
+    def refuse_forgotten(self) -> None:
+        check_all_awaited(self._pass.replay.not_awaited, self._pass.replay.workflow)
+
+    async def record_looks(self) -> None:
+        await self._pass.record_empty_reads()
+
+    async def end_suspended(self) -> None:
+        await self._pass.record_suspension()
+
+    async def allow_attempts(self) -> None:
+        await self._pass.reset_attempts()
+
+
+def with_former_internals(run_class: Class) -> Class:
+    """Adds the attributes to `Run`."""
+    for name, attribute in vars(_FormerInternals).items():
+        if not name.startswith("_"):
+            setattr(run_class, name, attribute)
+    return run_class

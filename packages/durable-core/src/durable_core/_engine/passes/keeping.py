@@ -1,0 +1,229 @@
+"""Keeps a suspended workflow function (its *body*) in memory, so that it needs no replay.
+
+To the order of calls, a kept workflow is one long pass whose waits end late. So it records what
+such a pass would, and a replay takes the same path.
+
+[RUN-CACHE-SAME] By default a workflow is cached only if its suspension would run none of its code:
+    no `finally`, no `with` other than a `TaskGroup`, and no `except` that could catch it is around
+    a wait. A workflow that is cancelled, waits for anything outside the run, or has an asyncio
+    timer pending is never cached. One that runs code while it is cached is suspended immediately,
+    and begins nothing.
+[RUN-CACHE-FRESH] A cached workflow resumes only if the history is still its own, and all that
+    others have added are messages, ends of children, and answers that it waits for. After anything
+    else, such as a record of another pass, a cancellation, a restart or a deletion, and after its
+    deadline, the workflow is replayed.
+[RUN-CACHE-COST] A turn of a cached workflow loads only the records since its last turn, and does
+    not inspect the calls that keep waiting.
+"""
+
+import asyncio
+from collections.abc import Collection, Mapping
+from contextlib import suppress
+from datetime import timedelta
+from typing import Generic, Protocol
+
+from durable_core import history, keys
+from durable_core._engine.branches import Task
+from durable_core._engine.introspection.unwinding import obstacle_in
+from durable_core._engine.replay import Replay
+from durable_core._engine.suspension.call import Call
+from durable_core._engine.suspension.dormant import RETRY
+from durable_core._values.plain_form import is_same_value
+from durable_core.backend import sizes
+from durable_core.contract import E_contra, Pass, Wait
+from durable_core.errors import NotParsed
+from durable_core.history.signals import holds_signals, signals_at
+
+_EVERY_TURN = "every turn:"  # the cause of a step that asks for a slot of its limit again
+_EXPENSIVE = 500  # the length of history at which the log explains why a workflow is replayed
+# Estimates of memory, in bytes. A value is there as it was loaded, and as the body has parsed it.
+_PER_BODY = 20_000
+_PER_WAIT = 8_000
+_PER_RECORD = 400
+_COPIES = 3
+
+
+class Policy(Protocol):
+    """Which bodies to keep. `WorkflowCache` documents it."""
+
+    @property
+    def min_records(self) -> int: ...
+    @property
+    def max_idle(self) -> timedelta: ...
+    @property
+    def defer_cleanup(self) -> bool: ...
+
+
+class Keeping(Generic[E_contra]):
+    """Decides whether a body that is about to suspend is kept, and wakes it in a later turn.
+
+    Attributes:
+        stopped: Is done when the body is kept, or has ended.
+    """
+
+    def __init__(self, replay: Replay[E_contra], policy: Policy) -> None:
+        self._replay = replay
+        self._calls = replay.calls
+        self._records = replay.records
+        self._policy = policy
+        self.stopped: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        self._loaded_size: int | None = None
+
+    def stop(self, _: object = None) -> None:
+        """Notes that the body is kept, or has ended."""
+        if not self.stopped.done():
+            self.stopped.set_result(None)
+
+    @property
+    def size(self) -> int:
+        """An estimate of the bytes that the body holds."""
+        records = self._records
+        if self._loaded_size is None:
+            self._loaded_size = _size_of(records.loaded)
+        waits = len(self._calls.dormant.calls)
+        return _PER_BODY + waits * _PER_WAIT + self._loaded_size + _size_of(records.since)
+
+    # When the body is about to suspend
+
+    def keep(self, waits: Mapping[Call, Wait], branches: Collection[Task]) -> bool:
+        """Makes the calls dormant if the body may be kept, and returns whether it may."""
+        if not self._is_worthwhile(waits.values()) or not self._is_at_rest():
+            return False
+        tasks = {*branches, *(call.task for call in waits)}
+        if self._has_obstacle(tasks):
+            return False
+        causes = [self._cause_of(wait) for wait in waits.values()]
+        if None in causes:
+            return False
+        for (call, wait), cause in zip(waits.items(), causes, strict=True):
+            self._calls.dormant.add(call, wait, cause or "")
+        self.stop()
+        return True
+
+    def _is_worthwhile(self, waits: Collection[Wait]) -> bool:
+        """Returns whether a replay is expensive, and a wakeup may come before the eviction."""
+        if len(self._records) < self._policy.min_records:
+            return False
+        evicted_at = self._records.claim.now() + self._policy.max_idle
+        # a wait for a limit has a type, and may end before its deadline
+        timers = [wait.due for wait in waits if wait.kind == "time" and not wait.type]
+        ends_soon = any(due is None or due <= evicted_at for due in timers)
+        return ends_soon or len(timers) < len(waits) + len(self._calls.dormant.calls)
+
+    def _is_at_rest(self) -> bool:
+        """Returns whether the replay is over, and only the end of a wait can move the body."""
+        records = self._records
+        if keys.CANCEL in records or records.has_former_names:
+            return False
+        return self._replay.order.log.head is None and not self._calls.lane.timers.pending
+
+    def _has_obstacle(self, tasks: Collection[Task]) -> bool:
+        if self._policy.defer_cleanup:
+            return False
+        line = next(filter(None, map(obstacle_in, tasks)), None)
+        if line is not None and len(self._records.loaded) >= _EXPENSIVE:
+            sizes.warn_once(
+                self._replay.workflow,
+                "replay",
+                f"each wakeup replays {len(self._records):,} records, because a `finally`, `with` "
+                f"or `except` is around the wait at {line}",
+                "Move the wait out of it, or give the worker "
+                "cache=WorkflowCache(defer_cleanup=True)",
+            )
+        return line is not None
+
+    def _cause_of(self, wait: Wait) -> str | None:
+        """Returns what ends a wait besides its deadline, or `None` if only a replay notices it."""
+        records = self._records
+        if wait.kind == "value":
+            return wait.key
+        if wait.kind == "message":
+            return keys.INBOX
+        if wait.kind == "child":
+            is_revived = history.attempt_count(records, wait.key) > 0
+            return None if is_revived else history.child_end_key(records, wait.key)
+        if keys.SLEEP + wait.key in records:
+            return keys.SLEEP
+        return RETRY if wait.due == history.next_attempt_due(records, wait.key) else _EVERY_TURN
+
+    async def mark_history(self) -> None:
+        """Gives the history an id, by which `news` tells it from a later one with equal keys."""
+        if keys.CACHED not in self._records:
+            await self._records.note(keys.CACHED, self._records.claim.holder.token)
+
+    # In a later turn
+
+    async def news(
+        self, holder: Pass, given: Mapping[str, object] | None
+    ) -> dict[str, object] | None:
+        """Returns the records since the last load, or `None` if the workflow has to be replayed.
+
+        `given` is the whole history, if it came with the turn.
+        """
+        records = self._records
+        if records.deadline is not None and records.deadline <= holder.at:
+            return None
+        known = len(records.loaded)
+        is_next_claim = holder.token == records.claim.holder.token + 1
+        if given is None:
+            checkpointer = records.checkpointer
+            # the first writer wins, so this reads the id without a load of the whole history
+            history_id = (await checkpointer.record(holder, keys.CACHED, holder.token)).value
+            news = {key: records[key] for key in records.refreshed} if is_next_claim else {}
+            news |= await checkpointer.load(holder.workflow, skip=known + len(news))
+        else:
+            history_id = given.get(keys.CACHED)
+            news = {key: given[key] for key in list(given)[known:]}
+        if history_id != records[keys.CACHED] or not news.keys() >= records.since.keys():
+            return None
+        if not is_next_claim and not self._has_own_values(news):
+            return None
+        if keys.CANCEL in news or not all(map(self._is_expected, news)):
+            return None
+        return news
+
+    def _has_own_values(self, news: Mapping[str, object]) -> bool:
+        """Returns whether no other pass has written a record again that a failover had lost."""
+        return all(is_same_value(news[key], own) for key, own in self._records.since.items())
+
+    def _is_expected(self, key: str) -> bool:
+        if key in self._records.written or key.startswith((keys.INBOX, keys.ENDED)):
+            return True
+        return bool(self._calls.dormant.waiting_for(key))
+
+    def wake(self, news: Mapping[str, object]) -> None:
+        """Ends the waits that new records or the time have ended."""
+        self._loaded_size = (self._loaded_size or 0) + _size_of(news)
+        self.stopped = asyncio.get_running_loop().create_future()
+        self._records.extend(news)
+        order = self._replay.order
+        order.continues(news)
+        self._calls.continue_kept()
+        dormant = self._calls.dormant
+        causes = dict.fromkeys(cause for key in news for cause in self._causes_in(key))
+        early = [call for cause in (*causes, _EVERY_TURN) for call in dormant.waiting_for(cause)]
+        for call in early:
+            call.is_woken_early = True
+        overdue = dormant.take_overdue()
+        for call in overdue:
+            call.is_woken_early = False
+        for call in dict.fromkeys([*early, *overdue]):
+            order.wakes(call.key, dormant.calls[call], is_overdue=not call.is_woken_early)
+            dormant.restore(call)
+            call.go_on()
+        dormant.start_timer()
+
+    def _causes_in(self, key: str) -> list[str]:
+        if not key.startswith(keys.INBOX):
+            return [key]
+        if holds_signals(self._records, key):
+            return [signal.key for signal in signals_at(self._records, key)]
+        return [keys.INBOX]
+
+
+def _size_of(records: Mapping[str, object]) -> int:
+    size = len(records) * _PER_RECORD
+    for key in records:
+        with suppress(NotParsed):  # the body has not asked for it
+            size += _COPIES * sizes.least_size(records[key])
+    return size

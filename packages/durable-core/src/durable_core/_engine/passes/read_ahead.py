@@ -1,0 +1,123 @@
+"""Recorded results for a workflow in another thread, so that its replay need not switch threads.
+
+[RUN-READ-AHEAD] Only a step that would return its record immediately is replayed ahead. Any other
+    is left to the run: one with a failure, a used name or a record that its parser refuses, and all
+    in a pass that has parallel calls, a cancellation or an interceptor. The run learns of the
+    replayed steps, in their order, before its next call.
+[RUN-THREAD-TURN] While the thread runs, no other branch does, as between two awaits of an async
+    workflow. Such a branch is a task that an async part has left behind.
+"""
+
+import sys
+from itertools import islice
+from typing import Generic
+
+from durable_core import keys
+from durable_core._engine.introspection.blocks import blocks_around_caller
+from durable_core._engine.passes import ActivePass
+from durable_core._engine.replay import NOTHING
+from durable_core._engine.steps.options import Returns, parser_of
+from durable_core.contract import E_contra, Finished, Torn
+from durable_core.parsing import Parser, parsed
+
+_BATCH = 256  # records that are decoded in one turn of the event loop
+
+
+class ReadAhead(Generic[E_contra]):
+    """Replays steps for a thread that takes turns with the workflow's task.
+
+    `take` and `note_caller` are for that thread, while the task waits for it. The other methods are
+    for the task.
+    """
+
+    def __init__(self, active: ActivePass[E_contra]) -> None:
+        self._replay = active.replay
+        self._records = active.records
+        self._upcoming = iter(active.records.loaded)
+        self._decoded: dict[str, object] = {}
+        self._has_missed = False  # whether a step with a record was not among the decoded ones
+        self._taken: list[tuple[str, object, tuple[object, ...]]] = []
+        self._last_effect: object = NOTHING
+        self._last_returns: Returns = None
+        self._last_parser: Parser[object] = object
+
+    def take(
+        self, key: str, effect: object, args: tuple[object, ...], returns: Returns
+    ) -> Finished[object] | None:
+        """Returns the result of a step, or `None` if only `Run.step` can replay it."""
+        workflow = self._replay.workflow
+        if type(key) is not str:
+            return None
+        if key not in self._decoded:
+            self._has_missed = key in self._records.loaded
+            return None
+        stored = self._decoded.pop(key)
+        if stored is NOTHING or key in self._replay.called:
+            return None
+        if returns is None and args and callable(args[0]):
+            return None  # it may be a parser, as in the first release
+        try:
+            if effect is not self._last_effect or returns is not self._last_returns:
+                self._last_parser = parser_of(workflow, key, effect, returns)
+                self._last_effect = effect
+                self._last_returns = returns
+            value = parsed(workflow, key, self._last_parser, stored)
+        except Exception:
+            return None  # the run raises it
+        self._taken.append((key, effect, args))
+        return Finished(value)
+
+    def note_caller(self) -> None:
+        """Lets the run know whether the thread's next call is in `except` or in a cleanup."""
+        handled = sys.exception()
+        where = None if handled is None else (handled, blocks_around_caller(None))
+        self._replay.failures.thread = where
+
+    def catch_up(self) -> None:
+        """Lets the run know of the steps that `take` has replayed."""
+        self._replay.failures.thread_at_rest.set()
+        taken, self._taken = self._taken, []
+        for key, effect, args in taken:
+            self._replay.reserve(key, effect, args)
+            if self._records.events is not None:
+                self._records.events.emit_replayed(key)
+
+    def prepare(self) -> None:
+        """Decodes the next records, and holds the other branches, before the thread continues."""
+        self._hold_other_branches()
+        if self._replay.failures.errors:
+            self._replay.failures.thread_at_rest.clear()
+        if not self._is_sequential():
+            self._decoded.clear()
+            return
+        if not self._has_missed:
+            return
+        self._has_missed = False
+        called = self._replay.called
+        unasked = (key for key in self._upcoming if key not in called)
+        results = {key: self._result_under(key) for key in islice(unasked, _BATCH)}
+        self._decoded = results or self._decoded
+
+    def _hold_other_branches(self) -> None:
+        calls = self._replay.calls
+        if not calls.is_over and (self._replay.order.callers() or len(calls.lane.branches()) > 1):
+            calls.lane.reserve_for(calls.current_task())
+
+    def _is_sequential(self) -> bool:
+        """Returns whether each recorded step of this pass returns immediately."""
+        replay = self._replay
+        is_watched = replay.interceptor is not None or replay.cancellation.is_noticed
+        is_watched = is_watched or bool(replay.failures.errors)  # the next call has to be seen
+        return not (is_watched or replay.calls.is_over or replay.order.log.exists)
+
+    def _result_under(self, key: str) -> object:
+        records = self._records
+        if key == keys.INPUT or keys.is_reserved(key):
+            return NOTHING
+        if records.has_failures and records.failure_of(key) is not None:
+            return NOTHING
+        try:
+            stored = records[key]
+        except Exception:
+            return NOTHING  # whoever asks for it gets this error
+        return NOTHING if type(stored) is Torn else stored

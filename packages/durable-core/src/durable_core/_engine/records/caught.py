@@ -1,0 +1,93 @@
+"""The records of exceptions that a workflow has caught, and acted on. [RUN-CAUGHT]
+
+Each is an `again:` record of its step, like the last attempt of a step with `retry=`, and has one
+more field, `raised`. So tools show it as a failed attempt, and a fork copies it. An older worker
+would raise `StepFailed` for it, which other `except` blocks catch, so it is barred first. Unlike a
+last attempt it is raised only once in a pass: a workflow that repeats the name gets the next such
+record, and then runs the step.
+"""
+
+from collections import deque
+from collections.abc import Mapping
+from dataclasses import dataclass, replace
+from typing import cast
+
+from durable_core import history
+from durable_core._engine.records.exception_form import bare_form
+
+_SHORT_MESSAGE = 200
+NEW_ROUND: Mapping[str, object] = {"revived": True}  # `None` would also reject a result
+
+
+@dataclass(slots=True)
+class Caught:
+    """One exception of a step.
+
+    Attributes:
+        form: What `exception_form` makes of it.
+        trace: Where the step function raised it.
+        is_repeated: The workflow's next call was the same step, so the order has no position for
+            this one.
+        is_for_cleanup: It was recorded for a cleanup, or unread after the last attempt, and not
+            for an `except` block.
+    """
+
+    kind: str
+    message: str
+    form: object
+    trace: str
+    is_repeated: bool = False
+    is_for_cleanup: bool = False
+
+    def shortened(self) -> "Caught":
+        """Returns it without its attributes, and with the beginning of its message."""
+        message = self.message[:_SHORT_MESSAGE]
+        return replace(self, message=message, form=bare_form(self.form, message), trace="")
+
+    def as_record(self, number: int) -> dict[str, object]:
+        """Returns the value of its record."""
+        attempt = history.Attempt(self.kind, self.message, number, None)
+        details = {"repeated": self.is_repeated, "cleanup": self.is_for_cleanup, "at": self.trace}
+        return attempt.as_record() | details | {"raised": self.form}
+
+
+def read_caught(record: object) -> Caught | None:
+    """Reads an `again:` record, if it is of this kind."""
+    attempt = history.read_attempt(record)
+    fields = cast("Mapping[str, object]", record)  # if it is an attempt
+    if attempt is None or "raised" not in fields:
+        return None
+    flags = bool(fields.get("repeated")), bool(fields.get("cleanup"))
+    return Caught(attempt.kind, attempt.message, fields["raised"], str(fields.get("at")), *flags)
+
+
+class CaughtRecords:
+    """Knows which of these records a pass has yet to raise."""
+
+    def __init__(self) -> None:
+        self._upcoming: dict[str, deque[str]] = {}
+
+    def failure_key(self, records: history.History, step: str) -> str | None:
+        """Returns the key of the record whose failure the next call of a step raises, if any."""
+        if upcoming := self.upcoming(records, step):
+            return upcoming[0]
+        key = history.failure_key(records, step)
+        return None if key is None or read_caught(records[key]) is not None else key
+
+    def upcoming(self, records: history.History, step: str) -> deque[str]:
+        """Returns the keys of a step's current round that are left. The caller removes them."""
+        if step in self._upcoming:
+            return self._upcoming[step]
+        found: deque[str] = deque()
+        for key in history.attempt_keys(records, step):
+            self._upcoming[step] = found
+            record = records[key]
+            if history.read_attempt(record) is None:
+                found.clear()
+            elif read_caught(record) is not None:
+                found.append(key)
+        return found
+
+    def skip_own(self, step: str) -> None:
+        """Notes that the pass is about to add records of exceptions that it has raised itself."""
+        self._upcoming.setdefault(step, deque())

@@ -1,0 +1,145 @@
+"""Records the result of a step, and checks it against the type that the step declares.
+
+Clauses: [RUN-VALUE-STEP]
+
+A result that would come back as something else is recorded anyway, or its effect would run
+again. Its record notes the refusal, so that a later pass, which no longer has the object to compare
+with, refuses it too.
+"""
+
+from collections.abc import Awaitable
+from datetime import timedelta
+from typing import Protocol
+
+from durable_core import keys
+from durable_core._engine.records.claim import Claim
+from durable_core._operations.store_calls import has_json_codec, plain_form_in
+from durable_core._values.classes import fields_of
+from durable_core._values.comparison import Changed, Comparison, Place, difference_from_record
+from durable_core._values.hints import name_of
+from durable_core._values.mocks import MockParser, is_placeholder
+from durable_core._values.notes import Refusal, note_of, with_note
+from durable_core._values.plain_form import is_plain
+from durable_core._values.plans import planned_form
+from durable_core._values.readers import declared_type, form_of
+from durable_core._values.verification import is_by_own_class, warn_of_losses
+from durable_core.backend import sizes
+from durable_core.contract import Checkpointer, E_contra, Recorded
+from durable_core.errors import NotEncodable, NotParsed, shortened
+
+
+class Destination(Protocol[E_contra]):
+    """Where a result goes: usually the `Records` of a pass."""
+
+    claim: Claim
+
+    @property
+    def checkpointer(self) -> Checkpointer[E_contra]:
+        """Has the codec."""
+        ...
+
+    async def record(self, key: str, value: object, took: timedelta | None = None) -> Recorded:
+        """Records a value."""
+        ...
+
+
+class Planned(Recorded):
+    """The record of a result that a plan has checked, so its parser need not compare it again."""
+
+
+def record_result(
+    records: Destination[E_contra], key: str, value: object, parse: object, took: timedelta
+) -> Awaitable[Recorded]:
+    """Records what an effect returned.
+
+    Raises: `NotEncodable`; `NotParsed` where the record cannot hold the refusal.
+    """
+    if type(parse) is MockParser:
+        return _record_mocked(records, key, value, parse, took)
+    return (
+        records.record(key, value, took)
+        if is_plain(value)
+        else _record_typed(records, key, value, parse, took)
+    )
+
+
+async def _record_mocked(
+    records: Destination[E_contra], key: str, value: object, parse: MockParser, took: timedelta
+) -> Recorded:
+    if is_placeholder(value):
+        return await records.record(key, None, took)
+    workflow = records.claim.holder.workflow
+    parse.remember(value, plain_form_in(records.checkpointer, workflow, key, value))
+    return await _record_typed(records, key, value, parse, took)
+
+
+async def _record_typed(
+    records: Destination[E_contra], key: str, value: object, parse: object, took: timedelta
+) -> Recorded:
+    workflow, declared = records.claim.holder.workflow, declared_type(parse)
+    if declared is not None:  # a function may make of it what it likes
+        if _may_plan(records, key, value) and (form := planned_form(declared, value)) is not None:
+            recorded = await records.record(key, form, took)
+            return Planned(recorded.value, recorded.first)
+        stored = plain_form_in(records.checkpointer, workflow, key, value)
+        comparison = Comparison(declared)
+        if (refusal := _refusal(comparison, value, stored, parse)) is not None:
+            return await _record_refused(records, key, stored, refusal, took)
+        warn_of_losses(workflow, key, comparison)
+        if comparison.has_iterator:
+            value = stored
+    try:
+        return await records.record(key, value, took)
+    except NotEncodable as refused:
+        if not is_by_own_class(refused):
+            raise
+    # Its own class cannot read it. Either the step has another parser, or it raises once the result
+    # is recorded.
+    return await records.record(
+        key, plain_form_in(records.checkpointer, workflow, key, value), took
+    )
+
+
+def _may_plan(records: Destination[E_contra], key: str, value: object) -> bool:
+    """Returns whether the store refuses the plain form of a result just as it would the result.
+
+    A value that repeats a part must be measured before it is copied, and a write under a reserved
+    key is exempt from the size limit.
+    """
+    return (
+        has_json_codec(records.checkpointer)
+        and sizes.least_size(value) <= sizes.LARGE_VALUE
+        and not keys.is_reserved(key)
+    )
+
+
+async def _record_refused(
+    records: Destination[E_contra], key: str, stored: object, refusal: Refusal, took: timedelta
+) -> Recorded:
+    recorded = await records.record(key, with_note(stored, {"refusal": refusal}), took)
+    # a custom codec may keep no notes
+    if recorded.first and "refusal" not in note_of(recorded.value):
+        raise NotParsed(
+            records.claim.holder.workflow, key, shortened(stored), refusal["reason"], fresh=True
+        )
+    return recorded
+
+
+def _refusal(
+    comparison: Comparison, value: object, stored: object, parse: object
+) -> Refusal | None:
+    """Returns why the parser would return a different value, or `None`."""
+    try:
+        read = form_of(parse).read(stored)
+    except Exception:
+        return None  # the step raises this on every pass, once the result is recorded
+    try:
+        comparison.check(
+            value,
+            read,
+            Place(None, type(value).__name__ if fields_of(type(value)) else "the result"),
+        )
+    except Changed as changed:
+        is_lost = difference_from_record(read, stored) is None
+        return Refusal(reason=str(changed), parser=name_of(declared_type(parse)), is_lost=is_lost)
+    return None

@@ -1,0 +1,175 @@
+"""The protocols that the `limit=` of a step implements, and how a pass uses them.
+
+[RUN-STEP-WITHDRAW] A workflow leaves the wait list of a limit when none of its steps waits there
+    any more: within a second while another step runs, and else at the end of the pass. A step asks
+    for no slot once its pass is over, nor while a replay is about to cancel it.
+[RUN-STEP-WITHDRAW-UNREACHED] It leaves the list also if the pass does not get to the step, because
+    it fails earlier or a deploy has removed the step. For that a note names the lists in which it
+    has waited.
+"""
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from typing import Generic, Protocol, cast, runtime_checkable
+
+from durable_core import keys
+from durable_core._engine.records import Records
+from durable_core._engine.records.claim import Claim
+from durable_core._engine.suspension import Call, Calls
+from durable_core.contract import E_contra, Recorded, Wait, Withdrawals
+from durable_core.errors import Fenced
+
+
+class Entrance(Protocol):
+    """Where the steps of one pass get their slots under one limit."""
+
+    async def run(
+        self, call: Call, attempt: Callable[[], Awaitable[Recorded]], /
+    ) -> Recorded | Wait:
+        """Makes the attempt if there is a slot for it.
+
+        Otherwise it returns how long the step has to wait.
+        """
+        ...
+
+    def stop_waiting(self, call: Call, /) -> None:
+        """Notes that a step which waited will not ask again."""
+
+
+class Limiting(Protocol):
+    """Decides when a step function may run. Limits that are equal share their entrance."""
+
+    def entrance(self, claim: Claim, checkpointer: object, /) -> Entrance:
+        """Returns a new entrance for a pass."""
+        ...
+
+
+@runtime_checkable
+class _Leavable(Protocol):
+    """An entrance that gives the workflow a position in a wait list, which outlasts the pass."""
+
+    @property
+    def wait_list(self) -> str:
+        """The name of the list. Limits that are not equal may share one."""
+        ...
+
+    async def withdraw(self) -> None:
+        """Gives up that position, if the workflow has one."""
+
+
+class Limits(Generic[E_contra]):
+    """The entrances of one pass, and the wait lists in which its workflow need not stay.
+
+    A workflow keeps its position from pass to pass. A step that ends without a result may have left
+    one behind, also in an earlier pass. It is not given up at once, because a replay may yet come
+    to another step that waits there.
+    """
+
+    def __init__(self, calls: Calls, records: Records[E_contra]) -> None:
+        self._calls = calls
+        self._records = records
+        self._entrances: dict[Limiting, Entrance] = {}
+        self._asking: dict[str, Entrance] = {}  # by the keys of the steps that want a slot
+        self._abandoned: list[Limiting] = []
+        self._withdrawing = asyncio.Lock()
+        self._notes = 0  # how many of the notes on wait lists are known
+        self._left: set[str] = set()  # the lists in which the workflow surely has no position
+
+    def entrance(self, limit: Limiting) -> Entrance:
+        """Returns the entrance of a limit."""
+        if limit not in self._entrances:
+            self._entrances[limit] = limit.entrance(self._records.claim, self._records.checkpointer)
+        return self._entrances[limit]
+
+    async def run(
+        self, entrance: Entrance, call: Call, attempt: Callable[[], Awaitable[Recorded]]
+    ) -> Recorded | Wait:
+        """Asks for a slot and makes the attempt, unless the step could not begin anyway."""
+        try:
+            self._calls.raise_if_over()
+            self._asking[call.key] = entrance
+            await self._wait_until_settled()
+        except BaseException:
+            entrance.stop_waiting(call)
+            raise
+        ended = await entrance.run(call, attempt)
+        if isinstance(ended, Wait):
+            self._left.clear()
+        else:
+            del self._asking[call.key]
+            if self._noted_lists() and isinstance(entrance, _Leavable):
+                self._left.add(entrance.wait_list)
+        return ended
+
+    async def _wait_until_settled(self) -> None:
+        """Waits for a replay that may cancel the step, and for a withdrawal that it would undo."""
+        order = self._calls.order
+        if order is not None and order.delays_effects:
+            await order.admit()
+        async with self._withdrawing:
+            self._calls.raise_if_over()
+
+    def note_end(self, key: str, limit: Limiting) -> None:
+        """Notes that a step has returned or raised. One that is suspended still waits."""
+        if self._calls.suspended:
+            return
+        self._asking.pop(key, None)
+        if self._records.result_of(key) is None and limit not in self._abandoned:
+            self._abandoned.append(limit)
+
+    @property
+    def is_used(self) -> bool:
+        """Whether the pass has come to a step with a limit, or an earlier one has waited there."""
+        return bool(self._entrances or self._abandoned or self._noted_lists())
+
+    @property
+    def has_abandoned(self) -> bool:
+        """Whether `withdraw` has something to look at, and is not doing so."""
+        return bool(self._abandoned) and not self._withdrawing.locked()
+
+    async def withdraw(self) -> None:
+        """Leaves the wait lists in which no step waits any more. Call it when the replay is over.
+
+        It raises nothing: a waiter that stays is passed over after a while.
+        """
+        async with self._withdrawing:
+            while self._abandoned and self._calls.lost is None:
+                with suppress(Exception):
+                    entrance = self.entrance(self._abandoned[0])
+                    if isinstance(entrance, _Leavable) and entrance.wait_list not in self._lists():
+                        await entrance.withdraw()
+                        self._left.add(entrance.wait_list)
+                del self._abandoned[0]
+            if self._calls.lost is None:
+                with suppress(Exception, Fenced):
+                    await self._update_noted_lists()
+
+    def _lists(self) -> set[str]:
+        """Returns the wait lists in which a step waits."""
+        running = set(self._calls.effects)
+        waiting = {entrance for key, entrance in self._asking.items() if key not in running}
+        return {one.wait_list for one in waiting if isinstance(one, _Leavable)}
+
+    async def _update_noted_lists(self) -> None:
+        """Leaves the noted lists in which no step waits, and notes the others."""
+        claim = self._records.claim
+        noted = self._noted_lists()
+        current = self._lists()
+        stale = noted - current - self._left
+        if not (stale or current - noted) or not isinstance(claim.store, Withdrawals):
+            return
+        for name in sorted(stale):
+            await claim.store.withdraw(claim.holder.workflow, name)
+            self._left.add(name)
+        if current - noted:
+            await self._records.note(f"{keys.WAIT_LISTS}{self._notes + 1}", sorted(current))
+
+    def _noted_lists(self) -> set[str]:
+        """Returns the lists in which the workflow may have a position from an earlier pass."""
+        while f"{keys.WAIT_LISTS}{self._notes + 1}" in self._records:
+            self._notes += 1
+        if not self._notes:
+            return set()
+        names = self._records[f"{keys.WAIT_LISTS}{self._notes}"]
+        return set(cast("list[str]", names))  # as `_update_noted_lists` wrote it

@@ -1,0 +1,161 @@
+"""The arguments of a step, and the errors for wrong ones."""
+
+import inspect
+from collections.abc import Coroutine
+from datetime import timedelta
+from typing import TypeAlias, TypedDict, cast
+
+from durable_core._engine.retry import Retry
+from durable_core._engine.steps.limits import Limiting
+from durable_core._values.classes import SCALARS, is_sequence, is_set
+from durable_core._values.effects import is_async, is_async_def, is_plain_def
+from durable_core._values.mocks import is_mock, parser_of_mock
+from durable_core._values.storable import check_storable
+from durable_core.codec import coding_of
+from durable_core.errors import Misconfigured, shortened
+from durable_core.keys import check_duration
+from durable_core.parsing import Parser, check_parser, function_of, returned_by
+
+# without one, the step function's return annotation is used
+Returns: TypeAlias = Parser[object] | None
+
+
+class Options(TypedDict, total=False):
+    """The options of a step: see `Run.step`."""
+
+    within: timedelta | None
+    """How long the step may take. The claim covers it before the step function runs."""
+    timeout: timedelta | None
+    """When to cancel an attempt."""
+    at_most_once: bool
+    """Whether the step must not run again when its outcome is unknown."""
+    cancellable: bool
+    """Whether the step is stopped when the workflow is cancelled."""
+    failures: tuple[type[Exception], ...]
+    """The exceptions that are a result: they are recorded, and the step does not run again."""
+    retry: Retry | None
+    """The maximum number of attempts, and the backoff between them."""
+    limit: Limiting | None
+    """A concurrency or rate limit over all processes: a `durable_flow.limit.Limit`."""
+
+
+class EachOptions(Options, total=False):
+    """How `Run.each` runs its steps."""
+
+    at_once: int
+    """The maximum number of concurrent steps, 10 by default."""
+
+
+def check_options(key: str, options: Options) -> None:
+    """Refuses options that are unknown, invalid, or exclude each other."""
+    retry = options.get("retry")
+    if len(options) > 1 or retry is None:
+        _check_other_options(key, options)
+    if retry is not None and not hasattr(retry, "again_in"):
+        raise Misconfigured(
+            f"step {key!r} was given retry={shortened(retry)}: write retry=Retry(attempts=5)"
+        )
+
+
+def _check_other_options(key: str, options: Options) -> None:
+    """Checks all but the value of `retry`, which is the only option of most steps that have one."""
+    if unknown := options.keys() - Options.__annotations__.keys():
+        name = sorted(unknown)[0]
+        raise TypeError(
+            f"step {key!r} was given {name!r}, which is no option of a step: if it is for the "
+            f"function, write `run.step({key!r}, functools.partial(function, {name}=...))`"
+        )
+    limit = options.get("limit")
+    if limit is not None and not hasattr(limit, "entrance"):
+        raise Misconfigured(
+            f"step {key!r} has limit={shortened(limit)}: write "
+            'limit=durable_flow.limit.Limit("name", at_once=5)'
+        )
+    options["failures"] = _exception_types(key, options.get("failures") or ())
+    for what in "within", "timeout":
+        if (duration := options.get(what)) is not None:
+            check_duration(cast("timedelta", duration), what)  # which refuses anything else
+    if type(cancellable := options.get("cancellable", False)) is not bool:
+        raise TypeError(f"step {key!r} was given cancellable={shortened(cancellable)}: write True")
+    if options.get("at_most_once") and cancellable:
+        raise Misconfigured(
+            f"step {key!r} is to run at most once, and is cancellable: its outcome would be "
+            "unknown. Remove one of the two options"
+        )
+    if options.get("at_most_once") and options.get("retry") is not None:
+        raise Misconfigured(
+            f"step {key!r} is to run at most once, and has a `retry`: remove one of the two options"
+        )
+
+
+def _exception_types(key: str, given: object) -> tuple[type[Exception], ...]:
+    """Returns `failures` as a tuple.
+
+    A list or a set works too; anything else is refused before the effect runs.
+    """
+    failures = tuple(given) if is_sequence(given) or is_set(given) else (given,)
+    try:
+        # which raises for what it cannot take
+        isinstance(Exception, cast("tuple[type, ...]", failures))
+    except TypeError:
+        raise Misconfigured(
+            f"step {key!r} was given failures={shortened(given)}: write failures=(Declined,), "
+            "with classes"
+        ) from None
+    return cast("tuple[type[Exception], ...]", failures)
+
+
+def parser_of(workflow: str, key: str, effect: object, returns: Returns) -> Parser[object]:
+    """Returns the parser for the result of a step.
+
+    Raises: `Misconfigured` for a wrong effect or parser.
+    """
+    if not is_async_def(effect):
+        _check_effect(key, effect)
+    try:
+        if returns is not None:
+            return check_parser(returns)
+        return parser_of_mock(effect) or returned_by(effect)
+    except Misconfigured as refused:
+        raise Misconfigured(f"step {key!r} of workflow {workflow!r}: {refused}") from None
+
+
+def check_result_type(checkpointer: object, workflow: str, key: str, parse: object) -> None:
+    """Refuses to run a step whose result could not be stored, whatever it is.
+
+    A replay does not ask: a record may be older than the field that cannot be stored. What a codec
+    of the application's can store is not known, so with one nothing is refused.
+    """
+    if type(parse) is type and parse in SCALARS:  # as for most steps
+        return
+    try:
+        check_storable(parse)
+    except Misconfigured as refused:
+        coding = coding_of(checkpointer)
+        if coding is not None and coding.is_json:
+            raise Misconfigured(f"step {key!r} of workflow {workflow!r}: {refused}") from None
+
+
+def _check_effect(key: str, effect: object) -> None:
+    """Refuses an effect that is not a function with a name and one result."""
+    advice = f"pass the function and its arguments, as in `run.step({key!r}, function, argument)`"
+    if inspect.isawaitable(effect):
+        if isinstance(effect, Coroutine):
+            effect.close()
+        raise Misconfigured(f"step {key!r} was given a function that is already called: {advice}")
+    if callable(key):
+        raise Misconfigured(
+            "the first argument of a step is its name: write `run.step('name', function, argument)`"
+        )
+    if not callable(effect):
+        raise Misconfigured(f"step {key!r} was given {type(effect).__name__}, but needs a function")
+    function = function_of(effect)
+    if is_plain_def(function) or is_async(effect) or is_mock(function):
+        return
+    if getattr(function, "__name__", None) == "<lambda>":
+        raise Misconfigured(f"step {key!r} was given a lambda: {advice}")
+    if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
+        raise Misconfigured(
+            f"step {key!r} was given a function with a `yield`: a step must return its result, "
+            "and can publish progress with `tell`"
+        )

@@ -1,0 +1,338 @@
+"""Steps whose own writes commit with their record, in a transaction of the application."""
+
+import asyncio
+import functools
+import inspect
+import traceback
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextlib import AsyncExitStack, suppress
+from dataclasses import dataclass, replace
+from datetime import timedelta
+from functools import partial
+from types import MethodType
+from typing import Generic, Protocol, cast
+
+from durable_core._engine.branches import scope
+from durable_core._engine.functions.step_transaction import StepTransaction, attempted
+from durable_core._engine.functions.threads import USES_THREAD, ReturnedLate
+from durable_core._engine.introspection import until_done
+from durable_core._engine.records import Records
+from durable_core._engine.records.results import record_result
+from durable_core._log import log
+from durable_core.backend._callers import DjangoConnection
+from durable_core.backend.drivers import is_of_orm, package_of
+from durable_core.contract import E_contra, Guest, Host, Pass, Recorded, SingleWriter
+from durable_core.errors import Fenced, Misconfigured, TooLarge
+
+_TURN = "_durable_turn"  # an attribute of the effect
+
+
+class Recorder(Protocol):
+    """Runs the function of a step, and writes its record in the same transaction."""
+
+    @property
+    def is_test_double(self) -> bool:
+        """Whether the store is in memory, so that a test may have a transaction around the step."""
+        ...
+
+    async def record(self, connection: object, work: Callable[[], Awaitable[object]], /) -> None:
+        """Checks the fence, awaits `work` unless the step has a record, and records its result.
+
+        It may be called in any thread, and suspends only if `connection` or `work` does.
+
+        Args:
+            connection: With a transaction open, as for `joined`. The caller commits it if this
+                returns, and rolls it back if this raises.
+            work: Calls the function.
+        """
+        ...
+
+
+class TransactionalStep:
+    """The base class for step functions that write through an ORM, exactly once.
+
+    [RUN-STEP-TRANSACTIONAL] The writes of such a function and the record of its step are one
+        commit, also where `functools.partial` is around it, or it is a method. If an exception
+        follows that commit, the step returns the recorded result, and the exception is logged. A
+        store that is no `Host` refuses the step before the function runs, unless it is a test
+        double in memory.
+
+    Args:
+        function: The application's function, whose name and annotations the object takes.
+
+    Attributes:
+        is_method: Whether the function's first argument is its instance or class.
+    """
+
+    def __init__(self, function: Callable[..., object]) -> None:
+        kind: object = type(function)
+        if kind is classmethod or kind is staticmethod:
+            raise Misconfigured(
+                f"{function.__qualname__} has its decorators in the wrong order: put "
+                f"@{type(function).__name__} on top"
+            )
+        functools.update_wrapper(self, function)  # type: ignore[arg-type] # pyright: ignore[reportArgumentType]
+        self.name: str = getattr(function, "__qualname__", repr(function))
+        self.blocks: bool = not inspect.iscoroutinefunction(function)
+        self.is_method: bool = _first_parameter(function) in ("self", "cls")
+
+    def __set_name__(self, owner: type, name: str) -> None:
+        if self.name == f"{owner.__qualname__}.{name}":  # it is defined there, not just assigned
+            self.is_method = True
+
+    def __get__(self, instance: object, owner: type | None = None) -> Callable[..., object]:
+        step = cast("Callable[..., object]", self)  # subclasses have `__call__`
+        return MethodType(step, instance) if self.is_method and instance is not None else step
+
+    def __repr__(self) -> str:
+        return f"<{type(self).__name__} {self.name}>"
+
+    async def attempt(
+        self, recorder: Recorder, args: Sequence[object], kwargs: Mapping[str, object], /
+    ) -> None:
+        """Begins a transaction, awaits `recorder.record` in it, and commits."""
+        raise NotImplementedError
+
+    def refuse_call_in_workflow(self) -> None:
+        """Refuses a direct call from a workflow or another step, which could write twice.
+
+        Raises:
+            Misconfigured: The caller runs in a workflow.
+        """
+        if scope.get() is not None:
+            raise Misconfigured(
+                f"{self.name} was called directly in a workflow or a step, where a crash would "
+                f"repeat its writes: write run.step('name', {self.name}, …), with no other "
+                "decorator above its own"
+            )
+
+
+def _first_parameter(function: Callable[..., object]) -> str:
+    if not inspect.isfunction(function):
+        return ""
+    return next(iter(inspect.signature(function).parameters), "")
+
+
+@dataclass(frozen=True, slots=True)
+class Committed:
+    """What an effect returns whose record is in the store already."""
+
+    recorded: Recorded
+
+
+class Turn:
+    """A step's turn at a database with one write lock.
+
+    [RUN-STEP-TRANSACTIONAL-TURN] There the transactional steps of a store run one at a time. While
+        one waits it has not begun: it holds no thread, and its `timeout` does not count.
+    """
+
+    def __init__(self, store: SingleWriter) -> None:
+        self._store = store
+        self._loop = asyncio.get_running_loop()
+        self._held = AsyncExitStack()
+        self._ending: asyncio.Task[None] | None = None
+
+    async def run(self, work: Callable[[], Awaitable[Recorded]]) -> Recorded:
+        """Waits for the turn, and awaits `work` in it."""
+        async with AsyncExitStack() as self._held:
+            await self._held.enter_async_context(self._store.step_turn())
+            return await work()
+
+    def end_after_commit(self, connection: object) -> None:
+        """Lets the next step go before Django's `on_commit` hooks, which need no lock."""
+        held = self._held
+
+        def end() -> None:
+            self._ending = self._loop.create_task(held.pop_all().aclose())
+
+        def end_from_thread() -> None:
+            with suppress(RuntimeError):  # the event loop is closed
+                self._loop.call_soon_threadsafe(end)
+
+        if is_of_orm(connection) and package_of(connection) == "django":
+            cast("DjangoConnection", connection).on_commit(end_from_thread)
+
+
+def turn_of(effect: object) -> Turn | None:
+    """Returns the turn that an effect of `as_transaction` has to wait for, if any."""
+    return None if effect is None else vars(effect)[_TURN]
+
+
+def as_transaction(
+    step: object,
+    args: Sequence[object],
+    durable: object,
+    records: Records[E_contra],
+    key: str,
+    parse: object,
+) -> Callable[[], Awaitable[object]] | None:
+    """Returns the effect that runs one attempt of a step, or `None` unless it is transactional.
+
+    Raises: `Misconfigured` if the store cannot commit with it.
+    """
+    kwargs: dict[str, object] = {}
+    while isinstance(step, partial):
+        args = (*step.args, *args)
+        kwargs = step.keywords | kwargs
+        step = step.func
+    if isinstance(step, MethodType):
+        args = (step.__self__, *args)
+        step = step.__func__
+    # a mock with such a spec passes the first test
+    if not isinstance(step, TransactionalStep) or TransactionalStep not in type(step).__mro__:
+        return None
+    if not isinstance(durable, Host) and not _is_test_double(durable):
+        store = "resume() without durable=" if durable is None else type(durable).__name__
+        raise Misconfigured(
+            f"step {key!r} of workflow {records.claim.holder.workflow!r} commits the writes of "
+            f"{step.name} with its record, which {store} cannot do: use the Postgres or SQLite "
+            "store on the application's database, or make it an ordinary, idempotent step"
+        )
+
+    turn = Turn(durable) if isinstance(durable, SingleWriter) else None
+
+    async def attempt() -> object:
+        return await _Attempt(durable, records, key, parse, turn).run(step, args, kwargs)
+
+    vars(attempt).update({USES_THREAD: step.blocks, _TURN: turn})
+    return attempt
+
+
+def _is_test_double(durable: object) -> bool:
+    return bool(getattr(durable, "is_test_double", False))
+
+
+class _Attempt(Generic[E_contra]):
+    """One transaction of a step. It is the step's `Recorder`."""
+
+    def __init__(
+        self,
+        durable: object,
+        records: Records[E_contra],
+        key: str,
+        parse: object,
+        turn: Turn | None,
+    ) -> None:
+        self._turn = turn
+        self._host = durable if isinstance(durable, Host) else None
+        self.is_test_double = _is_test_double(durable)
+        self._records = records
+        self._key = key
+        self._parse = parse
+        self._guest: Guest | None = None
+        self._recorded: Recorded | None = None
+        self._has_worked = False
+        self._result: object = None
+        self._transaction = StepTransaction(records.claim.holder.workflow, key, turn is not None)
+
+    async def run(
+        self, step: TransactionalStep, args: Sequence[object], kwargs: Mapping[str, object]
+    ) -> object:
+        """Returns `Committed`, or on a test double the result that is yet to be recorded."""
+        records = self._records
+        attempted.set(self._transaction)  # in the step's own task
+        if self._host is not None:
+            self._guest = await records.claim.insist(self._key, self._host.guest)
+        sent = records.claim.monotonic()
+        try:
+            await step.attempt(self, args, kwargs)
+        except ReturnedLate:
+            pass  # its thread could not be stopped, and has committed
+        except BaseException as error:
+            if isinstance(error, TooLarge) and self._has_worked:
+                raise await records.record_too_large(self._key, error) from error
+            if isinstance(error, Fenced) or not self._has_worked or not await self._has_landed():
+                self._explain_commit(error)
+                raise
+            log.warning(
+                "%s: step %r has committed and keeps its result, but then raised %s at\n%s",
+                records.claim.holder.workflow,
+                self._key,
+                type(error).__name__,
+                "".join(traceback.format_tb(error.__traceback__)),  # its text may hold users' data
+            )
+            return Committed(Recorded(records[self._key], False))
+        if self._recorded is None or self.is_test_double:
+            return self._result
+        records.wrote(sent, self._key, self._recorded)
+        if records.stream.entries:
+            await records.stream.publish()
+        return Committed(self._recorded)
+
+    async def record(self, connection: object, work: Callable[[], Awaitable[object]], /) -> None:
+        """Implements `Recorder.record`."""
+        if self._turn is not None:
+            self._turn.end_after_commit(connection)
+        self._transaction.connection = connection
+        try:
+            if self._guest is None:
+                await self._work(work)
+                return
+            holder = replace(self._records.claim.holder)  # a copy, which `_work_under` changes
+            stored_result = partial(self._work_under, holder, work)
+            self._recorded = await self._guest.apply(connection, holder, self._key, stored_result)
+        finally:
+            self._transaction.connection = None
+
+    async def _work_under(self, holder: Pass, work: Callable[[], Awaitable[object]]) -> object:
+        """Calls the function, and gives the guest the token under which the pass writes by then.
+
+        That is a later one if the step has outlasted its claim. [RUN-WORK-OVERRUN]
+        """
+        value = await self._work(work)
+        object.__setattr__(holder, "token", self._records.claim.holder.token)
+        return value
+
+    async def _work(self, work: Callable[[], Awaitable[object]]) -> object:
+        """Calls the function, and returns its result as any step would record it."""
+        self._result = await work()
+        self._has_worked = True
+        dry_run = _DryRun(self._records)
+        await record_result(dry_run, self._key, self._result, self._parse, timedelta(0))
+        return dry_run.value
+
+    def _explain_commit(self, error: BaseException) -> None:
+        """Raises the store's own error for a failed commit, if its guest has `explain_commit`."""
+        explain = getattr(self._guest, "explain_commit", None)
+        if explain is None or self._recorded is None:
+            return
+        if (clearer := explain(error, self._records.claim.holder.workflow, self._key)) is not None:
+            raise clearer from error
+
+    async def _has_landed(self) -> bool:
+        """Returns whether the commit succeeded: its reply may be lost, or a hook may have raised.
+
+        A cancellation does not interrupt this, because a failure recorded in error would outrank
+        the result.
+        """
+        if self._host is None or self.is_test_double:
+            return False
+        looking = asyncio.create_task(self._look(self._host))
+        try:
+            await until_done(looking, lambda: None)
+        except asyncio.CancelledError:
+            if looking.cancelled():
+                raise
+        looking.result()
+        return self._key in self._records
+
+    async def _look(self, host: Host) -> None:
+        claim = self._records.claim
+        await claim.insist(self._key, partial(host.wait_for_guests, claim.holder.workflow))
+        await self._records.refresh()
+
+
+class _DryRun(Generic[E_contra]):
+    """Stands in for the records in `record_result`, and keeps what would be written."""
+
+    def __init__(self, records: Records[E_contra]) -> None:
+        self.claim = records.claim
+        self.checkpointer = records.checkpointer
+        self._as_stored = records.as_stored
+        self.value: object = None
+
+    async def record(self, key: str, value: object, took: timedelta | None = None) -> Recorded:
+        """Checks a value as a write does."""
+        self.value = value
+        return Recorded(self._as_stored(key, value), True)

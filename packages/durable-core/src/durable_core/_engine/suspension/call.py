@@ -1,0 +1,103 @@
+"""One call of a run, and what the calls of a pass need from the layers above them."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Collection, Mapping
+from dataclasses import dataclass
+from datetime import datetime
+from typing import Protocol
+
+from durable_core._engine.branches import Task
+from durable_core._engine.suspension.outside import Outside
+from durable_core.contract import Wait
+
+
+@dataclass(slots=True, eq=False)
+class Call:
+    """One call of the run. It waits while it has a `wait`, and is in flight otherwise.
+
+    `made_in` is where its task was made, see `scope`. `effect` says that its effect runs, and
+    `once` that this may happen only once. `spared` cancels an effect that continues though its step
+    was cancelled. A limit calls `interrupted` when the step is cancelled and cannot end
+    immediately. `is_woken_early` says that new records have ended its wait, and not its deadline.
+    With `poll`, a wait ends after so many seconds if the pass is still running. `is_stopped` says
+    that it waits only because an interceptor has refused it.
+    """
+
+    key: str
+    task: Task
+    made_in: object
+    effect: bool = False
+    once: bool = False
+    spared: Callable[[], object] | None = None
+    wait: Wait | None = None
+    answer: asyncio.Future[None] | None = None
+    timer: asyncio.TimerHandle | None = None
+    is_woken_early: bool = False
+    interrupted: Callable[[], object] = lambda: None
+    poll: float | None = None
+    is_stopped: bool = False
+
+    def go_on(self, error: BaseException | None = None) -> None:
+        """Ends the wait of the call, if it waits; with an error the wait raises that."""
+        if self.answer is None or self.answer.done():
+            return
+        if error is None:
+            self.answer.set_result(None)
+        else:
+            self.answer.set_exception(error)
+
+
+class Ordering(Protocol):
+    """What `Calls` needs of `Order`, which has the details."""
+
+    is_moving: bool
+
+    @property
+    def awaits_interruption(self) -> bool: ...
+    @property
+    def delays_effects(self) -> bool: ...
+    def waits(self, key: str) -> None: ...
+    def note_overdue(self, key: str, due: datetime) -> None: ...
+    def writes(self, key: str) -> None: ...
+    def interrupt(self, key: str) -> None: ...
+    def expects_return(self, key: str) -> bool: ...
+    def callers(self) -> list[Task]: ...
+    def keep_return(self, key: str) -> None: ...
+    def move(self) -> None: ...
+    def is_blocked(self) -> bool: ...
+    def sleepers(self) -> set[Task | None]: ...
+    def fire_timer(
+        self, branches: Collection[Task], outside: Outside, *, is_patient: bool
+    ) -> bool: ...
+    def awaits_added_step(self) -> bool: ...
+    def unblock(self, branches: Collection[Task], *, waits_outside: bool) -> bool: ...
+    def suspending(self) -> None: ...
+    def release_cancelled(self) -> None: ...
+    async def admit(self) -> None: ...
+
+
+class Gate(Protocol):
+    """Holds calls until the body is idle, then releases them. `Cancellation` has the details."""
+
+    @property
+    def may_hang(self) -> bool: ...
+    def wake_strays(self, branches: Collection[Task]) -> bool: ...
+    def holds(self, call: Call) -> bool: ...
+    def next_released(self, held: Collection[Call]) -> list[str]: ...
+    def release(self, held: list[Call], branches: Collection[Task]) -> bool: ...
+
+
+class Listener(Protocol):
+    """Polls the store for a pass that cannot suspend yet. `Listening` has the details."""
+
+    def still_awaited(self, outside: Outside) -> Outside: ...
+    def listen(self) -> None: ...
+    def stop(self) -> None: ...
+
+
+class Keeper(Protocol):
+    """Keeps a body that would suspend. `Keeping` has the details."""
+
+    def keep(self, waits: Mapping[Call, Wait], branches: Collection[Task]) -> bool: ...

@@ -1,0 +1,255 @@
+"""Which branches of a body something outside it can still wake.
+
+Clauses: [RUN-SUSPEND-OUTSIDE] [RUN-SUSPEND-SHARED]
+"""
+
+import asyncio
+import time
+from collections.abc import Collection, Mapping
+from contextvars import copy_context
+from dataclasses import dataclass
+
+from durable_core._engine.branches import Task, waits_outside
+from durable_core._engine.introspection import (
+    Primitive,
+    blocked_at,
+    entered_by,
+    is_in_function,
+    line_of,
+)
+from durable_core._engine.lane import Lane
+from durable_core._engine.lane.timeouts import timers_in
+from durable_core._engine.suspension.heap import HEAP, TASK_WALKS
+from durable_core._engine.suspension.sharing import shared_among
+from durable_core._log import log
+
+# seconds to wait for a slot of a shared semaphore of which the pass itself holds another
+_SLOT = 1.0
+
+
+@dataclass(frozen=True, slots=True)
+class Outside:
+    """`tasks` are the branches to wait for.
+
+    `at_shared` are branches at a primitive that other workflows may release. `timed` are those in
+    an `asyncio.wait` whose timeout is too long to wait for. `is_contended` says that the replay may
+    need a slot of a lock or semaphore that somebody else holds.
+    """
+
+    tasks: Collection[Task] = ()
+    at_shared: Collection[Task] = ()
+    timed: Collection[Task] = ()
+    is_contended: bool = False
+
+    def log_skipped(self, workflow: str) -> None:
+        """Logs the branches that a replay continues without."""
+        message = (
+            "workflow %r: its replay continues without a branch that awaits something outside "
+            "the run, and may diverge: %s"
+        )
+        _log_lines({*self.tasks, *self.at_shared}, message, workflow)
+
+    def log_left_behind(self, workflow: str) -> None:
+        """Logs the branches at a shared primitive, of a body that has returned."""
+        message = (
+            "workflow %r returned, and leaves a branch behind that waits at a shared lock "
+            "or queue: %s"
+        )
+        _log_lines(self.at_shared, message, workflow)
+
+    def log_cut_off(self, workflow: str) -> None:
+        """Logs the branches that the pass has waited for in vain."""
+        message = (
+            "workflow %r: a branch awaited something outside the run for too long, and is "
+            "cancelled: %s"
+        )
+        _log_lines(self.tasks, message, workflow)
+
+    def log_suspension(self, workflow: str, retry_in: float) -> None:
+        """Logs the branches of a suspending pass for which no wakeup will come."""
+        message = (
+            "workflow %r suspends inside `asyncio.wait`, whose timeout will never fire: race "
+            "against `run.sleep` at %s"
+        )
+        _log_lines(self.timed, message, workflow)
+        message = (
+            "workflow %r: a branch waits at a lock or queue that other workflows share, and "
+            "retries in %.0f s: %s"
+        )
+        _log_lines(self.at_shared, message, workflow, retry_in)
+
+
+def log_scopes(workflow: str, lane: Lane) -> None:
+    """Logs the branches of a suspending pass that are inside a timeout of anyio."""
+    timers = lane.timers.pending.values()
+    tasks = [timer.task for timer in timers if timer.kind == "scope" and timer.task is not None]
+    message = (
+        "workflow %r suspends inside a cancel scope of anyio, whose deadline will never fire: give "
+        "`timeout=` to the call at %s"
+    )
+    _log_lines(tasks, message, workflow)
+
+
+def _log_lines(tasks: Collection[Task], message: str, *arguments: object) -> None:
+    """Logs a message that ends with the lines at which some tasks wait, if there are any."""
+    if tasks:
+        log.warning(message, *arguments, ", ".join(sorted(set(map(line_of, tasks)))[:5]))
+
+
+class Waiters:
+    """Looks at the branches of one pass, and remembers which primitives it has found to be shared.
+
+    `patience` is how many seconds the pass waits for a branch.
+    """
+
+    def __init__(self, lane: Lane, patience: float) -> None:
+        self._lane = lane
+        self._patience = patience
+        self._inherited = copy_context()
+        self._is_thorough = False
+        self._shared: set[int] = set()
+        # when one was found to be shared, perhaps only with garbage
+        self._doubted_since: float | None = None
+        self._since: float | None = None
+        self._deadlines: dict[Task, float] = {}
+        self._held_outside: dict[int, bool] | None = None  # by the last walk since then
+
+    def outside(
+        self, branches: Collection[Task], known: Collection[Task], since: float, *, is_blocked: bool
+    ) -> Outside:
+        """Returns the branches that wait outside.
+
+        `known` are all tasks of the pass, which has been idle `since` then.
+
+        `is_blocked` says that its replay waits for a call that the body has not made yet.
+        """
+        if since != self._since:
+            self._since = since
+            self._deadlines = self._wait_deadlines(branches)
+            self._held_outside = None
+        waited = self._lane.true_time() - since
+        tasks = [task for task in branches if waits_outside(task, known)]
+        timed: list[Task] = []
+        for task, deadline in self._deadlines.items():
+            if deadline > since + self._patience / 2:
+                timed.append(task)
+            elif any(timer.time == deadline for timer in timers_in(self._lane, task)):
+                tasks.append(task)
+        at_shared = self._at_shared(branches, known, waited)
+        is_early = waited < _SLOT or self._doubted_since is not None
+        tasks += [task for task, has_slot in at_shared.items() if not has_slot or is_early]
+        contended = self._contended(at_shared, known, waited) if is_blocked else {}
+        tasks += [task for task, will_be_free in contended.items() if will_be_free]
+        return Outside(tasks, at_shared, timed, bool(contended))
+
+    def _contended(
+        self, at_shared: Mapping[Task, bool], known: Collection[Task], waited: float
+    ) -> dict[Task, bool]:
+        """Returns the branches that need a slot from outside, and whether it will be freed.
+
+        Only a walk of all tasks shows who holds it. Until one is due, the pass expects that
+        somebody will free it, which costs nothing but time. [RUN-SUSPEND-WALK]
+        """
+        needed: dict[Task, int] = {}
+        for task in at_shared:
+            primitive = blocked_at(task)
+            if primitive is not None and primitive.kind in ("Lock", "Semaphore"):
+                needed[task] = primitive.id
+        is_last_chance = self._held_outside is None and waited >= self._patience / 2
+        if needed and (is_last_chance or TASK_WALKS.is_due(waited)):
+            with TASK_WALKS.walking():
+                self._held_outside = _holders_outside(known)
+        held = self._held_outside
+        if held is None:
+            return dict.fromkeys(needed, True)
+        return {
+            task: held.get(primitive, False)
+            for task, primitive in needed.items()
+            if primitive in held or not at_shared[task]
+        }
+
+    def _wait_deadlines(self, branches: Collection[Task]) -> dict[Task, float]:
+        """Returns the timeouts of `asyncio.wait` that are set as the pass becomes idle.
+
+        Later ones do not count: a loop that polls has no last one.
+        """
+        return {
+            task: timer.time
+            for task in branches
+            for timer in timers_in(self._lane, task)
+            if timer.kind == "wait"
+        }
+
+    def forget(self) -> None:
+        """Lets go of the tasks, whose frames refer to the pass."""
+        self._deadlines = {}
+
+    def _at_shared(
+        self, branches: Collection[Task], known: Collection[Task], waited: float
+    ) -> dict[Task, bool]:
+        """Returns the branches at a shared primitive, and whether the pass holds a slot of it."""
+        blocked: dict[Task, Primitive] = {}
+        for task in branches:
+            if (primitive := blocked_at(task)) is not None:
+                blocked[task] = primitive
+        if not blocked:
+            return {}
+        self._find_shared({primitive.id for primitive in blocked.values()}, known, waited)
+        held = {manager for task in known for manager in _held_by(task)}
+        at_shared: dict[Task, bool] = {}
+        for task, primitive in blocked.items():
+            is_held = primitive.id in held
+            if primitive.id in self._shared and not (primitive.kind == "Lock" and is_held):
+                at_shared[task] = is_held
+        return at_shared
+
+    def _find_shared(self, primitives: set[int], known: Collection[Task], waited: float) -> None:
+        """Finds out which primitives are shared. [RUN-SUSPEND-HEAP]
+
+        The longer the pass waits for them, the more it spends on being sure.
+        """
+        is_last_chance = waited >= self._patience / 2
+        if not self._is_thorough and (waited >= HEAP.search_after or is_last_chance):
+            self._is_thorough = bool(self._shared) or is_last_chance
+            self._shared.clear()
+            self._doubted_since = None
+        self._add_shared(primitives, known)
+        is_worthwhile = self._is_thorough and (waited >= HEAP.collect_after or is_last_chance)
+        if is_worthwhile and self._has_collected():
+            doubted = self._shared & primitives
+            self._doubted_since = None
+            self._shared = shared_among(primitives, known, self._inherited, thorough=True)
+            HEAP.note_collection(doubted, self._shared)
+
+    def _add_shared(self, primitives: set[int], known: Collection[Task]) -> None:
+        if unknown := primitives - self._shared:
+            shared = shared_among(unknown, known, self._inherited, thorough=self._is_thorough)
+            self._shared |= shared
+            if not all(map(HEAP.is_settled, shared)):
+                self._doubted_since = time.monotonic()
+
+    def _has_collected(self) -> bool:
+        return self._doubted_since is not None and HEAP.collect(self._doubted_since)
+
+
+def _held_by(task: Task) -> set[int]:
+    """Returns the ids of the context managers that a task has entered, and is not waiting for."""
+    wanted = blocked_at(task)
+    return entered_by(task) - (set[int]() if wanted is None else {wanted.id})
+
+
+def _is_parked(task: Task) -> bool:
+    """Returns whether a task waits for its turn in the order of its pass."""
+    return is_in_function(task, "Calls.park")
+
+
+def _holders_outside(known: Collection[Task]) -> dict[int, bool]:
+    """Returns the context managers that other tasks are in, and whether one of those will leave.
+
+    It may not if all are parked: they may be replays that wait for this one.
+    """
+    held: dict[int, bool] = {}
+    for task in asyncio.all_tasks().difference(known):
+        for manager in _held_by(task):
+            held[manager] = held.get(manager, False) or not _is_parked(task)
+    return held

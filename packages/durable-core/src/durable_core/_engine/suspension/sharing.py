@@ -1,0 +1,139 @@
+"""Whether other workflows may use a lock, semaphore, queue or event too. [RUN-SUSPEND-SHARED]
+
+Nothing tells the engine who has made an object. So this does what the garbage collector does: it
+counts the references among the objects that the branches can reach. An object with more references
+than that is also held from elsewhere, and so is all that it leads to. Any reference that is missed
+makes an object count as shared, which only costs time.
+
+Contexts are the exception. Every task, timer and thread that a body starts has a copy of its
+context, so a reference from a context says nothing. Only what the pass found in its context when it
+began is shared for that reason.
+"""
+
+import asyncio
+import builtins
+from collections import Counter, defaultdict, deque
+from collections.abc import Collection, Container, Iterator, Mapping
+from contextvars import Context
+from types import CodeType, FrameType, FunctionType, ModuleType
+from typing import cast
+
+from durable_core._engine.branches import Task, running
+from durable_core._engine.introspection import (
+    containers_in,
+    context_of,
+    coroutines_of,
+    is_part_of_context,
+    reference_count,
+)
+from durable_core._engine.suspension.heap import HEAP, is_global
+
+_MOST_OBJECTS = 50_000
+_NOT_FOLLOWED = (type, ModuleType, CodeType, asyncio.AbstractEventLoop)
+# the event loop holds these, and lends nothing out of them
+_NEVER_HELD = (asyncio.Future, FrameType)
+
+
+def shared_among(
+    candidates: Collection[int], branches: Collection[Task], inherited: Context, *, thorough: bool
+) -> set[int]:
+    """Returns which of some objects, given by their ids, something outside the branches refers to.
+
+    `inherited` is the context in which the pass began. With `thorough` it searches the whole heap
+    for other contexts, unless that cannot change the verdict.
+    """
+    roots = {id(root): root for root in _roots(branches)}
+    objects, edges = _reachable(roots)
+    references = Counter(target for targets in edges.values() for target in targets)
+    holders: defaultdict[int, list[int]] = defaultdict(list)
+    for holder, targets in edges.items():
+        if holder in objects and not is_part_of_context(objects[holder]):
+            for target in targets:
+                holders[target].append(holder)
+    shared: set[int] = set()
+    for candidate in candidates:
+        if candidate not in objects or HEAP.has_confirmed(candidate):
+            shared.add(candidate)
+            continue
+        leading = _leading_to(candidate, holders)
+        extras = {one: _extra_references(objects, one, references[one]) for one in leading}
+        held = {one: extra for one, extra in extras.items() if extra > 0}
+        is_inherited = not leading.isdisjoint(map(id, inherited.values()))
+        if is_inherited or (held and thorough and is_global(candidate, branches)):
+            HEAP.settle(objects[candidate])
+        elif held and thorough and not HEAP.is_settled(candidate):
+            in_contexts = _references_from_contexts([objects[one] for one in held], edges)
+            held = {one: extra for one, extra in held.items() if extra > in_contexts[one]}
+            HEAP.note_search(objects[candidate], is_shared=bool(held))
+        if held or is_inherited:
+            shared.add(candidate)
+    return shared
+
+
+def _leading_to(target: int, holders: Mapping[int, list[int]]) -> set[int]:
+    """Returns an object, and all from which references lead to it."""
+    found, unvisited = {target}, [target]
+    while unvisited:
+        new = set(holders.get(unvisited.pop(), ())) - found
+        found |= new
+        unvisited += new
+    return found
+
+
+def _extra_references(objects: Mapping[int, object], one: int, counted: int) -> int:
+    """Returns how many references to an object are not among those that were counted."""
+    if issubclass(type(objects[one]), _NEVER_HELD):
+        return 0
+    # the dict of objects, and the argument
+    return reference_count(objects[one]) - counted - 2
+
+
+def _references_from_contexts(targets: list[object], counted: Container[int]) -> Counter[int]:
+    """Returns how often each of some objects is in a context that was not counted yet."""
+    contexts = filter(is_part_of_context, HEAP.search(targets))
+    uncounted = [part for part in contexts if id(part) not in counted]
+    return Counter(id(held) for part in uncounted for held in containers_in(part))
+
+
+def _roots(branches: Collection[Task]) -> Iterator[object]:
+    """Returns what belongs to the pass for certain.
+
+    Its run is among that, because it keeps the arguments of steps.
+    """
+    for task in branches:
+        yield task
+        yield from coroutines_of(task)
+        reference = context_of(task).get(running)
+        if (run := None if reference is None else reference()) is not None:
+            yield vars(run)
+            yield from vars(run)["_pass"].argument_holders()
+
+
+def _reachable(roots: dict[int, object]) -> tuple[dict[int, object], dict[int, list[int]]]:
+    """Returns the objects that the roots lead to, and what each object or root refers to."""
+    objects: dict[int, object] = {}
+    edges: dict[int, list[int]] = {}
+    unvisited = deque(roots.values())
+    while unvisited and len(objects) < _MOST_OBJECTS:
+        holder = unvisited.popleft()
+        targets = edges[id(holder)] = []
+        for held in containers_in(holder):
+            if _is_followed(holder, held):
+                targets.append(id(held))
+                if id(held) not in objects and id(held) not in roots:
+                    objects[id(held)] = held
+                    unvisited.append(held)
+    return objects, edges
+
+
+def _is_followed(holder: object, held: object) -> bool:
+    kind = type(held)  # `isinstance` would ask a proxy for its `__class__`
+    if type(holder) is FunctionType and (held is holder.__globals__ or held is vars(builtins)):
+        return False
+    if issubclass(kind, asyncio.Task):
+        return cast("Task", held).done()  # a branch is a root already
+    # also a suspension: its traceback holds the frames of a branch that has ended
+    if issubclass(kind, BaseException):
+        return True
+    is_engine = str(kind.__module__).startswith("durable_core.")
+    return not is_engine and not issubclass(kind, _NOT_FOLLOWED)

@@ -1,0 +1,199 @@
+"""What a pass does with answers and signals that came before the body asked for them."""
+
+from collections.abc import Collection, Iterable
+from itertools import count
+from typing import Generic
+
+from durable_core import keys
+from durable_core._engine.records import Records
+from durable_core._engine.records.copies import copy_of
+from durable_core._engine.versions import copied_from_pass
+from durable_core._log import log
+from durable_core.backend import sizes
+from durable_core.contract import E_contra
+from durable_core.errors import NotParsed
+from durable_core.history.signals import (
+    Signal,
+    carrier,
+    holds_signals,
+    signals_at,
+    signals_in,
+    unread_signals,
+)
+from durable_core.parsing import Parser, parsed
+
+
+class EarlyAnswers(Generic[E_contra]):
+    """Tracks the answers that the body has read, delivers signals, and keeps them for `Again`.
+
+    Clauses: [RUN-SIGNAL]
+    """
+
+    def __init__(self, records: Records[E_contra]) -> None:
+        self._records = records
+        self._workflow = records.claim.holder.workflow
+        self._asked: dict[str, bool] = {}  # by key: whether it had an answer when the body asked
+        self._has_positions = True  # whether `record_positions` has seen all early answers
+        self.read: set[str] = set()  # the keys whose answers the body has got
+
+    @property
+    def asked(self) -> Collection[str]:
+        """A view of the keys for which the body has asked."""
+        return self._asked.keys()
+
+    def note_question(self, key: str) -> None:
+        """Notes that the body asks for an answer."""
+        if type(key) is str:  # another one is refused later
+            self._asked[key] = key in self._records
+            self._has_positions = self._has_positions and not self._asked[key]
+
+    def note_answer(self, key: str) -> None:
+        """Notes that an answer came while the body waited for it. [RUN-CACHE]"""
+        if key in self._asked:
+            self._asked[key] = True
+
+    def signal_for(self, key: str, returns: Parser[object]) -> Signal | None:
+        """Returns the oldest signal that the wait can read, if there is one.
+
+        Raises: `NotParsed` if there are only others. Nothing is recorded then, so that a corrected
+        signal counts.
+        """
+        refused: NotParsed | None = None
+        for signal in self._records.signals.of(key):
+            try:
+                parsed(self._workflow, key, returns, copy_of(signal.value))
+            except NotParsed as error:
+                refused = error
+            else:
+                return signal
+        if refused is not None:
+            raise NotParsed(
+                self._workflow,
+                key,
+                refused.stored,
+                f"{refused.reason}. It was sent as a signal: send a corrected one",
+            )
+        return None
+
+    def skip_signals(self, seen: str | None, *, until: Collection[Signal] = ()) -> str | None:
+        """Moves `seen` past the signals that directly follow it, up to the first in `until`."""
+        if seen is None or not self._records.has_signals:
+            return seen
+        stops = {signal.entry for signal in until}
+        for entry in self._entries_after(seen):
+            if entry in stops or not holds_signals(self._records, entry):
+                break
+            seen = entry
+        return seen
+
+    def _entries_after(self, seen: str) -> list[str]:
+        return sorted(key for key in self._records if key.startswith(keys.INBOX) and key > seen)
+
+    async def carry_over(self, seen: str | None) -> str | None:
+        """Makes the coming restart keep exactly the unread signals.
+
+        Returns up to which entry it removes the inbox.
+        """
+        records = self._records
+        while records.has_signals:
+            unread = unread_signals(records, self.read)
+            removed = self.skip_signals(seen or "", until=unread) or ""
+            remaining = self._entries_after(removed)
+            staying = {
+                signal.origin for entry in remaining for signal in signals_at(records, entry)
+            }
+            kept = [signal for signal in unread if signal.origin not in staying]
+            unwanted = staying - {signal.origin for signal in unread}
+            spent = [signal for signal in signals_in(records) if signal.origin in unwanted]
+            if not kept and not spent:
+                return removed
+            # Recorded and not appended, so that a stale worker is fenced.
+            next_entry = keys.inbox_key(keys.inbox_number(max((removed, *remaining))) + 1)
+            with sizes.copying():
+                recorded = await records.record(next_entry, carrier(kept, spent, records.life))
+            if recorded.first:
+                return removed
+            await records.refresh()  # a message has taken that key
+        return seen
+
+    async def record_positions(self, calls: Iterable[str], *, has_failed: bool) -> None:
+        """Records, for each answer that came early, which later records precede its wait.
+
+        A fork needs that. [RUN-EARLY]
+
+        `calls` are the names of the body's calls, in the order in which it made them. An answer
+        that a failed pass could not read always gets the record, so that a fork can tell that a
+        worker has looked.
+        """
+        if self._has_positions and not has_failed:
+            return
+        await self._record_positions(calls, has_failed=has_failed)
+        self._has_positions = True
+
+    async def _record_positions(self, calls: Iterable[str], *, has_failed: bool) -> None:
+        records = self._records
+        answers = {
+            key
+            for key, was_there in self._asked.items()
+            if was_there and keys.ASKED + key not in records
+        }
+        if not answers:
+            return
+        # This pass does not know where the store has an answer that came meanwhile: perhaps before
+        # all that the pass wrote.
+        newer = sorted(records.newer, key=lambda key: key not in answers)
+        ordered = [*records.loaded, *newer]
+        first_answer = next(filter(answers.__contains__, ordered))
+        del ordered[: ordered.index(first_answer)]  # what precedes it cannot follow an answer
+        ranks = dict(zip(calls, count()))
+        for name, child in records.children().items():
+            if name in ranks:
+                ranks[f"{keys.ENDED}{child}"] = ranks[name]
+        later: dict[str, int] = {}
+        lowest = len(ranks)
+        for key in reversed(ordered):
+            rank = ranks.get(key, -1)
+            if rank < 0:
+                rank = ranks.get(keys.call_of(key), len(ranks))
+            elif key in answers and (lowest < rank or (has_failed and key not in self.read)):
+                await records.record(
+                    keys.ASKED + key, [other for other in reversed(later) if later[other] < rank]
+                )
+            later[key] = rank
+            lowest = min(lowest, rank)
+
+    async def discarded(self, calls: Iterable[str]) -> list[str]:
+        """Returns the keys of the answers that the body has not read.
+
+        Unlike a result of a step, an answer has no token.
+        """
+        records = self._records
+        used = {
+            keys.INPUT,
+            *self.read,
+            *copied_from_pass(records),
+            *(name for name in calls if name not in self._asked),
+        }
+        names = [key for key in records if key not in used and not keys.is_reserved(key)]
+        if not names:
+            return []
+        history = await records.claim.insist(
+            None, lambda: records.checkpointer.history(self._workflow)
+        )
+        return [name for name in names if name in history and history[name].token is None]
+
+    def log_unread_signals(self) -> None:
+        """Logs the signals that a workflow which has ended never asked for."""
+        if self._records.has_signals and (unread := unread_signals(self._records, self.read)):
+            names = ", ".join(sorted({repr(signal.key) for signal in unread}))
+            log.warning("%s: ended, and never read the signal %s", self._workflow, names)
+
+
+def log_discarded(workflow: str, answers: list[str]) -> None:
+    """Logs the answers that a restart has removed unread. [RUN-EARLY]"""
+    if answers:
+        message = (
+            "%s: Again discarded the unread answer %s. To keep an answer for a later iteration, "
+            "send it with signal()"
+        )
+        log.warning(message, workflow, ", ".join(map(repr, answers)))
