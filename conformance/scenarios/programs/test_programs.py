@@ -11,7 +11,7 @@ import pytest
 from conformance.scenarios.programs.comparison import REFERENCE, WAYS, check, in_memory
 from conformance.scenarios.programs.generator import generate
 from durable_core import Run
-from durable_core._engine.passes.former_run import _FormerInternals
+from durable_core.run._former_internals import _FormerInternals
 
 # by seed; `test_examples.py` has the smallest program of each
 KNOWN_FAULTS = {257: "a cancellation stops the replay at a step that a deploy has added"}

@@ -5,6 +5,7 @@ A package has its main class and its clauses in `__init__.py`. Each imports only
 | module | job |
 | --- | --- |
 | `introspection/` | what is read from the inside of CPython and asyncio |
+| `again` | `Again`, which a workflow returns to restart |
 | `failure_report`, `retry` | how a failure is described, and whether and when it is retried |
 | `branches`, `streams` | the tasks of a workflow function, and what its steps publish |
 | `lane/` | the callbacks and timers of a pass, on the application's event loop |

@@ -15,10 +15,9 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Generic, Literal, TypeVar, TypeVarTuple, Unpack, overload
 
+from durable_core._engine.again import Again
 from durable_core._engine.functions import NOT_GIVEN, TypedWorkflow, resolve_child
 from durable_core._engine.functions.unawaited import Unawaited, must_be_awaited
-from durable_core._engine.passes.again import Again
-from durable_core._engine.passes.former_run import with_former_internals
 from durable_core._engine.records.rejections import Rejections
 from durable_core._engine.replay import NOTHING
 from durable_core._engine.steps import AnyEffect, Effect, publish
@@ -30,6 +29,7 @@ from durable_core.errors import StepFailed
 from durable_core.history.tags import TagValue
 from durable_core.keys import check_name
 from durable_core.parsing import Parser
+from durable_core.run._former_internals import with_former_internals
 
 if TYPE_CHECKING:
     from uuid import UUID

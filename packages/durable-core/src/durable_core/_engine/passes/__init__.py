@@ -9,6 +9,7 @@ from typing import Generic, TypeVar, cast
 from weakref import ref
 
 from durable_core import history
+from durable_core._engine.again import Again
 from durable_core._engine.branches import Task, running, scope
 from durable_core._engine.cancellation import Cancellation
 from durable_core._engine.children import Children
@@ -18,7 +19,6 @@ from durable_core._engine.functions import call_body
 from durable_core._engine.functions.interception import StepInterceptor
 from durable_core._engine.functions.unawaited import check_all_awaited
 from durable_core._engine.introspection import until_done
-from durable_core._engine.passes.again import Again
 from durable_core._engine.passes.keeping import Keeping, Policy
 from durable_core._engine.passes.listening import Listening
 from durable_core._engine.patterns import Patterns
