@@ -1,4 +1,4 @@
-"""Reads durations, times and answers as people type them.
+"""Reads durations, times, answers and names of objects as people type them.
 
 The CLI and the web console use these functions, and so can an application's own forms and
 settings. Each refuses ambiguous text with a `ValueError` that names the cause. For store URLs, see
@@ -7,6 +7,7 @@ settings. Each refuses ambiguous text with a `ValueError` that names the cause. 
 
 from durable_flow.inputs._answers import parse_answer
 from durable_flow.inputs._durations import parse_duration
+from durable_flow.inputs._objects import import_object
 from durable_flow.inputs._times import parse_time
 
-__all__ = ["parse_answer", "parse_duration", "parse_time"]
+__all__ = ["import_object", "parse_answer", "parse_duration", "parse_time"]

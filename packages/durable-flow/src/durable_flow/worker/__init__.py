@@ -31,6 +31,11 @@ from durable_core.events import Event, Observer, PassEnded, log
 from durable_core.execution import BUDGET
 from durable_core.execution import step_context as around_steps
 from durable_flow.inputs import parse_duration
+from durable_flow.inputs._objects import (
+    call_if_factory,
+    is_codec,
+    make_working_directory_importable,
+)
 from durable_flow.jobs._cron import apply_crons
 from durable_flow.worker._processes.child import Child, is_child
 from durable_flow.worker._processes.command import command_for, count_processes
@@ -39,7 +44,6 @@ from durable_flow.worker._targets import (
     WorkflowFunction,
     import_target,
     load_workflows,
-    make_working_directory_importable,
     open_observer,
 )
 
@@ -296,11 +300,12 @@ def _run_here(settings: _Settings, store_options: dict[str, object], child: Chil
     django = _Django() if os.environ.get(_SETTINGS) else None
     workflows = load_workflows(settings.targets)
     _configure_logging(settings.log_level, source="[%(processName)s] " if child else "")
-    loaded = _load_app(settings.app or os.environ.get("DURABLE_APP"))
+    app = settings.app or os.environ.get("DURABLE_APP")
+    loaded = call_if_factory(import_target(app)) if app else None
     make_observer = import_target(settings.observer) if settings.observer else None
     is_url_given = settings.store is not None
     url = settings.store or (django.store_url() if django else os.environ.get("DURABLE_URL"))
-    if django and not is_url_given and (loaded is None or _is_codec(loaded)):
+    if django and not is_url_given and (loaded is None or is_codec(loaded)):
         store_options = django.store_options() | store_options
 
     async def work() -> None:
@@ -313,7 +318,7 @@ def _run_here(settings: _Settings, store_options: dict[str, object], child: Chil
             if child is None or child.is_first:
                 if django:
                     await django.apply_schedules(durable, store_options.get("queue"))
-                is_own_store = loaded is not None and not _is_codec(loaded)
+                is_own_store = loaded is not None and not is_codec(loaded)
                 queue = None if is_own_store else store_options.get("queue", "default")
                 await apply_crons(durable, workflows.values(), queue)
             if settings.observer:
@@ -466,19 +471,6 @@ def _seconds(text: str) -> float:
         raise argparse.ArgumentTypeError(str(refused)) from None
 
 
-def _is_codec(found: object) -> bool:
-    return hasattr(found, "encode") and hasattr(found, "decode") and not isinstance(found, str)
-
-
-def _load_app(app: str | None) -> object:
-    """Returns what `--app` names. A class or a function is called."""
-    if not app:
-        return None
-    found = import_target(app)
-    is_ready = not isinstance(found, type) and (_is_codec(found) or hasattr(found, "__aenter__"))
-    return found() if callable(found) and not is_ready else found
-
-
 async def _resolved(found: object) -> object:
     return await found if inspect.isawaitable(found) else found
 
@@ -490,7 +482,7 @@ async def _choose_store(
     app = await _resolved(app)
     if app is None:
         return _open(url, options)
-    if _is_codec(app):
+    if is_codec(app):
         return _open(url, {**options, "codec": app})
     if not hasattr(app, "__aenter__") and not hasattr(app, "checkpointer"):
         raise Misconfigured(

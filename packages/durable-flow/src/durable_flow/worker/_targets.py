@@ -3,7 +3,6 @@
 import importlib
 import inspect
 import os
-import sys
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, AbstractContextManager, AsyncExitStack
 from operator import attrgetter
@@ -18,12 +17,6 @@ from durable_flow.jobs._job import Job
 from durable_flow.workflows import Workflow
 
 WorkflowFunction: TypeAlias = Callable[[Run[Never]], Awaitable[object]]
-
-
-def make_working_directory_importable() -> None:
-    """Does what `python -m` does, for an installed command."""
-    if os.getcwd() not in sys.path:
-        sys.path.insert(0, os.getcwd())
 
 
 def import_target(target: str) -> object:

@@ -1,0 +1,45 @@
+"""Imports what `module:attribute` names, for the worker command and the CLI."""
+
+import importlib
+import os
+import sys
+from operator import attrgetter
+
+
+def import_object(name: str, *, call: bool = False) -> object:
+    """Returns what `module:attribute` names. The module may be in the working directory.
+
+    Whatever the import or the call raises is passed on.
+
+    Args:
+        name: Such as `shop.storage:codec`. The attribute may have dots.
+        call: Reads it as `--app` does: a class or a function is called without arguments, and a
+            codec or a store is not. The caller awaits the result, if that is awaitable.
+
+    Raises:
+        ValueError: The name has no module or no attribute.
+    """
+    module, _, attribute = name.partition(":")
+    if not module or not attribute:
+        raise ValueError(f"{name!r} is not module:attribute, such as shop.storage:codec")
+    make_working_directory_importable()
+    found: object = attrgetter(attribute)(importlib.import_module(module))
+    return call_if_factory(found) if call else found
+
+
+def make_working_directory_importable() -> None:
+    """Does what `python -m` does, for an installed command."""
+    if os.getcwd() not in sys.path:
+        sys.path.insert(0, os.getcwd())
+
+
+def call_if_factory(found: object) -> object:
+    """Returns the result of a class or a function, and any other object as it is."""
+    # a context manager from `asynccontextmanager` is callable too, as a decorator
+    is_ready = not isinstance(found, type) and (is_codec(found) or hasattr(found, "__aenter__"))
+    return found() if callable(found) and not is_ready else found
+
+
+def is_codec(found: object) -> bool:
+    """Returns whether an object has the methods of a codec."""
+    return hasattr(found, "encode") and hasattr(found, "decode") and not isinstance(found, str)
