@@ -55,9 +55,9 @@ from durable_flow.workflows._blocking_run import BlockingRun
 
 __all__ = ["BlockingClient", "BlockingRun", "BlockingWrites"]
 
-A = TypeVar("A")
-P = ParamSpec("P")
-T = TypeVar("T")
+_A = TypeVar("_A")
+_P = ParamSpec("_P")
+_T = TypeVar("_T")
 
 _ZERO = timedelta(0)
 _MOMENT = timedelta(milliseconds=1)
@@ -163,11 +163,11 @@ class BlockingClient(BlockingWrites):
 
     def call(
         self,
-        function: Callable[Concatenate[Store, P], Awaitable[T]],
+        function: Callable[Concatenate[Store, _P], Awaitable[_T]],
         /,
-        *args: P.args,
-        **kwargs: P.kwargs,
-    ) -> T:
+        *args: _P.args,
+        **kwargs: _P.kwargs,
+    ) -> _T:
         """Runs any async function whose first parameter is a store.
 
         Args:
@@ -188,11 +188,11 @@ class BlockingClient(BlockingWrites):
 
     def _manage(
         self,
-        function: Callable[Concatenate[Store, P], Awaitable[T]],
+        function: Callable[Concatenate[Store, _P], Awaitable[_T]],
         /,
-        *args: P.args,
-        **kwargs: P.kwargs,
-    ) -> T:
+        *args: _P.args,
+        **kwargs: _P.kwargs,
+    ) -> _T:
         """Is `call` for a function that Django's client can also run in a transaction."""
         return self.call(function, *args, **kwargs)
 
@@ -201,18 +201,18 @@ class BlockingClient(BlockingWrites):
         with blocking_call():
             return bool(sqlite_connections) and self._read(_is_locked_by_caller)
 
-    def _write(self, function: Callable[[Client], Awaitable[T]], /) -> T:
+    def _write(self, function: Callable[[Client], Awaitable[_T]], /) -> _T:
         return self.call(function)
 
-    def _read(self, function: Callable[[Store], Awaitable[T]], /, *, waits: bool = False) -> T:
+    def _read(self, function: Callable[[Store], Awaitable[_T]], /, *, waits: bool = False) -> _T:
         return self._thread.call(function, only_reads=True, waits=waits)
 
     # One workflow
 
     @overload
     def result(
-        self, workflow: Workflow[Never, T], key: Key, /, *, wait: timedelta = _ZERO
-    ) -> Finished[T] | Failed | None: ...
+        self, workflow: Workflow[Never, _T], key: Key, /, *, wait: timedelta = _ZERO
+    ) -> Finished[_T] | Failed | None: ...
 
     @overload
     def result(
@@ -221,8 +221,8 @@ class BlockingClient(BlockingWrites):
 
     @overload
     def result(
-        self, workflow: str, parse: Parser[T], /, *, wait: timedelta = _ZERO
-    ) -> Finished[T] | Failed | None: ...
+        self, workflow: str, parse: Parser[_T], /, *, wait: timedelta = _ZERO
+    ) -> Finished[_T] | Failed | None: ...
 
     def result(
         self, workflow: AnyWorkflow | str, /, *args: object, wait: timedelta = _ZERO
@@ -251,31 +251,31 @@ class BlockingClient(BlockingWrites):
     @overload
     def ask(
         self,
-        workflow: Workflow[A, object],
+        workflow: Workflow[_A, object],
         key: Key,
         message: object,
         /,
         *,
         once: str | None = None,
         timeout: timedelta = ASK_TIMEOUT,
-        start: A | NoStart = OMITTED,
+        start: _A | NoStart = OMITTED,
         **options: Unpack[StartOptions],
     ) -> object: ...
 
     @overload
     def ask(
         self,
-        workflow: Workflow[A, object],
+        workflow: Workflow[_A, object],
         key: Key,
         message: object,
         /,
         *,
-        returns: Parser[T],
+        returns: Parser[_T],
         once: str | None = None,
         timeout: timedelta = ASK_TIMEOUT,
-        start: A | NoStart = OMITTED,
+        start: _A | NoStart = OMITTED,
         **options: Unpack[StartOptions],
-    ) -> T: ...
+    ) -> _T: ...
 
     @overload
     def ask(
@@ -297,12 +297,12 @@ class BlockingClient(BlockingWrites):
         message: object,
         /,
         *,
-        returns: Parser[T],
+        returns: Parser[_T],
         once: str | None = None,
         timeout: timedelta = ASK_TIMEOUT,
         start: object = NO_START,
         **options: Unpack[StartOptions],
-    ) -> T: ...
+    ) -> _T: ...
 
     def ask(
         self,

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import inspect
 import sqlite3
 from collections.abc import Awaitable, Callable
 from typing import TypeVar
@@ -11,7 +10,7 @@ from durable_core import Store
 from durable_core.backend.drivers import name_of_type
 from durable_core.contract import Client, Guest, Host
 from durable_core.errors import Misconfigured
-from durable_flow._bridge.connection import run_here
+from durable_flow._bridge.connection import is_async_connection, run_here
 from durable_flow._bridge.store_thread import StoreThread, refuse_event_loop
 from durable_flow._bridge.writes import BlockingWrites
 
@@ -50,9 +49,9 @@ class Joiner:
                 "write `await start(joined(store, connection), ...)` with the async functions of "
                 "durable_core"
             )
-        return JoinedClient(self.guest().joined(connection))
+        return JoinedClient(self._guest().joined(connection))
 
-    def guest(self) -> Guest:
+    def _guest(self) -> Guest:
         """Returns what writes on the application's connections, in any thread or event loop."""
         try:
             open_store = self._thread.store
@@ -65,11 +64,6 @@ class Joiner:
         if self._last is None or self._last[0] is not open_store:
             self._last = self._thread.call(_with_guest, only_reads=True)
         return self._last[1]
-
-
-def is_async_connection(connection: object) -> bool:
-    """Returns whether the methods of a connection or a session have to be awaited."""
-    return inspect.iscoroutinefunction(getattr(connection, "close", None))
 
 
 async def _with_guest(store: Store) -> tuple[Store, Guest]:

@@ -1,5 +1,6 @@
 """What the store needs in order to share the application's connection and its transaction."""
 
+import inspect
 import re
 from collections.abc import Awaitable
 from typing import TypeVar
@@ -56,3 +57,8 @@ def run_here(awaitable: Awaitable[T]) -> T:
         return result
     coroutine.close()
     raise Misconfigured("this connection is async, and the call is not: use the async form")
+
+
+def is_async_connection(connection: object) -> bool:
+    """Returns whether the methods of a connection or a session have to be awaited."""
+    return inspect.iscoroutinefunction(getattr(connection, "close", None))

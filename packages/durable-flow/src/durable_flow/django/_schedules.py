@@ -11,7 +11,8 @@ from durable_core import Durable
 from durable_core.errors import Misconfigured
 from durable_core.events import log
 from durable_flow.django._settings import configuration
-from durable_flow.schedule import check_plan, schedule
+from durable_flow.schedule import schedule
+from durable_flow.schedule._declaring import check_plan
 from durable_flow.schedule._plan import Missed, Overlap, Plan
 
 _KEYS = ("cron", "missed", "overlap", "zone")

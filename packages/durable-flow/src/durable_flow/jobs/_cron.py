@@ -9,7 +9,8 @@ from durable_core.contract import Catalog
 from durable_core.events import log
 from durable_core.keys import SCHEDULE
 from durable_flow.jobs._workflow import JobWorkflow
-from durable_flow.schedule import apply_plan, pause
+from durable_flow.schedule import pause
+from durable_flow.schedule._declaring import apply_plan
 from durable_flow.schedule._listing import latest_state
 from durable_flow.schedule._plan import Plan
 

@@ -21,7 +21,7 @@ from durable_flow.jobs._long_step import WITHIN, parse_within
 from durable_flow.jobs._signature import signature_of
 from durable_flow.jobs._workflow import Cron, JobWorkflow, Settings
 from durable_flow.limit import Limit
-from durable_flow.schedule import check_plan
+from durable_flow.schedule._declaring import check_plan
 from durable_flow.schedule._plan import Missed, Overlap, Plan
 from durable_flow.workflows import Workflow
 from durable_flow.workflows._inspection import layers_of

@@ -71,7 +71,7 @@ class Host:
 
     async def join_async(self, connection: object) -> Client:
         """Returns a client that writes in the transaction of an async connection."""
-        guest = await self.in_thread(self.reader._joiner.guest)  # pyright: ignore[reportPrivateUsage]
+        guest = await self.in_thread(self.reader._joiner._guest)  # pyright: ignore[reportPrivateUsage]
         return guest.joined(connection)
 
     def refusing_queries(self, message: str) -> AbstractContextManager[object]:

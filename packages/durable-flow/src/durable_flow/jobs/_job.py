@@ -12,6 +12,7 @@ from durable_core import Run
 from durable_core.errors import Misconfigured, shortened
 from durable_core.history.starts import StartOptions, describe_start
 from durable_core.run.current import current_run
+from durable_flow._bridge.connection import is_async_connection
 from durable_flow._bridge.store_thread import is_in_event_loop
 from durable_flow.jobs._eager_mode import eager_call
 from durable_flow.jobs._eager_runs import EagerRun
@@ -20,7 +21,6 @@ from durable_flow.jobs._long_step import new_key
 from durable_flow.jobs._signature import Arguments
 from durable_flow.jobs._values import as_stored
 from durable_flow.jobs._workflow import JobWorkflow, merged
-from durable_flow.joining import is_async_connection
 from durable_flow.workflows import Key, Workflow
 
 P = ParamSpec("P")

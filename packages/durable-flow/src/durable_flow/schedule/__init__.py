@@ -3,25 +3,25 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from dataclasses import replace
 from datetime import UTC, datetime
 from functools import cache
-from typing import Protocol, TypeAlias, TypeVar, cast
+from typing import TypeVar
 
-from durable_core import Again, Durable, NotAsked, Run, revive, send
+from durable_core import Again, Durable, Run, send
 from durable_core.backend.drivers import check_not_joined
 from durable_core.events import log
-from durable_core.keys import INPUT, MAX_BYTES, SCHEDULE, check_workflow
-from durable_core.run import TypedWorkflow
-from durable_flow.schedule._cron import normalize
+from durable_core.keys import SCHEDULE, check_workflow
+from durable_flow.schedule._declaring import Named, Target, apply_plan, id_of
 from durable_flow.schedule._listing import Scheduled, schedules
-from durable_flow.schedule._plan import Missed, Overlap, Plan, problem_with, times
+from durable_flow.schedule._plan import Missed, Overlap, Plan
 from durable_flow.schedule._round import Change, Round, State, run_id
 
 __all__ = [
     "Missed",
+    "Named",
     "Overlap",
     "Scheduled",
+    "Target",
     "backfill",
     "pause",
     "resume",
@@ -33,18 +33,6 @@ __all__ = [
 E = TypeVar("E")
 
 
-class Named(Protocol):
-    """A `@workflow` or a job."""
-
-    @property
-    def workflow_name(self) -> str:
-        """What the ids of its workflows begin with."""
-        ...
-
-
-Target: TypeAlias = str | Named
-
-_LONGEST_NAME = MAX_BYTES - len("/2026-10-25T08:00:00+01:00")  # the id of a run has to fit
 _EARLIEST = datetime(1970, 1, 1, tzinfo=UTC)
 
 
@@ -100,41 +88,6 @@ async def schedule(
     await apply_plan(durable, name, Plan(cron, zone, missed, overlap))
 
 
-async def apply_plan(durable: Durable[E], name: Target, plan: Plan) -> None:
-    """Implements `schedule`."""
-    workflow = _id_of(name)
-    check_not_joined(durable, "schedule")
-    now = await durable.scheduler.now()
-    check_plan(name, plan, now)
-    plan = replace(plan, cron=normalize(plan.cron))
-    if not isinstance(name, str):
-        typed = cast("TypedWorkflow[datetime, object]", name)  # a job stands for its workflow
-        typed.check_input(run_id(name.workflow_name, now), now)
-    await durable.arrive(workflow, INPUT, State(plan, next(times(plan, now))))
-    if await revive(durable, workflow):
-        log.warning("%s had failed, and is retried", workflow)
-    try:
-        # also if the input has this plan: another change may be pending
-        await send(durable, workflow, Change(plan=plan))
-    except NotAsked as ended:  # an application has to start all the same
-        if ended.state is None:
-            raise
-        if ended.state == "finished":
-            cause = "was cancelled: delete it to begin again"
-        else:
-            cause = "has failed: revive it"
-        log.warning("%s starts nothing, because it %s", workflow, cause)
-
-
-def check_plan(name: Target, plan: Plan, now: datetime) -> None:
-    """Refuses what `schedule` would refuse, without a store. Raises: `TypeError`, `ValueError`."""
-    workflow = _id_of(name)
-    _check_text(plan.cron, f"the cron expression of {workflow}")
-    _check_text(plan.zone, f"the zone of {workflow}")
-    if (problem := problem_with(plan, now)) is not None:
-        raise ValueError(f"{workflow} is refused: {problem}")
-
-
 async def pause(durable: Durable[E], name: Target, /, *, paused: bool = True) -> None:
     """Pauses a schedule until `resume` is called.
 
@@ -153,7 +106,7 @@ async def pause(durable: Durable[E], name: Target, /, *, paused: bool = True) ->
         await pause(store, report)
         await pause(store, report, paused=False)
     """
-    workflow = _id_of(name)
+    workflow = id_of(name)
     if type(paused) is not bool:
         raise TypeError(f"paused must be True or False for {workflow}, not {type(paused).__name__}")
     await send(durable, workflow, Change(paused=paused))
@@ -195,7 +148,7 @@ async def trigger(durable: Durable[E], name: Target, /) -> str:
     Example:
         workflow = await trigger(store, report)
     """
-    workflow = _id_of(name)
+    workflow = id_of(name)
     check_not_joined(durable, "trigger")
     now = (await durable.scheduler.now()).astimezone(UTC)
     run = run_id(workflow.removeprefix(SCHEDULE), now)
@@ -223,7 +176,7 @@ async def backfill(durable: Durable[E], name: Target, /, since: datetime, until:
     Example:
         await backfill(store, report, since=now - timedelta(days=7), until=now)
     """
-    workflow = _id_of(name)
+    workflow = id_of(name)
     _check_moment(since, f"`since` of the backfill of {workflow}")
     _check_moment(until, f"`until` of the backfill of {workflow}")
     check_not_joined(durable, "backfill")
@@ -241,27 +194,6 @@ def _check_moment(given: object, what: str) -> None:
         raise TypeError(f"{what} must be a datetime, not {type(given).__name__}")
     if given.utcoffset() is None:
         raise ValueError(f"{what} has no time zone: write datetime(..., tzinfo=UTC)")
-
-
-def _id_of(target: Target) -> str:
-    name = cast("str", getattr(target, "workflow_name", target))  # which the next line checks
-    _check_text(name, "the name of a schedule")
-    if name.startswith(SCHEDULE):
-        raise ValueError(
-            f"{name!r} is the id of a schedule: write what it starts, "
-            f"{name.removeprefix(SCHEDULE)!r}"
-        )
-    if (size := len(name.encode())) > _LONGEST_NAME:
-        raise ValueError(
-            f"the name of the schedule {name[:80]!r}... has {size} bytes of UTF-8, and the limit "
-            f"is {_LONGEST_NAME}"
-        )
-    return "".join((SCHEDULE, name))  # with `+`, a subclass of str could make one of its own
-
-
-def _check_text(given: object, what: str) -> None:
-    if not isinstance(given, str):
-        raise TypeError(f"{what} must be a str, not {type(given).__name__}")
 
 
 def turns_of(
