@@ -24,16 +24,19 @@ hold for every method here.
 """
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from contextlib import AbstractAsyncContextManager
+from contextlib import AbstractAsyncContextManager, AbstractContextManager
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
+from functools import cache
 from typing import (
     TYPE_CHECKING,
+    ClassVar,
     Generic,
     Literal,
     Never,
     Protocol,
     TypeAlias,
+    TypeGuard,
     TypeVar,
     dataclass_transform,
     runtime_checkable,
@@ -1492,3 +1495,180 @@ class Withdrawals(Protocol):
             otherwise nobody is woken. LIM-GONE holds for that waiter.
         """
         ...
+
+
+# Hooks: optional protocols of one member each. Ask for them with `offers`.
+
+
+class Joiner(Protocol):
+    """A store that writes in the application's transactions. Optional.
+
+    Without it, `durable_core.joined` raises `Misconfigured`.
+    """
+
+    def joined(self, connection: object, /) -> Client:
+        """Returns a client as in DUR-JOINED, for a connection of a driver that the store knows."""
+        ...
+
+
+class JoinedReader(Protocol):
+    """A joined client that reads in its transaction. Optional.
+
+    Without it, the limit on unread messages and signals does not hold for that client.
+    """
+
+    async def last_records(self, workflow: str, count: int, /) -> Mapping[str, object]:
+        """Returns the last `count` records in order, with those that the transaction has added."""
+        ...
+
+
+class CommitExplainer(Protocol):
+    """A `Guest` that knows why some commits fail. Optional.
+
+    Without it, a transactional step fails with the error of the driver or the ORM.
+    """
+
+    def explain_commit(self, error: BaseException, workflow: str, key: str, /) -> Exception | None:
+        """Returns a clearer error for a step whose commit failed after `apply`, or `None`."""
+        ...
+
+
+class Watcher(Protocol):
+    """The methods with which a caller waits for a result. Every `Durable` has them."""
+
+    async def result(self, workflow: str, /) -> Finished[object] | Failed | None:
+        """Returns how the workflow ended, or `None`."""
+        ...
+
+    async def watch(self, workflow: str, wait: timedelta, /) -> None:
+        """Returns when the result may have changed, or after `wait`."""
+        ...
+
+
+class Watchable(Protocol):
+    """A store that saves reads for a caller who waits for a result. Optional.
+
+    Without it, the caller uses the store's own `result` and `watch`, and each of them has to read.
+    Only a method of the store's class counts, so a wrapper still gets the calls of `result`.
+    """
+
+    def watching(self, workflow: str, /) -> AbstractContextManager[Watcher]:
+        """Returns a block that yields a watcher for one caller.
+
+        Its `watch` knows what its last `result` has seen, and `result` may return any outcome that
+        the workflow had at some moment inside the block.
+        """
+        ...
+
+
+class ExistenceCheck(Protocol):
+    """A store that says cheaply whether a workflow exists. Optional.
+
+    The reader of a stream asks regularly, to notice a deletion. Without this it reads a row of the
+    `Catalog`, or else the whole history.
+    """
+
+    async def is_listed(self, workflow: str, /) -> bool:
+        """Returns whether the catalog has the workflow."""
+        ...
+
+
+class Pipelined(Protocol):
+    """A store that is faster with several calls of one worker in flight. Optional.
+
+    Turns that are taken together record and finish together, so the worker and the store wait for
+    each other. Without this, a busy worker asks for all its turns in one `begin`.
+
+    Attributes:
+        pipeline_depth: Into how many groups a worker divides its turns, at least one. Only an
+            attribute of the store's class counts.
+    """
+
+    pipeline_depth: ClassVar[int]
+
+
+class OwnClock(Protocol):
+    """A store whose clock need not keep pace with the system's, as in a test. Optional.
+
+    Without it, workers and waiting callers measure durations with `time.monotonic`.
+    """
+
+    @property
+    def monotonic(self) -> Callable[[], float]:
+        """Returns seconds that advance with the store's clock, and never go back."""
+        ...
+
+
+class StandIn(Protocol):
+    """A store that takes the place of a real one in tests. Optional.
+
+    Without it, a transactional step needs a `Host`.
+    """
+
+    @property
+    def is_test_double(self) -> bool:
+        """Whether the store is in the memory of one process.
+
+        A transactional step then runs without a `Host`, also inside a test's own transaction, and
+        its record is not part of its commit. A worker refuses to run several processes on it.
+        """
+        ...
+
+
+class NamedQueue(Protocol):
+    """A scheduler that says which queue it serves. Optional.
+
+    Without it, the CLI and the console cannot tell which of the `Queues` is the store's own.
+    """
+
+    @property
+    def queue(self) -> str:
+        """The name of the queue that the scheduler was opened for."""
+        ...
+
+
+class HidingCodec(Protocol):
+    """A codec that says whether it hides values, as by encrypting them. Optional.
+
+    Without it, the engine encodes a sample text and searches for it in the output.
+    """
+
+    @property
+    def hides_values(self) -> bool:
+        """Whether reasons and tracebacks go through the codec too, and stay out of the log."""
+        ...
+
+
+_NOT_FORWARDED = (Watchable, Pipelined)
+
+
+def offers(store: object, protocol: Callable[..., T], /) -> TypeGuard[T]:
+    """Returns whether a store, a part of one or a codec has the members of a protocol.
+
+    Unlike `isinstance`, it also finds what a wrapper forwards with `__getattr__`, unless the
+    protocol says that only the class counts. A member that is `None` counts as absent.
+
+    Args:
+        store: The object to ask.
+        protocol: A protocol of this module.
+
+    Example:
+        ```python
+        if offers(store, ExistenceCheck):
+            print(await store.is_listed("order/42"))
+        ```
+    """
+    holder = type(store) if protocol in _NOT_FORWARDED else store
+    for name in _members_of(protocol):  # noqa: SIM110 - `all` costs a frame for each name
+        if getattr(holder, name, None) is None:
+            return False
+    return True
+
+
+@cache
+def _members_of(protocol: type) -> frozenset[str]:
+    declaring = [base for base in protocol.__mro__ if Protocol in base.__bases__]
+    if protocol not in declaring:
+        raise TypeError(f"offers() needs a protocol, not {protocol!r}")
+    names = [name for base in declaring for name in (*vars(base), *base.__annotations__)]
+    return frozenset(name for name in names if not name.startswith("_"))

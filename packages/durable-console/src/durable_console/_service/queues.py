@@ -9,7 +9,7 @@ from datetime import datetime
 from durable_console._service import queries
 from durable_console._service.search import UNFINISHED, WorkflowFilter
 from durable_core import Store, keys
-from durable_core.contract import Queues, State
+from durable_core.contract import NamedQueue, Queues, State, offers
 
 _MOST_RUNNING = 1_000  # workflows that are read to find the queues of busy workers
 
@@ -40,7 +40,8 @@ class QueueReport:
 
 def own_queue(store: Store) -> str:
     """Returns the queue that a store was opened for, or "" if its scheduler does not say."""
-    return str(getattr(store.scheduler, "queue", ""))
+    scheduler = store.scheduler
+    return str(scheduler.queue) if offers(scheduler, NamedQueue) else ""
 
 
 async def reports(store: Store) -> list[QueueReport]:

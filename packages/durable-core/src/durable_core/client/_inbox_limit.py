@@ -5,7 +5,7 @@ other. Without a limit the store is not asked.
 """
 
 from collections.abc import Mapping
-from typing import Protocol, cast, runtime_checkable
+from typing import cast
 
 from durable_core import keys
 from durable_core._operations.size_limits import (
@@ -16,20 +16,11 @@ from durable_core._operations.size_limits import (
 )
 from durable_core.backend import sizes
 from durable_core.backend._excerpts import excerpts_of
-from durable_core.contract import Catalog, Durable, Excerpts
+from durable_core.contract import Catalog, Durable, Excerpts, JoinedReader, offers
 from durable_core.history.signals import signals_in, texts_of
 
 _ALL = 2**31 - 1  # records
 _FEW = 32  # records among which the last read of a workflow that keeps up usually is
-
-
-@runtime_checkable
-class _ReadsInTransaction(Protocol):
-    """A joined client that can read, and then sees what its own transaction has sent."""
-
-    async def last_records(self, workflow: str, count: int, /) -> Mapping[str, object]:
-        """Returns the last `count` records, in order."""
-        ...
 
 
 async def check_room_for_message(client: object, workflow: str) -> None:
@@ -83,7 +74,7 @@ def _check(workflow: str, key: str, unread: int, kind: str, limit: int) -> None:
 
 async def _last_records(client: object, workflow: str, count: int) -> Mapping[str, object]:
     """Returns at least the last `count` records, or none if the client cannot read."""
-    if isinstance(client, _ReadsInTransaction):
+    if offers(client, JoinedReader):
         return await client.last_records(workflow, count)
     if not hasattr(client, "checkpointer"):
         return {}

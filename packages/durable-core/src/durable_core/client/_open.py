@@ -7,7 +7,7 @@ from typing import Protocol, cast
 from durable_core._operations.size_limits import with_limits
 from durable_core.backend import urls
 from durable_core.backend.sizes import SizeLimits
-from durable_core.contract import Catalog, Client, Durable, E
+from durable_core.contract import Catalog, Client, Durable, E, Joiner, offers
 from durable_core.errors import Misconfigured
 
 ENTRY_POINTS = urls.ENTRY_POINTS
@@ -89,11 +89,9 @@ def joined(durable: Durable[E], connection: object, /) -> Client:
             await start(joined(store, connection), "order/42")
         ```
     """
-    # it takes a connection of the store's own type
-    join: Callable[[object], Client] | None = getattr(durable, "joined", None)
-    if join is None:
+    if not offers(durable, Joiner):
         name = type(durable).__name__
         raise Misconfigured(
             f"{name} cannot write in a transaction of yours: start the workflow after your commit"
         )
-    return join(connection)
+    return durable.joined(connection)

@@ -20,8 +20,20 @@ from durable_core._values.subclasses import as_name
 from durable_core.backend._excerpts import load_at_least
 from durable_core.backend.deprecation import current_store
 from durable_core.client._manage import find_failed_elsewhere, is_bound_to_queue, status
-from durable_core.client._watching import Watcher, existence_check, watching
-from durable_core.contract import Catalog, Durable, E, Failed, Finished, Published, T
+from durable_core.contract import (
+    Catalog,
+    Durable,
+    E,
+    ExistenceCheck,
+    Failed,
+    Finished,
+    OwnClock,
+    Published,
+    T,
+    Watchable,
+    Watcher,
+    offers,
+)
 from durable_core.history import read_outcome
 from durable_core.history.sealing import Sealer
 from durable_core.parsing import Parser, check_parser, parsed
@@ -84,8 +96,11 @@ async def result(
     workflow = as_name(workflow)
     keys.check_workflow(workflow)
     check_parser(parse)
-    with watching(durable, workflow, keys.check_wait(wait)) as watcher:
-        return await _wait_for_result(durable, watcher, workflow, parse, wait)
+    store = durable  # which the next line narrows
+    if keys.check_wait(wait) and offers(store, Watchable):
+        with store.watching(workflow) as watcher:
+            return await _wait_for_result(durable, watcher, workflow, parse, wait)
+    return await _wait_for_result(durable, durable, workflow, parse, wait)
 
 
 async def _wait_for_result(
@@ -144,8 +159,7 @@ async def _interpret_outcome(
 
 def monotonic_of(store: object) -> Callable[[], float]:
     """Returns the store's monotonic clock, which a test can move, or else the system's."""
-    clock: Callable[[], float] = getattr(store, "monotonic", time.monotonic)
-    return clock
+    return store.monotonic if offers(store, OwnClock) else time.monotonic
 
 
 async def told(
@@ -216,8 +230,8 @@ async def _wait_for_any(tasks: Iterable[asyncio.Task[object]]) -> bool:
 
 
 async def _exists(durable: Durable[E], workflow: str) -> bool:
-    if (exists := existence_check(durable)) is not None:
-        return await exists(workflow)
+    if offers(durable, ExistenceCheck):
+        return await durable.is_listed(workflow)
     if isinstance(durable, Catalog):
         return await status(durable, workflow) is not None
     return bool(await durable.checkpointer.load(workflow))

@@ -15,7 +15,7 @@ from functools import cached_property, wraps
 from typing import TypeVar, cast
 
 from durable_core.codec import Coding, JsonCodec, coding_of
-from durable_core.contract import Failed, Failure, Finished, Listed, Wait
+from durable_core.contract import Failed, Failure, Finished, HidingCodec, Listed, Wait, offers
 
 __all__ = ["CODEC_NOTE", "Sealer", "is_sealed", "label_of", "reveals"]
 
@@ -44,8 +44,8 @@ class Sealer:
         `result` and a parent get the whole reason, and one that was stored in the clear stays
         readable.
 
-    A codec hides values if a text cannot be found in its own encoding. A codec's attribute
-    `hides_values` overrides that.
+    A codec hides values if a text cannot be found in its own encoding. A
+    `contract.HidingCodec` overrides that.
     """
 
     def __init__(self, coding: Coding[object] | None) -> None:
@@ -69,7 +69,8 @@ class Sealer:
         """Whether texts are sealed. While the codec fails, it is assumed to hide them."""
         if self._coding is None:
             return False
-        declared: object = getattr(self._coding.codec, "hides_values", None)
+        codec = self._coding.codec
+        declared: object = codec.hides_values if offers(codec, HidingCodec) else None
         if isinstance(declared, bool):
             return declared
         try:

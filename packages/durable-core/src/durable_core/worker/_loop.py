@@ -30,7 +30,7 @@ from typing import Generic
 from durable_core._engine.failure_report import reason_of
 from durable_core._engine.functions.threads import executor, slots
 from durable_core._log import enable_loggers
-from durable_core.contract import E, Turn
+from durable_core.contract import E, Pipelined, Turn, offers
 from durable_core.errors import Misconfigured, SchemaMismatch
 from durable_core.events import log
 from durable_core.worker._cache import Cache
@@ -297,13 +297,9 @@ class Loop(Generic[E]):
 
 
 def _portion_of(settings: WorkerSettings[E]) -> int:
-    """Returns how many turns a busy worker asks for in one call.
-
-    Turns that are taken together record and finish together, so the worker and the store wait for
-    each other. A store may name a `pipeline_depth`: so many groups of turns keep both at work.
-    """
-    # Of the class: a wrapper may answer every unknown name with a function.
-    depth: int = getattr(type(settings.durable), "pipeline_depth", 1)
+    """Returns how many turns a busy worker asks for in one call."""
+    store = settings.durable
+    depth = type(store).pipeline_depth if offers(store, Pipelined) else 1
     return max(math.ceil(settings.limit / depth), _LEAST_PORTION)
 
 

@@ -7,16 +7,15 @@ from datetime import datetime, timedelta
 from typing import Protocol, Self
 
 from durable_core import keys
-from durable_core.contract import Client, Entry, Failed, Finished, Recorded, Reviver
+from durable_core.contract import Client, Entry, Failed, Finished, JoinedReader, Recorded, Reviver
 
 _ALL = 2**31 - 1  # records
 
 
-class SqlJoinedClient(Client, Reviver, Protocol):
+class SqlJoinedClient(Client, JoinedReader, Reviver, Protocol):
     """A joined client of the Postgres or the SQLite store."""
 
     def roundtrip(self, value: object, /) -> object: ...
-    async def last_records(self, workflow: str, count: int, /) -> Mapping[str, object]: ...
 
 
 class JoinedStore:

@@ -26,6 +26,7 @@ from typing import Literal, Never, cast
 
 import durable_core
 from durable_core import Durable, Worker
+from durable_core.contract import StandIn, offers
 from durable_core.errors import DurableError, Misconfigured
 from durable_core.events import Event, Observer, PassEnded, log
 from durable_core.execution import BUDGET
@@ -333,7 +334,7 @@ def _run_here(settings: _Settings, store_options: dict[str, object], child: Chil
 def _create_worker(
     store: Durable[Never], settings: _Settings, child: Child | None
 ) -> Worker[Never]:
-    if child and child.count > 1 and getattr(store, "is_test_double", False):
+    if child and child.count > 1 and offers(store, StandIn) and store.is_test_double:
         raise Misconfigured(
             "processes cannot share an in-memory store: omit --processes, or use SQLite, Postgres "
             "or Redis"

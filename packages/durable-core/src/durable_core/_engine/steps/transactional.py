@@ -21,7 +21,17 @@ from durable_core._engine.records.results import record_result
 from durable_core._log import log
 from durable_core.backend._callers import DjangoConnection
 from durable_core.backend.drivers import is_of_orm, package_of
-from durable_core.contract import E_contra, Guest, Host, Pass, Recorded, SingleWriter
+from durable_core.contract import (
+    CommitExplainer,
+    E_contra,
+    Guest,
+    Host,
+    Pass,
+    Recorded,
+    SingleWriter,
+    StandIn,
+    offers,
+)
 from durable_core.errors import Fenced, Misconfigured, TooLarge
 
 _TURN = "_durable_turn"  # an attribute of the effect
@@ -200,7 +210,7 @@ def as_transaction(
 
 
 def _is_test_double(durable: object) -> bool:
-    return bool(getattr(durable, "is_test_double", False))
+    return offers(durable, StandIn) and bool(durable.is_test_double)
 
 
 class _Attempt(Generic[E_contra]):
@@ -293,11 +303,11 @@ class _Attempt(Generic[E_contra]):
         return dry_run.value
 
     def _explain_commit(self, error: BaseException) -> None:
-        """Raises the store's own error for a failed commit, if its guest has `explain_commit`."""
-        explain = getattr(self._guest, "explain_commit", None)
-        if explain is None or self._recorded is None:
+        """Raises the store's own error for a failed commit, if its guest has one."""
+        if self._recorded is None or not offers(self._guest, CommitExplainer):
             return
-        if (clearer := explain(error, self._records.claim.holder.workflow, self._key)) is not None:
+        workflow = self._records.claim.holder.workflow
+        if (clearer := self._guest.explain_commit(error, workflow, self._key)) is not None:
             raise clearer from error
 
     async def _has_landed(self) -> bool:
