@@ -122,6 +122,16 @@ async def joined_to(application, store, calls):
     await asyncio.to_thread(in_thread)
 
 
+async def test_the_checkpointer_declares_the_coding_that_has_the_limits(durable):
+    set_limits(durable, SMALL)
+    assert durable.checkpointer.coding.limits is SMALL
+
+
+async def test_a_joined_client_declares_the_coding_of_its_store(durable, application):
+    client = (await durable.guest()).joined(application.connection)
+    assert client.coding is durable.checkpointer.coding
+
+
 async def test_each_joined_call_is_refused_and_writes_nothing(durable, application):
     await ended(durable, waits)
     set_limits(durable, SMALL)

@@ -210,16 +210,16 @@ class FolderCheckpointer:
 
     def __init__(self, path: Path, codec: CheckpointCodec[str] | None = None) -> None:
         self._folder = Folder(path)
-        self._coding = Coding(codec, str)
+        self.coding = Coding(codec, str)
 
     def roundtrip(self, value: object, /) -> object:
-        return self._coding.roundtrip(value)
+        return self.coding.roundtrip(value)
 
     def _encoded(self, workflow: str, key: str, value: object) -> str:
         """Encode a value; a refusal comes before anything is done, also of what could not be
         decoded again.
         """
-        return self._coding.encode(workflow, key, value)[0]
+        return self.coding.encode(workflow, key, value)[0]
 
     async def load(self, workflow: str, /, *, skip: int = 0) -> dict[str, object]:
         check_workflow(workflow)
@@ -227,7 +227,7 @@ class FolderCheckpointer:
         with self._folder.workflow(workflow) as (kept, _):
             records = dict(list(kept.records.items())[skip:])
         return {
-            key: self._coding.decode(workflow, key, record.encoded)
+            key: self.coding.decode(workflow, key, record.encoded)
             for key, record in records.items()
         }
 
@@ -250,7 +250,7 @@ class FolderCheckpointer:
                 kept.worker,
             )
             stored = kept.records.setdefault(key, record).encoded
-        return Recorded(self._coding.decode(holder.workflow, key, stored), stored == encoded)
+        return Recorded(self.coding.decode(holder.workflow, key, stored), stored == encoded)
 
     async def transact(self, holder: Pass, key: str, effect: Never, /) -> object:
         raise Misconfigured(
@@ -262,7 +262,7 @@ class FolderCheckpointer:
         encoded = self._encoded(workflow, key, value)
         with self._folder.workflow(workflow) as (kept, now):
             stored = kept.records.setdefault(key, Record(encoded, now)).encoded
-        return Recorded(self._coding.decode(workflow, key, stored), stored == encoded)
+        return Recorded(self.coding.decode(workflow, key, stored), stored == encoded)
 
     async def append(
         self, workflow: str, value: object, /, *, once: str | None = None
@@ -277,7 +277,7 @@ class FolderCheckpointer:
                 if once is not None and record.once == once
             ]
             if once in kept.sent:
-                return Entry(kept.sent[once], self._coding.decode(workflow, INBOX, encoded))
+                return Entry(kept.sent[once], self.coding.decode(workflow, INBOX, encoded))
             if sent:
                 key = sent[0]
             else:
@@ -291,7 +291,7 @@ class FolderCheckpointer:
                 )
                 kept.records[key] = Record(encoded, now, once)
             stored = kept.records[key].encoded
-        return Entry(key, self._coding.decode(workflow, key, stored))
+        return Entry(key, self.coding.decode(workflow, key, stored))
 
     async def claim(
         self, workflow: str, budget: timedelta, alive: timedelta, /, *, worker: str = ""
@@ -366,7 +366,7 @@ class FolderCheckpointer:
         return {key: self._written(workflow, key, record) for key, record in records.items()}
 
     def _written(self, workflow: str, key: str, record: Record) -> Written:
-        value = self._coding.decode(workflow, key, record.encoded)
+        value = self.coding.decode(workflow, key, record.encoded)
         took = None if record.took is None else timedelta(seconds=record.took)
         return Written(value, moment(record.at), took, record.token, record.worker)
 

@@ -12,7 +12,7 @@ import durable_core
 from durable_conformance.testing import MemoryDurable
 from durable_core import Again, SizeLimits, Worker, contract
 from durable_core.client import monotonic_of
-from durable_core.codec import JsonCodec
+from durable_core.codec import Coding, JsonCodec, coding_of
 from durable_core.contract import Catalog, Durable, Finished, Joiner, Pipelined, Watchable, offers
 from durable_core.errors import Misconfigured, TooLarge
 from durable_core.execution.transactional import TransactionalStep
@@ -115,6 +115,41 @@ async def test_the_limit_on_messages_holds_for_a_joined_client_behind_a_wrapper(
     await durable_core.send(client, "w", "first")
     with pytest.raises(TooLarge):
         await durable_core.send(client, "w", "second")
+
+
+class OnlyCoded:
+    def __init__(self):
+        self.coding = Coding(None, str)
+
+    def roundtrip(self, value):
+        return self.coding.encode(None, None, value)[1]
+
+
+def test_a_declared_coding_is_found_also_behind_a_wrapper():
+    checkpointer = OnlyCoded()
+    for store in (checkpointer, Forwarding(checkpointer), having(checkpointer=checkpointer)):
+        assert coding_of(store) is checkpointer.coding
+
+
+def test_a_wrapper_that_encodes_differently_does_not_have_the_coding_of_its_store():
+    class Wrapper(Forwarding):
+        def roundtrip(self, value):
+            return self._inner.roundtrip(repr(value))
+
+    assert coding_of(Wrapper(OnlyCoded())) is None
+
+
+@pytest.mark.parametrize("others", [{}, {"coding": "utf-8"}])
+def test_the_coding_of_a_released_store_is_found_through_its_roundtrip(others):
+    coding = Coding(None, str)
+    checkpointer = having(roundtrip=lambda _self, value: coding.roundtrip(value), **others)
+    assert coding_of(checkpointer) is coding
+    assert coding_of(Forwarding(checkpointer)) is coding
+
+
+def test_a_store_without_a_coding_shows_none():
+    assert coding_of(having(roundtrip=lambda _self, value: value)) is None
+    assert coding_of(object()) is None
 
 
 def public(names):

@@ -16,7 +16,7 @@ from durable_core._values.subclasses import as_name as as_name  # for the other 
 from durable_core._values.verification import verify
 from durable_core.backend import sizes
 from durable_core.backend.deprecation import former_names
-from durable_core.contract import CheckpointCodec, Checkpointer, Encoded, Recorded
+from durable_core.contract import CheckpointCodec, Encoded, Recorded
 from durable_core.errors import NotEncodable, NotParsed, TooLarge, describe_key, shortened
 
 __all__ = [
@@ -194,11 +194,8 @@ class Coding(Generic[Encoded]):
         """Returns a value as it would come back from the store.
 
         Raises: `NotEncodable`, without workflow and key.
-
-        For the class `Coding` it returns this object: that is how the engine finds the codec of any
-        store, see `coding_of`.
         """
-        if value is Coding:
+        if value is Coding:  # for stores without `coding`: see `_compat.stores.ask_roundtrip`
             return self
         return self.encode(None, None, value)[1]
 
@@ -245,13 +242,22 @@ class Coding(Generic[Encoded]):
 
 
 def coding_of(store: object) -> Coding[object] | None:
-    """Returns the `Coding` of a store or a checkpointer, or `None` if it shows none."""
+    """Returns the `Coding` of a store, a checkpointer or a joined client: see `contract.Coded`.
+
+    It is `None` if they show none.
+    """
+    checkpointer = store
     try:
-        # or the next line raises
-        checkpointer = cast("Checkpointer", getattr(store, "checkpointer", store))
-        coding = checkpointer.roundtrip(Coding)
+        checkpointer = getattr(store, "checkpointer", store)
+        # Not `offers`: a wrapper with its own `roundtrip` must not pass on its store's `coding`.
+        owner = getattr(getattr(checkpointer, "roundtrip", None), "__self__", checkpointer)
+        coding: object = object.__getattribute__(owner, "coding")
     except Exception:
-        return None
+        coding = None
+    if not isinstance(coding, Coding):
+        from durable_core._compat.stores import ask_roundtrip
+
+        coding = ask_roundtrip(checkpointer, Coding)
     return cast("Coding[object]", coding) if isinstance(coding, Coding) else None
 
 

@@ -1627,6 +1627,25 @@ class NamedQueue(Protocol):
         ...
 
 
+class Coded(Protocol):
+    """A checkpointer or a joined client that encodes with `durable_core.codec.Coding`. Optional.
+
+    Through it the engine sets size limits, and encodes reasons and tracebacks with an encrypting
+    codec. Without it the engine still finds a `Coding` to which `roundtrip` passes its argument
+    unchanged. If there is none, `set_limits` refuses the store, and those texts are stored in the
+    clear.
+    """
+
+    @property
+    def coding(self) -> object:
+        """The `Coding` that encodes every value. This module cannot import its class.
+
+        It counts only on the object whose method `roundtrip` is: a wrapper with a `roundtrip` of
+        its own may encode differently.
+        """
+        ...
+
+
 class HidingCodec(Protocol):
     """A codec that says whether it hides values, as by encrypting them. Optional.
 

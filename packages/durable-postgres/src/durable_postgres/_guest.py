@@ -9,6 +9,7 @@ from contextlib import suppress
 from datetime import timedelta
 from weakref import WeakSet
 
+from durable_core.codec import Coding
 from durable_core.contract import Client, Guest, Pass, Recorded, Starter
 from durable_core.errors import DurableError, Fenced, Misconfigured
 from durable_core.keys import check_key, check_workflow
@@ -316,6 +317,11 @@ class JoinedClient(PostgresClient):
         self._connection = connection
         self._guest = guest
         self._locked: set[object] = set()
+
+    @property
+    def coding(self) -> Coding[str]:
+        """Implements `Coded.coding`."""
+        return self._checkpointer.coding
 
     def roundtrip(self, value: object, /) -> object:
         """Returns a value as it would come back from the store."""

@@ -74,15 +74,17 @@ class RedisCoding:
     def __init__(self, codec: RedisCodec | None) -> None:
         # What is decoded was encoded by the same codec, or by another that the
         # application replaced: then decoding refuses it.
-        self._coding = Coding(cast("CheckpointCodec[str | bytes] | None", codec), str, bytes)
-        self.is_json: bool = self._coding.is_json
+        self.unmarked: Coding[str | bytes] = Coding(
+            cast("CheckpointCodec[str | bytes] | None", codec), str, bytes
+        )
+        self.is_json: bool = self.unmarked.is_json
 
     def encode(self, workflow: str, key: str, value: object) -> Encoded:
         """Returns what is to be stored, after checking that it can be read back.
 
         Raises: `NotEncodable`.
         """
-        encoded, decoded = self._coding.encode(workflow, key, value)
+        encoded, decoded = self.unmarked.encode(workflow, key, value)
         marked = _BYTES + encoded if isinstance(encoded, bytes) else _TEXT + encoded.encode()
         if len(marked) > ALWAYS_TAKEN:
             marked = LargeValue.of(marked, workflow, key)
@@ -98,12 +100,12 @@ class RedisCoding:
             return Torn(marked[1:].decode(errors="replace"))
         if marked[:1] == _TEXT:
             try:
-                return self._coding.decode(workflow, key, marked[1:].decode())
+                return self.unmarked.decode(workflow, key, marked[1:].decode())
             except UnicodeDecodeError as refused:
                 raise NotParsed(
                     workflow, key, shortened(marked[1:]), f"it is not UTF-8: {refused}"
                 ) from refused
-        return self._coding.decode(workflow, key, marked[1:])
+        return self.unmarked.decode(workflow, key, marked[1:])
 
     def whole(self, workflow: str, key: str, marked: bytes) -> object:
         """Returns a value. Raises: `EffectTorn` where it is torn, `NotParsed`."""
@@ -114,11 +116,11 @@ class RedisCoding:
 
     def roundtrip(self, value: object) -> object:
         """Returns a value as it would come back from the store. Raises: `NotEncodable`."""
-        return self._coding.roundtrip(value)
+        return self.unmarked.roundtrip(value)
 
     def spellings(self, texts: Sequence[str]) -> list[str]:
         """Returns what to search encodings for, to find these strings."""
-        return self._coding.spellings(texts)
+        return self.unmarked.spellings(texts)
 
     def recorded(self, workflow: str, key: str, mine: Encoded, reply: Reply) -> Recorded:
         """Returns the reply of a write: 1, or what was there instead.
@@ -142,7 +144,7 @@ class RedisCoding:
             with suppress(UnicodeDecodeError):  # the loop below reports which record it is
                 split = b"\0".join(records).decode().split("\0")
                 if len(split) == 3 * len(records) and {about[0] for about in split[1::3]} == {" "}:
-                    return self._coding.decode_all(
+                    return self.unmarked.decode_all(
                         workflow, dict(zip(split[::3], split[2::3], strict=True))
                     )
         found = dict[str, object]()

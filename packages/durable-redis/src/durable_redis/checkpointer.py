@@ -9,6 +9,7 @@ from datetime import timedelta
 
 from redis.exceptions import ResponseError
 
+from durable_core.codec import Coding
 from durable_core.contract import (
     Checkpointer,
     Description,
@@ -132,6 +133,11 @@ class RedisCheckpointer:
         if workflow is None and self._layout.partitions > 1:
             workflow = name
         return self._layout.hash_key(name, workflow)
+
+    @property
+    def coding(self) -> Coding[str | bytes]:
+        """Implements `Coded.coding`."""
+        return self._coding.unmarked
 
     def roundtrip(self, value: object, /) -> object:
         """Returns `decode(encode(value))`. Raises: `NotEncodable`."""

@@ -190,6 +190,11 @@ class JoinedClient(ClientHalf):
     def __repr__(self) -> str:
         return f"JoinedClient({self._guest.path!r}, queue={self._queue!r})"
 
+    @property
+    def coding(self) -> SqliteCoding:
+        """Implements `Coded.coding`."""
+        return self._coding
+
     def roundtrip(self, value: object, /) -> object:
         """Returns a value as it would come back from the store."""
         return self._coding.roundtrip(value)

@@ -81,6 +81,11 @@ class MemoryCheckpointer:
         """Seconds that pass as this store's clock does."""
         return self.memory.clock.monotonic
 
+    @property
+    def coding(self) -> Coding[object]:
+        """Implements `Coded.coding`."""
+        return self._coding
+
     def roundtrip(self, value: object, /) -> object:
         """Returns `decode(encode(value))`. Raises: `NotEncodable`."""
         return self._coding.roundtrip(value)

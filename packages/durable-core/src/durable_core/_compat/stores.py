@@ -1,7 +1,7 @@
 """Stores that were written to the first release's contract, behind the current one.
 
 Each adapter forwards what has not changed. It drops what is only shown to operators, and refuses
-what such a store cannot do.
+what such a store cannot do. `ask_roundtrip` also serves the stores of release 0.2.
 """
 
 import inspect
@@ -42,6 +42,18 @@ class Timed(Protocol):
     def monotonic(self) -> Callable[[], float]:
         """Seconds that pass as the store's clock does."""
         ...
+
+
+def ask_roundtrip(checkpointer: object, coding_class: type) -> object:
+    """Returns the `Coding` of a checkpointer that has no `coding`, or else something arbitrary.
+
+    Given its own class, `Coding.roundtrip` returns its instance, and such a checkpointer passes the
+    call on. The class is an argument because its module imports this one.
+    """
+    try:
+        return cast("Checkpointer", checkpointer).roundtrip(coding_class)  # or this raises
+    except Exception:
+        return None
 
 
 def adapter_for(store: object) -> "Adapter | None":

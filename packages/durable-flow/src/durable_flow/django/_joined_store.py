@@ -7,6 +7,7 @@ from datetime import datetime, timedelta
 from typing import Protocol, Self
 
 from durable_core import keys
+from durable_core.codec import Coding, coding_of
 from durable_core.contract import Client, Entry, Failed, Finished, JoinedReader, Recorded, Reviver
 
 _ALL = 2**31 - 1  # records
@@ -39,7 +40,7 @@ class JoinedStore:
 
     @property
     def checkpointer(self) -> Self:
-        """Has `load` and `roundtrip`."""
+        """Has `load`, `roundtrip` and `coding`."""
         return self
 
     @property
@@ -54,6 +55,11 @@ class JoinedStore:
     async def result(self, workflow: str, /) -> Finished[object] | Failed | None:
         """Implements `Durable.result`."""
         return self._result(workflow)
+
+    @property
+    def coding(self) -> Coding[object] | None:
+        """Implements `Coded.coding`."""
+        return coding_of(self._client)
 
     def roundtrip(self, value: object, /) -> object:
         """Implements `Checkpointer.roundtrip`."""
