@@ -29,6 +29,8 @@ def _(_real, _executor):
     return nullcontext()
 
 
-@breaks("RUN-BODY", "durable_core._engine.functions:check_body", "no signature is refused")
+@breaks(
+    "RUN-BODY", "durable_core._engine.functions:check_workflow_function", "no signature is refused"
+)
 def _(_real, _body):
     return None

@@ -30,7 +30,7 @@ from durable_core.events import (
 )
 from durable_core.worker import Retry, Worker
 from durable_core.worker._outage import Outage
-from durable_core.worker._routing import body_of_schedules
+from durable_core.worker._routing import function_of_schedules
 
 ZERO = timedelta(0)
 SECOND = timedelta(seconds=1)
@@ -444,13 +444,13 @@ async def test_work_unknown_schedules_have_the_body_that_a_distribution_brings(
         "    return turn\n"
     )
     monkeypatch.setattr(sys, "path", [str(tmp_path), *sys.path])
-    body_of_schedules.cache_clear()
+    function_of_schedules.cache_clear()
     durable = MemoryDurable(clock=ManualClock())
     for name in "ab":
         await start(durable, f"schedule:{name}")
     await start(durable, "job/1")
     await Worker(durable).settle({"job": quick})
-    body_of_schedules.cache_clear()
+    function_of_schedules.cache_clear()
     assert isinstance(await result(durable, "job/1"), Finished)
     assert await result(durable, "schedule:b") == (None if says else Finished([True, False]))
     said = [

@@ -61,8 +61,8 @@ async def _was_migrated(checkpointer: Checkpointer[object], workflow: str) -> bo
 
 
 def has_former_outcome(checkpointer: object, records: Mapping[str, object]) -> bool:
-    """Returns whether an outcome that looks like a cancellation is what a body returned in format
-    1, which had none.
+    """Returns whether an outcome that looks like a cancellation is what a workflow returned in
+    format 1, which had none.
     """
     if keys.FORMAT in records:
         return keys.OUTCOME in takewhile(keys.FORMAT.__ne__, records)

@@ -86,7 +86,7 @@ def trace_of(error: BaseException) -> str:
 
 
 def step_of(error: BaseException) -> str | None:
-    """Returns the key of the step, or of another call, that an exception of the body came from."""
+    """Returns the key of the step, or other call, that an exception of the workflow came from."""
     key: object = getattr(next(leaves(error)), "durable_step", None)
     return key if isinstance(key, str) else None
 
@@ -126,7 +126,7 @@ def _is_library_frame(frame: FrameType) -> bool:
 def is_marked_final(error: BaseException) -> bool:
     """Returns whether a library marked the exception, or all in a group, as not worth a retry.
 
-    It keeps its type for the body.
+    It keeps its type for the workflow.
     """
     return all(getattr(leaf, "durable_final", False) is True for leaf in leaves(error))
 
@@ -225,7 +225,7 @@ def log_failure(
 
 
 def log_unasked(workflow: str, names: tuple[str, ...]) -> None:
-    """Logs, once for each function, which saved results a body that has ended did not ask for.
+    """Logs, once for each function, which saved results it did not ask for before it ended.
 
     Clauses: [RUN-WORK-LOG]
     """
@@ -240,7 +240,7 @@ def log_unasked(workflow: str, names: tuple[str, ...]) -> None:
 
 
 def log_hidden(workflow: str, keys: tuple[str, ...]) -> None:
-    """Logs, once for each function, that a body returned after it had hidden a suspension.
+    """Logs, once for each function, that it returned after it had hidden a suspension.
 
     Clauses: [RUN-RESUME-SWALLOWED]
     """

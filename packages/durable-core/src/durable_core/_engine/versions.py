@@ -40,7 +40,7 @@ class Patches(Generic[E_contra]):
 
     async def _decide(self, call: Call, record: str) -> Recorded:
         replay = self._replay
-        # a cancelled body has to get as far as before, to undo what it did there
+        # a cancelled workflow has to get as far as before, to undo what it did there
         if not replay.cancellation.is_noticed:
             await replay.before_write(call)
         replay.calls.raise_if_over()

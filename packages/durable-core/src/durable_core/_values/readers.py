@@ -104,7 +104,7 @@ def form_of(parse: object) -> Form:
         )
     if iscoroutinefunction(parse):
         raise Misconfigured(f"{parse!r} is async, and a parser is a plain function")
-    # Not cached: a body may make a new one on each pass.
+    # Not cached: a workflow may make a new one on each pass.
     return Form(parse if isinstance(parse, OrNone) else partial(_read_with_function, parse))
 
 

@@ -185,11 +185,11 @@ async def resume(
 
 
 async def _execute_and_withdraw(
-    active: ActivePass[E], body: Callable[[Run[E]], Awaitable[T]]
+    active: ActivePass[E], function: Callable[[Run[E]], Awaitable[T]]
 ) -> PassResult[T]:
     """Executes a pass, and leaves the wait lists in which no step waits. [RUN-STEP-WITHDRAW]"""
     try:
-        result = await execute_pass(active, body)
+        result = await execute_pass(active, function)
     except (Exception, Cancelled):
         await active.steps.limits.withdraw()
         raise

@@ -37,7 +37,7 @@ from durable_core.keys import check_duration, check_limit, check_wait
 from durable_core.run.caching import WorkflowCache
 from durable_core.worker._loop import Loop, Stage
 from durable_core.worker._routing import Postponement, Router, Unrouted, by_name
-from durable_core.worker._settings import Bodies
+from durable_core.worker._settings import WorkflowFunctions
 from durable_core.worker._signals import call_on_signals, quiet_interrupt
 from durable_core.worker._startup import default_worker_name
 
@@ -129,7 +129,9 @@ class Worker(Generic[E]):
             state = "at work"
         return f"<Worker {self.name} {state}, limit {self.limit}, on {self.durable!r}>"
 
-    async def run(self, bodies: Bodies[E], /, *, signals: Sequence[Signals] = ()) -> None:
+    async def run(
+        self, functions: WorkflowFunctions[E], /, *, signals: Sequence[Signals] = ()
+    ) -> None:
         """Runs workflows until `drain()` is called or one of `signals` arrives.
 
         The worker then takes nothing more. Running passes get the grace period, and what has not
@@ -138,7 +140,7 @@ class Worker(Generic[E]):
         `at_most_once` steps.
 
         Args:
-            bodies: The workflow functions, in a list or by name. The name is the part of an id
+            functions: The workflow functions, in a list or by name. The name is the part of an id
                 before the first `/`. An empty name serves ids without a slash. One function alone
                 serves all ids, unless it is a `@workflow`, and warns of those with another name.
             signals: The signals that begin a graceful shutdown. They work in the main thread only.
@@ -152,17 +154,17 @@ class Worker(Generic[E]):
             await Worker(store).run({"order": order}, signals=[signal.SIGTERM, signal.SIGINT])
             ```
         """
-        await self._work(bodies, signals, settling=False)
+        await self._work(functions, signals, settling=False)
 
     @asynccontextmanager
-    async def running(self, bodies: Bodies[E], /) -> AsyncGenerator[None]:
+    async def running(self, functions: WorkflowFunctions[E], /) -> AsyncGenerator[None]:
         """Runs workflows while the block runs: for an application's lifespan, and for scripts.
 
         At the end of the block the worker drains. If the block raises, the workflows are requeued
         immediately. If the worker fails, the block is cancelled and the worker's error is raised.
 
         Args:
-            bodies: As for `run`.
+            functions: As for `run`.
 
         Raises:
             Misconfigured: As for `run`.
@@ -178,7 +180,7 @@ class Worker(Generic[E]):
         errors: Sequence[BaseException] = ()  # [RUN-WORK-BESIDE]
         try:
             async with asyncio.TaskGroup() as group:
-                group.create_task(self.run(bodies))
+                group.create_task(self.run(functions))
                 yield
                 self.drain()
         except BaseExceptionGroup as raised:
@@ -186,11 +188,11 @@ class Worker(Generic[E]):
         if errors:
             raise errors[0]  # out here, so that it does not come with the group
 
-    async def settle(self, bodies: Bodies[E], /) -> None:
+    async def settle(self, functions: WorkflowFunctions[E], /) -> None:
         """Runs workflows until none is due, and does not wait for those due later. For tests.
 
         Args:
-            bodies: As for `run`.
+            functions: As for `run`.
 
         Raises:
             Misconfigured: This worker is already running.
@@ -202,7 +204,7 @@ class Worker(Generic[E]):
             await Worker(store).settle({"order": order})
             ```
         """
-        await self._work(bodies, (), settling=True)
+        await self._work(functions, (), settling=True)
 
     def drain(self) -> None:
         """Begins a graceful shutdown: `run` takes no more work, and returns when its passes end.
@@ -213,12 +215,14 @@ class Worker(Generic[E]):
         if (loop := self._loop) is not None:  # read once: this may be another thread
             loop.drain()
 
-    async def _work(self, bodies: Bodies[E], signals: Sequence[Signals], *, settling: bool) -> None:
+    async def _work(
+        self, functions: WorkflowFunctions[E], signals: Sequence[Signals], *, settling: bool
+    ) -> None:
         if self._loop is not None:
             raise Misconfigured(
                 "this worker is already running: use one `run` or `settle` at a time"
             )
-        router = Router(self, bodies, self._unrouted)
+        router = Router(self, functions, self._unrouted)
         loop = self._loop = Loop(self, router, settling=settling)
         try:
             if self._drained:
@@ -231,7 +235,7 @@ class Worker(Generic[E]):
 
 @asynccontextmanager
 async def serve(
-    url: StoreUrl, /, *bodies: Bodies[Never], **options: object
+    url: StoreUrl, /, *functions: WorkflowFunctions[Never], **options: object
 ) -> AsyncGenerator[Store]:
     """Opens a store and runs a worker on it while the block runs.
 
@@ -239,7 +243,7 @@ async def serve(
 
     Args:
         url: As for `open`.
-        *bodies: The workflow functions. Each runs the ids that begin with its name, such as
+        *functions: The workflow functions. Each runs the ids that begin with its name, such as
             `order/42`. A single one also runs every id without a slash, such as a UUID. One
             list or dict of functions works too, as for `Worker.run`.
         **options: As for `open`. For those of the worker, use `Worker.running`.
@@ -259,11 +263,11 @@ async def serve(
             print(await result(store, "order/42", wait=timedelta(seconds=10)))
         ```
     """
-    if len(bodies) == 1 and not callable(bodies[0]):
-        names = by_name(bodies[0])
+    if len(functions) == 1 and not callable(functions[0]):
+        names = by_name(functions[0])
     else:
-        functions = [body for body in bodies if callable(body)]
-        if len({getattr(body, "__name__", "") for body in functions}) < max(len(bodies), 1):
+        distinct = {getattr(one, "__name__", "") for one in functions if callable(one)}
+        if len(distinct) < max(len(functions), 1):
             raise Misconfigured(
                 "serve() takes one function, or several with names of their own: write `serve(url, "
                 "order, refund)`"

@@ -230,11 +230,11 @@ class Loop(Generic[E]):
         workflow = turn.delivery.workflow
         if self._stage >= Stage.DRAINING:
             work = active.acknowledge(SHUTTING_DOWN)
-        elif (body := self._router.find(workflow)) is None:
+        elif (function := self._router.find(workflow)) is None:
             work = active.acknowledge(self._router.postpone(workflow))
         else:
-            self._router.warn_if_misrouted(workflow, body)
-            work = active.run(body, tuple(self._by_workflow.get(workflow, ())))
+            self._router.warn_if_misrouted(workflow, function)
+            work = active.run(function, tuple(self._by_workflow.get(workflow, ())))
         self._by_workflow.setdefault(workflow, []).append(active)
         self._start_task(active, work)
 

@@ -16,7 +16,7 @@ from functools import cache
 from typing import Generic, NamedTuple, cast
 
 from durable_core._engine.failure_report import reason_of
-from durable_core._engine.functions import check_body
+from durable_core._engine.functions import check_workflow_function
 from durable_core._engine.retry import while_function_is_missing
 from durable_core.contract import E, Listed
 from durable_core.errors import Misconfigured, shortened
@@ -24,7 +24,7 @@ from durable_core.events import log
 from durable_core.keys import GROUP, SCHEDULE
 from durable_core.run import Run
 from durable_core.worker._decisions import HandBack
-from durable_core.worker._settings import Bodies, Body, WorkerSettings
+from durable_core.worker._settings import WorkerSettings, WorkflowFunction, WorkflowFunctions
 
 # A stored format, not a message to reword: the reason is all that a catalog keeps about a
 # postponed workflow, and released workers write and recognize this beginning.
@@ -52,35 +52,37 @@ class Unrouted:
 class Router(Generic[E]):
     """The workflow functions of one run of a worker."""
 
-    def __init__(self, settings: WorkerSettings[E], bodies: Bodies[E], unrouted: Unrouted) -> None:
+    def __init__(
+        self, settings: WorkerSettings[E], functions: WorkflowFunctions[E], unrouted: Unrouted
+    ) -> None:
         self._settings = settings
         self._unrouted = unrouted
-        self._by_name: Mapping[str, Body[E]] = {}
-        self._for_all: Body[E] | None = None
-        if callable(bodies) and not hasattr(bodies, "workflow_name"):
-            check_body(bodies)
-            self._for_all = bodies
+        self._by_name: Mapping[str, WorkflowFunction[E]] = {}
+        self._for_all: WorkflowFunction[E] | None = None
+        if callable(functions) and not hasattr(functions, "workflow_name"):
+            check_workflow_function(functions)
+            self._for_all = functions
         else:
-            self._by_name = by_name(bodies)
+            self._by_name = by_name(functions)
 
-    def find(self, workflow: str) -> Body[E] | None:
+    def find(self, workflow: str) -> WorkflowFunction[E] | None:
         """Returns the function that runs a workflow, if this worker has it."""
         if workflow.startswith(SCHEDULE):
             return self._for_schedules()
         name = _name_of(workflow)
         if name == GROUP:
             return _run_group
-        body = self._for_all or self._by_name.get(name)
-        if body is None and name == workflow:
+        function = self._for_all or self._by_name.get(name)
+        if function is None and name == workflow:
             return self._by_name.get("")
-        return body
+        return function
 
-    def warn_if_misrouted(self, workflow: str, body: Body[E]) -> None:
+    def warn_if_misrouted(self, workflow: str, function: WorkflowFunction[E]) -> None:
         """Logs, once for each name, that the worker's only function runs another's workflow."""
-        if body is not self._for_all:
+        if function is not self._for_all:
             return
         name = _name_of(workflow)
-        own = getattr(body, "__name__", name)
+        own = getattr(function, "__name__", name)
         warned = self._unrouted.misrouted
         if name in (own, workflow) or name in warned or len(warned) == _MAX_MISROUTED:
             return
@@ -93,12 +95,12 @@ class Router(Generic[E]):
             own,
         )
 
-    def _for_schedules(self) -> Body[E] | None:
-        make = body_of_schedules()
+    def _for_schedules(self) -> WorkflowFunction[E] | None:
+        make = function_of_schedules()
         if make is None:
             return None
         # the entry point promises a workflow function
-        return cast("Body[E]", make(self._settings.durable, self.find))
+        return cast("WorkflowFunction[E]", make(self._settings.durable, self.find))
 
     def postpone(self, workflow: str) -> HandBack:
         """Leaves a workflow to other workers: a newer or older one may have its function."""
@@ -130,27 +132,28 @@ class Router(Generic[E]):
         return HandBack(reason, delay, is_shown=True)
 
 
-def by_name(bodies: Bodies[E]) -> Mapping[str, Body[E]]:
+def by_name(functions: WorkflowFunctions[E]) -> Mapping[str, WorkflowFunction[E]]:
     """Returns workflow functions by their names. Raises: `Misconfigured`."""
-    if callable(bodies):
-        bodies = [bodies]
-    if isinstance(bodies, (list, tuple)) and all(map(callable, bodies)):
-        named = {getattr(body, "__name__", ""): body for body in bodies}
-        if len(named) < len(bodies) or not bodies:
+    if callable(functions):
+        functions = [functions]
+    if isinstance(functions, (list, tuple)) and all(map(callable, functions)):
+        named = {getattr(function, "__name__", ""): function for function in functions}
+        if len(named) < len(functions) or not functions:
             raise Misconfigured(
                 "a worker takes one function, or several with names of their own, and not "
-                f"{shortened(bodies)}"
+                f"{shortened(functions)}"
             )
-    elif hasattr(bodies, "keys"):
-        named = cast("dict[str, Body[E]]", bodies)  # or another mapping, which may load lazily
+    elif hasattr(functions, "keys"):
+        # or another mapping, which may load lazily
+        named = cast("dict[str, WorkflowFunction[E]]", functions)
     else:
         raise Misconfigured(
             "a worker takes one function, a list, or a dict of functions such as "
-            f"{{'order': order}}, and not {shortened(bodies)}"
+            f"{{'order': order}}, and not {shortened(functions)}"
         )
     if type(named) is dict:
-        for body in named.values():
-            check_body(body)
+        for function in named.values():
+            check_workflow_function(function)
     return named
 
 
@@ -169,7 +172,7 @@ def _name_of(workflow: str) -> str:
 
 
 @cache
-def body_of_schedules() -> Callable[..., object] | None:
+def function_of_schedules() -> Callable[..., object] | None:
     """Returns the factory of the function that runs schedules, or logs once what is missing."""
     from importlib.metadata import entry_points  # most workers never meet a schedule
 

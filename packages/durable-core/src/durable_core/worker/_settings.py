@@ -11,10 +11,12 @@ from durable_core.history.sealing import Sealer
 from durable_core.run import Run
 from durable_core.run.caching import WorkflowCache
 
-Body: TypeAlias = Callable[[Run[E]], Awaitable[object]]
+WorkflowFunction: TypeAlias = Callable[[Run[E]], Awaitable[object]]
 """A workflow function."""
 
-Bodies: TypeAlias = Mapping[str, Body[E]] | Sequence[Body[E]] | Body[E]
+WorkflowFunctions: TypeAlias = (
+    Mapping[str, WorkflowFunction[E]] | Sequence[WorkflowFunction[E]] | WorkflowFunction[E]
+)
 """Workflow functions by name, a list of functions with names, or one function for all ids."""
 
 

@@ -50,7 +50,12 @@ from durable_core.worker._outage import Outage
 from durable_core.worker._parent import ParentLink
 from durable_core.worker._reporting import report_decision
 from durable_core.worker._sealing import note_codec, seal_retry
-from durable_core.worker._settings import Body, WorkerSettings, heartbeat_interval, may_log_messages
+from durable_core.worker._settings import (
+    WorkerSettings,
+    WorkflowFunction,
+    heartbeat_interval,
+    may_log_messages,
+)
 from durable_core.worker._timing import apply_start_options, wake_by_deadline
 
 _MAX_REFUSALS = 3  # of one decision, by a store that is available
@@ -127,14 +132,16 @@ class ActiveTurn(Generic[E]):
     def _turn(self) -> Turn:
         return self.lease.turn
 
-    async def run(self, body: Body[E], earlier: Sequence["ActiveTurn[E]"] = ()) -> None:
+    async def run(
+        self, function: WorkflowFunction[E], earlier: Sequence["ActiveTurn[E]"] = ()
+    ) -> None:
         """Executes a pass, and acknowledges the turn. Cancelling this requeues the workflow.
 
         `earlier` are the turns of the same workflow that have not ended in this worker.
         """
         decision: Decision | None
         try:
-            decision = await self._execute(body, earlier)
+            decision = await self._execute(function, earlier)
         except asyncio.CancelledError:
             decision = SHUTTING_DOWN
         except Fenced as lost:
@@ -303,7 +310,9 @@ class ActiveTurn(Generic[E]):
 
     # The pass
 
-    async def _execute(self, body: Body[E], earlier: Sequence["ActiveTurn[E]"]) -> Decision | None:
+    async def _execute(
+        self, function: WorkflowFunction[E], earlier: Sequence["ActiveTurn[E]"]
+    ) -> Decision | None:
         """Executes a pass, unless the workflow must not run now, and returns the decision."""
         if (cached := await self._cache.take(self._turn)) is not None:
             return await self._continue(*cached)
@@ -335,7 +344,7 @@ class ActiveTurn(Generic[E]):
             await revive_steps(self._records, is_redelivered=bool(self._turn.delivery.lapses))
         active = ActivePass(self._records, self._settings.durable, cache=self._cache.policy)
         self._begin_pass(active)
-        return await self._decide(active, await execute_pass(active, body))
+        return await self._decide(active, await execute_pass(active, function))
 
     async def _continue(self, active: ActivePass[E], news: Mapping[str, object]) -> Decision:
         """Runs a cached pass under the claim of this turn, and returns the decision."""

@@ -68,7 +68,7 @@ class Cancellation(Generic[E_contra]):
         self._durable = durable
         self._workflow = records.claim.holder.workflow
         self.is_noticed: bool = False
-        self.is_delivered: bool = False  # whether this pass has raised `Cancelled` in the body
+        self.is_delivered: bool = False  # whether this pass has raised `Cancelled` in the workflow
         self._chosen_call: str | None = None  # if an earlier pass has chosen it
         self._chosen_at = records.claim.holder.at
         self._after_choice: set[str] = set()  # the keys that were recorded later
@@ -132,7 +132,7 @@ class Cancellation(Generic[E_contra]):
     def _is_outcome_unknown(self, key: str) -> bool:
         """Returns whether a step raises `OutcomeUnknown`, which takes precedence.
 
-        With `Cancelled` the body would assume that the step did not run, and not undo it.
+        With `Cancelled` the workflow would assume that the step did not run, and not undo it.
         """
         return history.is_outcome_unknown(self._records, key)
 
@@ -146,10 +146,10 @@ class Cancellation(Generic[E_contra]):
         *,
         may_be_outdated: bool,
     ) -> tuple[Wait, ...]:
-        """Returns the calls whose errors ended a cancelled body, as if they waited at the gate.
+        """Returns the calls whose errors ended a cancelled workflow, as if they waited at the gate.
 
-        The body never gets past them, so one of them has to raise `Cancelled`. With
-        `may_be_outdated`, a record that this body cannot parse is left to another version.
+        The workflow never gets past them, so one of them has to raise `Cancelled`. With
+        `may_be_outdated`, a record that this version cannot parse is left to another one.
         """
         if self.is_delivered or not history.is_cancellation_pending(self._records):
             return ()
@@ -170,8 +170,8 @@ class Cancellation(Generic[E_contra]):
     async def choose_call(self) -> None:
         """Records which call of a suspended pass raises `Cancelled`, and makes the next pass due.
 
-        It records no choice until the children have ended: one may finish work that the body has
-        to undo.
+        It records no choice until the children have ended: one may finish work that the workflow
+        has to undo.
         """
         if self.is_noticed:
             await self._records.claim.insist(keys.CANCELLED, self._record_choice)
@@ -253,7 +253,7 @@ class Cancellation(Generic[E_contra]):
             raise
         if self._was_told(call.key) or (self._strays.is_caller_stray() and self._is_new(call.key)):
             await self._tell(call)
-        if was_held and self._calls.has_returned:  # like any wait that the body leaves behind
+        if was_held and self._calls.has_returned:  # like any wait that the workflow leaves behind
             await self._calls.hold(call, Wait("time", keys.CANCEL, None))
 
     def _was_told(self, key: str) -> bool:
@@ -290,16 +290,17 @@ class Cancellation(Generic[E_contra]):
         return Cancelled(self._workflow, key, self._reason)
 
     @property
-    def is_body_stray(self) -> bool:
-        """Whether `Cancelled` was raised in another branch, and the body has not heard of it."""
-        body = self._calls.body
-        is_running = body is not None and not body.done()
-        return self.is_delivered and body is not None and is_running and self._strays.is_stray(body)
+    def is_main_task_stray(self) -> bool:
+        """Whether `Cancelled` was raised in another branch, and has not reached the main task."""
+        main_task = self._calls.main_task
+        if main_task is None or main_task.done():
+            return False
+        return self.is_delivered and self._strays.is_stray(main_task)
 
     @property
     def may_hang(self) -> bool:
-        """Whether the body may wait, outside the run, for a branch that `Cancelled` has ended."""
-        return self.is_body_stray or bool(self._waiting_cleanups())
+        """Whether a branch may wait, outside the run, for another that `Cancelled` has ended."""
+        return self.is_main_task_stray or bool(self._waiting_cleanups())
 
     def _waiting_cleanups(self) -> list[Task]:
         """Returns the branches that have heard of the cancellation, and may wait for a stray."""
@@ -311,7 +312,7 @@ class Cancellation(Generic[E_contra]):
     def wake_strays(self, branches: Collection[Task]) -> bool:
         """Raises `Cancelled` in the branches that wait for one which it has ended."""
         is_any_woken = False
-        for task in filter(self._strays.is_stray, branches if self.is_body_stray else ()):
+        for task in filter(self._strays.is_stray, branches if self.is_main_task_stray else ()):
             if blocked_at(task) is not None and (awaited := awaited_by(task)) is not None:
                 self._strays.note_told(task)
                 awaited.set_exception(self._cancelled_at(self._chosen_call or keys.CANCEL))
@@ -332,15 +333,15 @@ class Cancellation(Generic[E_contra]):
         return bool(cleanups)
 
     def other_branches(self) -> list[Task]:
-        """Returns the branches that may have a cleanup left, as the body raises `Cancelled`."""
-        return [task for task in self._strays.living() if task is not self._calls.body]
+        """Returns the branches that may still clean up when the main task raises `Cancelled`."""
+        return [task for task in self._strays.living() if task is not self._calls.main_task]
 
     def holds(self, call: Call) -> bool:
         """Returns whether a call waits at the gate."""
         return call.wait == _gate(call.key)
 
     def next_released(self, held: Collection[Call]) -> list[str]:
-        """Returns the keys of the calls at the gate that continue when the body is next idle."""
+        """Returns the keys of the calls at the gate that continue once the workflow is idle."""
         if self._chosen_call is None:
             return []
         names = [call.key for call in held]
@@ -349,7 +350,7 @@ class Cancellation(Generic[E_contra]):
         return names
 
     def release(self, held: list[Call], branches: Collection[Task]) -> bool:
-        """Lets calls at the gate continue, as the body is idle. Returns whether there were any."""
+        """Lets calls at the gate continue, as the workflow is idle. Returns whether any did."""
         is_too_late = self._calls.has_returned and not self.is_delivered
         if self._chosen_call is None or not held or is_too_late:
             return False
@@ -382,7 +383,7 @@ class Cancellation(Generic[E_contra]):
             raise Cancelled(self._workflow, keys.INPUT, self._reason) from refused
 
     def deliver_at_restart(self, called: Collection[str]) -> None:
-        """Raises `Cancelled` for a body that returns `Again`, if no call could have raised it.
+        """Raises `Cancelled` for a workflow that returns `Again`, if no call could have raised it.
 
         After any other iteration the cancellation stays for the next one, which may clean up.
         """
@@ -392,10 +393,10 @@ class Cancellation(Generic[E_contra]):
             raise self._cancelled_at(keys.INPUT)
 
     def take_overlooked(self, key: str | None = None) -> Cancelled | None:
-        """Returns, once, a `Cancelled` that the body has overlooked in `asyncio.wait`.
+        """Returns, once, a `Cancelled` that the workflow has overlooked in `asyncio.wait`.
 
-        `key` is the body's next call, or `None` if it returns. A recorded call does not raise it,
-        and neither does the cleanup of a branch that is being cancelled.
+        `key` is the workflow's next call, or `None` if it returns. A recorded call does not raise
+        it, and neither does the cleanup of a branch that is being cancelled.
         """
         if key is not None and self._records.result_of(key) is not None:
             return None

@@ -1,10 +1,9 @@
-"""Finds the cancellation of a workflow that its body has overlooked in the result of
-`asyncio.wait`.
+"""Finds a cancellation that the workflow has overlooked in the result of `asyncio.wait`.
 
 Clauses: [RUN-CANCEL-RACE]
 
-`asyncio.wait` reports a task that raised `Cancelled` as done. A body that only asks which task that
-is would take the cancelled call for the winner of its race.
+`asyncio.wait` reports a task that raised `Cancelled` as done. A workflow that only asks which task
+that is would take the cancelled call for the winner of its race.
 """
 
 import asyncio

@@ -26,7 +26,7 @@ from durable_core.errors import Cancelled
 
 @dataclass(slots=True, eq=False)
 class _Node:
-    """A task in the tree of a body's tasks.
+    """A task in the tree of a workflow's tasks.
 
     `reporting` are the tasks that it has created in which, or below which, `Cancelled` was raised.
     """

@@ -52,7 +52,7 @@ _MOST_REFUSALS = 200
 
 
 class Failures(Generic[E_contra]):
-    """The exceptions other than `StepFailed` that the steps of one pass have raised in the body.
+    """The exceptions other than `StepFailed` that steps have raised in the workflow, in one pass.
 
     Attributes:
         unrecorded: Keeps them until they are recorded.
@@ -60,9 +60,9 @@ class Failures(Generic[E_contra]):
         will_retry: Says whether the workflow is retried if it raises an error. Without it nothing
             is retried, as under `resume`.
         is_enabled: Whether exceptions are recorded at all.
-        thread: For a body in a thread: the exception that it handles, and the blocks that it is in.
+        thread: For a workflow in a thread: the exception that it handles, and the blocks it is in.
         thread_at_rest: Is set unless such a thread runs while an exception has no record.
-        final_steps: The steps whose recorded exceptions have ended the body.
+        final_steps: The steps whose recorded exceptions have ended the workflow.
     """
 
     def __init__(self, calls: Calls, records: Records[E_contra]) -> None:
@@ -107,12 +107,12 @@ class Failures(Generic[E_contra]):
         return record
 
     def note_raised(self, error: Exception, causes: Mapping[str, Exception]) -> list[str]:
-        """Notes that a call raises an error in the body, and returns the steps that replayed one.
+        """Notes that a call raises an error in the workflow. Returns the steps that replayed one.
 
         `causes` are the exceptions of its steps: an `each` may have several.
         """
         replayed: list[str] = []
-        is_in_body = scope.get() is self._calls.mark and not self._calls.is_over
+        is_in_workflow = scope.get() is self._calls.mark and not self._calls.is_over
         for key, cause in causes.items():
             if key in self._refused:  # a step of an `each`, which has not run
                 continue
@@ -123,7 +123,7 @@ class Failures(Generic[E_contra]):
                 )
                 self.unrecorded.keep_position(key)
                 replayed.append(key)
-            elif self.is_enabled and is_in_body and self._has_no_record(key):
+            elif self.is_enabled and is_in_workflow and self._has_no_record(key):
                 self.unrecorded.add(key, error, cause)
                 self._unread.follow(self._calls.current_task())
         return replayed
@@ -132,7 +132,7 @@ class Failures(Generic[E_contra]):
         records = self._records
         return records.result_of(key) is None and not history.is_outcome_unknown(records, key)
 
-    # The body's next call
+    # The workflow's next call
 
     def note_call(self, key: str, called: Collection[str]) -> None:
         """Decides what a call means for the unrecorded exceptions. Raises if it is held back."""
@@ -180,8 +180,8 @@ class Failures(Generic[E_contra]):
         while not self.thread_at_rest.is_set():
             await self.thread_at_rest.wait()
             await self._until_quiet()
-        body = self._calls.body
-        if body is None or (body.done() and not self._calls.has_returned):
+        main_task = self._calls.main_task
+        if main_task is None or (main_task.done() and not self._calls.has_returned):
             raise Ended("the workflow function has raised")
         steps = [] if self._refusals else self.unrecorded.steps_in_view()
         is_cleanup = bool(steps) and self._is_cleanup(steps)
@@ -232,14 +232,14 @@ class Failures(Generic[E_contra]):
             self._refused.add(key)
             raise self._passing()
 
-    # Where the body is
+    # Where the workflow is
 
     def _handled(self) -> tuple[BaseException | None, list[Block]]:
         """Returns the exception that the caller handles, and the blocks that it is in."""
         task = self._calls.current_task()
         blocks = blocks_around_caller(task)
         handled = sys.exception() if blocks else None
-        if self.thread is None or task is not self._calls.body:
+        if self.thread is None or task is not self._calls.main_task:
             return handled, blocks
         return handled or self.thread[0], [*blocks, *self.thread[1]]
 
@@ -270,7 +270,7 @@ class Failures(Generic[E_contra]):
         return any(Block.CLEANUP in self._blocks_of(task) for task in others)
 
     def _blocks_of(self, task: Task) -> list[Block]:
-        in_thread = self.thread[1] if self.thread and task is self._calls.body else []
+        in_thread = self.thread[1] if self.thread and task is self._calls.main_task else []
         return [*blocks_around(task), *in_thread]
 
     # Before a new call begins
@@ -294,7 +294,7 @@ class Failures(Generic[E_contra]):
     # The end of the pass
 
     async def settle(self, error: BaseException | None, *, is_suspended: bool) -> tuple[Wait, ...]:
-        """Records what is due when the body has ended, with an error of its own or without one.
+        """Records what is due when the workflow function has ended, with or without its own error.
 
         Returns a wait that is over if a cleanup was held back, and another pass has to run it.
         Raises an exception that nobody has read, if the workflow is to be retried for it.

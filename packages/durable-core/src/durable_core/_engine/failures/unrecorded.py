@@ -39,12 +39,12 @@ class Raised:
 
 
 class Unrecorded(Generic[E_contra]):
-    """The exceptions of one pass, by step, on their way from the body into the history.
+    """The exceptions of one pass, by step, on their way from the workflow into the history.
 
     Attributes:
         errors: The last exception of each step, while it has no record.
         raised: What else is known about each of them.
-        repeating: Those of these steps that the body has called again.
+        repeating: Those of these steps that the workflow has called again.
         due: Those that are to be recorded before the next work.
         recorded: The last recorded exception of each step.
         for_cleanup: The steps whose record no `except` block has called for.
@@ -96,7 +96,7 @@ class Unrecorded(Generic[E_contra]):
             self._calls.order.keep_return(self._calls.whole_of(step))
 
     def steps_in_view(self) -> list[str]:
-        """Returns the steps whose unrecorded exceptions the body may act on.
+        """Returns the steps whose unrecorded exceptions the workflow may act on.
 
         It cannot while an exception lies in a task that has ended, and nobody has looked at it.
         """

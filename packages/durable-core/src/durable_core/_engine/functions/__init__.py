@@ -85,35 +85,35 @@ def resolve_children(
     return cast("str", workflow), returns  # the call checks the name
 
 
-def check_body(body: object) -> None:
+def check_workflow_function(function: object) -> None:
     """Refuses a function whose signature shows that it needs the decorator."""
-    if not isinstance(body, FunctionType):
+    if not isinstance(function, FunctionType):
         return
-    code = body.__code__
+    code = function.__code__
     has_parameters = code.co_argcount > 0
-    run_type = written_annotations(body).get(code.co_varnames[0]) if has_parameters else None
-    if "BlockingRun" in str(run_type) and not inspect.iscoroutinefunction(body):
-        raise Misconfigured(f"the workflow function {body.__qualname__} {_IS_PLAIN}")
-    if code.co_argcount - len(body.__defaults__ or ()) > 1:
+    run_type = written_annotations(function).get(code.co_varnames[0]) if has_parameters else None
+    if "BlockingRun" in str(run_type) and not inspect.iscoroutinefunction(function):
+        raise Misconfigured(f"the workflow function {function.__qualname__} {_IS_PLAIN}")
+    if code.co_argcount - len(function.__defaults__ or ()) > 1:
         raise Misconfigured(
-            f"the workflow function {body.__qualname__} takes more than the run: {_DECORATE}, or "
-            "read the input with `run.input`"
+            f"the workflow function {function.__qualname__} takes more than the run: {_DECORATE}, "
+            "or read the input with `run.input`"
         )
 
 
-def call_body(
-    body: Callable[[R], Awaitable[T]], run: R, workflow: str, not_awaited: NotAwaited
+def call_workflow_function(
+    function: Callable[[R], Awaitable[T]], run: R, workflow: str, not_awaited: NotAwaited
 ) -> Awaitable[T]:
-    """Calls a body, and returns what is to be awaited."""
+    """Calls a workflow function, and returns what is to be awaited."""
     cause = None
     returned: object = None
-    if not is_async_def(body):
-        check_body(body)
+    if not is_async_def(function):
+        check_workflow_function(function)
     try:
-        returned = body(run)
+        returned = function(run)
     except Exception as error:
         if not not_awaited:
-            check_body(body)
+            check_workflow_function(function)
             raise
         cause = error  # it took a call of the run for its result
     if inspect.isawaitable(returned):

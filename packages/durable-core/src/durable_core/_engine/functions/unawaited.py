@@ -73,7 +73,7 @@ class Unawaited(Coroutine[object, object, object]):
         return str(bool(self))
 
     def abandon(self, action: str) -> Misconfigured:
-        """Closes the call, and returns the error for a body that did `action` without an await."""
+        """Closes the call. Returns the error for a workflow that did `action` without an await."""
         key = getcoroutinelocals(self.coroutine).get("key")
         arguments = "..." if key is None else f"{key!r}, ..."
         call = f"run.{self.__name__}({arguments})"
@@ -108,7 +108,7 @@ def must_be_awaited(method: Method) -> Method:
 
 
 def check_all_awaited(not_awaited: NotAwaited, workflow: str) -> None:
-    """Raises `Misconfigured` if a body that has returned forgot to await a call."""
+    """Raises `Misconfigured` if a workflow function that has returned forgot to await a call."""
     for call in not_awaited.values():
         # One whose task was cancelled before it began is closed, and nobody forgot it.
         if getcoroutinestate(call.coroutine) == CORO_CREATED:

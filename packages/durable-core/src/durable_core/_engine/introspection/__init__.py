@@ -414,7 +414,7 @@ class until_done:
 
     def add_done_callback(self, wake: Callable[[until_done], object], *, context: Context) -> None:
         # Calls `wake(self)` without a Python frame: a traceback would keep that frame alive, and
-        # with it the body.
+        # with it the main task.
         self._call_when_done(functools.partial(next, map(wake, [self])), context=context)
 
     def result(self) -> None:

@@ -77,16 +77,17 @@ class Lane:
         self._is_running = False
         self._is_scheduled = False
 
-    def start(self, body: Coroutine[object, object, T]) -> asyncio.Task[T]:
+    def start(self, coroutine: Coroutine[object, object, T]) -> asyncio.Task[T]:
         """Creates the first task of the lane, which has to await `entered`. `close` must follow."""
         try:
             self.host = Host.enter(self._loop)
             context = copy_context()
             context.run(guest.set, self)
             context.run(branch.set, Branch())
-            return context.run(asyncio.create_task, body)  # not every task factory takes a context
+            # not every task factory takes a context
+            return context.run(asyncio.create_task, coroutine)
         except BaseException:
-            body.close()
+            coroutine.close()
             self.close()
             raise
 
@@ -273,7 +274,7 @@ class Lane:
         return self._tasks.pop(ref(task), None)
 
     def branches(self) -> list[Task]:
-        """Returns the tasks of the body that are not inside a call, in the order of their start."""
+        """Returns the workflow's tasks that are not inside a call, in the order of their start."""
         return [task for task, context in self._living() if context.get(scope) is self.mark]
 
     def _living(self) -> list[tuple[Task, Context]]:

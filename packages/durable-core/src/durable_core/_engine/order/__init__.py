@@ -63,7 +63,7 @@ _MOST_INLINE_TURNS = 8  # a cancelled step that takes longer to end is waiting f
 
 
 class Order(Generic[E_contra]):
-    """Decides when each call of a pass begins its work, and when it returns to the body."""
+    """Decides when each call of a pass begins its work, and when it returns to the workflow."""
 
     def __init__(self, calls: Calls, records: Records[E_contra]) -> None:
         self._calls, self._records = calls, records
@@ -135,7 +135,7 @@ class Order(Generic[E_contra]):
             return None
         rank = self._ranking.of_last(parts) if parts else self._ranking.of(key)
         is_known = key in self.log.known
-        # the body repeats a call that failed, and a later pass makes it only once
+        # the workflow repeats a call that failed, and a later pass makes it only once
         if key in self._unrecorded:
             self._unrecorded.remove(key)
             self.log.retract(Event("returned", key))
@@ -230,7 +230,7 @@ class Order(Generic[E_contra]):
         return True
 
     async def finish(self, ticket: Ticket, error: BaseException | None = None) -> None:
-        """Waits until the call may return to the body, or raise its error there."""
+        """Waits until the call may return to the workflow, or raise its error there."""
         event = Event("returned", ticket.key)
         # the other calls wait for it, whatever their positions
         if isinstance(error, Cancelled) and not self.log.expects(event):
@@ -258,11 +258,11 @@ class Order(Generic[E_contra]):
         return [ticket.task for ticket in self._open if ticket.task is not None]
 
     def keep_return(self, key: str) -> None:
-        """Notes that a replay raises the error of a call too, even if the body repeats the call."""
+        """Notes that a replay raises the error of a call too, even if the workflow repeats it."""
         self._unrecorded.discard(key)
 
     def interrupt(self, key: str) -> None:
-        """Notes that the body has just cancelled a call, which may take a while to end."""
+        """Notes that the workflow has just cancelled a call, which may take a while to end."""
         if (ticket := self._by_key.get(self._calls.whole_of(key))) is not None:
             if self._is_inline and not ticket.is_interrupted:
                 self._loop.call_soon(self._count_turns, ticket)
@@ -274,7 +274,7 @@ class Order(Generic[E_contra]):
             self._loop.call_soon(self._count_turns, ticket)
 
     async def finish_cancelled(self, ticket: Ticket) -> None:
-        """Waits until a cancelled call may raise `CancelledError` in the body.
+        """Waits until a cancelled call may raise `CancelledError` in the workflow.
 
         Further cancellations do not shorten that.
         """
@@ -416,7 +416,7 @@ class Order(Generic[E_contra]):
     def move(self) -> None:
         """Releases calls as soon as the pass is quiet.
 
-        Until then the body is reacting to what happened last.
+        Until then the workflow is reacting to what happened last.
         """
         if not self.is_moving:
             self.is_moving = True
@@ -510,7 +510,7 @@ class Order(Generic[E_contra]):
         return unplaced.rank < parked.rank
 
     def _has_happened(self, event: Event) -> bool:
-        """Returns whether the body has done again what it once did by itself."""
+        """Returns whether the workflow has done again what it once did by itself."""
         if event.kind == "began":
             return event.key in self._by_key
         if event.kind == "interrupted":
@@ -573,7 +573,7 @@ class Order(Generic[E_contra]):
         self._outside.settle()
         self._lane.fire_due()
 
-    # When the body moves by itself [RUN-ORDER-TIMER]
+    # When the workflow moves by itself [RUN-ORDER-TIMER]
 
     def _notice_timer(self) -> None:
         if self.log.is_replaying:  # the order may have it next
@@ -652,7 +652,7 @@ class Order(Generic[E_contra]):
         self._calls.abort(error)
         self._release_all()
 
-    # When the body is idle
+    # When the workflow is idle
 
     def is_blocked(self) -> bool:
         """Returns whether calls or timers wait for a recorded event that has not happened."""
@@ -660,7 +660,7 @@ class Order(Generic[E_contra]):
         return has_calls or self._has_blocked_timer()
 
     def _has_blocked_timer(self) -> bool:
-        """Returns whether a timer has its position behind a call that the body has not made."""
+        """Returns whether a timer has its position behind a call that the workflow has not made."""
         pending = self._lane.timers.pending
         head = self.log.head
         if not pending or head is None or not self.log.is_replaying:
@@ -725,7 +725,7 @@ class Order(Generic[E_contra]):
         return self._outside.awaits_interruption
 
     def unblock(self, branches: Collection[Task], *, waits_outside: bool) -> bool:
-        """Skips what will not happen, now that the body is idle. [RUN-ORDER-CHANGED]
+        """Skips what will not happen, now that the workflow is idle. [RUN-ORDER-CHANGED]
 
         Returns whether a call can continue.
         """

@@ -39,9 +39,9 @@ class OutsideEvents(Generic[E_contra]):
     """Adds the events `began` and `interrupted` to the order, and finds the timers of a replay.
 
     Attributes:
-        is_spontaneous: The body is moving, though no call was released.
+        is_spontaneous: The workflow is moving, though no call was released.
         is_unexplained: The order does not say so yet.
-        interrupted: The calls that the body has cancelled since the pass was last quiet.
+        interrupted: The calls that the workflow has cancelled since the pass was last quiet.
     """
 
     def __init__(
@@ -59,11 +59,11 @@ class OutsideEvents(Generic[E_contra]):
     # On the pass in which it happens
 
     def notice(self) -> None:
-        """Notes that the body moves, though no call was released."""
+        """Notes that the workflow moves, though no call was released."""
         self.is_spontaneous = self.is_unexplained = True
 
     def explain_beginning(self, key: str) -> None:
-        """Notes that the body has begun a call by itself, unless the order has it already."""
+        """Notes that the workflow has begun a call by itself, unless the order has it already."""
         if key in self._log.known and self._log.is_replaying:
             self.is_unexplained = False
         else:
@@ -109,7 +109,7 @@ class OutsideEvents(Generic[E_contra]):
 
     @property
     def expected(self) -> Entry | None:
-        """The next event of the order, if the body has to cause it by itself."""
+        """The next event of the order, if the workflow has to cause it by itself."""
         head = self._log.head
         return head if head is not None and head.event.kind in _WHAT_IT_DID else None
 

@@ -37,12 +37,12 @@ _BAR: dict[str, object] = {"order": [], "waiting": None}
 
 
 class Event(NamedTuple):
-    """Something that happened between a call and the body.
+    """Something that happened between a call and the workflow.
 
     Two kinds are the engine's to time: the call `returned` (or raised), or it was `cancelled` and
-    raised `CancelledError`. With the other two the body moved because of something outside the run,
-    such as a timer of asyncio: the call `began`, or it was `interrupted` by a request to cancel it.
-    With `fired`, the key is the name of a timer of the event loop.
+    raised `CancelledError`. With the other two the workflow moved because of something outside the
+    run, such as a timer of asyncio: the call `began`, or it was `interrupted` by a request to
+    cancel it. With `fired`, the key is the name of a timer of the event loop.
     """
 
     kind: Kind
@@ -99,7 +99,7 @@ class OrderLog(Generic[E_contra]):
         self.saved: int = 0
         self._wanted = 0  # how many the writer has to record; a loop that polls keeps adding more
         self._writer: asyncio.Task[None] | None = None
-        self._context = contextvars.copy_context()  # the writer is no branch of the body
+        self._context = contextvars.copy_context()  # the writer is no branch of the workflow
         self.unnoted: dict[str, None] = {}
         self.known: set[str] = set()
         self.added: dict[str, int] = {}

@@ -51,7 +51,7 @@ CANCELLATION = Rank(Source.CANCELLATION)
 
 @dataclass(slots=True, eq=False)
 class Ticket:
-    """A call that has not returned to the body yet."""
+    """A call that has not returned to the workflow yet."""
 
     key: str
     # until it is closed: the task keeps its exception, and that the frame which has this ticket

@@ -1,4 +1,4 @@
-"""One pass: calls the workflow function (its *body*), and finds out how that ended."""
+"""One pass: calls the workflow function, and finds out how that ended."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Mapping
@@ -15,7 +15,7 @@ from durable_core._engine.cancellation import Cancellation
 from durable_core._engine.children import Children
 from durable_core._engine.failure_report import is_group, leaves, step_of
 from durable_core._engine.failures import Failures
-from durable_core._engine.functions import call_body
+from durable_core._engine.functions import call_workflow_function
 from durable_core._engine.functions.interception import StepInterceptor
 from durable_core._engine.functions.unawaited import check_all_awaited
 from durable_core._engine.introspection import until_done
@@ -97,13 +97,13 @@ class ActivePass(Generic[E_contra]):
         self.rejections: Rejections[E_contra] = self.replay.rejections
         self.failures: Failures[E_contra] = self.replay.failures
         self._hidden: tuple[str, ...] = ()  # as in `PassResult`
-        # whether a cancellation is left to a version of the body that reads more records
+        # whether a cancellation is left to a version of the function that reads more records
         self.waits_for_other_code: bool = True
         self._keeping = None if cache is None else Keeping(self.replay, cache)
         self.calls.keeper = self._keeping
-        self._left_behind: list[Task] = []  # by a body that has raised `Cancelled`
+        self._left_behind: list[Task] = []  # by a workflow function that has raised `Cancelled`
         self._listening = self.calls.listener = Listening(self.replay)
-        self._kept: asyncio.Task[object] | None = None  # the body, between two turns
+        self._kept: asyncio.Task[object] | None = None  # the main task, between two turns
 
     @cached_property
     def children(self) -> Children[E_contra]:
@@ -132,7 +132,7 @@ class ActivePass(Generic[E_contra]):
 
     @property
     def is_cancellation_delivered(self) -> bool:
-        """Whether this pass has raised `Cancelled` in the body."""
+        """Whether this pass has raised `Cancelled` in the workflow."""
         return self._cancellation.is_delivered
 
     async def record_empty_reads(self) -> None:
@@ -170,10 +170,10 @@ class ActivePass(Generic[E_contra]):
         """Implements `execute_pass`."""
         if OUTCOME in self.records:
             return self._result_of(Finished(cast(T, self.records[OUTCOME])))  # as in `_outcome_of`
-        return self._result_of(await self._run_body(self._start_body(body, run)))
+        return self._result_of(await self._run_main_task(self._start_main_task(body, run)))
 
-    def _start_body(self, body: Callable[[R], Awaitable[T]], run: R) -> asyncio.Task[T]:
-        task = self.calls.body = self.calls.lane.start(self._call_body(body, run))
+    def _start_main_task(self, function: Callable[[R], Awaitable[T]], run: R) -> asyncio.Task[T]:
+        task = self.calls.main_task = self.calls.lane.start(self._call_function(function, run))
         if self._keeping is not None:
             task.add_done_callback(self._keeping.stop)
         return task
@@ -208,7 +208,7 @@ class ActivePass(Generic[E_contra]):
         """Runs another turn of a kept pass, whose claim is the new one already."""
         assert self._keeping is not None
         self._keeping.wake(news)
-        return self._result_of(await self._run_body(self._take_kept()))
+        return self._result_of(await self._run_main_task(self._take_kept()))
 
     async def evict(self) -> None:
         """Ends a kept pass. What the workflow does with its suspension is ignored."""
@@ -229,8 +229,8 @@ class ActivePass(Generic[E_contra]):
         return task
 
     async def _try_to_keep(self, keeping: Keeping[E_contra]) -> bool:
-        """Waits until the body is kept or has ended, and returns whether it is kept."""
-        self._kept = self.calls.body
+        """Waits until the workflow is kept or has ended, and returns whether it is kept."""
+        self._kept = self.calls.main_task
         try:
             await until_done(keeping.stopped, self.calls.cancel)
             if self.calls.is_kept:
@@ -247,7 +247,7 @@ class ActivePass(Generic[E_contra]):
 
     # One turn
 
-    async def _run_body(self, task: asyncio.Task[T]) -> Finished[T] | tuple[Wait, ...]:
+    async def _run_main_task(self, task: asyncio.Task[T]) -> Finished[T] | tuple[Wait, ...]:
         """Waits for the workflow and returns how the pass ended.
 
         Cancelling this cancels the workflow, and waits for its calls.
@@ -303,7 +303,7 @@ class ActivePass(Generic[E_contra]):
         try:
             return await self.failures.settle(error, is_suspended=bool(self.calls.suspended))
         finally:
-            del task, error  # as in `_run_body`
+            del task, error  # as in `_run_main_task`
 
     async def _stop_saving(self) -> None:
         for task in (self.replay.order.log.stop_saving(), self._listening.poll):
@@ -333,7 +333,7 @@ class ActivePass(Generic[E_contra]):
         )
 
     def _failed_calls(self, task: asyncio.Task[T]) -> tuple[Wait, ...]:
-        """Returns the calls at which a cancelled body has failed. [RUN-CANCEL-FAILED]"""
+        """Returns the calls at which a cancelled workflow has failed. [RUN-CANCEL-FAILED]"""
         error = _error_of(task)
         if error is None or self.calls.suspended or self.calls.lost:
             return ()
@@ -341,13 +341,15 @@ class ActivePass(Generic[E_contra]):
             error, self.called, self.replay.just_failed, may_be_outdated=self.may_be_outdated
         )
 
-    async def _call_body(self, body: Callable[[R], Awaitable[T]], run: R) -> T:
+    async def _call_function(self, function: Callable[[R], Awaitable[T]], run: R) -> T:
         await self.calls.lane.entered()
         scope.set(self.calls.mark)
         current.set(self.records.stream)
         running.set(ref(run))
         try:
-            value = await call_body(body, run, self._workflow, self.replay.not_awaited)
+            value = await call_workflow_function(
+                function, run, self._workflow, self.replay.not_awaited
+            )
         except (SystemExit, GeneratorExit) as left:
             if isinstance(left, GeneratorExit) and scope.get() is not self.calls.mark:
                 raise  # the coroutine is thrown away, and its task does not run it
@@ -367,13 +369,13 @@ class ActivePass(Generic[E_contra]):
         return value
 
     def _wait_for_branches(self) -> None:
-        """Lets the other branches of a cancelled body clean up. [RUN-CANCEL-BRANCHES]"""
+        """Lets the other branches of a cancelled workflow clean up. [RUN-CANCEL-BRANCHES]"""
         self._left_behind = self._cancellation.other_branches()
         if self._left_behind:
             self.calls.note_return()
 
     def _ending_of(self, task: asyncio.Task[T]) -> BaseException | None:
-        """Returns the error of the body, or else of a cleanup that has failed after it."""
+        """Returns the error of the workflow, or else of a cleanup that has failed after it."""
         for branch in self._left_behind:
             if branch.done() and isinstance(failure := _error_of(branch), Exception):
                 return self._own_error(failure)
@@ -381,7 +383,7 @@ class ActivePass(Generic[E_contra]):
         return None if error is None else self._own_error(error)
 
     def _outcome_of(self, task: asyncio.Task[T]) -> Finished[T] | tuple[Wait, ...]:
-        """Returns what the end of the body's task means for the pass, or raises it."""
+        """Returns what the end of the main task means for the pass, or raises it."""
         calls = self.calls
         error = None
         try:
@@ -414,7 +416,7 @@ class ActivePass(Generic[E_contra]):
             del task, error
 
     def _as_stored(self, value: object) -> object:
-        """Returns what the body returned as it would come back from the store."""
+        """Returns what the workflow function returned as it would come back from the store."""
         if isinstance(value, Again):
             return Again(self.records.as_stored(INPUT, cast("Again[object]", value).value))
         stored = self.records.as_stored(OUTCOME, value)
@@ -426,7 +428,7 @@ class ActivePass(Generic[E_contra]):
         return stored
 
     def _own_error(self, error: BaseException) -> BaseException | None:
-        """Returns what a body raised, without suspensions and other workflows' interruptions."""
+        """Returns what a workflow raised, without suspensions and foreign interruptions."""
         for leaf in leaves(error):
             if isinstance(leaf, Interruption) and getattr(leaf, "workflow", None) != self._workflow:
                 failure = DurableError(
@@ -436,7 +438,7 @@ class ActivePass(Generic[E_contra]):
                 failure.__cause__ = leaf
                 return failure
             if isinstance(leaf, Fenced):
-                return leaf  # the body asked the store itself
+                return leaf  # the workflow asked the store itself
         if is_group(error):
             rest = error.split(Suspended)[1]
             if rest is not None and rest.split(Cancelled)[1] is None:
@@ -447,7 +449,7 @@ class ActivePass(Generic[E_contra]):
 
 
 def _follows_hidden_suspension(error: BaseException) -> bool:
-    """Returns whether the body raised this itself, after it mistook a suspension for a result.
+    """Returns whether the workflow raised this itself, having mistaken a suspension for a result.
 
     `asyncio.wait` invites it to. What a call raised does not count, nor what went wrong while a
     suspension was passing through. [RUN-SUSPEND-NOTED]

@@ -1,4 +1,4 @@
-"""Keeps a suspended workflow function (its *body*) in memory, so that it needs no replay.
+"""Keeps a suspended workflow function in memory, so that it needs no replay.
 
 To the order of calls, a kept workflow is one long pass whose waits end late. So it records what
 such a pass would, and a replay takes the same path.
@@ -36,15 +36,15 @@ from durable_core.history.signals import holds_signals, signals_at
 
 _EVERY_TURN = "every turn:"  # the cause of a step that asks for a slot of its limit again
 _EXPENSIVE = 500  # the length of history at which the log explains why a workflow is replayed
-# Estimates of memory, in bytes. A value is there as it was loaded, and as the body has parsed it.
-_PER_BODY = 20_000
+# Estimates of memory, in bytes. A value is there both as it was loaded and as it was parsed.
+_PER_WORKFLOW = 20_000
 _PER_WAIT = 8_000
 _PER_RECORD = 400
 _COPIES = 3
 
 
 class Policy(Protocol):
-    """Which bodies to keep. `WorkflowCache` documents it."""
+    """Which workflows to keep. `WorkflowCache` documents it."""
 
     @property
     def min_records(self) -> int: ...
@@ -55,10 +55,10 @@ class Policy(Protocol):
 
 
 class Keeping(Generic[E_contra]):
-    """Decides whether a body that is about to suspend is kept, and wakes it in a later turn.
+    """Decides whether a workflow that is about to suspend is kept, and wakes it in a later turn.
 
     Attributes:
-        stopped: Is done when the body is kept, or has ended.
+        stopped: Is done when the workflow is kept, or has ended.
     """
 
     def __init__(self, replay: Replay[E_contra], policy: Policy) -> None:
@@ -70,23 +70,23 @@ class Keeping(Generic[E_contra]):
         self._loaded_size: int | None = None
 
     def stop(self, _: object = None) -> None:
-        """Notes that the body is kept, or has ended."""
+        """Notes that the workflow is kept, or has ended."""
         if not self.stopped.done():
             self.stopped.set_result(None)
 
     @property
     def size(self) -> int:
-        """An estimate of the bytes that the body holds."""
+        """An estimate of the bytes that the workflow holds."""
         records = self._records
         if self._loaded_size is None:
             self._loaded_size = _size_of(records.loaded)
         waits = len(self._calls.dormant.calls)
-        return _PER_BODY + waits * _PER_WAIT + self._loaded_size + _size_of(records.since)
+        return _PER_WORKFLOW + waits * _PER_WAIT + self._loaded_size + _size_of(records.since)
 
-    # When the body is about to suspend
+    # When the workflow is about to suspend
 
     def keep(self, waits: Mapping[Call, Wait], branches: Collection[Task]) -> bool:
-        """Makes the calls dormant if the body may be kept, and returns whether it may."""
+        """Makes the calls dormant if the workflow may be kept, and returns whether it may."""
         if not self._is_worthwhile(waits.values()) or not self._is_at_rest():
             return False
         tasks = {*branches, *(call.task for call in waits)}
@@ -111,7 +111,7 @@ class Keeping(Generic[E_contra]):
         return ends_soon or len(timers) < len(waits) + len(self._calls.dormant.calls)
 
     def _is_at_rest(self) -> bool:
-        """Returns whether the replay is over, and only the end of a wait can move the body."""
+        """Returns whether the replay is over, and only the end of a wait can move the workflow."""
         records = self._records
         if keys.CANCEL in records or records.has_former_names:
             return False
@@ -224,6 +224,6 @@ class Keeping(Generic[E_contra]):
 def _size_of(records: Mapping[str, object]) -> int:
     size = len(records) * _PER_RECORD
     for key in records:
-        with suppress(NotParsed):  # the body has not asked for it
+        with suppress(NotParsed):  # the workflow has not asked for it
             size += _COPIES * sizes.least_size(records[key])
     return size

@@ -28,7 +28,7 @@ class Listening(Generic[E_contra]):
         self._replay = replay
         self._calls = replay.calls
         self._records = replay.records
-        self._context = contextvars.copy_context()  # the poll is no branch of the body
+        self._context = contextvars.copy_context()  # the poll is no branch of the workflow
         self._interval = min(_POLL, replay.records.claim.alive.total_seconds() / 4)
         self._next_poll: float | None = None
         self._heard = len(replay.records)  # how many records there were when calls were last woken

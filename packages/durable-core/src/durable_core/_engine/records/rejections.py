@@ -17,9 +17,9 @@ from durable_core.contract import E_contra
 class Rejections(Generic[E_contra]):
     """Lets a library repeat a step, under another name, whose result has made a pass fail.
 
-    A rejection is recorded only if the pass fails before the body makes another call. A body that
-    caught the error and continued has acted on the result, so later passes have to see the same
-    one.
+    A rejection is recorded only if the pass fails before the workflow makes another call. A
+    workflow that caught the error and continued has acted on the result, so later passes have to
+    see the same one.
 
     The record is the one that begins a new round of attempts, so this is only for steps without
     `retry`.
@@ -27,7 +27,7 @@ class Rejections(Generic[E_contra]):
 
     def __init__(self, records: Records[E_contra]) -> None:
         self._records = records
-        # the number of the attempt, by the key of the step; each call of the body clears it
+        # the number of the attempt, by the key of the step; each call of the workflow clears it
         self.pending: dict[str, int] = {}
 
     def __contains__(self, key: str) -> bool:

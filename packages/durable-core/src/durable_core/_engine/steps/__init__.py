@@ -92,7 +92,7 @@ class Steps(Generic[E_contra]):
 
     def idempotency_key(self, key: str) -> str:
         """Implements `Run.idempotency_key`."""
-        import hashlib  # costs more than the rest of this module, and few bodies need it
+        import hashlib  # costs more than the rest of this module, and few workflows need it
 
         try:
             keys.check_open_key(self._workflow, key)
@@ -142,7 +142,7 @@ class Steps(Generic[E_contra]):
                 key,
             ):
                 error.advice = _SAVED
-            if key not in self._calls.together:  # the body gets only what the `each` raises
+            if key not in self._calls.together:  # the workflow gets only what the `each` raises
                 replay.note_raised(error, {key: error})
             raise
         finally:
@@ -374,7 +374,8 @@ async def publish(value: object) -> None:
 def _rank_error(error: BaseException) -> int:
     """Ranks the errors in `each`, which raises the lowest.
 
-    A body may continue after a `StepFailed`, and must not while a sibling has yet to be retried.
+    A workflow may continue after a `StepFailed`, and must not while a sibling has yet to be
+    retried.
     """
     match error:
         case StepFailed():

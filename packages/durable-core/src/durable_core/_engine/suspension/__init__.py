@@ -54,11 +54,12 @@ from durable_core.errors import (
 )
 from durable_core.keys import EACH
 
-# seconds that branches get to end, once the body has returned or the pass is suspended or lost
+# seconds that branches get to end, once the workflow function has returned or the pass is suspended
+# or lost
 _HANGING = 1.0
 _SHORTEST_POLL = 0.001  # seconds between checks of a branch that waits outside the run
 _LONGEST_POLL = 0.25
-_UNWINDING = 0.01  # seconds that most bodies need to let a suspension propagate
+_UNWINDING = 0.01  # seconds that most workflows need to let a suspension propagate
 _SHARED = "a shared lock or queue"  # what operators see that the workflow waits for
 
 
@@ -71,9 +72,10 @@ class Calls:
 
     Clauses: [RUN-SUSPEND-SETTLE] [RUN-SUSPEND-NOTED] [RUN-CLOSED]
 
-    The branches of a body are its own task and all that were made in it. The body is *idle* when
-    no call is in flight, and each branch has ended, waits in the run, or waits for another branch.
-    What follows depends on how far the body is:
+    The branches of a workflow are its *main task*, which runs the workflow function, and all tasks
+    that were made in it. The workflow is *idle* when no call is in flight, and each branch has
+    ended, waits in the run, or waits for another branch. What follows depends on how far the
+    workflow is:
 
     - still running: the pass is suspended, and every wait raises `Suspended`;
     - suspended, lost or cancelled, but not ended: it hangs, and is cancelled (again);
@@ -105,10 +107,10 @@ class Calls:
         self._failures: dict[str, BaseException] = {}
         self._next_check: asyncio.Handle | None = None
         self._idle_since: float | None = (
-            None  # when the body was first seen to do nothing in the run
+            None  # when the workflow was first seen to do nothing in the run
         )
         self._waiters = Waiters(self.lane, patience)
-        # their exceptions are for the body to retrieve, until the pass is closed
+        # their exceptions are for the workflow to retrieve, until the pass is closed
         self._retrieve_at_close: list[Task] = []
         self.order: Ordering | None = None  # until the pass is closed
         self.gate: Gate | None = None  # likewise
@@ -116,7 +118,7 @@ class Calls:
         self.listener: Listener | None = None  # likewise
         self.is_over: bool = False  # whether it is suspended, lost, cancelled, aborted or closed
         self.aborted: Nondeterministic | None = None
-        self.body: Task | None = None
+        self.main_task: Task | None = None
         self.suspended: tuple[Wait, ...] = ()
         self.lost: Fenced | None = None
         # by step name; the steps of one `each` share a semaphore
@@ -129,12 +131,12 @@ class Calls:
 
     @property
     def is_steady(self) -> bool:
-        """Whether the pass continues, and the body is not in the middle of reacting to a result."""
+        """Whether the pass continues, and the workflow is not still reacting to a result."""
         return not self.is_over and self.order is not None and not self.order.is_moving
 
     @property
     def questions(self) -> tuple[Wait, ...]:
-        """The values that the body waits for now, beside steps that are in flight."""
+        """The values that the workflow waits for now, beside steps that are in flight."""
         awake = (wait for wait in self._waits().values() if wait.kind == "value")
         return (*self.dormant.questions.values(), *awake)
 
@@ -147,7 +149,7 @@ class Calls:
         return any(call.key == key for call in (*self._calls, *self.dormant.calls))
 
     def is_gated(self, key: str) -> bool:
-        """Returns whether the gate releases a call or a step of an `each` when the body is idle."""
+        """Returns whether the gate releases a call, or a step of an `each`, of an idle workflow."""
         if self.gate is None:
             return False
         return key in map(self.whole_of, self.gate.next_released(self._at_gate()))
@@ -165,10 +167,10 @@ class Calls:
         assert task is not None  # coroutines run in tasks, and only there
         return task
 
-    # What the body does
+    # What the workflow does
 
     def check_caller(self) -> None:
-        """Notes that the body has come to a call. Refuses a foreign caller, and ends a late one."""
+        """Notes that the workflow makes a call. Refuses a foreign caller, and ends a late one."""
         if type(caller := scope.get()) is object and caller is not self.mark:
             raise Misconfigured(
                 f"the body of another pass called the run of workflow {self._workflow!r}: use the "
@@ -205,13 +207,14 @@ class Calls:
         call = Call(key, self.current_task(), scope.get())
         self._calls[call] = None
         self._at_work += 1
-        scope.set(key)  # a task that a store or an effect makes is no branch of the body
+        scope.set(key)  # a task that a store or an effect makes is no branch of the workflow
         return call
 
     def end(self, call: Call, error: BaseException | None = None) -> None:
         """Ends a call.
 
-        If it fails after the body has returned, that counts as a failure of the body.
+        If it fails after the workflow function has returned, that counts as a failure of the
+        workflow.
         """
         self._failures.pop(call.key, None)
         self._remove(call, error)
@@ -226,7 +229,7 @@ class Calls:
         if error is not None:
             self._note_failure(call, error)
         if not self._is_closed:
-            # otherwise the body simply continues
+            # otherwise the workflow simply continues
             if self._calls or self.dormant.calls or self.has_returned or self.is_over or self.gate:
                 self._check_soon()
         elif not self._calls and self._over is not None:
@@ -306,7 +309,7 @@ class Calls:
         self._remove(call, None)
 
     def look_soon(self) -> None:
-        """Checks whether the body is idle, now that `Order` has nothing to do."""
+        """Checks whether the workflow is idle, now that `Order` has nothing to do."""
         if self._is_closed:
             return
         if self._next_check is not None and self.lane.timers.due:  # which the check may fire
@@ -347,9 +350,9 @@ class Calls:
     # How a pass is interrupted
 
     def abort(self, error: Nondeterministic) -> None:
-        """Cancels the body, because it has left the recorded path.
+        """Cancels the main task, because the workflow has left the recorded path.
 
-        The pass fails with the error, which the body cannot catch.
+        The pass fails with the error, which the workflow cannot catch.
         """
         self.aborted = error
         self.is_over = True
@@ -364,11 +367,11 @@ class Calls:
         return call.once and self.lost is None and (self._is_draining or not self._is_cancelled)
 
     def cancel(self) -> None:
-        """Cancels the body, because somebody cancels the pass: from now on it begins nothing more.
+        """Cancels the main task, because the pass is cancelled: from now on it begins nothing more.
 
         Clauses: [RUN-CLOSED]
 
-        Otherwise a `finally` in the body would undo work that the next pass does again.
+        Otherwise a `finally` in the workflow would undo work that the next pass does again.
         """
         self._is_draining = self._is_draining and not self._is_cancelled
         self._is_cancelled = True
@@ -379,42 +382,42 @@ class Calls:
             self._check_soon()
 
     def lose(self, lost: Fenced) -> None:
-        """Cancels the body, because another pass may have the workflow."""
+        """Cancels the main task, because another pass may have the workflow."""
         if self.lost is None:
             self.is_over = True
             # without a traceback, which holds the frames of the pass
             self.lost = Fenced(*lost.args)
-            # otherwise `Fenced` is already being raised in the body
-            if self.body is not asyncio.current_task():
+            # otherwise `Fenced` is already being raised in the workflow
+            if self.main_task is not asyncio.current_task():
                 self._cancel_tasks()
 
     def _cancel_tasks(self) -> None:
-        """Cancels the body, or what it has left behind when it has ended."""
+        """Cancels the main task, or what it has left behind when it has ended."""
         self.lane.resume()
         self._restore_dormant()
-        if self.body is not None and not self.body.done():
-            self.body.cancel()
+        if self.main_task is not None and not self.main_task.done():
+            self.main_task.cancel()
         if self.order is not None and self.is_over:
             self.order.release_cancelled()
         for call in list(self._calls):
             if call.spared is not None:
                 if not self.spares(call):
                     call.spared()
-            elif self.body is None or self.body.done():
+            elif self.main_task is None or self.main_task.done():
                 call.task.cancel()
 
     # How a pass ends
 
     def note_return(self) -> None:
-        """Notes that the body has returned. A call that fails later makes the body fail."""
+        """Notes that the workflow function has returned. A call that fails later still fails it."""
         self.has_returned = True
 
     def until_idle(self) -> asyncio.Future[None]:
-        """Returns a future that is done when a body that returned is idle."""
+        """Returns a future that is done when a workflow function that returned is idle."""
         self._over = self._loop.create_future()
         if self._next_check is not None:
             return self._over
-        # most bodies leave nothing behind, and then this takes no turn of the event loop
+        # most workflows leave nothing behind, and then this takes no turn of the event loop
         if self._calls or self.dormant.calls or not self._can_be_idle() or self._has_branches():
             self._check_idle()
         else:
@@ -429,7 +432,7 @@ class Calls:
         if self.listener is not None:
             self.listener.stop()
         # each refers to this object
-        self.body = self.order = self.gate = self.keeper = self.listener = None
+        self.main_task = self.order = self.gate = self.keeper = self.listener = None
         self.dormant.stop_timer()
         self._waiters.forget()
         self.lane.close()
@@ -447,7 +450,7 @@ class Calls:
         return self._over
 
     def failure(self) -> BaseException | None:
-        """Returns what calls raised after the body had returned."""
+        """Returns what calls raised after the workflow function had returned."""
         failures = list(self._failures.values())
         if len(failures) > 1:
             return BaseExceptionGroup(
@@ -455,7 +458,7 @@ class Calls:
             )
         return next(iter(failures), None)
 
-    # When the body is idle
+    # When the workflow is idle
 
     def _check_soon(self) -> None:
         if self._next_check is None and self._can_be_idle():
@@ -472,15 +475,15 @@ class Calls:
         return self.order is not None and self.order.is_blocked()
 
     def _is_ending(self) -> bool:
-        """Returns whether the pass is suspended, lost or aborted, so that the body should end."""
+        """Returns whether the pass is suspended, lost or aborted, so the main task should end."""
         return bool(self.suspended) or self.lost is not None or self.aborted is not None
 
     def _check_idle(self) -> None:
-        """Checks whether the body is idle, and again later if not."""
+        """Checks whether the workflow is idle, and again later if not."""
         self._next_check = None
         if not self._can_be_idle():
             return  # the check runs again when a call waits or ends
-        if not self.has_returned and self.body is not None and self.body.done():
+        if not self.has_returned and self.main_task is not None and self.main_task.done():
             return  # `close` follows
         now = self.lane.true_time()
         if self._idle_since is None:
@@ -533,7 +536,7 @@ class Calls:
         return outside
 
     def _handle_idle(self, branches: Collection[Task], outside: Outside) -> None:
-        """Ends or suspends the pass, or cancels a body that hangs."""
+        """Ends or suspends the pass, or cancels a main task that hangs."""
         if self._tell_strays(branches):
             return
         if self.has_returned:
@@ -632,7 +635,7 @@ def _retrieve_error(task: Task) -> None:
 
 
 def _retrieve_suspension(future: asyncio.Future[object]) -> None:
-    """Keeps asyncio from logging a suspension that the body had no chance to await."""
+    """Keeps asyncio from logging a suspension that the workflow had no chance to await."""
     error = error_in(future)
     if error is not None and all(isinstance(leaf, Suspended) for leaf in leaves(error)):
         future.exception()

@@ -79,7 +79,7 @@ class Ordering(Protocol):
 
 
 class Gate(Protocol):
-    """Holds calls until the body is idle, then releases them. `Cancellation` has the details."""
+    """Holds calls until the workflow is idle, then releases them. See `Cancellation`."""
 
     @property
     def may_hang(self) -> bool: ...
@@ -98,6 +98,6 @@ class Listener(Protocol):
 
 
 class Keeper(Protocol):
-    """Keeps a body that would suspend. `Keeping` has the details."""
+    """Keeps a workflow that would suspend. `Keeping` has the details."""
 
     def keep(self, waits: Mapping[Call, Wait], branches: Collection[Task]) -> bool: ...

@@ -1,4 +1,4 @@
-"""Which branches of a body something outside it can still wake.
+"""Finds the branches of a workflow that something outside it can still wake.
 
 Clauses: [RUN-SUSPEND-OUTSIDE] [RUN-SUSPEND-SHARED]
 """
@@ -50,7 +50,7 @@ class Outside:
         _log_lines({*self.tasks, *self.at_shared}, message, workflow)
 
     def log_left_behind(self, workflow: str) -> None:
-        """Logs the branches at a shared primitive, of a body that has returned."""
+        """Logs the branches at a shared primitive, of a workflow function that has returned."""
         message = (
             "workflow %r returned, and leaves a branch behind that waits at a shared lock "
             "or queue: %s"
@@ -121,7 +121,7 @@ class Waiters:
 
         `known` are all tasks of the pass, which has been idle `since` then.
 
-        `is_blocked` says that its replay waits for a call that the body has not made yet.
+        `is_blocked` says that its replay waits for a call that the workflow has not made yet.
         """
         if since != self._since:
             self._since = since

@@ -5,7 +5,7 @@ counts the references among the objects that the branches can reach. An object w
 than that is also held from elsewhere, and so is all that it leads to. Any reference that is missed
 makes an object count as shared, which only costs time.
 
-Contexts are the exception. Every task, timer and thread that a body starts has a copy of its
+Contexts are the exception. Every task, timer and thread that a workflow starts has a copy of its
 context, so a reference from a context says nothing. Only what the pass found in its context when it
 began is shared for that reason.
 """

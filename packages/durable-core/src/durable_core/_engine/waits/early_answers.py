@@ -1,4 +1,4 @@
-"""What a pass does with answers and signals that came before the body asked for them."""
+"""What a pass does with answers and signals that came before the workflow asked for them."""
 
 from collections.abc import Collection, Iterable
 from itertools import count
@@ -24,7 +24,7 @@ from durable_core.parsing import Parser, parsed
 
 
 class EarlyAnswers(Generic[E_contra]):
-    """Tracks the answers that the body has read, delivers signals, and keeps them for `Again`.
+    """Tracks the answers that the workflow has read, delivers signals, and keeps them for `Again`.
 
     Clauses: [RUN-SIGNAL]
     """
@@ -32,23 +32,24 @@ class EarlyAnswers(Generic[E_contra]):
     def __init__(self, records: Records[E_contra]) -> None:
         self._records = records
         self._workflow = records.claim.holder.workflow
-        self._asked: dict[str, bool] = {}  # by key: whether it had an answer when the body asked
+        # by key: whether it had an answer when the workflow asked
+        self._asked: dict[str, bool] = {}
         self._has_positions = True  # whether `record_positions` has seen all early answers
-        self.read: set[str] = set()  # the keys whose answers the body has got
+        self.read: set[str] = set()  # the keys whose answers the workflow has got
 
     @property
     def asked(self) -> Collection[str]:
-        """A view of the keys for which the body has asked."""
+        """A view of the keys for which the workflow has asked."""
         return self._asked.keys()
 
     def note_question(self, key: str) -> None:
-        """Notes that the body asks for an answer."""
+        """Notes that the workflow asks for an answer."""
         if type(key) is str:  # another one is refused later
             self._asked[key] = key in self._records
             self._has_positions = self._has_positions and not self._asked[key]
 
     def note_answer(self, key: str) -> None:
-        """Notes that an answer came while the body waited for it. [RUN-CACHE]"""
+        """Notes that an answer came while the workflow waited for it. [RUN-CACHE]"""
         if key in self._asked:
             self._asked[key] = True
 
@@ -121,7 +122,7 @@ class EarlyAnswers(Generic[E_contra]):
 
         A fork needs that. [RUN-EARLY]
 
-        `calls` are the names of the body's calls, in the order in which it made them. An answer
+        `calls` are the names of the workflow's calls, in the order in which it made them. An answer
         that a failed pass could not read always gets the record, so that a fork can tell that a
         worker has looked.
         """
@@ -163,7 +164,7 @@ class EarlyAnswers(Generic[E_contra]):
             lowest = min(lowest, rank)
 
     async def discarded(self, calls: Iterable[str]) -> list[str]:
-        """Returns the keys of the answers that the body has not read.
+        """Returns the keys of the answers that the workflow has not read.
 
         Unlike a result of a step, an answer has no token.
         """

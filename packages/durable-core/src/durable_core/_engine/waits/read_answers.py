@@ -21,15 +21,15 @@ class ReadAnswers(Generic[E_contra]):
     def __init__(self, records: Records[E_contra], questions: Container[str]) -> None:
         self._records = records
         self._questions = questions
-        self._unnoted: dict[str, int] = {}  # by key: how many calls the body had made by then
+        self._unnoted: dict[str, int] = {}  # by key: how many calls the workflow had made by then
 
     def add(self, key: str, calls: int) -> None:
-        """Takes an answer that the body gets after it has made so many calls."""
+        """Takes an answer that the workflow gets after it has made so many calls."""
         if not self._has_record_of_pass(key):
             self._unnoted[key] = calls
 
     async def record(self, calls: Collection[str]) -> None:
-        """Notes the answers after which the body has made no call that has a record.
+        """Notes the answers after which the workflow has made no call that has a record.
 
         `calls` are the names of its calls, in the order in which it made them.
         """
