@@ -38,9 +38,7 @@ def _(real, order):
     return lambda timer: True
 
 
-@breaks(
-    "RUN-ORDER-TICKS", "durable_core._engine.order.ticks:Ticks.ends_at", "each tick has an entry"
-)
+@breaks("RUN-ORDER-TICKS", "durable_core.history._ticks:Ticks.ends_at", "each tick has an entry")
 def _(real, ticks, index):
     return False
 

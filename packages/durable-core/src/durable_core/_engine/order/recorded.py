@@ -25,10 +25,10 @@ from dataclasses import dataclass
 from typing import Generic, Literal, NamedTuple, TypeAlias, cast, get_args
 
 from durable_core import keys
-from durable_core._engine.order.ticks import StoredTicks, Ticks, names_of
 from durable_core._engine.records import Records
 from durable_core.contract import E_contra
 from durable_core.errors import NotParsed, shortened
+from durable_core.history._ticks import StoredTicks, Ticks, names_of
 
 Kind: TypeAlias = Literal["returned", "cancelled", "began", "interrupted", "fired"]
 _KINDS = get_args(Kind)
