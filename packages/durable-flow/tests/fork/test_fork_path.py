@@ -146,6 +146,23 @@ def test_the_copied_order_ends_at_the_first_call_that_runs_again():
     }
 
 
+def test_each_tick_has_a_position_in_the_copied_order_and_the_bar_has_none():
+    """RUN-FORK-ORDER: the forms that only some histories have."""
+    ticks = {"ticks": ["sleep in poll#1"], "count": 2, "at": 0}
+    records = {
+        "life:order:1": {"order": [], "waiting": None},
+        "life:order:2": {"order": ["a", "b", ticks]},
+        "a": 1,
+        "b": 2,
+    }
+    assert copied_before("w", records, "b")["life:order:3"] == {"order": [{"skip": 3}]}
+
+
+def test_an_order_in_an_unknown_form_is_not_forked():
+    with pytest.raises(ValueError, match="cannot fork"):
+        copied_before("w", {"life:order:1": {"order": [{"swap": 1}]}, "b": 2}, "b")
+
+
 @pytest.mark.parametrize(
     ("before", "copied"),
     [

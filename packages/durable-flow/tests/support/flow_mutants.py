@@ -105,7 +105,7 @@ def _(_real: object, *_arguments: object) -> list[str]:
 
 @breaks(
     "RUN-FORK-ORDER",
-    "durable_flow.fork._order:closing_note",
+    "durable_flow.fork:_end_of_order",
     "the copied order reaches beyond the fork point",
 )
 def _(_real: object, *_arguments: object) -> dict[str, object]:

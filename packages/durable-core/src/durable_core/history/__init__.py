@@ -32,6 +32,7 @@ The formats are in these modules. The names of those with an underscore are impo
 | `_retries` | a failed attempt, and a recorded failure |
 | `_cancellation` | a cancellation, and the outcome |
 | `_children` | the link between a parent and its child |
+| `_order`, `_ticks` | the order of parallel calls; the timers of a polling loop in it |
 | `_records` | checkpoints of steps, and notes on passes |
 | `sealing` | a failure under an encrypting codec |
 
@@ -57,6 +58,7 @@ from durable_core.history._children import (
     parent_of,
     parent_record,
 )
+from durable_core.history._order import truncate_order
 from durable_core.history._records import (
     RUNNING_STEP,
     CrashCount,
@@ -124,4 +126,5 @@ __all__ = [
     "read_failure",
     "read_outcome",
     "reported_failure",
+    "truncate_order",
 ]

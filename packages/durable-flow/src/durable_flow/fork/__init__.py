@@ -8,11 +8,17 @@ from durable_core import keys, status
 from durable_core.backend.deprecation import current_store
 from durable_core.codec import as_name, first_by_value
 from durable_core.contract import Catalog, Durable, Failed, Finished, Listed, Tags, Torn, Written
-from durable_core.errors import EffectTorn, shortened
-from durable_core.history import attempt_key, call_of, child_end_key, exhausted_key, format_1_keys
+from durable_core.errors import EffectTorn, NotParsed, shortened
+from durable_core.history import (
+    attempt_key,
+    call_of,
+    child_end_key,
+    exhausted_key,
+    format_1_keys,
+    truncate_order,
+)
 from durable_core.history.sealing import CODEC_NOTE
 from durable_core.history.signals import carrier, is_signal, unread_signals
-from durable_flow.fork._order import closing_note
 
 __all__ = ["fork"]
 
@@ -138,14 +144,27 @@ def copied_before(
         if isinstance(value, Torn):
             raise EffectTorn(source, key, value.reason)
     _merge_signals(taken, copied, before)
+    copied |= _end_of_order(source, records, copied)
+    if keys.FORMAT in records:  # if it lies behind the cut, all copies are of the old format
+        copied.setdefault(keys.FORMAT, records[keys.FORMAT])
+    return copied
+
+
+def _end_of_order(
+    source: str, records: Mapping[str, object], copied: Mapping[str, object]
+) -> dict[str, object]:
+    """Returns the record that ends the copied order at the fork point, if any. [RUN-FORK-ORDER]"""
 
     def runs_again(call: str) -> bool:
         return _has_result(call, records) and not _has_result(call, copied)
 
-    copied |= closing_note(copied, runs_again)
-    if keys.FORMAT in records:  # if it lies behind the cut, all copies are of the old format
-        copied.setdefault(keys.FORMAT, records[keys.FORMAT])
-    return copied
+    try:
+        return truncate_order(source, copied, runs_again)
+    except NotParsed as refused:
+        raise ValueError(
+            "the recorded order of parallel calls has a form that this version of "
+            "durable-flow cannot fork"
+        ) from refused
 
 
 def _steps_with_reserved_names(records: Mapping[str, object], taken: Collection[str]) -> set[str]:

@@ -41,7 +41,7 @@ from durable_core._engine.branches import Task, scope
 from durable_core._engine.introspection import awaited_by, blocked_at, until_done
 from durable_core._engine.lane.timers import Timer
 from durable_core._engine.order.outside_events import OutsideEvents
-from durable_core._engine.order.recorded import Entry, Event, OrderLog
+from durable_core._engine.order.recorded import OrderLog
 from durable_core._engine.order.tickets import (
     CANCELLATION,
     LIVE,
@@ -58,6 +58,7 @@ from durable_core._engine.suspension.outside import Outside
 from durable_core._log import log
 from durable_core.contract import E_contra, Wait
 from durable_core.errors import Cancelled, Nondeterministic
+from durable_core.history._order import Entry, Event
 
 _MOST_INLINE_TURNS = 8  # a cancelled step that takes longer to end is waiting for something
 

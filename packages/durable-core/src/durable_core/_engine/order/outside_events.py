@@ -21,12 +21,13 @@ from durable_core._engine.introspection import awaited_futures, is_in_wait
 from durable_core._engine.lane import Lane
 from durable_core._engine.lane.timeouts import awaiters_among, timers_around, timers_in
 from durable_core._engine.lane.timers import Timer, kind_in, setter_in
-from durable_core._engine.order.recorded import Entry, Event, OrderLog
+from durable_core._engine.order.recorded import OrderLog
 from durable_core._engine.order.tickets import LIVE, Ticket
 from durable_core._engine.suspension.outside import Outside
 from durable_core._log import log
 from durable_core.contract import E_contra
 from durable_core.errors import Nondeterministic
+from durable_core.history._order import Entry, Event
 
 _WHAT_IT_DID = {
     "began": "once made the workflow start it",

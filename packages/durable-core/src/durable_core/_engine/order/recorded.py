@@ -1,18 +1,6 @@
-"""The recorded order of parallel calls: its format, and the position of one pass in it.
+"""The position of one pass in the recorded order of parallel calls, and what it adds to it.
 
-The order is a list of events. The records `life:order:1`, `life:order:2` and so on each hold some
-changes to that list:
-
-    {"order": ["quote", {"event": "cancelled", "call": "timer"}], "waiting": ["approval"]}
-
-A name alone appends the return of that call. `{"event": ..., "call": ...}` appends any event, or
-inserts it if it has an `at`. `{"skip": 3}` removes the event at that index. `waiting` names calls
-that were open, so that a later pass can tell them from calls that a new version of the code has
-added. `added` names calls that were open while older events were still to be replayed: such a call
-follows the events of this record and of later ones, and may precede the others. `ticks` has the
-form for many timers at once.
-
-A record whose `waiting` is `None` is no part of the order: see `OrderLog.bar_old_workers`.
+`durable_core.history._order` has the format.
 """
 
 from __future__ import annotations
@@ -20,58 +8,22 @@ from __future__ import annotations
 import asyncio
 import contextvars
 from collections import Counter
-from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
-from typing import Generic, Literal, NamedTuple, TypeAlias, cast, get_args
+from typing import Generic
 
 from durable_core import keys
 from durable_core._engine.records import Records
 from durable_core.contract import E_contra
-from durable_core.errors import NotParsed, shortened
-from durable_core.history._ticks import StoredTicks, Ticks, names_of
-
-Kind: TypeAlias = Literal["returned", "cancelled", "began", "interrupted", "fired"]
-_KINDS = get_args(Kind)
-_ENDS = ("returned", "cancelled", "interrupted")
-_BAR: dict[str, object] = {"order": [], "waiting": None}
-
-
-class Event(NamedTuple):
-    """Something that happened between a call and the workflow.
-
-    Two kinds are the engine's to time: the call `returned` (or raised), or it was `cancelled` and
-    raised `CancelledError`. With the other two the workflow moved because of something outside the
-    run, such as a timer of asyncio: the call `began`, or it was `interrupted` by a request to
-    cancel it. With `fired`, the key is the name of a timer of the event loop.
-    """
-
-    kind: Kind
-    key: str
-
-
-@dataclass(slots=True)
-class Entry:
-    """An event in the order.
-
-    `is_inline` says that it happened without a release [RUN-ORDER-OLD], and `turns` how many turns
-    of the event loop such a cancellation took. `timer` is the asyncio timeout that interrupted the
-    call, counted from the outermost one; only histories without `fired` have that. `origin` is the
-    second name of a timer that fired. `has_all_noted` says that the order names every call that
-    was open at an inline return. `change` is the number of the change with which this pass added
-    it. `newest_note` is the number of the newest record with this entry or one behind it, as far as
-    the history has `added` calls.
-    """
-
-    event: Event
-    is_inline: bool = False
-    timer: int | None = None
-    turns: int = 0
-    origin: str | None = None
-    has_all_noted: bool = False
-    change: int = 0
-    newest_note: int = 0
-    has_happened: bool = False  # ahead of its turn
-
+from durable_core.history._order import (
+    BAR,
+    ENDS,
+    Entry,
+    Event,
+    StoredOrder,
+    insertion,
+    order_key,
+    removal,
+)
+from durable_core.history._ticks import Ticks
 
 _PAST_TICK = Entry(Event("fired", ""))  # stands for any that has happened: there may be millions
 
@@ -227,14 +179,14 @@ class OrderLog(Generic[E_contra]):
         if entry.event.kind == "fired" and entry.origin is None:
             self._ticks_before(index).add(entry.event.key)
         else:
-            self._unsent.append(_written(entry, None if index == len(self._entries) else index))
+            self._unsent.append(insertion(entry, None if index == len(self._entries) else index))
         if index < len(self._entries):
             entry.newest_note = self._entries[index].newest_note
         self._entries.insert(index, entry)
         self._pending[entry.event] = self._pending.get(entry.event, 0) + 1
         if entry.event.kind != "fired":
             self.known.add(entry.event.key)
-        if entry.event.kind in _ENDS:
+        if entry.event.kind in ENDS:
             self.unnoted.pop(entry.event.key, None)
             self.added.pop(entry.event.key, None)
 
@@ -248,7 +200,7 @@ class OrderLog(Generic[E_contra]):
 
     def _remove(self, index: int) -> None:
         del self._entries[index]
-        self._unsent.append({"skip": index})
+        self._unsent.append(removal(index))
         self._changes += 1
         self.required = self._changes
 
@@ -302,7 +254,7 @@ class OrderLog(Generic[E_contra]):
 
     async def _write(self) -> None:
         if self._wants_bar and not self._is_barred:
-            await self._records.note(f"{keys.ORDER}{self._notes + 1}", _BAR)
+            await self._records.note(order_key(self._notes + 1), BAR)
             self._notes += 1
             self._is_barred = True
         while self.saved < self._wanted:
@@ -310,7 +262,7 @@ class OrderLog(Generic[E_contra]):
             order = [one.as_change() if isinstance(one, Ticks) else one for one in self._unsent]
             note = {"order": order, **self._take_open_calls()}
             self._unsent = []
-            await self._records.note(f"{keys.ORDER}{self._notes + 1}", note)
+            await self._records.note(order_key(self._notes + 1), note)
             self._notes += 1
             self.saved = changes
 
@@ -328,92 +280,15 @@ class OrderLog(Generic[E_contra]):
         return named
 
     def _load(self) -> None:
-        while (key := f"{keys.ORDER}{self._notes + 1}") in self._records:
-            self._notes += 1
-            stored = self._records.loaded[key]  # only read, so it needs no copy
-            try:
-                # as `_write` made it, or this fails
-                note = cast("Mapping[str, Iterable[object]]", stored)
-                if stored == _BAR:
-                    self._is_barred = True
-                    continue
-                self._apply_note(note)
-            except (LookupError, TypeError, AttributeError, ValueError):
-                workflow = self._records.claim.holder.workflow
-                raise NotParsed(
-                    workflow, key, shortened(stored), "it is not a valid record of the call order"
-                ) from None
+        stored = StoredOrder(self._records.claim.holder.workflow, self._records.loaded)
+        self._entries = stored.entries
+        self._notes = stored.notes
+        self._is_barred = stored.is_barred
+        self.known = stored.known
+        self.added = stored.added
         self._pending = dict(Counter(entry.event for entry in self._entries))
         self._inline = {entry.event for entry in self._entries if entry.is_inline}
-        if self.added:
-            newest = 0
-            for entry in reversed(self._entries):
-                entry.newest_note = newest = max(newest, entry.newest_note)
-
-    def _apply_note(self, note: Mapping[str, Iterable[object]]) -> None:
-        for key in map(str, note.get("added", ())):
-            self.known.add(key)
-            self.added[key] = self._notes
-        for change in note["order"]:
-            self._apply(change)
-        for key in map(str, note.get("waiting", ())):
-            self.known.add(key)
-            self.added.pop(key, None)
-
-    def _apply(self, change: object) -> None:
-        index = len(self._entries)
-        match change:
-            case str(key):
-                entry = Entry(Event("returned", key))
-            case {"skip": int(skipped)}:
-                del self._entries[skipped]
-                return
-            case {"event": str(kind), "call": str(key)} if kind in _KINDS:
-                rest = cast("Mapping[str, int]", change)
-                entry = Entry(
-                    Event(cast("Kind", kind), key),  # it is one of `_KINDS`
-                    bool(rest.get("inline")),
-                    rest.get("timer"),
-                    rest.get("turns", 0),
-                    str(rest["origin"]) if "origin" in rest else None,
-                    bool(rest.get("noted")),
-                )
-                index = rest.get("at", index)
-            case {"ticks": list(), "count": int()}:
-                self._apply_ticks(cast("StoredTicks", change))  # as `Ticks` made it
-                return
-            case _:
-                raise TypeError
-        self._entries.insert(index, entry)
-        if entry.event.kind != "fired":
-            self.known.add(entry.event.key)
-        if self.added:
-            entry.newest_note = self._notes
-            if entry.event.kind in _ENDS:
-                self.added.pop(entry.event.key, None)
-
-    def _apply_ticks(self, change: StoredTicks) -> None:
-        index = change.get("at", len(self._entries))
-        self._entries[index:index] = [
-            Entry(Event("fired", name), newest_note=self._notes) for name in names_of(change)
-        ]
 
 
 def _has_succeeded(task: asyncio.Task[None]) -> bool:
     return task.done() and not task.cancelled() and task.exception() is None
-
-
-def _written(entry: Entry, index: int | None) -> object:
-    """Returns the stored form of an entry that is inserted at an index, or appended."""
-    details = {
-        "inline": entry.is_inline or None,
-        "timer": entry.timer,
-        "turns": entry.turns or None,
-        "origin": entry.origin,
-        "noted": entry.has_all_noted or None,
-        "at": index,
-    }
-    given = {name: value for name, value in details.items() if value is not None}
-    if entry.event.kind == "returned" and not given:
-        return entry.event.key
-    return {"event": entry.event.kind, "call": entry.event.key, **given}

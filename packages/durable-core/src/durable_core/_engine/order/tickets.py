@@ -15,9 +15,10 @@ from typing import Generic, NamedTuple
 
 from durable_core import keys
 from durable_core._engine.branches import Task
-from durable_core._engine.order.recorded import Event, OrderLog
+from durable_core._engine.order.recorded import OrderLog
 from durable_core._engine.records import Records
 from durable_core.contract import E_contra
+from durable_core.history._order import Event
 
 _FAILURES = (keys.FAILED, keys.AGAIN)
 

@@ -1,0 +1,208 @@
+"""How the order of parallel calls is stored.
+
+The order is a list of events. The records `life:order:1`, `life:order:2` and so on each hold some
+changes to that list:
+
+    {"order": ["quote", {"event": "cancelled", "call": "timer"}], "waiting": ["approval"]}
+
+A name alone appends the return of that call. `{"event": ..., "call": ...}` appends any event, or
+inserts it if it has an `at`. `{"skip": 3}` removes the event at that index. `waiting` names calls
+that were open, so that a later pass can tell them from calls that a new version of the code has
+added. `added` names calls that were open while older events were still to be replayed: such a call
+follows the events of this record and of later ones, and may precede the others. `_ticks` has the
+form for many timers at once.
+
+A record whose `waiting` is `None` is no part of the order: see `OrderLog.bar_old_workers`.
+"""
+
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass
+from typing import Literal, NamedTuple, TypeAlias, cast, get_args
+
+from durable_core import keys
+from durable_core.errors import NotParsed, shortened
+from durable_core.history._records import History
+from durable_core.history._ticks import StoredTicks, names_of
+
+Kind: TypeAlias = Literal["returned", "cancelled", "began", "interrupted", "fired"]
+_KINDS = get_args(Kind)
+ENDS = ("returned", "cancelled", "interrupted")
+BAR: dict[str, object] = {"order": [], "waiting": None}
+
+
+class Event(NamedTuple):
+    """Something that happened between a call and the workflow.
+
+    Two kinds are the engine's to time: the call `returned` (or raised), or it was `cancelled` and
+    raised `CancelledError`. With the other two the workflow moved because of something outside the
+    run, such as a timer of asyncio: the call `began`, or it was `interrupted` by a request to
+    cancel it. With `fired`, the key is the name of a timer of the event loop.
+    """
+
+    kind: Kind
+    key: str
+
+
+@dataclass(slots=True)
+class Entry:
+    """An event in the order.
+
+    `is_inline` says that it happened without a release [RUN-ORDER-OLD], and `turns` how many turns
+    of the event loop such a cancellation took. `timer` is the asyncio timeout that interrupted the
+    call, counted from the outermost one; only histories without `fired` have that. `origin` is the
+    second name of a timer that fired. `has_all_noted` says that the order names every call that
+    was open at an inline return. `change` is the number of the change with which this pass added
+    it. `newest_note` is the number of the newest record with this entry or one behind it, as far as
+    the history has `added` calls.
+    """
+
+    event: Event
+    is_inline: bool = False
+    timer: int | None = None
+    turns: int = 0
+    origin: str | None = None
+    has_all_noted: bool = False
+    change: int = 0
+    newest_note: int = 0
+    has_happened: bool = False  # ahead of its turn
+
+
+class StoredOrder:
+    """The order that the records of a history amount to.
+
+    Attributes:
+        entries: The events.
+        notes: How many records there are.
+        is_barred: Whether one of them is the bar to old workers.
+        known: The calls that they name.
+        added: Those that they name only as added, each with the number of that record.
+
+    Raises:
+        NotParsed: A record is damaged, or has the form of a later version.
+    """
+
+    def __init__(self, workflow: str, records: History) -> None:
+        self.entries: list[Entry] = []
+        self.notes: int = 0
+        self.is_barred: bool = False
+        self.known: set[str] = set()
+        self.added: dict[str, int] = {}
+        while (key := order_key(self.notes + 1)) in records:
+            self.notes += 1
+            stored = records[key]
+            if stored == BAR:
+                self.is_barred = True
+                continue
+            try:
+                # as the engine made it, or this fails
+                self._apply_note(cast("Mapping[str, Iterable[object]]", stored))
+            except (LookupError, TypeError, AttributeError, ValueError):
+                raise NotParsed(
+                    workflow, key, shortened(stored), "it is not a valid record of the call order"
+                ) from None
+        if self.added:
+            newest = 0
+            for entry in reversed(self.entries):
+                entry.newest_note = newest = max(newest, entry.newest_note)
+
+    def _apply_note(self, note: Mapping[str, Iterable[object]]) -> None:
+        for key in map(str, note.get("added", ())):
+            self.known.add(key)
+            self.added[key] = self.notes
+        for change in note["order"]:
+            self._apply(change)
+        for key in map(str, note.get("waiting", ())):
+            self.known.add(key)
+            self.added.pop(key, None)
+
+    def _apply(self, change: object) -> None:
+        index = len(self.entries)
+        match change:
+            case str(key):
+                entry = Entry(Event("returned", key))
+            case {"skip": int(skipped)}:
+                del self.entries[skipped]
+                return
+            case {"event": str(kind), "call": str(key)} if kind in _KINDS:
+                rest = cast("Mapping[str, int]", change)
+                entry = Entry(
+                    Event(cast("Kind", kind), key),  # it is one of `_KINDS`
+                    bool(rest.get("inline")),
+                    rest.get("timer"),
+                    rest.get("turns", 0),
+                    str(rest["origin"]) if "origin" in rest else None,
+                    bool(rest.get("noted")),
+                )
+                index = rest.get("at", index)
+            case {"ticks": list(), "count": int()}:
+                self._apply_ticks(cast("StoredTicks", change))  # as `Ticks` made it
+                return
+            case _:
+                raise TypeError
+        self.entries.insert(index, entry)
+        if entry.event.kind != "fired":
+            self.known.add(entry.event.key)
+        if self.added:
+            entry.newest_note = self.notes
+            if entry.event.kind in ENDS:
+                self.added.pop(entry.event.key, None)
+
+    def _apply_ticks(self, change: StoredTicks) -> None:
+        index = change.get("at", len(self.entries))
+        self.entries[index:index] = [
+            Entry(Event("fired", name), newest_note=self.notes) for name in names_of(change)
+        ]
+
+
+def order_key(number: int) -> str:
+    """Returns the key of a record of the order. The first has the number one."""
+    return f"{keys.ORDER}{number}"
+
+
+def insertion(entry: Entry, index: int | None) -> object:
+    """Returns the change that inserts an entry at an index, or appends it."""
+    details = {
+        "inline": entry.is_inline or None,
+        "timer": entry.timer,
+        "turns": entry.turns or None,
+        "origin": entry.origin,
+        "noted": entry.has_all_noted or None,
+        "at": index,
+    }
+    given = {name: value for name, value in details.items() if value is not None}
+    if entry.event.kind == "returned" and not given:
+        return entry.event.key
+    return {"event": entry.event.kind, "call": entry.event.key, **given}
+
+
+def removal(index: int) -> object:
+    """Returns the change that removes the entry at an index."""
+    return {"skip": index}
+
+
+def truncate_order(
+    workflow: str, records: History, runs_again: Callable[[str], bool]
+) -> dict[str, object]:
+    """Returns the record that ends the order of parallel calls before a call that runs again.
+
+    The order may be stored before the results that it announces. So in a copy of the first records
+    of a history, it can reach beyond the copied results.
+
+    Args:
+        workflow: The id of the workflow, for the error.
+        records: The copied records.
+        runs_again: Takes the name of a call. The order ends before the first return of a call for
+            which it is true.
+
+    Returns:
+        One key with its value, to add to the records. It is empty if there is no such call.
+
+    Raises:
+        NotParsed: A record of the order is damaged, or has the form of a later version.
+    """
+    order = StoredOrder(workflow, records)
+    for end, entry in enumerate(order.entries):
+        if entry.event.kind == "returned" and runs_again(entry.event.key):
+            changes = [removal(index) for index in reversed(range(end, len(order.entries)))]
+            return {order_key(order.notes + 1): {"order": changes}}
+    return {}
