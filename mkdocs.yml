@@ -73,6 +73,7 @@ nav:
       - Store contract: reference/contract.md
       - Engine guarantees: reference/guarantees.md
       - Writing a store: how-to/writing-a-store.md
+      - Helpers for stores: reference/backend.md
       - Reliability: reference/reliability.md
       - Benchmarks: benchmarks.md
       - Comparison: explanation/comparison.md

@@ -55,7 +55,7 @@ def _(real, lane, task):
 
 
 @breaks(
-    "RUN-SIGNAL-COST", "durable_core.history.signals:SignalIndex.of", "a wait reads all signals"
+    "RUN-SIGNAL-COST", "durable_core.history.signals:_SignalIndex.of", "a wait reads all signals"
 )
 def _(real, index, key):
     return [signal for signal in index.by_origin.values() if signal in real(index, key)]

@@ -18,7 +18,9 @@ def _(real, *arguments):
 
 
 @breaks(
-    "RUN-WORK-OVERRUN", "durable_core._engine.records.claim:Claim.write_under", "its result is lost"
+    "RUN-WORK-OVERRUN",
+    "durable_core._engine.records.claim:Claim._write_under",
+    "its result is lost",
 )
 def _(real, claim, later):
     return None

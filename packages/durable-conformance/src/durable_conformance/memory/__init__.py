@@ -223,7 +223,7 @@ class MemoryDurable(OptionalProtocols):
         if home != self._queue:
             self.memory.change(workflow, home, lambda state, _: (replace(state, wakeup=None), None))
         count = self.memory.change(workflow, self._queue, lambda state, _: reference.delete(state))
-        self.memory.withdraw(workflow)
+        self.memory._withdraw(workflow)  # pyright: ignore[reportPrivateUsage]
         return count
 
     async def revive(self, workflow: str, /) -> bool:

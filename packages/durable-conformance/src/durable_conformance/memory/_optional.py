@@ -114,7 +114,7 @@ class OptionalProtocols:
         """Removes a workflow from a wait list. [LIM-WITHDRAW]"""
         check_withdrawal(workflow, name)
         await entered(self._home)
-        self.memory.withdraw(workflow, name)
+        self.memory._withdraw(workflow, name)  # pyright: ignore[reportPrivateUsage]
 
     async def limits(self, /, *, limit: int = 100) -> Sequence[LimitSeen]:
         """Returns who holds slots and who waits. [LIM-LIST]"""

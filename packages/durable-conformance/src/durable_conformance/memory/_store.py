@@ -227,7 +227,7 @@ class Memory:
                 self.leave(holder, slot.name, slot.step)
             self._advance(self.clock.now(), slots, patience)
 
-    def withdraw(self, workflow: str, name: str | None = None) -> None:
+    def _withdraw(self, workflow: str, name: str | None = None) -> None:
         """Removes a workflow from a wait list, or from all. [LIM-WITHDRAW] [LIM-DELETED]"""
         with self._lock:
             for one in list(self._wait_lists) if name is None else self._wait_lists.keys() & {name}:

@@ -69,7 +69,7 @@ mutant(
     "LIM-DELETED",
     "it stays until its turn",
     Datastore,
-    withdraw=lambda old, self, workflow, name=None: name and old(self, workflow, name),
+    _withdraw=lambda old, self, workflow, name=None: name and old(self, workflow, name),
 )
 mutant(
     "LIM-LIST",

@@ -17,7 +17,7 @@ from durable_core._operations.size_limits import (
 from durable_core.backend import sizes
 from durable_core.backend._excerpts import excerpts_of
 from durable_core.contract import Catalog, Durable, Excerpts, JoinedReader, offers
-from durable_core.history.signals import signals_in, texts_of
+from durable_core.history.signals import _texts_of, signals_in  # pyright: ignore[reportPrivateUsage]
 
 _ALL = 2**31 - 1  # records
 _FEW = 32  # records among which the last read of a workflow that keeps up usually is
@@ -56,10 +56,10 @@ async def _signals_and_answers(client: object, workflow: str) -> Mapping[str, ob
     excerpts = _excerpts_of(client)
     if excerpts is None:
         return await _last_records(client, workflow, _ALL)
-    inbox = await excerpts.excerpt(workflow, [keys.LIFE], mentioning=texts_of(None))
+    inbox = await excerpts.excerpt(workflow, [keys.LIFE], mentioning=_texts_of(None))
     waits = {signal.key for signal in signals_in(inbox)}
     wanted = [keys.LIFE, *waits, *(keys.UNTIL + wait for wait in waits)]
-    return await excerpts.excerpt(workflow, wanted, mentioning=texts_of(None))
+    return await excerpts.excerpt(workflow, wanted, mentioning=_texts_of(None))
 
 
 def _excerpts_of(client: object) -> Excerpts | None:

@@ -38,7 +38,7 @@ from durable_core.client._manage import status
 from durable_core.codec import first_by_value, is_same_value
 from durable_core.contract import Catalog, Client, Durable, Entry, Failed, Listed, Recorded
 from durable_core.errors import NotAsked, NotEncodable, ReservedKey, TooLarge, shortened
-from durable_core.history.signals import Signal, signals_in, texts_of
+from durable_core.history.signals import Signal, _texts_of, signals_in  # pyright: ignore[reportPrivateUsage]
 from durable_core.keys import LIFE
 
 _MAX_PROBLEMS = 5
@@ -169,7 +169,7 @@ async def _keep_signal(
         stored = as_stored(durable.checkpointer, workflow, key, value)
         if once is None:
             records = await load_at_least(
-                durable.checkpointer, workflow, (key, LIFE), mentioning=texts_of(key)
+                durable.checkpointer, workflow, (key, LIFE), mentioning=_texts_of(key)
             )
             if key in records:
                 return Recorded(records[key], is_same_value(records[key], stored))

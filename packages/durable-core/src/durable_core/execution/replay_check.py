@@ -133,7 +133,7 @@ async def replay(
         if deadline.expired():
             problems.append(f"it did not finish within {timeout}")
         elif outcome is not None or not (
-            active.failures.final_steps
+            active.replay.failures.final_steps
             or all(isinstance(leaf, _DECIDED_BY_HISTORY) for leaf in leaves(error))
         ):
             problems.append(f"it raises {reason_of(error)}")

@@ -98,7 +98,7 @@ def signals_at(records: History, entry: str) -> list[Signal]:
     return signals
 
 
-def texts_of(key: str | None) -> tuple[str, ...]:
+def _texts_of(key: str | None) -> tuple[str, ...]:
     """Returns what to search an inbox for, to find the signals for a key, or with `None` all.
 
     Each carrier counts, since it may withdraw a signal without naming its key.
@@ -106,7 +106,7 @@ def texts_of(key: str | None) -> tuple[str, ...]:
     return _SIGNAL if key is None else key, _CARRIER
 
 
-class SignalIndex:
+class _SignalIndex:
     """The signals of the current iteration, read or not. It reads each entry of the inbox once."""
 
     def __init__(self) -> None:
@@ -139,7 +139,7 @@ def _withdrawn_at(records: History, entry: str) -> list[str]:
 
 def signals_in(records: History) -> list[Signal]:
     """Returns the signals of the current iteration, oldest first, read or not."""
-    index = SignalIndex()
+    index = _SignalIndex()
     for entry in sorted(key for key in records if key.startswith(INBOX)):
         if holds_signals(records, entry):
             index.add(records, entry)

@@ -47,8 +47,10 @@ class StartOptions(TypedDict, total=False):
 class StartNote(Value):
     """The options that the engine needs after the start: the value of `life:start`.
 
-    `by_message` says that `send` or `ask` has started the workflow. `begins` is a delay that was
-    given as a moment. `delay` is then what was left of it, for releases that read nothing else.
+    Attributes:
+        by_message: Whether `send` or `ask` has started the workflow.
+        begins: A delay that was given as a moment. `delay` is then what was left of it, for
+            releases that read nothing else.
     """
 
     delay: timedelta = _ZERO

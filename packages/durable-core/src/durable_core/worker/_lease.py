@@ -55,7 +55,7 @@ class Lease(Generic[E]):
     def continue_as(self, later: "Lease[E]") -> None:
         """Holds a later turn of the same workflow from now on. [RUN-WORK-OVERRUN]"""
         self.turn = later.turn
-        self.claim.write_under(later.claim)
+        self.claim._write_under(later.claim)  # pyright: ignore[reportPrivateUsage]
         self.is_unconfirmed = False
 
     async def renew(self, waits: tuple[Wait, ...] | None, *, extend_budget: bool) -> Renewal:

@@ -176,7 +176,7 @@ class ActiveTurn(Generic[E]):
                 accepted = await self.acknowledge(decision)
             finally:
                 if isinstance(accepted, Pause):
-                    active.records.on_failure = active.failures.will_retry = None
+                    active.records.on_failure = active.replay.failures.will_retry = None
                     self._cache.put(self.workflow, active)
                 else:
                     self._cache.evict(active)
@@ -269,11 +269,11 @@ class ActiveTurn(Generic[E]):
     def watch_budget(self) -> None:
         """Warns, once, of steps whose budget is about to end."""
         claim = self.lease.claim
-        if self._warned_of == claim.step_began or not claim.is_nearly_spent:
+        if self._warned_of == claim._step_began or not claim._is_nearly_spent:  # pyright: ignore[reportPrivateUsage]
             return
         if steps := self._running_steps:
-            self._warned_of = claim.step_began
-            overrun.log_ending(self.workflow, steps, claim.budget_left)
+            self._warned_of = claim._step_began  # pyright: ignore[reportPrivateUsage]
+            overrun.log_ending(self.workflow, steps, claim._budget_left)  # pyright: ignore[reportPrivateUsage]
 
     async def _give_way(
         self, earlier: Sequence["ActiveTurn[E]"], records: Mapping[str, object]
@@ -383,7 +383,7 @@ class ActiveTurn(Generic[E]):
         delivery = self._turn.delivery
         active.waits_for_other_code = delivery.attempt < _CANCEL_ATTEMPTS
         active.records.on_failure = self._note_step_failure
-        active.failures.will_retry = self._will_retry
+        active.replay.failures.will_retry = self._will_retry
         grace = self._shutdown.grace
         self.lease.claim.gate = StepGate(grace, self._has_running_steps, self._stop_at_boundary)
         if self._settings.observer is not None:
@@ -440,8 +440,8 @@ class ActiveTurn(Generic[E]):
         again_in = None
         if error is None or not is_final(error, tuple(self._settings.give_up_on)):
             again_in = self._settings.retry.again_in(failures, error)
-        if self._pass is not None and self._pass.failures.final_steps:  # [RUN-CAUGHT-FINAL]
-            if again_in is not None and (advice := self._pass.failures.advice):
+        if self._pass is not None and self._pass.replay.failures.final_steps:  # [RUN-CAUGHT-FINAL]
+            if again_in is not None and (advice := self._pass.replay.failures.advice):
                 reason = f"{reason[: MAX_REASON - len(advice) - 2]}. {advice}"
             again_in = None
         # after `is_final`, which needs the frames of this library that this removes
@@ -547,7 +547,7 @@ class ActiveTurn(Generic[E]):
     def _decide_after_refusal(self, refused: Decision, error: BaseException) -> Decision | None:
         """Returns what to send instead of a decision that the store refuses, if anything."""
         if _is_lost(error):
-            is_revivable = self._pass is not None and bool(self._pass.failures.final_steps)
+            is_revivable = self._pass is not None and bool(self._pass.replay.failures.final_steps)
             if isinstance(refused, Fail) and (self._parent.has_reported or is_revivable):
                 # The lease expires. From that the next pass knows that nobody revived the workflow,
                 # and fails in the same way.

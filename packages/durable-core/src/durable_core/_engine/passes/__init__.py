@@ -95,7 +95,7 @@ class ActivePass(Generic[E_contra]):
         self._durable = durable
         self.early: EarlyAnswers[E_contra] = self.waits.early
         self.rejections: Rejections[E_contra] = self.replay.rejections
-        self.failures: Failures[E_contra] = self.replay.failures
+        self._failures: Failures[E_contra] = self.replay.failures
         self._hidden: tuple[str, ...] = ()  # as in `PassResult`
         # whether a cancellation is left to a version of the function that reads more records
         self.waits_for_other_code: bool = True
@@ -142,7 +142,7 @@ class ActivePass(Generic[E_contra]):
     async def reset_attempts(self) -> None:
         """Gives the calls that made the workflow fail all their attempts, in case it is revived."""
         await self.replay.reset_attempts()
-        await note_revivable(self.records, self.failures.final_steps)
+        await note_revivable(self.records, self._failures.final_steps)
 
     @property
     def retrying(self) -> tuple[str, str] | None:
@@ -163,8 +163,8 @@ class ActivePass(Generic[E_contra]):
 
         An object refers to its attributes through its dict, or since Python 3.13 directly.
         """
-        holders = [self.replay, self.steps, self.failures, self.failures.unrecorded]
-        return [*holders, *map(vars, holders), *self.failures.tasks()]
+        holders = [self.replay, self.steps, self._failures, self._failures.unrecorded]
+        return [*holders, *map(vars, holders), *self._failures.tasks()]
 
     async def execute(self, body: Callable[[R], Awaitable[T]], run: R) -> PassResult[T]:
         """Implements `execute_pass`."""
@@ -220,7 +220,7 @@ class ActivePass(Generic[E_contra]):
             await until_done(self.calls.close(), self.calls.cancel)
             _error_of(task)
             del task  # avoids a reference cycle: task, exception, this frame
-            self.failures.close()
+            self._failures.close()
             await self._stop_saving()
 
     def _take_kept(self) -> asyncio.Task[object]:
@@ -291,7 +291,7 @@ class ActivePass(Generic[E_contra]):
         finally:
             _error_of(task)  # retrieves it: whoever cancelled the pass gets the cancellation
             del task  # avoids a reference cycle: task, exception, this frame
-            self.failures.close()
+            self._failures.close()
             self._left_behind = []
             await self._stop_saving()
 
@@ -301,7 +301,7 @@ class ActivePass(Generic[E_contra]):
             return ()
         error = self._ending_of(task)
         try:
-            return await self.failures.settle(error, is_suspended=bool(self.calls.suspended))
+            return await self._failures.settle(error, is_suspended=bool(self.calls.suspended))
         finally:
             del task, error  # as in `_run_main_task`
 
@@ -325,7 +325,7 @@ class ActivePass(Generic[E_contra]):
         """
         if self.calls.lost is not None or self.calls.aborted is not None:
             return False
-        if self.calls.suspended or _has_returned(task) or self.failures.final_steps:
+        if self.calls.suspended or _has_returned(task) or self._failures.final_steps:
             return True
         error = _error_of(task)
         return error is not None and all(

@@ -21,7 +21,7 @@ from durable_core.backend import sizes
 from durable_core.codec import Decoded, first_by_value
 from durable_core.contract import Checkpointer, E_contra, Recorded
 from durable_core.errors import Fenced, NotEncodable, StepFailed, TooLarge
-from durable_core.history.signals import SignalIndex, holds_signals
+from durable_core.history.signals import _SignalIndex, holds_signals  # pyright: ignore[reportPrivateUsage]
 from durable_core.keys import (
     AGAIN,
     CANCEL,
@@ -150,9 +150,9 @@ class Records(Generic[E_contra]):
         return limits_of(self.checkpointer)
 
     @cached_property
-    def signals(self) -> SignalIndex:
+    def signals(self) -> _SignalIndex:
         """The signals that were loaded, or have come since. [RUN-SIGNAL-COST]"""
-        return SignalIndex()
+        return _SignalIndex()
 
     def __len__(self) -> int:
         return len(self._loaded_keys) + len(self._since)
@@ -311,7 +311,7 @@ class Records(Generic[E_contra]):
                 key, partial(self.checkpointer.record, holder, key, value, took=took)
             )
         except Fenced:
-            if not await self.claim.is_replaced(holder):
+            if not await self.claim._is_replaced(holder):  # pyright: ignore[reportPrivateUsage]
                 raise
             return await self.record(key, value, took)
         if not recorded.first:

@@ -61,7 +61,7 @@ class Claim:
         self._window = alive.total_seconds()
         self._half_budget = budget.total_seconds() / 2
         self._promised = self._end  # when the step that began last has had the whole budget
-        self.step_began: float = sent  # when the step that began last did
+        self._step_began: float = sent  # when the step that began last did
         self._asking = asyncio.Lock()
         # of the worker that holds the claim, which may be shutting down
         self.gate: Gate | None = None
@@ -71,14 +71,14 @@ class Claim:
         """Becomes a later claim of the same workflow, for all that refer to this one."""
         vars(self).update(vars(later), store=self.store)
 
-    def write_under(self, later: "Claim") -> None:
+    def _write_under(self, later: "Claim") -> None:
         """Lets the steps that still run record under a later claim. The budget stays as it was."""
         self.holder = later.holder
         self._arrived = later._arrived
         self._last = later._last
 
-    async def is_replaced(self, refused: Pass) -> bool:
-        """Returns whether a write that was refused may be repeated, thanks to `write_under`.
+    async def _is_replaced(self, refused: Pass) -> bool:
+        """Returns whether a write that was refused may be repeated, thanks to `_write_under`.
 
         If this claim has expired, the worker itself may have taken the workflow, and not have the
         store's reply yet. [RUN-WORK-OVERRUN]
@@ -91,16 +91,16 @@ class Claim:
         return self.holder is not refused
 
     @property
-    def budget_left(self) -> float:
+    def _budget_left(self) -> float:
         """Seconds until the budget ends, including what `top_up` has yet to ask for."""
         return max(self._end, self._promised) - self.monotonic()
 
     @property
-    def is_nearly_spent(self) -> bool:
+    def _is_nearly_spent(self) -> bool:
         """Whether the step that began last has used most of its time."""
-        allowed = max(self._end, self._promised) - self.step_began
+        allowed = max(self._end, self._promised) - self._step_began
         notice = max(allowed * _WARNING_PART, self._window / 3)
-        return self.budget_left <= min(notice, allowed / 2)
+        return self._budget_left <= min(notice, allowed / 2)
 
     @property
     def spent(self) -> bool:
@@ -137,9 +137,9 @@ class Claim:
             async with self._asking:  # concurrent branches share one request
                 if self._is_short(within):
                     await self._extend(checkpointer, key, within)
-        self.step_began = self.monotonic()
+        self._step_began = self.monotonic()
         if within is None:
-            self._promised = self.step_began + self.budget.total_seconds()
+            self._promised = self._step_began + self.budget.total_seconds()
 
     async def _extend(self, checkpointer: Checkpointer, key: str, within: timedelta | None) -> None:
         # One lease duration more than `within`, because the effect starts after the reply and is

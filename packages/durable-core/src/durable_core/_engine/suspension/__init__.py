@@ -590,7 +590,7 @@ class Calls:
         at_gate = self._at_gate()
         if self.gate is not None and self.gate.release(at_gate, branches):
             return
-        exempt = {*at_gate, *(call for call in waits if call.is_stopped)}
+        exempt = {*at_gate, *(call for call in waits if call._is_stopped)}  # pyright: ignore[reportPrivateUsage]
         timed = in_timeout(self.lane, [call.task for call in waits if call not in exempt], branches)
         if not timed:
             self._raise_suspension(waits, outside)

@@ -21,7 +21,7 @@ class Call:
     `once` that this may happen only once. `spared` cancels an effect that continues though its step
     was cancelled. A limit calls `interrupted` when the step is cancelled and cannot end
     immediately. `is_woken_early` says that new records have ended its wait, and not its deadline.
-    With `poll`, a wait ends after so many seconds if the pass is still running. `is_stopped` says
+    With `poll`, a wait ends after so many seconds if the pass is still running. `_is_stopped` says
     that it waits only because an interceptor has refused it.
     """
 
@@ -37,7 +37,7 @@ class Call:
     is_woken_early: bool = False
     interrupted: Callable[[], object] = lambda: None
     poll: float | None = None
-    is_stopped: bool = False
+    _is_stopped: bool = False
 
     def go_on(self, error: BaseException | None = None) -> None:
         """Ends the wait of the call, if it waits; with an error the wait raises that."""
