@@ -1,7 +1,9 @@
 """A branch that gets its turn while a step's exception ends the workflow has not acted on it."""
 
 import asyncio
+from contextlib import asynccontextmanager
 
+import anyio
 import pytest
 from orders import Orders
 
@@ -74,3 +76,83 @@ async def test_a_sibling_that_goes_on_after_the_function_has_raised_does_not_pre
         return len([await one for one in asyncio.as_completed(tasks)])
 
     assert await shop.run(order, ship=1, letter=1) == Finished(2)
+
+
+@asynccontextmanager
+async def asyncio_group():
+    async with asyncio.TaskGroup() as group:
+        yield lambda function: group.create_task(function())
+
+
+@asynccontextmanager
+async def anyio_group():
+    async with anyio.create_task_group() as group:
+        yield group.start_soon
+
+
+def beside_a_slow_group(shop, open_group, is_member):
+    """A task outside a group makes a call while the group waits for a cancelled step to end."""
+
+    async def order(run: Run):
+        has_begun, is_cancelled, has_called = asyncio.Event(), asyncio.Event(), asyncio.Event()
+
+        async def pack() -> None:
+            has_begun.set()
+            try:
+                if not shop.tried["pack"]:
+                    shop.tried["pack"] += 1
+                    await asyncio.Future()
+            except asyncio.CancelledError:
+                is_cancelled.set()
+                with anyio.CancelScope(shield=True):
+                    await has_called.wait()
+                    await asyncio.sleep(0.02)
+                raise
+
+        async def ship() -> str:
+            await has_begun.wait()
+            return shop.apply("ship")
+
+        async def write():
+            await is_cancelled.wait()
+            has_called.set()
+            await shop.step(run, "letter")
+
+        writing = asyncio.create_task(write())
+        async with open_group() as start:
+            start(lambda: run.step("ship", ship))
+            if is_member:
+                start(lambda: run.step("pack", pack))
+            else:
+                await run.step("pack", pack)
+        writing.cancel()
+        return "shipped"
+
+    return order
+
+
+@pytest.mark.parametrize("is_member", [True, False], ids=["in a task", "in the block"])
+@pytest.mark.parametrize("open_group", [asyncio_group, anyio_group])
+async def test_a_call_beside_a_task_group_that_is_failing_does_not_prevent_the_retry(
+    open_group, is_member
+):
+    """RUN-CAUGHT-UNREAD: the group has read the exception, and will raise it."""
+    shop = Orders()
+    order = beside_a_slow_group(shop, open_group, is_member)
+    assert await shop.run(order, ship=1) == Finished("shipped")
+    assert shop.done == ["ship"]
+
+
+@pytest.mark.parametrize("attempts", [1, 3])
+async def test_the_call_follows_once_the_failure_of_the_group_is_caught(attempts):
+    """RUN-CAUGHT-UNREAD, RUN-CAUGHT"""
+    shop = Orders()
+
+    async def order(run: Run):
+        try:
+            return await beside_a_slow_group(shop, asyncio_group, is_member=True)(run)
+        except ExceptionGroup:
+            return await shop.step(run, "refund")
+
+    assert await shop.run(order, attempts, ship=1) == Finished("refund")
+    assert shop.done.count("refund") == shop.tried["ship"] == 1

@@ -40,6 +40,15 @@ def _(real, future):
     return []
 
 
+@breaks(
+    "RUN-CAUGHT-UNREAD",
+    "durable_core._engine.failures.unread:errors_in_task_groups",
+    "a task group counts as having caught what it holds",
+)
+def _(real, task):
+    return []
+
+
 @breaks("RUN-CAUGHT", f"{FAILURES}._has_woken_its_creator", "a woken creator waits for the retry")
 def _(real, failures, step):
     return False

@@ -16,9 +16,9 @@ only while nothing has followed from it. The workflow's next call decides:
     that, is not retried. When it is revived the step runs again, and only then: not after a crash,
     and not for a cancellation.
 [RUN-CAUGHT-UNREAD] An exception that has ended a task, and that nobody has read, is still on its
-    way out. If code has run on that way, which may have told others, new calls wait and the
-    workflow is retried. It is recorded after the last attempt, or for a call of a branch that has
-    created the task and is woken by its end.
+    way out, as is one in a task group that waits for its other tasks. If code has run on that way,
+    which may have told others, new calls wait and the workflow is retried. It is recorded after the
+    last attempt, or for a call of a branch that has created the task and is woken by its end.
 
 Whether the workflow catches the exception further out is not predicted. The cleanup is *held back*:
 its calls raise the exception that is passing through, and other new calls wait. If the function
@@ -198,7 +198,8 @@ class Failures(Generic[E_contra]):
         if history.is_cancellation_pending(self._records):
             return []
         in_view = {step: self.errors[step] for step in self.unrecorded.steps_in_view()}
-        return [error for error in self._unread.errors() if steps_behind(error, in_view)]
+        callers = () if self._calls.order is None else self._calls.order.callers()
+        return [error for error in self._unread.errors(callers) if steps_behind(error, in_view)]
 
     def _unread_to_retry(self) -> Exception | None:
         """Returns an exception for which the workflow is retried first. [RUN-CAUGHT-UNREAD]"""

@@ -4,7 +4,7 @@ Clauses: [RUN-CAUGHT-UNREAD]
 """
 
 import asyncio
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from weakref import WeakSet
 
 from durable_core._engine.branches import Task
@@ -12,6 +12,7 @@ from durable_core._engine.introspection import (
     WAIT_CALLBACK,
     callback_names,
     error_in,
+    errors_in_task_groups,
     futures_around,
     has_unretrieved_error,
     waits_around,
@@ -36,11 +37,15 @@ class Unread:
             self._futures.update([task, *self._lane.branches()])
         self._futures.update(futures_around(task))
 
-    def errors(self) -> Iterator[Exception]:
-        """Returns the exceptions that lie in them."""
-        for future in filter(has_unretrieved_error, list(self._futures)):
-            if isinstance(error := error_in(future), Exception):
-                yield error
+    def errors(self, callers: Iterable[Task]) -> Iterator[Exception]:
+        """Returns the exceptions that lie in them, or in a task group that waits for its tasks.
+
+        `callers` are the branches that are in a call.
+        """
+        found = [error_in(future) for future in self._futures if has_unretrieved_error(future)]
+        for task in {*self._lane.branches(), *callers}:
+            found += errors_in_task_groups(task)
+        return (error for error in found if isinstance(error, Exception))
 
 
 class Privacy:

@@ -223,6 +223,17 @@ def is_in_task_group(task: Task) -> bool:
     return frame is not None and frame.f_code.co_qualname.startswith("TaskGroup.")
 
 
+def errors_in_task_groups(task: Task) -> Iterator[BaseException]:
+    """Returns what the task groups that a task is in will raise; nothing if they do not say."""
+    groups = [manager for running in coroutines_of(task) for manager in _managers_of(running)]
+    for frame in _frames(task):
+        if frame.f_code.co_qualname.startswith("TaskGroup."):  # it is leaving that one
+            groups.append(frame.f_locals.get("self"))
+    for group in groups:
+        if type(group).__name__ == "TaskGroup":  # of asyncio, or of anyio
+            yield from getattr(group, "_errors", None) or getattr(group, "_exceptions", ())
+
+
 def is_in_function(task: Task, qualified_name: str) -> bool:
     """Returns whether a task waits inside a function."""
     return any(frame.f_code.co_qualname == qualified_name for frame in _frames(task))
