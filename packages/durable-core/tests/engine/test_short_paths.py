@@ -20,7 +20,7 @@ from durable_core._engine import children, steps, versions
 from durable_core._engine.functions import interception
 from durable_core._engine.records import step_events
 from durable_core._engine.steps import cancellable, transactional
-from durable_core._values.effects import is_async
+from durable_core._values.step_functions import is_async
 
 CORE = os.path.dirname(durable_core.__file__) + os.sep
 

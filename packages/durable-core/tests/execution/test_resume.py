@@ -302,11 +302,11 @@ async def test_resume_outcome_of_a_claim_that_is_lost_from_outside_is_fenced(pro
     with advancing(probe, await probe.take()) as advance:
         task = asyncio.create_task(execute_pass(advance, body))
         await effect.began.wait()
-        assert list(advance.calls.effects) == ["a"]
+        assert list(advance.calls.executing_keys) == ["a"]
         advance.calls.lose(Fenced("w", 1))
         with pytest.raises(Fenced):
             await task
-        assert list(advance.calls.effects) == []
+        assert list(advance.calls.executing_keys) == []
     assert effect.ending == "cancelled"
     assert cleaned.is_set()
 

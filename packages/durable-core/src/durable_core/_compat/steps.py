@@ -1,5 +1,6 @@
-"""`run.step(key, effect, parser, *args)`: tells the first release's form of a step from a function
-that is an argument.
+"""Accepts the first release's form of a step, `run.step(key, function, parser, *args)`.
+
+It has to tell the parser from an argument that is a function.
 """
 
 import inspect
@@ -25,11 +26,11 @@ _TAKES_CALLABLE = re.compile(r"\b(Callable|Parser|[tT]ype)\b")
 _looked_at: set[str] = set()
 
 
-def take_parser(effect: object, args: Arguments) -> tuple[Parser[object] | None, Arguments]:
+def take_parser(step_function: object, args: Arguments) -> tuple[Parser[object] | None, Arguments]:
     """Returns the parser of a step without `returns`, if its first argument is one, and the
-    arguments of the effect.
+    arguments of the step function.
     """
-    if not is_former_parser(args[0]) and not _is_meant_as_parser(effect, args):
+    if not is_former_parser(args[0]) and not _is_meant_as_parser(step_function, args):
         return None, args
     warn(
         "a parser as the third argument of run.step",
@@ -38,16 +39,19 @@ def take_parser(effect: object, args: Arguments) -> tuple[Parser[object] | None,
     return cast("Parser[object]", args[0]), cast("Arguments", args[1:])
 
 
-def _is_meant_as_parser(effect: object, args: tuple[object, ...]) -> bool:
+def _is_meant_as_parser(step_function: object, args: tuple[object, ...]) -> bool:
     """Returns whether the call is valid only with a parser in front of the arguments."""
     if is_mock(args[0]):  # it is callable, whatever it stands for
         return False
-    counts = _counts_of_function(effect) if type(effect) is FunctionType else _counts(effect)
+    if type(step_function) is FunctionType:
+        counts = _counts_of_function(step_function)
+    else:
+        counts = _counts(step_function)
     if len(args) - 1 not in counts or not _is_accepted(check_parser, args[0]):
         return False
-    if len(args) not in counts or not _is_accepted(returned_by, effect):
+    if len(args) not in counts or not _is_accepted(returned_by, step_function):
         return True
-    _log_ambiguity(effect, args[0])
+    _log_ambiguity(step_function, args[0])
     return False
 
 
@@ -59,25 +63,25 @@ def _is_accepted(check: Callable[[object], object], given: object) -> bool:
     return True
 
 
-def _signature_of(effect: object) -> inspect.Signature:
-    """Returns the signature of an effect.
+def _signature_of(step_function: object) -> inspect.Signature:
+    """Returns the signature of a step function.
 
     A decorator that takes any number of arguments passes them on.
     """
     try:
-        own = inspect.signature(cast("Callable[..., object]", effect), follow_wrapped=False)
+        own = inspect.signature(cast("Callable[..., object]", step_function), follow_wrapped=False)
         return (
             own
             if _counts_in(own) != _ANY_NUMBER
-            else inspect.signature(cast("Callable[..., object]", effect))
+            else inspect.signature(cast("Callable[..., object]", step_function))
         )
     except (TypeError, ValueError):  # it has no signature, or is no function: the step says so
         return inspect.Signature([inspect.Parameter("args", inspect.Parameter.VAR_POSITIONAL)])
 
 
-def _counts(effect: object) -> range:
-    """Returns how many positional arguments an effect takes."""
-    return _counts_in(_signature_of(effect))
+def _counts(step_function: object) -> range:
+    """Returns how many positional arguments a step function takes."""
+    return _counts_in(_signature_of(step_function))
 
 
 # not for a method or a partial, which would be kept with all it holds
@@ -94,16 +98,16 @@ def _counts_in(signature: inspect.Signature) -> range:
     return range(required, sys.maxsize if takes_more else len(positional) + 1)
 
 
-def _log_ambiguity(effect: object, argument: object) -> None:
+def _log_ambiguity(step_function: object, argument: object) -> None:
     """Logs, once for each function, an argument that fits both forms, if the function does not seem
     to expect it.
     """
-    function = function_of(effect)
+    function = function_of(step_function)
     name = str(getattr(function, "__qualname__", type(function).__qualname__))
     if name in _looked_at:
         return
     _looked_at.add(name)
-    first = next(iter(_signature_of(effect).parameters.values()))
+    first = next(iter(_signature_of(step_function).parameters.values()))
     is_annotated = first.annotation is not first.empty
     is_expected = (
         _TAKES_CALLABLE.search(str(first.annotation))

@@ -114,7 +114,7 @@ class FormerCheckpointer(Adapter):
     async def record(
         self, holder: Pass, key: str, value: object, /, *, took: timedelta | None = None
     ) -> Recorded:
-        """Records a value, without how long its effect took."""
+        """Records a value, without how long its step took."""
         return await self._checkpointer.record(holder, key, value)
 
     async def claim(

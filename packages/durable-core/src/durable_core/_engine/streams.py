@@ -27,10 +27,10 @@ _KEPT = 10_000
 class Stream(Generic[E_contra]):
     """The entries of one pass that are not published yet.
 
-    Effects add to it, also from their threads.
+    Step functions add to it, also from their threads.
 
-    It has no reference to the records: a task that an effect leaves behind keeps this object alive,
-    and would keep them too.
+    It has no reference to the records: a task that a step function leaves behind keeps this object
+    alive, and would keep them too.
     """
 
     def __init__(self, checkpointer: Checkpointer[E_contra], holder: Pass) -> None:
@@ -54,7 +54,7 @@ class Stream(Generic[E_contra]):
     def add(self, step: str, value: object) -> None:
         """Adds a value, which is published soon."""
         streams_of(self._checkpointer)
-        # A copy, because the effect may later change the value.
+        # A copy, because the step function may later change the value.
         stored = plain_form_in(self._checkpointer, self._holder.workflow, step, value)
         copy = without_notes(stored)  # readers have no parser
         self.entries.append((self.names.get(step, step), copy))

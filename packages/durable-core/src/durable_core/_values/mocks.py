@@ -43,9 +43,9 @@ class MockParser(OrNone):
                 self._returned[repr(without_notes(stored))] = deepcopy(value)
 
 
-def parser_of_mock(effect: object) -> MockParser | None:
+def parser_of_mock(function: object) -> MockParser | None:
     """Returns the parser for a step function that is a mock or wraps one, or else `None`."""
-    mock = _mock_in(effect)
+    mock = _mock_in(function)
     if mock is None:
         return None
     if mock not in _parsers:
@@ -65,19 +65,19 @@ def is_placeholder(value: object) -> bool:
     return all(name.startswith("_") or name == "method_calls" for name in vars(value))
 
 
-def _mock_in(effect: object) -> object | None:
-    if is_mock(effect):
-        return effect
-    if isinstance(effect, partial):
-        return _mock_in(effect.func)
-    if isinstance(effect, MethodType):
-        return _mock_in(effect.__func__)
-    if not isinstance(effect, FunctionType):
+def _mock_in(function: object) -> object | None:
+    if is_mock(function):
+        return function
+    if isinstance(function, partial):
+        return _mock_in(function.func)
+    if isinstance(function, MethodType):
+        return _mock_in(function.__func__)
+    if not isinstance(function, FunctionType):
         return None
-    attributes = vars(effect)
+    attributes = vars(function)
     if "__wrapped__" in attributes:
         return _mock_in(attributes["__wrapped__"])
-    return effect if _MARK in attributes else None  # `autospec` makes a function
+    return function if _MARK in attributes else None  # `autospec` makes a function
 
 
 def _declared_by(mock: object) -> object:

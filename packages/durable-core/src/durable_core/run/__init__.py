@@ -20,7 +20,7 @@ from durable_core._engine.functions import NOT_GIVEN, TypedWorkflow, resolve_chi
 from durable_core._engine.functions.unawaited import Unawaited, must_be_awaited
 from durable_core._engine.records.rejections import Rejections
 from durable_core._engine.replay import NOTHING
-from durable_core._engine.steps import AnyEffect, Effect, publish
+from durable_core._engine.steps import AsyncStepFunction, StepFunction, publish
 from durable_core._engine.steps.options import EachOptions, Options, Returns
 from durable_core._engine.suspension import Ended
 from durable_core._values.subclasses import as_name
@@ -110,19 +110,24 @@ class Run(Generic[E_contra]):
 
     @overload
     async def step(
-        self, key: str, effect: Effect[*Ts, T], /, *args: *Ts, **options: Unpack[Options]
+        self,
+        key: str,
+        function: AsyncStepFunction[*Ts, T],
+        /,
+        *args: *Ts,
+        **options: Unpack[Options],
     ) -> T: ...
 
     @overload
     async def step(
-        self, key: str, effect: Callable[[*Ts], T], /, *args: *Ts, **options: Unpack[Options]
+        self, key: str, function: Callable[[*Ts], T], /, *args: *Ts, **options: Unpack[Options]
     ) -> T: ...
 
     @overload
     async def step(
         self,
         key: str,
-        effect: AnyEffect[*Ts],
+        function: StepFunction[*Ts],
         /,
         *args: *Ts,
         returns: Parser[T],
@@ -132,13 +137,13 @@ class Run(Generic[E_contra]):
     def step(
         self,
         key: str,
-        effect: AnyEffect[*Ts],
+        function: StepFunction[*Ts],
         /,
         *args: *Ts,
         returns: Returns = None,
         **options: Unpack[Options],
     ) -> Awaitable[object]:
-        """Calls `effect(*args)` and records its result, unless a result is recorded already.
+        """Calls `function(*args)` and records its result, unless a result is recorded already.
 
         If the worker crashes before the result is recorded, the function runs again: make it
         idempotent, or use `at_most_once`. An exception to which neither `failures` nor `retry`
@@ -146,7 +151,7 @@ class Run(Generic[E_contra]):
 
         Args:
             key: A name that is unique within the workflow.
-            effect: The step function. A synchronous one runs in a thread.
+            function: The step function. A synchronous one runs in a thread.
             *args: The arguments of the function. They are not recorded.
             returns: The type or parser of the result. By default, the function's return annotation.
             **options: See below.
@@ -170,7 +175,7 @@ class Run(Generic[E_contra]):
             OutcomeUnknown: An `at_most_once` step started, and its outcome is unknown.
             NotEncodable: The store cannot hold the result.
             EffectTorn: The key belongs to a transaction that the store applied only in part.
-            Misconfigured: `effect` is a lambda or is not callable, or an option is invalid.
+            Misconfigured: `function` is a lambda or is not callable, or an option is invalid.
 
         Example:
             ```python
@@ -183,22 +188,27 @@ class Run(Generic[E_contra]):
         if returns is None and args and callable(args[0]):
             from durable_core._compat.steps import take_parser
 
-            returns, args = take_parser(effect, args)
+            returns, args = take_parser(function, args)
         # A pass may replay many thousands of steps, so this does without `must_be_awaited`.
         return Unawaited(
-            self._not_awaited, key, self._steps.step(key, effect, args, returns, options)
+            self._not_awaited, key, self._steps.step(key, function, args, returns, options)
         )
 
     @overload
     async def each(
-        self, key: str, effect: Effect[A, T], items: Iterable[A], /, **options: Unpack[EachOptions]
+        self,
+        key: str,
+        function: AsyncStepFunction[A, T],
+        items: Iterable[A],
+        /,
+        **options: Unpack[EachOptions],
     ) -> list[T]: ...
 
     @overload
     async def each(
         self,
         key: str,
-        effect: Effect[A, T],
+        function: AsyncStepFunction[A, T],
         items: Iterable[A],
         /,
         *,
@@ -210,7 +220,7 @@ class Run(Generic[E_contra]):
     async def each(
         self,
         key: str,
-        effect: Callable[[A], T],
+        function: Callable[[A], T],
         items: Iterable[A],
         /,
         **options: Unpack[EachOptions],
@@ -220,7 +230,7 @@ class Run(Generic[E_contra]):
     async def each(
         self,
         key: str,
-        effect: Callable[[A], T],
+        function: Callable[[A], T],
         items: Iterable[A],
         /,
         *,
@@ -232,19 +242,19 @@ class Run(Generic[E_contra]):
     async def each(
         self,
         key: str,
-        effect: AnyEffect[A],
+        function: StepFunction[A],
         items: Iterable[A],
         /,
         return_failures: bool = False,
         **options: Unpack[EachOptions],
     ) -> Sequence[object]:
-        """Runs `effect(item)` as a step for each item, in parallel.
+        """Runs `function(item)` as a step for each item, in parallel.
 
         A step that fails does not stop the others. Its error is raised when all have ended.
 
         Args:
             key: The steps are named after it: `page 0`, `page 1` and so on for `page`.
-            effect: The step function, async or synchronous, with one parameter.
+            function: The step function, async or synchronous, with one parameter.
             items: The same items in the same order on every pass.
             return_failures: Put a `StepFailed` into the list instead of raising it.
             **options: Those of `step`, which apply to each step, and `at_once`: the maximum number
@@ -263,7 +273,7 @@ class Run(Generic[E_contra]):
             pages = await run.each("page", fetch, urls, at_once=5)
             ```
         """
-        return await self._steps.each(self.step, key, effect, items, return_failures, options)
+        return await self._steps.each(self.step, key, function, items, return_failures, options)
 
     @must_be_awaited
     async def transact(

@@ -197,7 +197,7 @@ class ActiveTurn(Generic[E]):
 
     @property
     def _running_steps(self) -> tuple[str, ...]:
-        return () if self._pass is None else self._pass.calls.effects
+        return () if self._pass is None else self._pass.calls.executing_keys
 
     def _has_running_steps(self) -> bool:
         return bool(self._running_steps)
@@ -218,7 +218,9 @@ class ActiveTurn(Generic[E]):
         waits: tuple[Wait, ...] = ()
         if self._pass is not None and self.decision is None:
             calls = self._pass.calls
-            running = self.lease.running_steps.sample(calls.effects, self._settings.monotonic())
+            running = self.lease.running_steps.sample(
+                calls.executing_keys, self._settings.monotonic()
+            )
             if not calls.is_steady:
                 return None
             waits = calls.questions + running
@@ -261,7 +263,7 @@ class ActiveTurn(Generic[E]):
             if self.task is not None:
                 self.task.cancel()
         elif self._pass is not None and self._loss is None:
-            self._loss = _Loss(self.lease.claim.spent, self._pass.calls.effects)
+            self._loss = _Loss(self.lease.claim.spent, self._pass.calls.executing_keys)
             self._pass.calls.lose(Fenced(self.workflow, self._holder.token))
 
     # Steps that outlast their claim [RUN-WORK-OVERRUN]

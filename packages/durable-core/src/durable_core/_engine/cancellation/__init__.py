@@ -121,12 +121,12 @@ class Cancellation(Generic[E_contra]):
         """Returns the gate if a call may not begin anything before the choice is recorded."""
         if not self.is_noticed or keys.CANCELLED in self._records:
             return None
-        if self._is_in_effect(call) or self._is_outcome_unknown(call.key):
+        if self._is_in_step_function(call) or self._is_outcome_unknown(call.key):
             return None
         return _gate(call.key)
 
-    def _is_in_effect(self, call: Call) -> bool:
-        """Returns whether an effect has made the call. An effect runs to completion."""
+    def _is_in_step_function(self, call: Call) -> bool:
+        """Returns whether a step function has made the call. Such a function runs to its end."""
         return call.made_in is not self._calls.mark
 
     def _is_outcome_unknown(self, key: str) -> bool:
@@ -241,7 +241,7 @@ class Cancellation(Generic[E_contra]):
 
     async def wait_at_gate(self, call: Call) -> None:
         """Raises `Cancelled` in the chosen call, and after that in the calls of strays."""
-        if self._is_in_effect(call):
+        if self._is_in_step_function(call):
             return
         was_held = not self.is_delivered
         try:

@@ -28,7 +28,7 @@ class HeldBack:
         if calls.is_over:
             return
         self._timer = calls.lane.later(_PATIENCE, self._wake_branches)
-        if calls.effects or calls.lane.is_busy:
+        if calls.executing_keys or calls.lane.is_busy:
             return
         for task in filter(waits_for_peer, list(calls.lane.branches())):
             if (awaited := awaited_by(task)) is not None:

@@ -11,8 +11,8 @@ from types import FunctionType
 from typing import TYPE_CHECKING, Protocol, TypeVar, cast
 
 from durable_core._engine.functions.unawaited import NotAwaited
-from durable_core._values.effects import is_async_def
 from durable_core._values.hints import written_annotations
+from durable_core._values.step_functions import is_async_def
 from durable_core.contract import T, T_co
 from durable_core.errors import Misconfigured
 from durable_core.parsing import Parser

@@ -72,16 +72,16 @@ class StepInterceptor(Generic[E]):
         return effect
 
 
-def intercept_effect(
-    interceptor: StepInterceptor[E], key: str, effect: Callable[[], Awaitable[object]]
+def intercept_step(
+    interceptor: StepInterceptor[E], key: str, function: Callable[[], Awaitable[object]]
 ) -> Callable[[], Awaitable[object]]:
-    """Returns an effect that runs through the interceptor."""
-    return partial(interceptor.run_effect, key, partial(_accept_late_result, effect))
+    """Returns a step function that runs through the interceptor."""
+    return partial(interceptor.run_effect, key, partial(_accept_late_result, function))
 
 
-async def _accept_late_result(effect: Callable[[], Awaitable[object]]) -> object:
-    """Runs an effect. What a thread returns after its cancellation is an ordinary result."""
+async def _accept_late_result(function: Callable[[], Awaitable[object]]) -> object:
+    """Runs a step function. What a thread returns after its cancellation is an ordinary result."""
     try:
-        return await effect()
+        return await function()
     except ReturnedLate as late:
         return late.value

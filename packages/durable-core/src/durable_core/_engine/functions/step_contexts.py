@@ -90,12 +90,12 @@ def call_in_contexts(function: Callable[[], T]) -> T:
         return function()
 
 
-async def await_in_contexts(effect: Callable[[], Awaitable[T]]) -> T:
+async def await_in_contexts(function: Callable[[], Awaitable[T]]) -> T:
     """Awaits an async step function, in the step's own task."""
     if not (factories := due_contexts()):
-        return await effect()
+        return await function()
     with _entered(factories):
-        return await effect()
+        return await function()
 
 
 @contextmanager

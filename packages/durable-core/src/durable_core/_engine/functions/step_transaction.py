@@ -61,11 +61,11 @@ def refuse_call_under_lock(workflow: str, key: str) -> None:
         )
 
 
-def check_replayed_step(workflow: str, key: str, effect: object, args: object) -> None:
+def check_replayed_step(workflow: str, key: str, function: object, args: object) -> None:
     """Checks an inner step that has a record, so that it ran in an attempt that was rolled back."""
     if (found := _open_around(workflow)) is None:
         return
-    if _refers_to((effect, args), found.connection):
+    if _refers_to((function, args), found.connection):
         raise Misconfigured(
             f"step {key!r} of workflow {workflow!r} was given the transaction of step "
             f"{found.key!r}, which was rolled back, so its record would skip writes that are "

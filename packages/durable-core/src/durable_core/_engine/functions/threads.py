@@ -17,13 +17,13 @@ from typing import ParamSpec, TypeVar, cast
 
 from durable_core._engine.functions.step_contexts import await_in_contexts, call_in_contexts
 from durable_core._engine.introspection import until_done
-from durable_core._values.effects import is_async
+from durable_core._values.step_functions import is_async
 from durable_core.errors import Misconfigured
 
 P = ParamSpec("P")
 R = TypeVar("R")
 
-USES_THREAD = "_durable_uses_thread"  # an attribute of the engine's own effects
+USES_THREAD = "_durable_uses_thread"  # an attribute of the engine's own step functions
 
 executor: contextvars.ContextVar[Executor | None] = contextvars.ContextVar(
     "durable_executor", default=None
@@ -39,11 +39,11 @@ _supplied: contextvars.ContextVar[Executor | None] = contextvars.ContextVar(
 
 
 class ReturnedLate(asyncio.CancelledError):
-    """The effect was cancelled and could not be stopped; this is what it returned."""
+    """The step function was cancelled and could not be stopped; this is what it returned."""
 
-    def __init__(self, effect: object, value: object) -> None:
+    def __init__(self, function: object, value: object) -> None:
         super().__init__()
-        self.effect = effect
+        self.function = function
         self.value = value
 
 
@@ -77,17 +77,17 @@ def step_executor(supplied: Executor, /) -> Generator[None]:
         _supplied.reset(token)
 
 
-def as_async(effect: Callable[P, object]) -> Callable[P, Awaitable[object]]:
-    """Returns an async effect as it is, and a plain one as `in_thread` makes it."""
-    if is_async(effect):
-        return cast("Callable[P, Awaitable[object]]", effect)  # as `is_async` found
-    return _threaded(effect)
+def as_async(function: Callable[P, object]) -> Callable[P, Awaitable[object]]:
+    """Returns an async step function as it is, and a plain one as `in_thread` makes it."""
+    if is_async(function):
+        return cast("Callable[P, Awaitable[object]]", function)  # as `is_async` found
+    return _threaded(function)
 
 
 def is_blocking(function: object) -> bool:
     """Returns whether a step function was made by `in_thread`, or is marked as awaiting one."""
     is_marked = getattr(function, USES_THREAD, False) is True
-    return is_marked or getattr(function, "__code__", None) is _EFFECT_CODE
+    return is_marked or getattr(function, "__code__", None) is _THREADED_CODE
 
 
 def in_thread(function: Callable[P, R], /) -> Callable[P, Awaitable[R]]:
@@ -110,15 +110,15 @@ def in_thread(function: Callable[P, R], /) -> Callable[P, Awaitable[R]]:
         raise Misconfigured(
             f"{function.__qualname__} is async: pass it to the step directly, without in_thread"
         )
-    effect = _threaded(function)
-    functools.update_wrapper(effect, function)
-    return effect
+    threaded = _threaded(function)
+    functools.update_wrapper(threaded, function)
+    return threaded
 
 
 def _threaded(function: Callable[P, R]) -> Callable[P, Awaitable[R]]:
     """Is `in_thread` for a function that is known to block, without its name and annotations."""
 
-    async def effect(*args: P.args, **kwargs: P.kwargs) -> R:
+    async def threaded(*args: P.args, **kwargs: P.kwargs) -> R:
         context = contextvars.copy_context()
         # taken by what comes first: the start of the function, or a cancellation
         decided = threading.Lock()
@@ -144,7 +144,7 @@ def _threaded(function: Callable[P, R]) -> Callable[P, Awaitable[R]]:
                 raise
             late = future.result()
             if not inspect.isawaitable(late):
-                raise ReturnedLate(effect, late) from None
+                raise ReturnedLate(threaded, late) from None
             if isinstance(late, Coroutine):
                 late.close()
             raise
@@ -153,7 +153,7 @@ def _threaded(function: Callable[P, R]) -> Callable[P, Awaitable[R]]:
             value = await await_in_contexts(functools.partial(_resolve, value))
         return cast("R", value)
 
-    return effect
+    return threaded
 
 
 async def _resolve(value: object) -> object:
@@ -163,4 +163,4 @@ async def _resolve(value: object) -> object:
 
 
 # all that `in_thread` returns share it, and decorators around them do not
-_EFFECT_CODE = _threaded(print).__code__
+_THREADED_CODE = _threaded(print).__code__

@@ -28,7 +28,7 @@ _FEW_TASKS = 64  # up to so many, those that have ended are not worth a search
 _ROUNDING = 1e-6  # seconds; anyio sets its timer again if the clock is short of the deadline
 
 
-def context_for_effect() -> Context:
+def context_for_step() -> Context:
     """Returns a copy of the current context, whose tasks and timers are outside any lane."""
     context = copy_context()
     context.run(guest.set, None)

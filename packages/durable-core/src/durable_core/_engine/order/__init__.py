@@ -85,7 +85,7 @@ class Order(Generic[E_contra]):
         self._new: list[Parked] = []  # a heap of those that may come in between
         # waits that may yet find something, and their rank if they do
         self._looking: dict[Ticket, Rank] = {}
-        # effects that begin when no call is left to release
+        # step functions that begin when no call is left to release
         self._admitted: list[asyncio.Future[None]] = []
         self._writing: list[Ticket] = []
         self._unrecorded: set[str] = set()  # calls that failed, and left no record of that
@@ -794,14 +794,14 @@ class Order(Generic[E_contra]):
         return self.log.saved < self.log.required
 
     @property
-    def delays_effects(self) -> bool:
-        """Whether an effect has to await `admit` before it begins."""
+    def delays_steps(self) -> bool:
+        """Whether a step function has to await `admit` before it begins."""
         if self.is_moving and (self._listed or self._unlisted):
             return True
         return self.log.saved < self.log.required
 
     async def admit(self) -> None:
-        """Waits until an effect may begin.
+        """Waits until a step function may begin.
 
         That is when the order is recorded. Before, all calls that can be released are: the steps
         that follow them then begin together, and the store can write their results in one commit.

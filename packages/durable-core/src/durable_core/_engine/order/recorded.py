@@ -47,7 +47,7 @@ class OrderLog(Generic[E_contra]):
         self._wants_bar = False
         self._unsent: list[object] = []
         self._changes = 0  # how many this pass has made
-        self.required: int = 0  # how many of them have to be recorded before the next effect
+        self.required: int = 0  # how many of them have to be recorded before the next step function
         self.saved: int = 0
         self._wanted = 0  # how many the writer has to record; a loop that polls keeps adding more
         self._writer: asyncio.Task[None] | None = None

@@ -159,7 +159,7 @@ class ActivePass(Generic[E_contra]):
         return self.waits_for_other_code and bool(self.replay.unasked)
 
     def argument_holders(self) -> list[object]:
-        """Returns what keeps the effects, arguments and exceptions of steps, for `sharing`.
+        """Returns what keeps the functions, arguments and exceptions of steps, for `sharing`.
 
         An object refers to its attributes through its dict, or since Python 3.13 directly.
         """

@@ -37,12 +37,12 @@ class ReadAhead(Generic[E_contra]):
         self._decoded: dict[str, object] = {}
         self._has_missed = False  # whether a step with a record was not among the decoded ones
         self._taken: list[tuple[str, object, tuple[object, ...]]] = []
-        self._last_effect: object = NOTHING
+        self._last_function: object = NOTHING
         self._last_returns: Returns = None
         self._last_parser: Parser[object] = object
 
     def take(
-        self, key: str, effect: object, args: tuple[object, ...], returns: Returns
+        self, key: str, function: object, args: tuple[object, ...], returns: Returns
     ) -> Finished[object] | None:
         """Returns the result of a step, or `None` if only `Run.step` can replay it."""
         workflow = self._replay.workflow
@@ -57,14 +57,14 @@ class ReadAhead(Generic[E_contra]):
         if returns is None and args and callable(args[0]):
             return None  # it may be a parser, as in the first release
         try:
-            if effect is not self._last_effect or returns is not self._last_returns:
-                self._last_parser = parser_of(workflow, key, effect, returns)
-                self._last_effect = effect
+            if function is not self._last_function or returns is not self._last_returns:
+                self._last_parser = parser_of(workflow, key, function, returns)
+                self._last_function = function
                 self._last_returns = returns
             value = parsed(workflow, key, self._last_parser, stored)
         except Exception:
             return None  # the run raises it
-        self._taken.append((key, effect, args))
+        self._taken.append((key, function, args))
         return Finished(value)
 
     def note_caller(self) -> None:
@@ -77,8 +77,8 @@ class ReadAhead(Generic[E_contra]):
         """Lets the run know of the steps that `take` has replayed."""
         self._replay.failures.thread_at_rest.set()
         taken, self._taken = self._taken, []
-        for key, effect, args in taken:
-            self._replay.reserve(key, effect, args)
+        for key, function, args in taken:
+            self._replay.reserve(key, function, args)
             if self._records.events is not None:
                 self._records.events.emit_replayed(key)
 

@@ -132,7 +132,7 @@ class Claim:
         self.confirm(sent - self._window / 3)
 
     async def ready(self, checkpointer: Checkpointer, key: str, within: timedelta | None) -> None:
-        """Extends the claim if needed, so that it covers the effect that is about to run."""
+        """Extends the claim if needed, so that it covers the step that is about to run."""
         while self._is_short(within):
             async with self._asking:  # concurrent branches share one request
                 if self._is_short(within):
@@ -142,7 +142,7 @@ class Claim:
             self._promised = self._step_began + self.budget.total_seconds()
 
     async def _extend(self, checkpointer: Checkpointer, key: str, within: timedelta | None) -> None:
-        # One lease duration more than `within`, because the effect starts after the reply and is
+        # One lease duration more than `within`, because the step starts after the reply and is
         # covered from the request.
         granted = self.budget if within is None else max(self.budget, within + self.alive)
         sent = self.monotonic()
@@ -178,8 +178,8 @@ class Claim:
             other requests.
 
         Why not raise what the store raises: the workflow would mistake it for a failure of its
-        step, and what the effect did should not be done again. Errors of this library, `ValueError`
-        and `TypeError` are not retried: they would only come again.
+        step, and what its function did should not be done again. Errors of this library,
+        `ValueError` and `TypeError` are not retried: they would only come again.
         """
         failures = 0
         until = math.inf

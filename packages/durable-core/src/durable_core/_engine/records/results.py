@@ -2,7 +2,7 @@
 
 Clauses: [RUN-VALUE-STEP]
 
-A result that would come back as something else is recorded anyway, or its effect would run
+A result that would come back as something else is recorded anyway, or its step would run
 again. Its record notes the refusal, so that a later pass, which no longer has the object to compare
 with, refuses it too.
 """
@@ -50,7 +50,7 @@ class Planned(Recorded):
 def record_result(
     records: Destination[E_contra], key: str, value: object, parse: object, took: timedelta
 ) -> Awaitable[Recorded]:
-    """Records what an effect returned.
+    """Records what a step function returned.
 
     Raises: `NotEncodable`; `NotParsed` where the record cannot hold the refusal.
     """

@@ -18,7 +18,7 @@ from durable_core._engine.functions.step_contexts import await_in_contexts, due_
 from durable_core._engine.functions.step_transaction import attempted, check_replayed_step
 from durable_core._engine.functions.threads import ReturnedLate, as_async, is_blocking, slots
 from durable_core._engine.introspection import until_done
-from durable_core._engine.lane import context_for_effect
+from durable_core._engine.lane import context_for_step
 from durable_core._engine.records import Records
 from durable_core._engine.records.results import Planned, record_result
 from durable_core._engine.replay import NOTHING, Replay, step_failed
@@ -39,7 +39,7 @@ from durable_core._engine.steps.transactional import Committed, Turn, as_transac
 from durable_core._engine.streams import tell
 from durable_core._engine.suspension import Call, Calls
 from durable_core._log import log
-from durable_core._values.effects import is_async_def
+from durable_core._values.step_functions import is_async_def
 from durable_core.contract import E_contra, Recorded, T, Torn, Wait
 from durable_core.errors import (
     DurableError,
@@ -55,11 +55,12 @@ from durable_core.parsing import Parser, check_parser, function_of, parsed
 
 A = TypeVar("A")
 Ts = TypeVarTuple("Ts")
-Effect: TypeAlias = Callable[[*Ts], Awaitable[T]]
-AnyEffect: TypeAlias = Callable[[*Ts], object]  # async or plain
+AsyncStepFunction: TypeAlias = Callable[[*Ts], Awaitable[T]]
+StepFunction: TypeAlias = Callable[[*Ts], object]  # async or plain
 
 _AT_ONCE = 10
-_STOPPING = 1.0  # seconds that an async effect gets to end after its timeout, before that is logged
+# seconds that an async step function gets to end after its timeout, before that is logged
+_STOPPING = 1.0
 _SAVED = (
     "The step function has run, and its result stays recorded even if you fix the function. Make "
     "the workflow accept that result too with returns=, for example returns=optional(str) for "
@@ -85,7 +86,7 @@ class Steps(Generic[E_contra]):
         self.checkpoints: dict[str, StepCheckpoints[E_contra]] = {}
         self.loop: asyncio.AbstractEventLoop = asyncio.get_running_loop()
         # The parser is looked up again only if one of these changes: in a loop they stay the same.
-        self._last_effect: object = NOTHING
+        self._last_function: object = NOTHING
         self._last_returns: Returns = None
         self._last_parser: Parser[object] = object
         self._storable: object = NOTHING  # the last parser that `check_result_type` has accepted
@@ -104,39 +105,44 @@ class Steps(Generic[E_contra]):
         return hashlib.sha256(identity.encode()).hexdigest()
 
     async def step(
-        self, key: str, effect: AnyEffect[*Ts], args: tuple[*Ts], returns: Returns, options: Options
+        self,
+        key: str,
+        function: StepFunction[*Ts],
+        args: tuple[*Ts],
+        returns: Returns,
+        options: Options,
     ) -> object:
         """Implements `Run.step`.
 
         [RUN-STEP] The step function runs until a result is recorded, never after it.
         """
         # a method is bound anew each time
-        function = getattr(effect, "__func__", None) if type(effect) is MethodType else effect
-        if function is not self._last_effect or returns is not self._last_returns:
-            self._last_parser = parser_of(self._workflow, key, effect, returns)
-            self._last_effect = function
+        unbound = getattr(function, "__func__", None) if type(function) is MethodType else function
+        if unbound is not self._last_function or returns is not self._last_returns:
+            self._last_parser = parser_of(self._workflow, key, function, returns)
+            self._last_function = unbound
             self._last_returns = returns
         parse = self._last_parser
         replay = self._replay
         if attempted.get() is not None and key in self._records:
-            check_replayed_step(self._workflow, key, effect, args)
-        must_wait = replay.reserve(key, effect, args)
+            check_replayed_step(self._workflow, key, function, args)
+        must_wait = replay.reserve(key, function, args)
         try:
             if must_wait or not replay.order.is_alone(key):
                 result = replay.resolve(
-                    key, key, must_wait, parse, self._run_attempts, effect, args, options, parse
+                    key, key, must_wait, parse, self._run_attempts, function, args, options, parse
                 )
                 return await replay.in_order(key, result)
             # The same for a step with none beside it, which needs no ticket to be replayed.
             stored = replay.look_up(key, key)
             if stored is not NOTHING:
                 return parsed(self._workflow, key, parse, stored)
-            work = replay.execute(key, key, self._run_attempts, effect, args, options, parse)
+            work = replay.execute(key, key, self._run_attempts, function, args, options, parse)
             recorded = await replay.with_ticket(replay.order.open_alone(key), key, work)
             fresh = recorded.first and type(recorded) is not Planned
             return parsed(self._workflow, key, parse, recorded.value, fresh)
         except Exception as error:
-            # parsing comes after recording: without a record the effect would run again
+            # parsing comes after recording: without a record the step function would run again
             if isinstance(error, NotParsed) and (error.workflow, error.key) == (
                 self._workflow,
                 key,
@@ -152,12 +158,12 @@ class Steps(Generic[E_contra]):
     async def _run_attempts(
         self,
         call: Call,
-        function: AnyEffect[*Ts],
+        function: StepFunction[*Ts],
         args: tuple[*Ts],
         options: Options,
         parse: Parser[object],
     ) -> Recorded:
-        """Runs an effect until it has a result. While it waits, it holds no slot.
+        """Runs a step until it has a result. While it waits, it holds no slot.
 
         [RUN-STEP-RETRY] With `retry`, an exception that is neither in `failures` nor a
             `DurableError` is recorded as a failed attempt, and the step function runs again when
@@ -176,7 +182,7 @@ class Steps(Generic[E_contra]):
         if parse is not self._storable:
             check_result_type(records.checkpointer, self._workflow, key, parse)
             self._storable = parse
-        effect, turn = self._effect_of(key, function, args, parse)
+        bound, turn = self._bind(key, function, args, parse)
         limit = options.get("limit")
         entrance = None if limit is None else self._enter_limit(call, limit)
         each_slots = self._calls.together.get(key)
@@ -191,7 +197,7 @@ class Steps(Generic[E_contra]):
                 if wait is not None:
                     continue
                 records.check_length(key)
-                self.attempts[key] = StepAttempt(self._calls, call, records, effect, options, parse)
+                self.attempts[key] = StepAttempt(self._calls, call, records, bound, options, parse)
                 attempt = partial(self.attempts[key].run, turn)
                 work = attempt() if entrance is None else self.limits.run(entrance, call, attempt)
                 is_cancellable = options.get("cancellable")
@@ -206,22 +212,22 @@ class Steps(Generic[E_contra]):
                 if key in self.checkpoints:
                     await self.checkpoints.pop(key).close()
 
-    def _effect_of(
-        self, key: str, function: AnyEffect[*Ts], args: tuple[*Ts], parse: Parser[object]
+    def _bind(
+        self, key: str, function: StepFunction[*Ts], args: tuple[*Ts], parse: Parser[object]
     ) -> tuple[Callable[[], Awaitable[object]], Turn | None]:
         """Returns what runs one attempt of a step function, and the turn that this waits for."""
         turn = None
         if is_async_def(function):  # it is no transactional step, and needs no wrapper
-            effect = cast("Callable[[], Awaitable[object]]", partial(function, *args))
+            bound = cast("Callable[[], Awaitable[object]]", partial(function, *args))
         else:
             transaction = as_transaction(function, args, self._durable, self._records, key, parse)
-            effect = transaction or partial(as_async(function), *args)
+            bound = transaction or partial(as_async(function), *args)
             turn = turn_of(transaction)
-        if due_contexts() and not is_blocking(function_of(effect)):  # a thread enters them itself
-            effect = partial(await_in_contexts, effect)
+        if due_contexts() and not is_blocking(function_of(bound)):  # a thread enters them itself
+            bound = partial(await_in_contexts, bound)
         if self._replay.interceptor is not None:
-            effect = self._replay.intercept(key, effect)
-        return effect, turn
+            bound = self._replay.intercept(key, bound)
+        return bound, turn
 
     async def _run_cancellable(
         self, call: Call, work: Awaitable[Recorded | Wait]
@@ -241,7 +247,7 @@ class Steps(Generic[E_contra]):
         return None if due is None else Wait("time", key, due)
 
     async def _wait_for_attempt(self, call: Call, wait: Wait, entrance: Entrance | None) -> None:
-        call.effect = False
+        call.is_executing = False
         make_room = self._make_room.get(self._calls.together.get(call.key))
         if make_room is not None and wait == self._backoff(call.key):
             make_room(call.key)
@@ -256,7 +262,7 @@ class Steps(Generic[E_contra]):
         self,
         step: Callable[..., Awaitable[object]],
         key: str,
-        effect: AnyEffect[A],
+        function: StepFunction[A],
         items: Iterable[A],
         return_failures: bool,
         options: EachOptions,
@@ -278,7 +284,7 @@ class Steps(Generic[E_contra]):
         each_slots = asyncio.Semaphore(at_once)
         self._calls.together.update(zip(names, repeat(each_slots)))
         window = Window(
-            lambda name, item: step(name, effect, item, **options), names, listed, at_once
+            lambda name, item: step(name, function, item, **options), names, listed, at_once
         )
         causes: dict[str, Exception] = {}
         work = self._gather(window.run, names, causes, return_failures)
@@ -351,7 +357,7 @@ class Steps(Generic[E_contra]):
         await records.claim.ready(records.checkpointer, key, within)
         self._calls.raise_if_over()
         sent = records.claim.monotonic()
-        call.effect = True
+        call.is_executing = True
         try:
             value = await records.checkpointer.transact(records.claim.holder, key, effect)
         except Exception as error:  # perhaps only the reply to the commit was lost
@@ -367,7 +373,7 @@ class Steps(Generic[E_contra]):
 
 
 async def publish(value: object) -> None:
-    """The effect of `Run.tell`."""
+    """The step function of `Run.tell`."""
     tell(value)
 
 
@@ -389,7 +395,7 @@ def _rank_error(error: BaseException) -> int:
 
 
 class StepAttempt(Generic[E_contra]):
-    """Runs an effect once, then records what came of it.
+    """Runs a step function once, then records what came of it.
 
     Both happen in a task of their own, not in the workflow's: the record has to outlive a
     cancellation of the step, and what a step does to its context variables must not reach the
@@ -408,20 +414,20 @@ class StepAttempt(Generic[E_contra]):
         calls: Calls,
         call: Call,
         records: Records[E_contra],
-        effect: Callable[[], Awaitable[object]],
+        function: Callable[[], Awaitable[object]],
         options: Options,
         parse: Parser[object],
     ) -> None:
         self._calls = calls
         self._call = call
         self._records = records
-        self._effect = effect
+        self._function = function
         self._options = options
         self._parse = parse
         self._workflow = records.claim.holder.workflow
         self._key = call.key
         self._task: asyncio.Task[object] | None = None
-        self._blocks = is_blocking(function_of(effect))
+        self._blocks = is_blocking(function_of(function))
         self._is_nested = call.made_in is not calls.mark  # in another step, which has begun
         self._has_returned = False
         self._is_timed_out = False
@@ -431,10 +437,10 @@ class StepAttempt(Generic[E_contra]):
         return f"step {self._key!r} of workflow {self._workflow!r}"
 
     async def run(self, turn: Turn | None) -> Recorded:
-        """Returns the record. Raises the effect's error, `StepFailed`, or `OutcomeUnknown`."""
+        """Returns the record. Raises the function's error, `StepFailed`, or `OutcomeUnknown`."""
         if self._is_cancelled:  # by `stop`, while it asked for a slot of its limit
             raise asyncio.CancelledError
-        context = context_for_effect()
+        context = context_for_step()
         begin = self._run_in_slot if self._blocks else self._run
         work = begin() if turn is None else turn.run(begin)
         task = _start_task(work, loop=self._call.task.get_loop(), context=context)
@@ -451,7 +457,7 @@ class StepAttempt(Generic[E_contra]):
             del task  # avoids a reference cycle: task, exception, this frame
 
     def _cancel(self, task: asyncio.Task[Recorded]) -> None:
-        """Cancels the effect, unless `Calls.spares` it.
+        """Cancels the step function, unless `Calls.spares` it.
 
         The write of its result is never cancelled.
         """
@@ -464,14 +470,14 @@ class StepAttempt(Generic[E_contra]):
             task.cancel()
 
     def stop(self) -> None:
-        """Cancels the effect, because the workflow is cancelled. [RUN-STEP-CANCELLABLE]"""
+        """Cancels the step function, because the workflow is cancelled. [RUN-STEP-CANCELLABLE]"""
         self._is_cancelled = True
         if self._task is not None and not self._has_returned:
             self._task.cancel()
 
     @property
     def is_to_stop(self) -> bool:
-        """Whether the effect was cancelled, which one in a thread has to ask."""
+        """Whether the step function was cancelled, which one in a thread has to ask."""
         return self._is_timed_out or (self._is_cancelled and not self._calls.spares(self._call))
 
     async def _run_in_slot(self) -> Recorded:
@@ -493,9 +499,9 @@ class StepAttempt(Generic[E_contra]):
         if (timeout := self._options.get("timeout")) is not None:
             timer = self._call.task.get_loop().call_later(timeout.total_seconds(), self._expire)
         try:
-            value = await self._effect()
+            value = await self._function()
         except BaseException as raised:
-            if isinstance(raised, ReturnedLate) and raised.effect is function_of(self._effect):
+            if isinstance(raised, ReturnedLate) and raised.function is function_of(self._function):
                 value = raised.value
             else:
                 if records.events is not None:
@@ -538,9 +544,9 @@ class StepAttempt(Generic[E_contra]):
             )
 
     async def _begin(self) -> None:
-        """Checks that the effect may run now.
+        """Checks that the step function may run now.
 
-        No other task runs between the last check and the effect.
+        No other task runs between the last check and the step function.
 
         [RUN-STEP-MAYBE] `at_most_once` records that the step function is about to run. A pass that
             finds this without value or failure raises `OutcomeUnknown`; so does an exception
@@ -558,7 +564,7 @@ class StepAttempt(Generic[E_contra]):
         calls.raise_if_over()
         if keys.START + self._key in records:
             raise OutcomeUnknown(self._workflow, self._key)
-        if calls.order is not None and calls.order.delays_effects:
+        if calls.order is not None and calls.order.delays_steps:
             await calls.order.admit()
         await records.claim.ready(records.checkpointer, self._key, within)
         gate = records.claim.gate
@@ -569,7 +575,7 @@ class StepAttempt(Generic[E_contra]):
             await records.claim.ready(records.checkpointer, self._key, within)
         if calls.is_over and not calls.spares(self._call):
             calls.raise_if_over()
-        self._call.effect = True
+        self._call.is_executing = True
 
     async def _record_start(self) -> None:
         """Records that an `at_most_once` step is about to run, unless another pass has done so."""
@@ -581,7 +587,7 @@ class StepAttempt(Generic[E_contra]):
             raise OutcomeUnknown(self._workflow, self._key)
 
     async def _fail(self, raised: BaseException, began: float) -> Recorded:
-        """Records that the effect failed. Returns the record if a retry follows, or else raises.
+        """Records the failed attempt. Returns the record if a retry follows, or else raises.
 
         [RUN-STEP-FAILURES] An exception of the types in `failures` is recorded, its type name and
             message, and `StepFailed` is raised on this pass and on every later one. Any other
@@ -632,7 +638,7 @@ class StepAttempt(Generic[E_contra]):
         return recorded
 
     def _translate(self, raised: BaseException) -> BaseException:
-        """Returns what an exception of the effect means for the step.
+        """Returns what an exception of the step function means for the step.
 
         [RUN-STEP-EXIT] `SystemExit` and `GeneratorExit` raised by the step function are a failure
             of the step; `KeyboardInterrupt` propagates. In a task that the step function created,

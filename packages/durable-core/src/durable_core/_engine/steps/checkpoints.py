@@ -45,7 +45,7 @@ class StepCheckpoints(Generic[E_contra]):
             return asyncio.shield(self._write_soon())
         if self._timer is None:
             self._timer = self._loop.call_later(too_soon_by, self._write_soon)
-        # through the loop, so that an effect which awaits nothing else lets the timer fire
+        # through the loop, so that a step function which awaits nothing else lets the timer fire
         return self._loop.create_task(asyncio.sleep(0))
 
     def _gap(self) -> float:
@@ -67,7 +67,7 @@ class StepCheckpoints(Generic[E_contra]):
     def _forget(self, task: asyncio.Task[None]) -> None:
         self._writes.discard(task)
         if not task.cancelled():
-            task.exception()  # an effect that awaits the write gets it, and else the next write
+            task.exception()  # a step that awaits the write gets it, and else the next write
 
     async def _write(self) -> None:
         async with self._writing:

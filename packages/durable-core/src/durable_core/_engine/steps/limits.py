@@ -105,7 +105,7 @@ class Limits(Generic[E_contra]):
     async def _wait_until_settled(self) -> None:
         """Waits for a replay that may cancel the step, and for a withdrawal that it would undo."""
         order = self._calls.order
-        if order is not None and order.delays_effects:
+        if order is not None and order.delays_steps:
             await order.admit()
         async with self._withdrawing:
             self._calls.raise_if_over()
@@ -147,7 +147,7 @@ class Limits(Generic[E_contra]):
 
     def _lists(self) -> set[str]:
         """Returns the wait lists in which a step waits."""
-        running = set(self._calls.effects)
+        running = set(self._calls.executing_keys)
         waiting = {entrance for key, entrance in self._asking.items() if key not in running}
         return {one.wait_list for one in waiting if isinstance(one, _Leavable)}
 

@@ -8,8 +8,8 @@ from typing import TypeAlias, TypedDict, cast
 from durable_core._engine.retry import Retry
 from durable_core._engine.steps.limits import Limiting
 from durable_core._values.classes import SCALARS, is_sequence, is_set
-from durable_core._values.effects import is_async, is_async_def, is_plain_def
 from durable_core._values.mocks import is_mock, parser_of_mock
+from durable_core._values.step_functions import is_async, is_async_def, is_plain_def
 from durable_core._values.storable import check_storable
 from durable_core.codec import coding_of
 from durable_core.errors import Misconfigured, shortened
@@ -91,7 +91,7 @@ def _check_other_options(key: str, options: Options) -> None:
 def _exception_types(key: str, given: object) -> tuple[type[Exception], ...]:
     """Returns `failures` as a tuple.
 
-    A list or a set works too; anything else is refused before the effect runs.
+    A list or a set works too; anything else is refused before the step function runs.
     """
     failures = tuple(given) if is_sequence(given) or is_set(given) else (given,)
     try:
@@ -105,17 +105,17 @@ def _exception_types(key: str, given: object) -> tuple[type[Exception], ...]:
     return cast("tuple[type[Exception], ...]", failures)
 
 
-def parser_of(workflow: str, key: str, effect: object, returns: Returns) -> Parser[object]:
+def parser_of(workflow: str, key: str, step_function: object, returns: Returns) -> Parser[object]:
     """Returns the parser for the result of a step.
 
-    Raises: `Misconfigured` for a wrong effect or parser.
+    Raises: `Misconfigured` for a wrong step function or parser.
     """
-    if not is_async_def(effect):
-        _check_effect(key, effect)
+    if not is_async_def(step_function):
+        _check_function(key, step_function)
     try:
         if returns is not None:
             return check_parser(returns)
-        return parser_of_mock(effect) or returned_by(effect)
+        return parser_of_mock(step_function) or returned_by(step_function)
     except Misconfigured as refused:
         raise Misconfigured(f"step {key!r} of workflow {workflow!r}: {refused}") from None
 
@@ -136,21 +136,23 @@ def check_result_type(checkpointer: object, workflow: str, key: str, parse: obje
             raise Misconfigured(f"step {key!r} of workflow {workflow!r}: {refused}") from None
 
 
-def _check_effect(key: str, effect: object) -> None:
-    """Refuses an effect that is not a function with a name and one result."""
+def _check_function(key: str, step_function: object) -> None:
+    """Refuses anything but a function with a name and one result."""
     advice = f"pass the function and its arguments, as in `run.step({key!r}, function, argument)`"
-    if inspect.isawaitable(effect):
-        if isinstance(effect, Coroutine):
-            effect.close()
+    if inspect.isawaitable(step_function):
+        if isinstance(step_function, Coroutine):
+            step_function.close()
         raise Misconfigured(f"step {key!r} was given a function that is already called: {advice}")
     if callable(key):
         raise Misconfigured(
             "the first argument of a step is its name: write `run.step('name', function, argument)`"
         )
-    if not callable(effect):
-        raise Misconfigured(f"step {key!r} was given {type(effect).__name__}, but needs a function")
-    function = function_of(effect)
-    if is_plain_def(function) or is_async(effect) or is_mock(function):
+    if not callable(step_function):
+        raise Misconfigured(
+            f"step {key!r} was given {type(step_function).__name__}, but needs a function"
+        )
+    function = function_of(step_function)
+    if is_plain_def(function) or is_async(step_function) or is_mock(function):
         return
     if getattr(function, "__name__", None) == "<lambda>":
         raise Misconfigured(f"step {key!r} was given a lambda: {advice}")

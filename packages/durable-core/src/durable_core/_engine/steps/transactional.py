@@ -34,7 +34,7 @@ from durable_core.contract import (
 )
 from durable_core.errors import Fenced, Misconfigured, TooLarge
 
-_TURN = "_durable_turn"  # an attribute of the effect
+_TURN = "_durable_turn"  # an attribute of the function that `as_transaction` returns
 
 
 class Recorder(Protocol):
@@ -125,7 +125,7 @@ def _first_parameter(function: Callable[..., object]) -> str:
 
 @dataclass(frozen=True, slots=True)
 class Committed:
-    """What an effect returns whose record is in the store already."""
+    """What a step function returns whose record is in the store already."""
 
     recorded: Recorded
 
@@ -164,9 +164,9 @@ class Turn:
             cast("DjangoConnection", connection).on_commit(end_from_thread)
 
 
-def turn_of(effect: object) -> Turn | None:
-    """Returns the turn that an effect of `as_transaction` has to wait for, if any."""
-    return None if effect is None else vars(effect)[_TURN]
+def turn_of(function: object) -> Turn | None:
+    """Returns the turn that a function from `as_transaction` has to wait for, if any."""
+    return None if function is None else vars(function)[_TURN]
 
 
 def as_transaction(
@@ -177,7 +177,7 @@ def as_transaction(
     key: str,
     parse: object,
 ) -> Callable[[], Awaitable[object]] | None:
-    """Returns the effect that runs one attempt of a step, or `None` unless it is transactional.
+    """Returns the function that runs one attempt of a step, or `None` unless it is transactional.
 
     Raises: `Misconfigured` if the store cannot commit with it.
     """

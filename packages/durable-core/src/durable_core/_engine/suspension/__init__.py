@@ -125,9 +125,9 @@ class Calls:
         self.together: dict[str, asyncio.Semaphore] = {}
 
     @property
-    def effects(self) -> tuple[str, ...]:
-        """The keys of the steps whose effects are running."""
-        return tuple(call.key for call in self._calls if call.effect)
+    def executing_keys(self) -> tuple[str, ...]:
+        """The keys of the steps whose functions are running."""
+        return tuple(call.key for call in self._calls if call.is_executing)
 
     @property
     def is_steady(self) -> bool:
@@ -190,7 +190,7 @@ class Calls:
         self._idle_since = None
 
     def raise_if_over(self) -> None:
-        """Refuses to begin an effect, a record or a wait once the pass is over."""
+        """Refuses to begin a step function, a record or a wait once the pass is over."""
         if not self.is_over:
             return
         if self.lost is not None:
@@ -207,7 +207,7 @@ class Calls:
         call = Call(key, self.current_task(), scope.get())
         self._calls[call] = None
         self._at_work += 1
-        scope.set(key)  # a task that a store or an effect makes is no branch of the workflow
+        scope.set(key)  # a task that a store or a step function makes is no branch of the workflow
         return call
 
     def end(self, call: Call, error: BaseException | None = None) -> None:
@@ -363,7 +363,7 @@ class Calls:
         self._is_draining = True
 
     def spares(self, call: Call) -> bool:
-        """Returns whether a cancelled effect may finish, so that its outcome is not unknown."""
+        """Returns whether a cancelled step function may finish, so that its outcome is known."""
         return call.once and self.lost is None and (self._is_draining or not self._is_cancelled)
 
     def cancel(self) -> None:

@@ -17,18 +17,18 @@ from durable_core.contract import Wait
 class Call:
     """One call of the run. It waits while it has a `wait`, and is in flight otherwise.
 
-    `made_in` is where its task was made, see `scope`. `effect` says that its effect runs, and
-    `once` that this may happen only once. `spared` cancels an effect that continues though its step
-    was cancelled. A limit calls `interrupted` when the step is cancelled and cannot end
-    immediately. `is_woken_early` says that new records have ended its wait, and not its deadline.
-    With `poll`, a wait ends after so many seconds if the pass is still running. `_is_stopped` says
-    that it waits only because an interceptor has refused it.
+    `made_in` is where its task was made, see `scope`. `is_executing` says that its function runs,
+    and `once` that this may happen only once. `spared` cancels a step function that continues
+    though its step was cancelled. A limit calls `interrupted` when the step is cancelled and cannot
+    end immediately. `is_woken_early` says that new records have ended its wait, and not its
+    deadline. With `poll`, a wait ends after so many seconds if the pass is still running.
+    `is_stopped` says that it waits only because an interceptor has refused it.
     """
 
     key: str
     task: Task
     made_in: object
-    effect: bool = False
+    is_executing: bool = False
     once: bool = False
     spared: Callable[[], object] | None = None
     wait: Wait | None = None
@@ -57,7 +57,7 @@ class Ordering(Protocol):
     @property
     def awaits_interruption(self) -> bool: ...
     @property
-    def delays_effects(self) -> bool: ...
+    def delays_steps(self) -> bool: ...
     def waits(self, key: str) -> None: ...
     def note_overdue(self, key: str, due: datetime) -> None: ...
     def writes(self, key: str) -> None: ...

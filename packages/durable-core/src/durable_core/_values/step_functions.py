@@ -1,4 +1,4 @@
-"""Finds whether a step function (an *effect*) is async, and its declared return type."""
+"""Finds whether a step function is async, and its declared return type."""
 
 from collections.abc import Awaitable, Callable, Coroutine
 from contextlib import suppress
@@ -26,11 +26,11 @@ _SUSPENDS = CO_COROUTINE | CO_GENERATOR | CO_ASYNC_GENERATOR
 _return_types: dict[ref[FunctionType], Callable[[object], object]] = {}
 
 
-def function_of(effect: object) -> object:
-    """Returns what an effect calls, without `functools.partial` around it."""
-    while isinstance(effect, partial):
-        effect = effect.func
-    return effect
+def function_of(step_function: object) -> object:
+    """Returns what a step function calls, without `functools.partial` around it."""
+    while isinstance(step_function, partial):
+        step_function = step_function.func
+    return step_function
 
 
 def is_async_def(function: object) -> bool:
@@ -49,12 +49,12 @@ def is_plain_def(function: object) -> bool:
     return not function.__code__.co_flags & _SUSPENDS and function.__name__ != "<lambda>"
 
 
-def is_async(effect: object) -> bool:
-    """Returns whether an effect is to be called in the event loop, because it returns an awaitable.
+def is_async(step_function: object) -> bool:
+    """Returns whether a step function returns an awaitable, and so is called in the event loop.
 
     A decorator may wrap a plain function in an async one, or the other way round.
     """
-    function = function_of(effect)
+    function = function_of(step_function)
     if is_async_def(function):
         return True
     if is_plain_def(function) or not callable(function):
@@ -78,13 +78,15 @@ def _promises_awaitable(function: object) -> bool:
         return False
 
 
-def returned_by(effect: object) -> Callable[[object], object]:
-    """Returns the type that an effect's own annotation says it returns.
+def returned_by(step_function: object) -> Callable[[object], object]:
+    """Returns the type that a step function's own annotation says it returns.
 
     Raises: `Misconfigured`, saying what to write, when it says none or when the annotation cannot
     be read.
     """
-    function = effect if type(effect) is FunctionType else _annotated_function(effect)
+    function = step_function
+    if type(function) is not FunctionType:
+        function = _annotated_function(step_function)
     if type(function) is not FunctionType:
         return _read_return_type(function)
     found = _return_types.get(ref(function))
@@ -100,9 +102,9 @@ def _forget(
     types.pop(function, None)
 
 
-def _annotated_function(effect: object) -> object:
+def _annotated_function(step_function: object) -> object:
     """Returns the function that has the annotation of a partial, a method or a callable object."""
-    function = function_of(effect)
+    function = function_of(step_function)
     if isinstance(function, MethodType):
         function = function.__func__
     if isinstance(function, (FunctionType, BuiltinFunctionType)):
