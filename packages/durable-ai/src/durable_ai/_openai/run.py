@@ -71,7 +71,7 @@ from durable_ai._questions import ask, together
 from durable_core import tell
 from durable_core.errors import Misconfigured
 from durable_core.run import Run
-from durable_core.run.current import current_run
+from durable_core.run.current import current_run, is_recorded
 
 T = TypeVar("T")
 GuardrailT = TypeVar("GuardrailT", InputGuardrail[Any], OutputGuardrail[Any])
@@ -360,8 +360,8 @@ class AgentRun:
         question gets none on replay.
         """
         key = f"{self.name}/{self._name_of_call(tool.name, call_id)}"
-        recorded = self.run._records  # pyright: ignore[reportPrivateUsage]
-        has_run_unasked = key in recorded and f"{key}/approval/asked" not in recorded
+        was_asked = is_recorded(self.run, f"{key}/approval/asked")
+        has_run_unasked = is_recorded(self.run, key) and not was_asked
         prepare = getattr(tool.on_invoke_tool, "prepare_arguments", None)
         prepared = (
             None

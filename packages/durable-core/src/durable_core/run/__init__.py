@@ -4,7 +4,7 @@ Its methods hand each call to `durable_core._engine`. What a workflow calls with
 
 | module | job |
 | --- | --- |
-| `current` | `current_run`, for libraries that are not given the `Run` |
+| `current` | `current_run` and `is_recorded`, for libraries that make steps |
 | `caching` | `never_cache`, and the settings of the worker's cache |
 | `_progress`, `_uncommitted` | `checkpoint`, `last_checkpoint` and `raise_if_cancelled` in a step |
 """
@@ -72,7 +72,7 @@ class Run(Generic[E_contra]):
     def __init__(self, active: ActivePass[E_contra]) -> None:
         self._pass = active
         self._steps = active.steps
-        self._records = active.records
+        self._records = active.records  # durable-ai 0.2 reads `key in run._records`
         self._not_awaited = active.replay.not_awaited
         self.rejections: Rejections[E_contra] = active.rejections
 

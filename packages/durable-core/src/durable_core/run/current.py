@@ -1,4 +1,4 @@
-"""Finds the `Run` of the calling workflow: for libraries that are not given it."""
+"""For libraries that make steps: finds the `Run` of the calling workflow, and what it recorded."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from durable_core._engine.branches import scope
 if TYPE_CHECKING:
     from durable_core.run import Run
 
-__all__ = ["current_run"]
+__all__ = ["current_run", "is_recorded"]
 
 
 def current_run() -> Run[Never] | None:
@@ -25,3 +25,16 @@ def current_run() -> Run[Never] | None:
         return None
     calls = run._pass.calls  # pyright: ignore[reportPrivateUsage]
     return run if scope.get() is calls.mark else None
+
+
+def is_recorded(run: Run[Never], key: str, /) -> bool:
+    """Returns whether the history has a result under a key, without taking that key for a call.
+
+    The answer is not recorded, and changes once the call has run. So use it only to repeat a
+    decision that the history shows: a step that has a result was allowed to run.
+
+    Args:
+        run: The workflow's run.
+        key: The name of a step, or of a wait for an answer.
+    """
+    return key in run._records  # pyright: ignore[reportPrivateUsage]

@@ -1,0 +1,33 @@
+"""What a library may ask about the workflow that calls it."""
+
+import pytest
+
+from durable_conformance.testing import MemoryDurable
+from durable_core import Finished, Worker, answer, result, start
+from durable_core.run.current import is_recorded
+
+
+def as_durable_ai_0_2_asks(run, key):
+    return key in run._records
+
+
+@pytest.mark.parametrize("ask", [is_recorded, as_durable_ai_0_2_asks])
+async def test_a_library_sees_which_calls_have_a_result_and_takes_no_key(ask):
+    passes = []
+
+    async def one() -> int:
+        return 1
+
+    async def body(run):
+        before = ask(run, "step")
+        await run.step("step", one)
+        passes.append((before, ask(run, "step"), ask(run, "approval")))
+        return await run.awaiting("approval", bool)
+
+    store = MemoryDurable()
+    await start(store, "w")
+    await Worker(store).settle(body)
+    await answer(store, "w", "approval", True)
+    await Worker(store).settle(body)
+    assert passes == [(False, True, False), (True, True, True)]
+    assert await result(store, "w") == Finished(True)
