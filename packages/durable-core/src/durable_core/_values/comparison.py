@@ -34,10 +34,10 @@ if TYPE_CHECKING:
 _ABSENT = object()
 
 
-class Place(NamedTuple):
+class Path(NamedTuple):
     """Where a part is in a value: a field, index or key of what is at `outer`."""
 
-    outer: "Place | None"
+    outer: "Path | None"
     name: object
     owner: type[object] | None = None
 
@@ -62,16 +62,16 @@ class Comparison:
 
     def __init__(self, declared: object, *, has_type_arguments: bool = True) -> None:
         self._declared, self._has_type_arguments = declared, has_type_arguments
-        self.untyped: list[tuple[Place, object]] = []  # parts for which no type is declared
-        self.generic: list[tuple[Place, object]] = []  # parts whose type is a type variable
-        self.zoneless: list[Place] = []
-        self.all_set: list[Place] = []  # models that have lost which fields were unset
+        self.untyped: list[tuple[Path, object]] = []  # parts for which no type is declared
+        self.generic: list[tuple[Path, object]] = []  # parts whose type is a type variable
+        self.zoneless: list[Path] = []
+        self.all_set: list[Path] = []  # models that have lost which fields were unset
         self.has_iterator = False  # then encoding the value has used it up
 
-    def check(self, given: object, read: object, place: Place) -> None:
+    def check(self, given: object, read: object, path: Path) -> None:
         """Compares the whole value. Raises: `Changed`."""
         try:
-            self._compare(given, read, place)
+            self._compare(given, read, path)
         except Changed:
             raise
         except Exception as error:
@@ -79,19 +79,19 @@ class Comparison:
             # step's result
             log.warning(
                 "%s could not be compared with its decoded value: %s",
-                place,
+                path,
                 type(error).__name__,
             )
 
-    def _compare(self, given: object, read: object, place: Place) -> None:
+    def _compare(self, given: object, read: object, path: Path) -> None:
         if hasattr(type(given), "__next__"):
             self.has_iterator = True
         elif _origin(type(given)) is _origin(type(read)):
-            self._compare_parts(given, read, place)
+            self._compare_parts(given, read, path)
         else:
-            self._compare_other_type(given, read, place)
+            self._compare_other_type(given, read, path)
 
-    def _compare_parts(self, given: object, read: object, place: Place) -> None:
+    def _compare_parts(self, given: object, read: object, path: Path) -> None:
         kind = type(given)
         if (fields := fields_of(kind)) is not None and not isinstance(given, Enum):
             for field in fields:
@@ -99,24 +99,24 @@ class Comparison:
                     self._compare_part(
                         getattr(given, field.name, None),
                         getattr(read, field.name, None),
-                        place,
+                        path,
                         field.name,
                         type(read),
                     )
             if _has_lost_unset_fields(given, read):
-                self.all_set.append(place)
+                self.all_set.append(path)
             if extra := getattr(given, "__pydantic_extra__", None):
                 self._compare(
                     extra,
                     getattr(read, "__pydantic_extra__", None) or {},
-                    Place(place, "model_extra", object),
+                    Path(path, "model_extra", object),
                 )
         elif is_mapping(given):
-            self._compare_dicts(given, cast("Mapping[object, object]", read), place)
+            self._compare_dicts(given, cast("Mapping[object, object]", read), path)
         elif is_sequence(given) or is_set(given):
-            self._compare_items(given, cast("Collection[object]", read), place)
+            self._compare_items(given, cast("Collection[object]", read), path)
         elif isinstance(given, (datetime, time)):
-            self._compare_moments(given, cast("datetime | time", read), place)
+            self._compare_moments(given, cast("datetime | time", read), path)
         elif not _is_equal(given, read):
             is_secret = hasattr(given, "get_secret_value")
             what = (
@@ -124,73 +124,71 @@ class Comparison:
                 if is_secret
                 else "would come back with another value"
             )
-            raise Changed(f"{place} {what}")
+            raise Changed(f"{path} {what}")
 
     def _compare_part(
         self,
         given: object,
         read: object,
-        outer: Place,
+        outer: Path,
         name: object,
         owner: type[object] | None = None,
     ) -> None:
         if not (type(given) is type(read) and type(given) in SCALARS and given == read):
-            self._compare(given, read, Place(outer, name, owner))
+            self._compare(given, read, Path(outer, name, owner))
 
     def _compare_dicts(
-        self, given: Mapping[object, object], read: Mapping[object, object], place: Place
+        self, given: Mapping[object, object], read: Mapping[object, object], path: Path
     ) -> None:
         if given.keys() == read.keys():
             for key, part in given.items():
-                self._compare_part(part, read[key], place, key)
+                self._compare_part(part, read[key], path, key)
             if any(isinstance(key, datetime) and _has_rules(key) for key in given):
-                self.zoneless.append(place)
+                self.zoneless.append(path)
             return
         if len(given) != len(read):
-            raise Changed(f"{place} would come back with other keys")
+            raise Changed(f"{path} would come back with other keys")
         for (key, part), (read_key, read_part) in zip(given.items(), read.items(), strict=True):
             if type(read_key) is not str or type(key) is str:
-                raise Changed(f"{place} would come back with other keys")
-            self.untyped.append((place, key))
-            self._compare_part(part, read_part, place, read_key)
+                raise Changed(f"{path} would come back with other keys")
+            self.untyped.append((path, key))
+            self._compare_part(part, read_part, path, read_key)
 
     def _compare_items(
-        self, given: Collection[object], read: Collection[object], place: Place
+        self, given: Collection[object], read: Collection[object], path: Path
     ) -> None:
         if len(given) != len(read):
-            raise Changed(f"{place} would come back with {len(read)} items instead of {len(given)}")
+            raise Changed(f"{path} would come back with {len(read)} items instead of {len(given)}")
         if is_set(given):
             equal_item = {item: item for item in read}
             given, read = sorted(given, key=repr), sorted(read, key=repr)
             if all(item in equal_item for item in given):
                 read = [equal_item[item] for item in given]
         for index, (part, read_part) in enumerate(zip(given, read, strict=True)):
-            self._compare_part(part, read_part, place, index)
+            self._compare_part(part, read_part, path, index)
 
-    def _compare_moments(self, given: datetime | time, read: datetime | time, place: Place) -> None:
+    def _compare_moments(self, given: datetime | time, read: datetime | time, path: Path) -> None:
         if given.isoformat() != read.isoformat() and given != read:
-            raise Changed(f"{place} would come back with another value")
+            raise Changed(f"{path} would come back with another value")
         if _has_rules(given) and (
             zone_name(given.tzinfo) is None or zone_name(given.tzinfo) != zone_name(read.tzinfo)
         ):
-            self.zoneless.append(place)
+            self.zoneless.append(path)
 
-    def _compare_other_type(self, given: object, read: object, place: Place) -> None:
+    def _compare_other_type(self, given: object, read: object, path: Path) -> None:
         members = [
-            member
-            for annotation in self._annotations_at(place)
-            for member in members_of(annotation)
+            member for annotation in self._annotations_at(path) for member in members_of(annotation)
         ]
         declared = {_origin(class_of(member)) for member in members} - {object}
         is_declared = not declared.isdisjoint(type(given).__mro__)
         if not self._has_type_arguments and any(isinstance(one, TypeVar) for one in members):
-            self.generic.append((place, given))
+            self.generic.append((path, given))
         elif isinstance(given, (datetime, time)) and isinstance(read, (datetime, time)):
-            self._compare_moments(given, read, place)
+            self._compare_moments(given, read, path)
         elif is_mapping(given) and is_mapping(read):
-            self._compare_dicts(given, read, place)
+            self._compare_dicts(given, read, path)
         elif is_sequence(given) and is_sequence(read) and not is_declared:
-            self._compare_items(given, read, place)
+            self._compare_items(given, read, path)
         elif (
             isinstance(given, (str, int, float))
             and given == read
@@ -198,39 +196,39 @@ class Comparison:
         ):
             return  # such as an int for a float
         elif is_declared and (base := as_base(given)) is not given and type(given) not in declared:
-            self._compare(base, read, place)
+            self._compare(base, read, path)
         elif (
             is_declared
             or hasattr(given, "get_secret_value")
             or (is_plain(given) and is_plain(read))
         ):
             raise Changed(
-                f"{place} is of type {type(given).__name__}, and would come back as "
+                f"{path} is of type {type(given).__name__}, and would come back as "
                 f"{type(read).__name__}"
             )
         elif is_plain(read):
-            self.untyped.append((place, given))
+            self.untyped.append((path, given))
         elif not _is_stored_alike(given, read):
             # it is not of the declared type, as a dict for a dataclass
             raise Changed(
-                f"{place} is of type {type(given).__name__}, and {type(read).__name__} would "
+                f"{path} is of type {type(given).__name__}, and {type(read).__name__} would "
                 "change it"
             )
 
-    def _annotations_at(self, place: Place) -> list[object]:
+    def _annotations_at(self, path: Path) -> list[object]:
         """Returns what is declared for a part.
 
         It is looked up only for a part that differs, which is rare.
         """
-        if place.outer is None:
+        if path.outer is None:
             return [self._declared]
         with suppress(NameError):  # only the frame that defined the class knows the name
-            if place.owner is not None:
-                return [annotation_of(place.owner, str(place.name))]
+            if path.owner is not None:
+                return [annotation_of(path.owner, str(path.name))]
             return [
                 part
-                for outer in self._annotations_at(place.outer)
-                for part in part_annotations(outer, place.name)
+                for outer in self._annotations_at(path.outer)
+                for part in part_annotations(outer, path.name)
             ]
         return []
 
@@ -257,8 +255,8 @@ def _first_difference(again: object, stored: object, may_add_fields: bool) -> st
     else:
         return ""
     for name, part, stored_part in pairs:
-        if (path := _first_difference(part, stored_part, may_add_fields)) is not None:
-            return f"[{name!r}]{path}"
+        if (inner := _first_difference(part, stored_part, may_add_fields)) is not None:
+            return f"[{name!r}]{inner}"
     return None
 
 

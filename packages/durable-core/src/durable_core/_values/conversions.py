@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from typing import NamedTuple, cast
 
 from durable_core._values.classes import SCALARS, is_mapping, is_sequence
-from durable_core._values.comparison import Place
+from durable_core._values.comparison import Path
 from durable_core._values.notes import type_of
 
 _INBOX = "inbox:"  # as in `keys`, which a codec does not depend on
@@ -23,7 +23,7 @@ _ABSENT = object()
 class Conversion(NamedTuple):
     """A part of a value that was written in its plain form."""
 
-    place: Place
+    path: Path
     kind: type[object]
     fingerprint: object
 
@@ -51,7 +51,7 @@ def not_undone(workflow: str, key: str, read: object) -> list[Conversion]:
     return [
         conversion
         for conversion in conversions
-        if fingerprint_of(_part_at(read, conversion.place)) == conversion.fingerprint
+        if fingerprint_of(_part_at(read, conversion.path)) == conversion.fingerprint
     ]
 
 
@@ -60,14 +60,14 @@ def _record(workflow: str, key: str) -> tuple[str, str]:
     return workflow, _INBOX if key.startswith(_INBOX) else key
 
 
-def _part_at(value: object, place: Place) -> object:
-    if place.outer is None:
+def _part_at(value: object, path: Path) -> object:
+    if path.outer is None:
         return value
-    outer = _part_at(value, place.outer)
-    if place.owner is not None:
-        return getattr(outer, str(place.name), _ABSENT)
+    outer = _part_at(value, path.outer)
+    if path.owner is not None:
+        return getattr(outer, str(path.name), _ABSENT)
     if is_mapping(outer):
-        return outer.get(place.name, _ABSENT)
-    if is_sequence(outer) and isinstance(place.name, int) and place.name < len(outer):
-        return cast("Sequence[object]", outer)[place.name]
+        return outer.get(path.name, _ABSENT)
+    if is_sequence(outer) and isinstance(path.name, int) and path.name < len(outer):
+        return cast("Sequence[object]", outer)[path.name]
     return _ABSENT

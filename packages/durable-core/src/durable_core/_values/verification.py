@@ -13,7 +13,7 @@ from typing import cast
 
 from durable_core._log import log
 from durable_core._values.classes import SCALARS, fields_of, is_model
-from durable_core._values.comparison import Changed, Comparison, Place
+from durable_core._values.comparison import Changed, Comparison, Path
 from durable_core._values.conversions import (
     MOST_PARTS,
     Conversion,
@@ -47,7 +47,7 @@ def verify(workflow: str, key: str, value: object, stored: object, is_json: bool
     """
     verification = _Verification(workflow, key, is_json)
     try:
-        verification.verify(value, stored, Place(None, "the value"))
+        verification.verify(value, stored, Path(None, "the value"))
     except NotEncodable as refused:
         vars(refused)["durable_by_own_class"] = True
         raise
@@ -66,38 +66,38 @@ class _Verification:
         self._is_json = is_json
         self.conversions: list[Conversion] = []
 
-    def verify(self, value: object, stored: object, place: Place) -> None:
+    def verify(self, value: object, stored: object, path: Path) -> None:
         if isinstance(value, (dict, list, tuple)):
             value = as_base(cast("object", value))
-        if len(self.conversions) < MOST_PARTS and _is_converted(value, stored, place):
-            self.conversions.append(Conversion(place, type(value), fingerprint_of(stored)))
+        if len(self.conversions) < MOST_PARTS and _is_converted(value, stored, path):
+            self.conversions.append(Conversion(path, type(value), fingerprint_of(stored)))
         if is_dict(value) and is_dict(stored):
             self._verify_parts(
-                ((name, part, stored.get(name)) for name, part in value.items()), place
+                ((name, part, stored.get(name)) for name, part in value.items()), path
             )
         elif is_list(value) and is_list(stored):
-            self._verify_parts(zip(range(len(value)), value, stored, strict=False), place)
+            self._verify_parts(zip(range(len(value)), value, stored, strict=False), path)
         elif isinstance(value, (datetime, time)) and isinstance(stored, str):
-            self._verify_moment(value, stored, place)
+            self._verify_moment(value, stored, path)
         elif fields_of(type(value)) is not None and type(stored) is not type(value):
             # a custom codec may carry it as it is
             self._verify_instance(
-                value, stored, Place(None, type(value).__name__) if place.outer is None else place
+                value, stored, Path(None, type(value).__name__) if path.outer is None else path
             )
 
-    def _verify_parts(self, parts: Iterable[tuple[object, object, object]], place: Place) -> None:
+    def _verify_parts(self, parts: Iterable[tuple[object, object, object]], path: Path) -> None:
         for name, part, stored in parts:
             if type(part) not in SCALARS:
-                self.verify(part, stored, Place(place, name))
+                self.verify(part, stored, Path(path, name))
 
-    def _verify_moment(self, value: datetime | time, stored: str, place: Place) -> None:
+    def _verify_moment(self, value: datetime | time, stored: str, path: Path) -> None:
         kind = datetime if isinstance(value, datetime) else time
         comparison = Comparison(kind)
         with suppress(ValueError, Changed):  # a custom codec may have a form of its own for it
-            comparison.check(value, form_of(kind).read(stored), place)
+            comparison.check(value, form_of(kind).read(stored), path)
         warn_of_losses(self._workflow, self._key, comparison)
 
-    def _verify_instance(self, value: object, stored: object, place: Place) -> None:
+    def _verify_instance(self, value: object, stored: object, path: Path) -> None:
         kind = type(value)
         if self._is_json and planned_form(kind, value) is not None:
             return None
@@ -111,23 +111,22 @@ class _Verification:
                         (name, getattr(value, str(name), None), part)
                         for name, part in stored.items()
                     ),
-                    place,
+                    path,
                 )
             return
         except Exception as refused:
             reason = (
-                f"{kind.__name__} cannot read what it writes for {place}: "
-                f"{explain(refused, stored)}"
+                f"{kind.__name__} cannot read what it writes for {path}: {explain(refused, stored)}"
             )
         else:
-            return self._compare(value, read, place)
+            return self._compare(value, read, path)
         # outside the handler: the error that was caught may quote the value
         self._refuse_unreadable(reason)
 
-    def _compare(self, value: object, read: object, place: Place) -> None:
+    def _compare(self, value: object, read: object, path: Path) -> None:
         comparison = Comparison(type(value), has_type_arguments=False)
         try:
-            comparison.check(value, read, place)
+            comparison.check(value, read, path)
         except Changed as changed:
             if masked_field(type(value)):  # then it is refused as a parser
                 return self._refuse_unreadable(str(changed))
@@ -151,19 +150,19 @@ class _Verification:
         )
 
 
-def _is_converted(value: object, stored: object, place: Place) -> bool:
+def _is_converted(value: object, stored: object, path: Path) -> bool:
     """Returns whether a part is stored as something else, and needs a declared type to come back.
 
     An instance that is the whole value does not count: to read it as a dict is a common choice.
     """
     if type_of(stored) in SCALARS:
         return value != stored
-    return place.outer is not None and fields_of(type(value)) is not None and is_dict(stored)
+    return path.outer is not None and fields_of(type(value)) is not None and is_dict(stored)
 
 
 def warn_of_losses(workflow: str, key: str, comparison: Comparison) -> None:
     """Logs what comes back in a plainer form than it was given. [RUN-VALUE-ANY]"""
-    _warn_of_untyped(workflow, key, [(place, type(part)) for place, part in comparison.untyped])
+    _warn_of_untyped(workflow, key, [(path, type(part)) for path, part in comparison.untyped])
     if comparison.all_set:
         message = (
             f"{comparison.all_set[0]} comes back with its unset fields marked as set, which "
@@ -182,7 +181,7 @@ def warn_of_losses(workflow: str, key: str, comparison: Comparison) -> None:
 
 def warn_of_conversions(workflow: str, key: str, read: object) -> None:
     """Logs what this process has written with a type, and has read without. [RUN-VALUE-ANY]"""
-    parts = [(part.place, part.kind) for part in not_undone(workflow, key, read)]
+    parts = [(part.path, part.kind) for part in not_undone(workflow, key, read)]
     _warn_of_untyped(workflow, key, parts)
 
 
@@ -200,13 +199,13 @@ def warn_of_dropped_notes(
         _warn_once(workflow, key, "function", message)
 
 
-def _warn_of_untyped(workflow: str, key: str, parts: Sequence[tuple[Place, type[object]]]) -> None:
+def _warn_of_untyped(workflow: str, key: str, parts: Sequence[tuple[Path, type[object]]]) -> None:
     if not parts:
         return
-    place, kind = parts[0]
+    path, kind = parts[0]
     names = ", ".join(sorted({name_of(one) for _, one in parts}))
     message = (
-        f"{place} is of type {name_of(kind)}, which is not declared there, so it comes back as "
+        f"{path} is of type {name_of(kind)}, which is not declared there, so it comes back as "
         f"plain JSON. To keep {names}, declare the type instead of Any or object, for example "
         "as a field of a dataclass or a TypedDict"
     )

@@ -15,7 +15,7 @@ from durable_core import keys
 from durable_core._engine.records.claim import Claim
 from durable_core._operations.store_calls import has_json_codec, plain_form_in
 from durable_core._values.classes import fields_of
-from durable_core._values.comparison import Changed, Comparison, Place, difference_from_record
+from durable_core._values.comparison import Changed, Comparison, Path, difference_from_record
 from durable_core._values.hints import name_of
 from durable_core._values.mocks import MockParser, is_placeholder
 from durable_core._values.notes import Refusal, note_of, with_note
@@ -137,7 +137,7 @@ def _refusal(
         comparison.check(
             value,
             read,
-            Place(None, type(value).__name__ if fields_of(type(value)) else "the result"),
+            Path(None, type(value).__name__ if fields_of(type(value)) else "the result"),
         )
     except Changed as changed:
         is_lost = difference_from_record(read, stored) is None
