@@ -42,7 +42,7 @@ def message_of(error: BaseException) -> str:
     try:
         if isinstance(error, GiveUp):
             message = error.reason
-        elif is_group(error):
+        elif is_exception_group(error):
             reasons = map(reason_of, islice(leaves(error), _MAX_LEAVES))
             message = f"{error.message}: {'; '.join(reasons)}"
         else:
@@ -59,14 +59,14 @@ def _truncate(text: str) -> str:
 
 def leaves(error: BaseException) -> Iterator[BaseException]:
     """Returns the exceptions that an exception stands for: itself, or the leaves of a group."""
-    if is_group(error):
+    if is_exception_group(error):
         for inner in error.exceptions:
             yield from leaves(inner)
     else:
         yield error
 
 
-def is_group(error: BaseException) -> TypeGuard[BaseExceptionGroup[BaseException]]:
+def is_exception_group(error: BaseException) -> TypeGuard[BaseExceptionGroup[BaseException]]:
     """Returns whether the exception is a group."""
     return isinstance(error, BaseExceptionGroup)
 
@@ -102,7 +102,7 @@ def _strip_library_frames(error: BaseException) -> None:
         seen.add(id(current))
         current.__traceback__ = _without_library_frames(current.__traceback__)
         pending += (current.__cause__, current.__context__)
-        if is_group(current):
+        if is_exception_group(current):
             pending += current.exceptions
 
 

@@ -12,7 +12,7 @@ import traceback
 from datetime import datetime, timedelta
 from typing import TypeAlias, assert_never, cast
 
-from durable_core._engine.failure_report import is_group, is_marked_final
+from durable_core._engine.failure_report import is_exception_group, is_marked_final
 from durable_core._engine.retry import SOON
 from durable_core.contract import Durable, E, Turn, Value, Wait
 from durable_core.errors import SAME_EVERY_PASS, NotParsed
@@ -125,7 +125,7 @@ async def _requeue(store: Durable[E], turn: Turn, decision: HandBack) -> None:
 
 def is_final(error: BaseException, give_up_on: tuple[type[BaseException], ...]) -> bool:
     """Returns whether a retry is useless. For a group, that must hold for every exception in it."""
-    if is_group(error):
+    if is_exception_group(error):
         return all(is_final(inner, give_up_on) for inner in error.exceptions)
     if is_marked_final(error) or isinstance(error, give_up_on):
         return True

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator, Mapping
 
-from durable_core._engine.failure_report import is_group, leaves, step_of
+from durable_core._engine.failure_report import is_exception_group, leaves, step_of
 from durable_core.errors import DurableError, GiveUp
 
 
@@ -24,7 +24,7 @@ def _origins_of(error: BaseException, seen: set[int]) -> Iterator[BaseException]
     if id(error) in seen:
         return
     seen.add(id(error))
-    if is_group(error):
+    if is_exception_group(error):
         for member in error.exceptions:
             yield from _origins_of(member, seen)
         return

@@ -13,7 +13,7 @@ from durable_core._engine.again import Again
 from durable_core._engine.branches import Task, running, scope
 from durable_core._engine.cancellation import Cancellation
 from durable_core._engine.children import Children
-from durable_core._engine.failure_report import is_group, leaves, step_of
+from durable_core._engine.failure_report import is_exception_group, leaves, step_of
 from durable_core._engine.failures import Failures
 from durable_core._engine.functions import call_workflow_function
 from durable_core._engine.functions.interception import StepInterceptor
@@ -439,7 +439,7 @@ class ActivePass(Generic[E_contra]):
                 return failure
             if isinstance(leaf, Fenced):
                 return leaf  # the workflow asked the store itself
-        if is_group(error):
+        if is_exception_group(error):
             rest = error.split(Suspended)[1]
             if rest is not None and rest.split(Cancelled)[1] is None:
                 # a `TaskGroup` has wrapped `Cancelled` in an exception group

@@ -18,7 +18,7 @@ from operator import attrgetter
 from types import GetSetDescriptorType, MemberDescriptorType, SimpleNamespace
 from typing import cast
 
-from durable_core._engine.failure_report import MAX_REASON, is_group, message_of
+from durable_core._engine.failure_report import MAX_REASON, is_exception_group, message_of
 from durable_core._values.plain_form import is_dict, is_list, plain
 from durable_core.errors import StepFailed
 from durable_core.keys import storable
@@ -72,7 +72,7 @@ class _Writer:
             "classes": [_path_of(kind) for kind in classes[:-1] or classes],  # without `Exception`
             "text": message_of(error),
         }
-        if is_group(error):
+        if is_exception_group(error):
             members = [self.exception(member, depth) for member in error.exceptions]
             return form | {"text": storable(error.message), "members": members}
         if _path_of(type(error)) == _VALIDATION_ERROR:
