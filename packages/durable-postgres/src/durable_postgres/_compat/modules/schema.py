@@ -4,5 +4,5 @@ import sys
 
 from durable_postgres import _migrations, _schema
 
-vars(_schema).update(migrations=_migrations.migrations, rendered=_migrations.rendered)
+_schema.__dict__.update(migrations=_migrations.migrations, rendered=_migrations.rendered)
 sys.modules[__name__] = _schema
