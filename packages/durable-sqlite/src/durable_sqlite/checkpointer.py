@@ -192,7 +192,7 @@ class SqliteCheckpointer:
 
         worker = storable(worker)
         granted = await self.connection.write(
-            _claims.claim, workflow, micros(budget), micros(alive), worker, undo=undo
+            _claims.claim, workflow, micros(budget), micros(alive), worker, take_back=undo
         )
         return None if granted is None else Pass(workflow, granted[0], moment(granted[1]), worker)
 
