@@ -6,6 +6,7 @@ import ast
 import importlib
 import subprocess
 import sys
+from functools import cache
 from pathlib import Path
 from unittest import mock
 
@@ -137,3 +138,41 @@ def test_threads_may_import_at_once() -> None:
     statements += 2 * ["from durable_core.starting import StartOptions"]
     statements += ["from durable_core.execution.replay_check import replay"]
     subprocess.run([sys.executable, "-c", IN_THREADS, *statements], check=True, timeout=120)
+
+
+def imports_by_module() -> dict[str, list[str]]:
+    """The modules from which each module of core imports while it loads, in order."""
+    folder = Path(durable_core.__file__).parent
+    found = {}
+    for file in folder.rglob("*.py"):
+        module = ".".join(file.relative_to(folder.parent).with_suffix("").parts)
+        lines = [one for one in ast.parse(file.read_text()).body if isinstance(one, ast.ImportFrom)]
+        names = [f"{line.module}.{alias.name}" for line in lines for alias in line.names]
+        found[module.removesuffix(".__init__")] = names
+    for module, names in found.items():
+        found[module] = [name if name in found else name.rpartition(".")[0] for name in names]
+    return found
+
+
+def test_a_package_is_imported_before_a_module_that_it_loads() -> None:
+    """To import `a.b`, Python locks `a.b` and then `a`. An `a` that loads `a.b` locks them in the
+    other order, so two threads can get a `_DeadlockError`.
+
+    To pass, let the package re-export the name, and import it from there.
+    """
+    imports = imports_by_module()
+
+    @cache
+    def loaded_by(module: str) -> frozenset[str]:
+        return frozenset([module]).union(*map(loaded_by, imports.get(module, ())))
+
+    too_early = []
+    for importer, modules in imports.items():
+        complete = set()
+        for module in modules:
+            package = module.rpartition(".")[0]
+            is_outside = not f"{importer}.".startswith(f"{package}.")
+            if is_outside and module in loaded_by(package) and package not in complete:
+                too_early.append(f"{importer} -> {module}")
+            complete |= loaded_by(module)
+    assert too_early == []

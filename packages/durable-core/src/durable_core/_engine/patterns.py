@@ -13,7 +13,7 @@ from durable_core._engine.functions import resolve_children
 from durable_core._engine.replay import Replay
 from durable_core._engine.steps import Steps
 from durable_core._engine.steps.each import items_of
-from durable_core._engine.waits.requests import reply_key
+from durable_core._engine.waits import reply_key
 from durable_core.codec import as_name
 from durable_core.contract import Durable, E_contra, Entry
 from durable_core.errors import Misconfigured, TooLarge, shortened

@@ -4,8 +4,8 @@
 """
 
 from durable_core._engine.introspection import until_done
-from durable_core._engine.records.claim import Claim
-from durable_core._engine.steps.limits import Entrance, Limiting
+from durable_core._engine.records import Claim
+from durable_core._engine.steps import Entrance, Limiting
 from durable_core._engine.suspension import Call
 
 __all__ = ["Call", "Claim", "Entrance", "Limiting", "until_done"]

@@ -3,7 +3,7 @@
 from enum import Enum, auto
 from typing import Generic
 
-from durable_core._engine.records.claim import Claim
+from durable_core._engine.records import Claim
 from durable_core.contract import E, Turn, Wait
 from durable_core.errors import Fenced
 from durable_core.worker._outage import Outage

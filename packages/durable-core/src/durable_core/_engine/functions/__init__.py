@@ -10,7 +10,8 @@ from collections.abc import Awaitable, Callable
 from types import FunctionType
 from typing import TYPE_CHECKING, Protocol, TypeVar, cast
 
-from durable_core._engine.functions.unawaited import NotAwaited
+from durable_core._engine.functions.unawaited import NotAwaited as NotAwaited
+from durable_core._engine.functions.unawaited import check_all_awaited as check_all_awaited
 from durable_core._values.hints import written_annotations
 from durable_core._values.step_functions import is_async_def
 from durable_core.contract import T, T_co

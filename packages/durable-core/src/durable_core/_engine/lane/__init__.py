@@ -18,7 +18,8 @@ from weakref import ref
 
 from durable_core._engine.branches import Branch, Task, branch, scope
 from durable_core._engine.lane.host import Arguments, Function, Host, guest
-from durable_core._engine.lane.timers import Callback, Timer, Timers
+from durable_core._engine.lane.timers import Callback, Timers
+from durable_core._engine.lane.timers import Timer as Timer
 
 T = TypeVar("T")
 

@@ -39,7 +39,7 @@ from weakref import ref
 from durable_core import keys
 from durable_core._engine.branches import Task, scope
 from durable_core._engine.introspection import awaited_by, blocked_at, until_done
-from durable_core._engine.lane.timers import Timer
+from durable_core._engine.lane import Timer
 from durable_core._engine.order.outside_events import OutsideEvents
 from durable_core._engine.order.recorded import OrderLog
 from durable_core._engine.order.tickets import (

@@ -23,7 +23,7 @@ from durable_core._engine.lane.timeouts import awaiters_among, timers_around, ti
 from durable_core._engine.lane.timers import Timer, kind_in, setter_in
 from durable_core._engine.order.recorded import OrderLog
 from durable_core._engine.order.tickets import LIVE, Ticket
-from durable_core._engine.suspension.outside import Outside
+from durable_core._engine.suspension import Outside
 from durable_core._log import log
 from durable_core.contract import E_contra
 from durable_core.errors import Nondeterministic

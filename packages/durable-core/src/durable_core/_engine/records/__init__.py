@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING, Generic, TypeAlias
 
 from durable_core import history
 from durable_core._engine.records.caught import CaughtRecords
-from durable_core._engine.records.claim import Claim
-from durable_core._engine.records.copies import copy_of
+from durable_core._engine.records.claim import Claim as Claim
+from durable_core._engine.records.copies import copy_of as copy_of
 from durable_core._engine.streams import Stream
 from durable_core._operations.size_limits import count_unread, count_unread_signals, limits_of
 from durable_core._operations.store_calls import as_stored

@@ -24,9 +24,11 @@ from durable_core._engine.records.results import Planned, record_result
 from durable_core._engine.replay import NOTHING, Replay, step_failed
 from durable_core._engine.retry import Retry
 from durable_core._engine.steps.cancellable import CancellableSteps
-from durable_core._engine.steps.checkpoints import StepCheckpoints
+from durable_core._engine.steps.checkpoints import StepCheckpoints as StepCheckpoints
 from durable_core._engine.steps.each import Window, items_of
-from durable_core._engine.steps.limits import Entrance, Limiting, Limits
+from durable_core._engine.steps.limits import Entrance as Entrance
+from durable_core._engine.steps.limits import Limiting as Limiting
+from durable_core._engine.steps.limits import Limits
 from durable_core._engine.steps.options import (
     EachOptions,
     Options,
@@ -36,6 +38,8 @@ from durable_core._engine.steps.options import (
     parser_of,
 )
 from durable_core._engine.steps.transactional import Committed, Turn, as_transaction, turn_of
+from durable_core._engine.steps.transactional import Recorder as Recorder
+from durable_core._engine.steps.transactional import TransactionalStep as TransactionalStep
 from durable_core._engine.streams import tell
 from durable_core._engine.suspension import Call, Calls
 from durable_core._log import log

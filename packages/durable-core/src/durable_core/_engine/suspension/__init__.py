@@ -41,7 +41,8 @@ from durable_core._engine.lane.timeouts import in_timeout
 from durable_core._engine.suspension.call import Call as Call
 from durable_core._engine.suspension.call import Gate, Keeper, Listener, Ordering
 from durable_core._engine.suspension.dormant import Dormant
-from durable_core._engine.suspension.outside import Outside, Waiters, log_scopes
+from durable_core._engine.suspension.outside import Outside as Outside
+from durable_core._engine.suspension.outside import Waiters, log_scopes
 from durable_core.contract import Pass, Wait
 from durable_core.errors import (
     Cancelled,

@@ -10,12 +10,14 @@ from functools import partial
 from typing import Generic
 
 from durable_core import keys
-from durable_core._engine.records.copies import copy_of
+from durable_core._engine.records import copy_of
 from durable_core._engine.replay import NOTHING, Replay
 from durable_core._engine.suspension import Call
 from durable_core._engine.waits.early_answers import EarlyAnswers
+from durable_core._engine.waits.early_answers import log_discarded as log_discarded
 from durable_core._engine.waits.read_answers import ReadAnswers
 from durable_core._engine.waits.requests import Refusals
+from durable_core._engine.waits.requests import reply_key as reply_key
 from durable_core.backend import sizes
 from durable_core.contract import E_contra, Entry, Recorded, T, Wait
 from durable_core.errors import Misconfigured, NotParsed
