@@ -22,7 +22,7 @@ class Call:
     though its step was cancelled. A limit calls `interrupted` when the step is cancelled and cannot
     end immediately. `is_woken_early` says that new records have ended its wait, and not its
     deadline. With `poll`, a wait ends after so many seconds if the pass is still running.
-    `is_stopped` says that it waits only because an interceptor has refused it.
+    `_is_stopped` says that it waits only because an interceptor has refused it.
     """
 
     key: str
