@@ -7,7 +7,7 @@ from contextlib import suppress
 from json.scanner import make_scanner
 from typing import TYPE_CHECKING, Generic, NoReturn, cast
 
-from durable_core._values.notes import Noted, read_notes, write_notes
+from durable_core._values.notes import Noted, read_metadata, write_metadata
 from durable_core._values.plain_form import is_plain, is_same_value, plain
 from durable_core._values.plans import planned_instance
 from durable_core._values.redaction import redacted, safe_cause
@@ -67,7 +67,7 @@ class JsonCodec:
             if end == len(encoded):
                 return value
             if not encoded[end:].strip(" \t"):
-                return read_notes(value, encoded[end:])
+                return read_metadata(value, encoded[end:])
         return _decoder.decode(encoded)
 
 
@@ -322,7 +322,9 @@ class Decoded(Mapping[str, object], Generic[Encoded]):
 
 
 def _text_of(stored: object) -> str:
-    return _encode(stored) + write_notes(stored) if isinstance(stored, Noted) else _encode(stored)
+    return (
+        _encode(stored) + write_metadata(stored) if isinstance(stored, Noted) else _encode(stored)
+    )
 
 
 def _no_constant(name: str) -> NoReturn:

@@ -35,7 +35,7 @@ def _(_real, *_arguments):
 
 @breaks(
     "RUN-VALUE-NOTES",
-    "durable_core._values.notes:write_notes",
+    "durable_core._values.notes:write_metadata",
     "zones and unset fields are not stored",
 )
 def _(_real, _value):

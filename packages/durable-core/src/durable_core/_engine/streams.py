@@ -15,7 +15,7 @@ from typing import Generic, Never
 
 from durable_core._engine.branches import scope
 from durable_core._operations.store_calls import plain_form_in, streams_of
-from durable_core._values.notes import without_notes
+from durable_core._values.notes import without_metadata
 from durable_core.contract import Checkpointer, E_contra, Pass
 from durable_core.errors import Fenced, Misconfigured
 
@@ -56,7 +56,7 @@ class Stream(Generic[E_contra]):
         streams_of(self._checkpointer)
         # A copy, because the step function may later change the value.
         stored = plain_form_in(self._checkpointer, self._holder.workflow, step, value)
-        copy = without_notes(stored)  # readers have no parser
+        copy = without_metadata(stored)  # readers have no parser
         self.entries.append((self.names.get(step, step), copy))
         if len(self.entries) > _KEPT:
             self.entries.popleft()

@@ -5,8 +5,8 @@
 | module | job |
 | --- | --- |
 | `plain_form` | turns a value into what JSON has, or refuses it |
-| `notes` | what JSON has no place for (time zones, unset fields), kept beside the value |
-| `zones` | notes and restores the zone of a datetime |
+| `notes` | metadata that JSON cannot hold (time zones, unset fields), kept beside the value |
+| `zones` | stores and restores the zone of a datetime |
 | `hints` | evaluates and unwraps type annotations |
 | `classes` | one view of pydantic models, dataclasses and msgspec structs |
 | `subclasses` | turns a subclass of a supported type into that type |

@@ -21,7 +21,7 @@ from durable_core._values.classes import (
     pydantic_fields,
 )
 from durable_core._values.hints import class_of, members_of, unwrap, written_annotations
-from durable_core._values.notes import note_of
+from durable_core._values.notes import metadata_of
 from durable_core._values.plain_form import is_dict, is_list
 
 if TYPE_CHECKING:
@@ -166,7 +166,9 @@ def _renamed_fields(kind: type[object], stored: Mapping[object, object]) -> dict
     given = set(as_input)
     for field in fields:
         path = input_paths(kind, field.name)[0]
-        is_default = stored[field.key] is None and field.name in note_of(stored).get("unset", ())
+        is_default = stored[field.key] is None and field.name in metadata_of(stored).get(
+            "unset", ()
+        )
         if path[0] not in given and not (is_default and _has_unfit_default(kind, field.name)):
             _put(
                 as_input,

@@ -4,7 +4,7 @@ Clauses: [RUN-VALUE-ANY]
 
 The writer of a bare dict knows its values but not the type that is declared for it, and the reader
 knows only that type. Where one process does both, it can tell that a part has lost its type. The
-record says nothing about it: a note would lengthen every record that holds a date.
+record says nothing about it: metadata would lengthen every record that holds a date.
 """
 
 from collections.abc import Sequence

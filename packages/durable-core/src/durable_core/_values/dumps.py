@@ -1,5 +1,5 @@
 """The plain form of a pydantic model or a msgspec struct: what its library writes, made
-deterministic, and with notes.
+deterministic, and with metadata.
 
 The libraries write a set in the order of its hashes, which differs between processes, and keep
 neither zones nor unset fields. So the object and its dump are walked side by side. Where a custom
@@ -21,10 +21,10 @@ from durable_core._values.classes import (
     is_sequence,
     is_set,
 )
-from durable_core._values.notes import with_note
+from durable_core._values.notes import with_metadata
 from durable_core._values.rows import check_loaded, is_row, note_plain_fields
 from durable_core._values.subclasses import as_base
-from durable_core._values.zones import note_zone
+from durable_core._values.zones import with_zone
 
 if TYPE_CHECKING:
     from pydantic import BaseModel
@@ -63,7 +63,7 @@ def dict_places(
 def _complete(value: object, dumped: object) -> object:
     kind = type(value)
     if isinstance(value, (datetime, time)):
-        return note_zone(value, dumped)
+        return with_zone(value, dumped)
     if is_root_model(kind):
         return _complete(vars(value)["root"], dumped)
     if type(dumped) is tuple:
@@ -80,7 +80,7 @@ def _complete(value: object, dumped: object) -> object:
             note_plain_fields(value, dumped)
         given = cast("BaseModel", value).model_fields_set
         if unset := [field.name for field in fields_of(kind) or () if field.name not in given]:
-            return with_note(dumped, {"unset": unset})
+            return with_metadata(dumped, {"unset": unset})
     return dumped
 
 

@@ -12,7 +12,7 @@ from types import FunctionType, MethodType
 from typing import cast, get_origin
 from weakref import WeakKeyDictionary
 
-from durable_core._values.notes import without_notes
+from durable_core._values.notes import without_metadata
 from durable_core._values.readers import OrNone, form_of, is_type
 from durable_core.errors import Misconfigured
 
@@ -32,7 +32,7 @@ class MockParser(OrNone):
         self._returned: dict[str, object] = {}
 
     def __call__(self, stored: object) -> object:
-        if self._returned and (text := repr(without_notes(stored))) in self._returned:
+        if self._returned and (text := repr(without_metadata(stored))) in self._returned:
             return deepcopy(self._returned[text])
         return super().__call__(stored)
 
@@ -40,7 +40,7 @@ class MockParser(OrNone):
         """Keeps a result that has no declared type."""
         if self.parse is object:
             with suppress(TypeError):  # what cannot be copied comes back in its plain form
-                self._returned[repr(without_notes(stored))] = deepcopy(value)
+                self._returned[repr(without_metadata(stored))] = deepcopy(value)
 
 
 def parser_of_mock(function: object) -> MockParser | None:

@@ -12,7 +12,7 @@ from types import NoneType
 from typing import TYPE_CHECKING, TypeAlias, cast
 
 from durable_core._values import writers
-from durable_core._values.notes import with_note
+from durable_core._values.notes import with_metadata
 from durable_core._values.small import Inexact
 from durable_core._values.writers import SCALAR_WRITERS, Writer
 
@@ -190,7 +190,7 @@ def _of_model(kind: type["BaseModel"], planned: Mapping[str, Writer]) -> Writer:
         unset = [name for name in planned if name not in given]
         if not may_be_unset.issuperset(unset):
             raise Inexact
-        return with_note(made, {"unset": unset})
+        return with_metadata(made, {"unset": unset})
 
     return write
 

@@ -1,5 +1,5 @@
 """Reads a pydantic model or a msgspec struct: its library validates the plain form, and then the
-notes are applied.
+metadata is applied.
 """
 
 import json
@@ -23,7 +23,7 @@ from durable_core._values.classes import (
 )
 from durable_core._values.dumps import dict_places
 from durable_core._values.hints import name_of
-from durable_core._values.notes import Noted, NotedDict, NotedList, note_of, without_notes
+from durable_core._values.notes import Noted, NotedDict, NotedList, metadata_of, without_metadata
 from durable_core._values.plain_form import is_same_value, plain
 from durable_core._values.rounding import check_fields
 from durable_core._values.rows import convert_rows
@@ -47,7 +47,7 @@ def read_model(model: type[object], stored: object) -> object:
 
 def read_struct(struct: object, stored: object) -> object:
     """Returns the msgspec struct for a stored value."""
-    read: object = sys.modules["msgspec"].convert(without_notes(stored), type=struct)
+    read: object = sys.modules["msgspec"].convert(without_metadata(stored), type=struct)
     check_fields(read, stored, repr(stored))
     warn_of_subclass(type(read), stored)
     return restore(read, stored)
@@ -68,11 +68,11 @@ def masked_field(model: type[object], outer: tuple[object, ...] = ()) -> str:
 
 
 def restore(read: object, stored: object) -> object:
-    """Returns what was just built, with the zones and unset fields that its record notes."""
+    """Returns what was just built, with the zones and unset fields that its metadata names."""
     if not isinstance(stored, Noted):
         return read
     if stored.note.get("is_plain"):
-        return without_notes(stored)
+        return without_metadata(stored)
     if isinstance(read, (datetime, time)):
         return restore_zone(read, stored)
     if fields_of(type(read)) is not None:
@@ -98,7 +98,7 @@ def _restore_fields(read: object, stored: Noted) -> None:
     for field in fields_of(kind) or ():
         if isinstance(part := parts.get(field.key), Noted) and hasattr(read, field.name):
             set_field(read, field.name, restore(getattr(read, field.name), part))
-    if is_model(kind) and (unset := note_of(stored).get("unset")):
+    if is_model(kind) and (unset := metadata_of(stored).get("unset")):
         _restore_unset(cast("BaseModel", read), unset, parts)
 
 

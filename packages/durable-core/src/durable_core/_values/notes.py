@@ -1,19 +1,21 @@
-"""What JSON has no place for, kept beside the value: the zone of a datetime, the unset fields of a
-model.
+"""Keeps metadata beside a value: what JSON cannot hold, such as a time zone or unset fields.
 
 Clauses: [RUN-VALUE-NOTES]
 
-In the store the notes are white space after the JSON text. JSON allows it there, so every other
-reader, earlier releases included, sees the plain value alone. Value and notes are one record: they
-are written, compared, copied and encrypted together. A record of its own could not be written
+In the store the metadata is white space after the JSON text. JSON allows it there, so every other
+reader, earlier releases included, sees the plain value alone. Value and metadata are one record:
+they are written, compared, copied and encrypted together. A record of its own could not be written
 atomically with a message or with the input of `Again`.
 
 The white space is a sequence of bytes, eight characters each, with a space for 0 and a tab for 1.
-The bytes are a marker and then JSON, compressed if it is long: a list of `[path, note]`, such as
-`[[["due"], {"zone": "Europe/Berlin"}]]`.
+The bytes are a magic number and then JSON, compressed if it is long: a list of `[path, metadata]`,
+such as `[[["due"], {"zone": "Europe/Berlin"}]]`.
 
-In memory a part with a note is an instance of `Noted`, and so is every list and dict around it. So
-the type of a value alone says whether it has notes, and a value without any costs nothing.
+In memory a part with metadata is an instance of `Noted`, and so is every list and dict around it.
+So the type of a value alone says whether it has metadata, and a value without any costs nothing.
+
+A custom codec may pickle these classes. So their names, this module's path and the attribute `note`
+are part of the stored form.
 """
 
 import json
@@ -35,7 +37,7 @@ class Refusal(TypedDict):
     is_lost: bool  # the record does not hold what is missing, so correcting the class does not help
 
 
-class Note(TypedDict, total=False):
+class Metadata(TypedDict, total=False):
     """What is known about one part of a value. A reader ignores keys that it does not know."""
 
     zone: str
@@ -46,9 +48,9 @@ class Note(TypedDict, total=False):
 
 
 class Noted:
-    """A plain value that has a note, or a part with one. It is equal to the value without."""
+    """A plain value that has metadata, or a part with some. It is equal to the value without."""
 
-    note: Note
+    note: Metadata
     plain_type: type[object]
 
 
@@ -79,51 +81,51 @@ _NOTED: Mapping[object, Callable[..., Noted]] = {
 
 
 def type_of(value: object) -> type[object]:
-    """Returns the type of a value, as it would be without notes."""
+    """Returns the type of a value, as it would be without metadata."""
     return value.plain_type if isinstance(value, Noted) else type(value)
 
 
-def note_of(value: object) -> Note:
-    """Returns the note of a value itself, which may be empty."""
+def metadata_of(value: object) -> Metadata:
+    """Returns the metadata of a value itself, which may be empty."""
     return value.note if isinstance(value, Noted) else {}
 
 
-def with_note(value: object, note: Note) -> object:
-    """Returns a shallow copy of a plain value with a note added.
+def with_metadata(value: object, metadata: Metadata) -> object:
+    """Returns a shallow copy of a plain value with metadata added.
 
-    `None` and a bool cannot have one, and stay as they are.
+    `None` and a bool cannot have any, and stay as they are.
     """
     make = _NOTED.get(type_of(value))
     if make is None:
         return value
     noted = make(value)
-    noted.note = note_of(value) | note
+    noted.note = metadata_of(value) | metadata
     return noted
 
 
-def without_own_note(value: Noted) -> object:
-    """Returns a shallow copy of the plain type. Its parts keep their notes."""
+def without_own_metadata(value: Noted) -> object:
+    """Returns a shallow copy of the plain type. Its parts keep their metadata."""
     # each of the five copies its argument
     return cast("Callable[[object], object]", value.plain_type)(value)
 
 
-def without_notes(value: object) -> object:
+def without_metadata(value: object) -> object:
     """Returns a value that has plain types at every level."""
     if not isinstance(value, Noted):
         return value
     if isinstance(value, NotedDict):
-        return {name: without_notes(part) for name, part in value.items()}
+        return {name: without_metadata(part) for name, part in value.items()}
     if isinstance(value, NotedList):
-        return [without_notes(part) for part in value]
-    return without_own_note(value)
+        return [without_metadata(part) for part in value]
+    return without_own_metadata(value)
 
 
-def notes_in(value: Noted) -> Iterator[Note]:
-    """Returns the notes of a value and of all its parts."""
-    return (note for _, note in _collect(value, ()))
+def metadata_in(value: Noted) -> Iterator[Metadata]:
+    """Returns the metadata of a value and of all its parts."""
+    return (metadata for _, metadata in _collect(value, ()))
 
 
-def write_notes(value: Noted) -> str:
+def write_metadata(value: Noted) -> str:
     """Returns the white space that follows the JSON text of a value."""
     data = json.dumps(list(_collect(value, ())), separators=(",", ":")).encode()
     if len(data) < _COMPRESS_FROM:
@@ -133,12 +135,12 @@ def write_notes(value: Noted) -> str:
     return _as_space(_MARKER_COMPRESSED + zlib.compress(data))
 
 
-def read_notes(value: object, space: str) -> object:
-    """Returns a decoded value with the notes in the white space that followed it.
+def read_metadata(value: object, space: str) -> object:
+    """Returns a decoded value with the metadata in the white space that followed it.
 
     Other white space means nothing.
 
-    Raises: `ValueError` for notes that are damaged.
+    Raises: `ValueError` for metadata that is damaged.
     """
     if not space.startswith(_MARKERS_AS_SPACE):
         return value
@@ -147,10 +149,10 @@ def read_notes(value: object, space: str) -> object:
     try:
         data = int(space.translate(_FROM_SPACE), 2).to_bytes(len(space) // 8)
         text = data[len(_MARKER) :]
-        for path, note in json.loads(
+        for path, metadata in json.loads(
             zlib.decompress(text) if data.startswith(_MARKER_COMPRESSED) else text
         ):
-            value = _attach(value, path, note)
+            value = _attach(value, path, metadata)
     except (ValueError, TypeError, LookupError, OverflowError, zlib.error):
         raise ValueError(
             "the whitespace after the JSON text holds metadata that is corrupt or belongs to "
@@ -159,7 +161,7 @@ def read_notes(value: object, space: str) -> object:
     return value
 
 
-def _collect(value: Noted, path: _Path) -> Iterator[tuple[_Path, Note]]:
+def _collect(value: Noted, path: _Path) -> Iterator[tuple[_Path, Metadata]]:
     if value.note:
         yield path, value.note
     if isinstance(value, (NotedDict, NotedList)):
@@ -168,14 +170,14 @@ def _collect(value: Noted, path: _Path) -> Iterator[tuple[_Path, Note]]:
                 yield from _collect(part, (*path, place))
 
 
-def _attach(value: object, path: list[str | int], note: Note) -> object:
+def _attach(value: object, path: list[str | int], metadata: Metadata) -> object:
     if not path:
-        return with_note(value, note)
+        return with_metadata(value, metadata)
     # or a list
     container = cast(
-        "dict[str | int, object]", value if isinstance(value, Noted) else with_note(value, {})
+        "dict[str | int, object]", value if isinstance(value, Noted) else with_metadata(value, {})
     )
-    container[path[0]] = _attach(container[path[0]], path[1:], note)
+    container[path[0]] = _attach(container[path[0]], path[1:], metadata)
     return container
 
 

@@ -25,13 +25,13 @@ from durable_core._values.notes import (
     NotedDict,
     NotedList,
     type_of,
-    with_note,
-    without_own_note,
+    with_metadata,
+    without_own_metadata,
 )
 from durable_core._values.plans import PLAN_DEPTH, planned_form
 from durable_core._values.small import HALF_CHARACTER
 from durable_core._values.subclasses import as_base, has_own_data
-from durable_core._values.zones import note_zone, zone_name
+from durable_core._values.zones import with_zone, zone_name
 from durable_core.errors import INSTEAD, NotEncodable
 
 MAX_DEPTH = 200
@@ -40,7 +40,7 @@ _FIRST_TOO_LONG = 10**MAX_DIGITS
 
 
 def plain(value: object, converted: list[object] | None = None) -> object:
-    """Returns the plain form of a value: a copy, with its notes.
+    """Returns the plain form of a value: a copy, with its metadata.
 
     Each part that JSON does not have is added to `converted`.
 
@@ -73,7 +73,7 @@ def _plain(value: object, depth: int, converted: list[object]) -> object:
         raise NotEncodable(f"is nested deeper than {MAX_DEPTH} levels, or contains itself")
     if isinstance(value, Noted):
         converted.append(value)
-        return with_note(_plain(without_own_note(value), depth, converted), value.note)
+        return with_metadata(_plain(without_own_metadata(value), depth, converted), value.note)
     name: object = None
     count = len(converted)
     try:
@@ -86,7 +86,7 @@ def _plain(value: object, depth: int, converted: list[object]) -> object:
                     _plain(name, 0, converted)
                 made[name] = _plain(part, depth - 1, converted)
             return (
-                with_note(made, {})
+                with_metadata(made, {})
                 if len(converted) > count and any(map(_is_noted, made.values()))
                 else made
             )
@@ -96,7 +96,7 @@ def _plain(value: object, depth: int, converted: list[object]) -> object:
                 name = len(parts)
                 parts.append(_plain(part, depth - 1, converted))
             return (
-                with_note(parts, {})
+                with_metadata(parts, {})
                 if len(converted) > count and any(map(_is_noted, parts))
                 else parts
             )
@@ -136,7 +136,7 @@ def _form(value: object) -> object:
             "datetime.now(UTC)"
         )
     if isinstance(value, (datetime, time)):
-        return note_zone(value, value.isoformat())
+        return with_zone(value, value.isoformat())
     if isinstance(value, date):
         return value.isoformat()
     if isinstance(value, timedelta):
@@ -169,7 +169,7 @@ def _seconds(duration: timedelta) -> object:
     with suppress(OverflowError):  # `timedelta.max` is rounded up
         if timedelta(seconds=seconds) == duration:
             return seconds
-    return with_note(seconds, {"microseconds": duration // timedelta.resolution})
+    return with_metadata(seconds, {"microseconds": duration // timedelta.resolution})
 
 
 @cached_by_class

@@ -31,7 +31,7 @@ from durable_core._values.aliases import input_paths
 from durable_core._values.ambiguity import shared_choices, warn_of_shared_choice, warn_of_subclass
 from durable_core._values.hints import ANY, name_of
 from durable_core._values.models import masked_field, read_model, read_struct, restore
-from durable_core._values.notes import Noted, note_of, type_of, without_notes
+from durable_core._values.notes import Noted, metadata_of, type_of, without_metadata
 from durable_core._values.plain_form import came_up_in, is_dict, is_list, is_same_value, plain
 from durable_core._values.redaction import Mismatch, explain
 from durable_core._values.rounding import check_float
@@ -108,13 +108,13 @@ def form_of(parse: object) -> Form:
     return Form(parse if isinstance(parse, OrNone) else partial(_read_with_function, parse))
 
 
-def keeps_notes(parse: object) -> bool:
+def keeps_metadata(parse: object) -> bool:
     """Returns whether a parser restores zones and unset fields.
 
     A function of the application's does not: it may have chosen another zone, or set a field.
     """
     if isinstance(parse, OrNone):
-        return keeps_notes(parse.parse)
+        return keeps_metadata(parse.parse)
     if is_type(parse) or parse is moment:
         return True
     owner = getattr(parse, "__self__", None)
@@ -123,9 +123,9 @@ def keeps_notes(parse: object) -> bool:
 
 
 def _read_with_function(function: Reader, stored: object) -> object:
-    """Reads with a parser that is a function. It gets plain types, without notes."""
-    read = function(without_notes(stored))
-    return restore(read, stored) if isinstance(stored, Noted) and keeps_notes(function) else read
+    """Reads with a parser that is a function. It gets plain types, without metadata."""
+    read = function(without_metadata(stored))
+    return restore(read, stored) if isinstance(stored, Noted) and keeps_metadata(function) else read
 
 
 def _form_of_type(annotation: object) -> Form:
@@ -144,7 +144,7 @@ def _build_form(declared: object) -> Form:
         ) from None
     origin, parts = hints.origin_of(annotation), get_args(annotation)
     if annotation is object or annotation is ANY or isinstance(annotation, TypeVar):
-        return Form(without_notes, object)
+        return Form(without_metadata, object)
     if origin is Literal:
         return Form(partial(_one_of, parts), annotation)
     if hints.is_union(annotation):
@@ -228,7 +228,7 @@ def _of_class(kind: type[object], annotation: object) -> Form:
         return _of_fields(kind, _constructor(kind, names), field_types(annotation, names))
     if classes.is_typed_dict(kind):
         fields = field_types(annotation, hints.written_annotations(kind))
-        return _of_fields(kind, dict, fields, without_notes)  # it is a dict, and loses nothing
+        return _of_fields(kind, dict, fields, without_metadata)  # it is a dict, and loses nothing
     if issubclass(kind, Enum):
         types = {type(cast("object", one.value)) for one in kind}
         return Form(partial(_member, kind), types.pop() if len(types) == 1 else kind)
@@ -415,7 +415,7 @@ def _closest(members: Sequence[Form], keys: Set[object]) -> Sequence[Form]:
 
 
 def _values(read: Reader, stored: object) -> object:
-    if read is without_notes and type(stored) is dict:
+    if read is without_metadata and type(stored) is dict:
         return cast("dict[object, object]", stored).copy()
     parts: dict[object, object] = {}
     name: object = None
@@ -456,7 +456,7 @@ def _read_items(
 
 
 def _checked(kind: type[object], stored: object) -> object:
-    """Returns a stored value of a plain type, with its notes."""
+    """Returns a stored value of a plain type, with its metadata."""
     if type(stored) is not kind and type_of(stored) is not kind:
         raise Mismatch(
             f"it is of type {type_of(stored).__name__}, and must be exactly {kind.__name__}"
@@ -465,7 +465,7 @@ def _checked(kind: type[object], stored: object) -> object:
 
 
 def _exactly(kind: type[object], stored: object) -> object:
-    return stored if type(stored) is kind else without_notes(_checked(kind, stored))
+    return stored if type(stored) is kind else without_metadata(_checked(kind, stored))
 
 
 def _one_of(allowed: tuple[object, ...], stored: object) -> object:
@@ -478,7 +478,7 @@ def _one_of(allowed: tuple[object, ...], stored: object) -> object:
 
 def _member(kind: type[Enum], stored: object) -> object:
     try:
-        return kind(without_notes(stored))
+        return kind(without_metadata(stored))
     except ValueError:
         for one in kind:  # its value may be a tuple or a date, which is stored as something else
             if is_same_value(plain(one), stored):
@@ -494,7 +494,7 @@ def _number(stored: object) -> float:
 
 
 def _duration(stored: object) -> timedelta:
-    if (microseconds := note_of(stored).get("microseconds")) is not None:
+    if (microseconds := metadata_of(stored).get("microseconds")) is not None:
         return timedelta(microseconds=microseconds)
     return timedelta(seconds=_number(stored))
 

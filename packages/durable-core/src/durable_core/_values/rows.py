@@ -20,7 +20,7 @@ from durable_core._values.classes import (
     pydantic_fields,
     set_field,
 )
-from durable_core._values.notes import with_note
+from durable_core._values.notes import with_metadata
 from durable_core.errors import NotEncodable
 
 if TYPE_CHECKING:
@@ -87,7 +87,7 @@ def note_plain_fields(row: object, dumped: object) -> None:
     conversions = _conversions(row)
     for field in fields_of(type(row)) or ():
         if field.name in conversions and field.key in parts:
-            parts[field.key] = with_note(parts[field.key], {"is_plain": True})
+            parts[field.key] = with_metadata(parts[field.key], {"is_plain": True})
 
 
 def _convert_fields(row: object) -> None:

@@ -7,7 +7,7 @@ import re
 from collections.abc import Iterable
 from typing import TypeAlias, cast
 
-from durable_core._values.notes import NOTED_CONTAINERS, NotedDict, with_note
+from durable_core._values.notes import NOTED_CONTAINERS, NotedDict, with_metadata
 
 _Container: TypeAlias = dict[object, object]  # or a list: both are copied and indexed alike
 
@@ -27,7 +27,7 @@ class Inexact(Exception):
 
 
 def small_copy(value: object) -> object:
-    """Returns a copy of a value that has only dicts, lists and scalars, with its notes.
+    """Returns a copy of a value that has only dicts, lists and scalars, with its metadata.
 
     Raises: `Inexact` for any other value, for a subclass of these, and for a large value.
     """
@@ -43,7 +43,7 @@ def small_copy(value: object) -> object:
 
 
 def _copy_noted(container: object) -> _Container:
-    return cast("_Container", with_note(container, {}))  # a shallow copy of the same type
+    return cast("_Container", with_metadata(container, {}))  # a shallow copy of the same type
 
 
 def _copy_parts(made: _Container, room: int, depth: int) -> int:

@@ -23,10 +23,10 @@ from durable_core._values.conversions import (
 )
 from durable_core._values.hints import name_of
 from durable_core._values.models import masked_field, read_model
-from durable_core._values.notes import Noted, notes_in, type_of
+from durable_core._values.notes import Noted, metadata_in, type_of
 from durable_core._values.plain_form import is_dict, is_list, is_plain, plain
 from durable_core._values.plans import planned_form
-from durable_core._values.readers import form_of, keeps_notes
+from durable_core._values.readers import form_of, keeps_metadata
 from durable_core._values.redaction import explain
 from durable_core._values.subclasses import as_base
 from durable_core.errors import Misconfigured, NotEncodable
@@ -185,13 +185,13 @@ def warn_of_conversions(workflow: str, key: str, read: object) -> None:
     _warn_of_untyped(workflow, key, parts)
 
 
-def warn_of_dropped_notes(
+def warn_of_dropped_metadata(
     workflow: str, key: str, parse: object, read: object, stored: Noted
 ) -> None:
-    """Logs that a function has built objects without their notes. [RUN-VALUE-NOTES]"""
-    if keeps_notes(parse) or is_plain(read):
+    """Logs that a function has built objects without their metadata. [RUN-VALUE-NOTES]"""
+    if keeps_metadata(parse) or is_plain(read):
         return
-    if any("zone" in note or "unset" in note for note in notes_in(stored)):
+    if any("zone" in metadata or "unset" in metadata for metadata in metadata_in(stored)):
         message = (
             "its parser is a function, which gets a fixed offset instead of a time zone, and a "
             "value for every unset field of a model. To keep them, write the type as the parser"

@@ -10,7 +10,7 @@ from enum import Enum
 from types import MemberDescriptorType, NoneType
 from typing import TypeAlias, TypeVar, cast
 
-from durable_core._values.notes import NOTED_CONTAINERS, with_note
+from durable_core._values.notes import NOTED_CONTAINERS, with_metadata
 from durable_core._values.small import (
     HALF_CHARACTER,
     LARGEST_NUMBER,
@@ -64,7 +64,7 @@ SCALAR_WRITERS: dict[object, Writer] = {
 
 
 def write_untyped(value: object) -> object:
-    """Is the writer of `Any` and `object`, whose readers keep no notes."""
+    """Is the writer of `Any` and `object`, whose readers keep no metadata."""
     if type(value) in NOTED_CONTAINERS:
         raise Inexact
     return small_copy(value)
@@ -142,7 +142,7 @@ def of_items(kind: type[object], write_item: Writer) -> Writer:
         if type(value) is not kind:
             raise Inexact
         made = list(map(write_item, cast("Iterable[object]", value)))  # by its type
-        return made if NOTED_CONTAINERS.isdisjoint(map(type, made)) else with_note(made, {})
+        return made if NOTED_CONTAINERS.isdisjoint(map(type, made)) else with_metadata(made, {})
 
     return write
 
@@ -156,7 +156,9 @@ def of_values(write_value: Writer) -> Writer:
         items = cast("dict[object, object]", value).items()  # by its type
         made = {_write_str(name): write_value(part) for name, part in items}
         return (
-            made if NOTED_CONTAINERS.isdisjoint(map(type, made.values())) else with_note(made, {})
+            made
+            if NOTED_CONTAINERS.isdisjoint(map(type, made.values()))
+            else with_metadata(made, {})
         )
 
     return write
@@ -167,7 +169,9 @@ def write_fields(instance: object, fields: Sequence[tuple[str, Writer]]) -> obje
     made: dict[str, object] = {}
     for name, write in fields:
         made[name] = write(getattr(instance, name))
-    return made if NOTED_CONTAINERS.isdisjoint(map(type, made.values())) else with_note(made, {})
+    return (
+        made if NOTED_CONTAINERS.isdisjoint(map(type, made.values())) else with_metadata(made, {})
+    )
 
 
 def check_no_descriptors(kind: type[object], names: Collection[str]) -> None:

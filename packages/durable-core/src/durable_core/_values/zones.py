@@ -3,7 +3,7 @@
 from datetime import datetime, time, tzinfo
 from typing import TypeVar, cast
 
-from durable_core._values.notes import note_of, with_note
+from durable_core._values.notes import metadata_of, with_metadata
 
 Moment = TypeVar("Moment", bound=datetime | time)
 
@@ -28,15 +28,15 @@ def zone_named(name: str) -> tzinfo:
     return ZoneInfo(name)
 
 
-def note_zone(moment: datetime | time, stored: object) -> object:
-    """Returns the plain form of a moment, with a note of its zone if that has a name."""
+def with_zone(moment: datetime | time, stored: object) -> object:
+    """Returns the plain form of a moment, with its zone as metadata if that has a name."""
     name = zone_name(moment.tzinfo)
-    return stored if name is None else with_note(stored, {"zone": name})
+    return stored if name is None else with_metadata(stored, {"zone": name})
 
 
 def restore_zone(moment: Moment, stored: object) -> Moment:
-    """Returns a moment that was read, in the zone that its plain form notes."""
-    name = note_of(stored).get("zone")
+    """Returns a moment that was read, in the zone that its metadata names."""
+    name = metadata_of(stored).get("zone")
     if name is None:
         return moment
     return cast("Moment", _in_zone(moment, zone_named(name)))  # it keeps the type

@@ -109,8 +109,8 @@ async def _delete_with_children(
 ) -> int:
     """Deletes an unfinished workflow, and cancels its children. [RUN-CHILD-ORPHAN]
 
-    The children come first, so that an interrupted call can be repeated. A note keeps the workflow
-    from acting on their ends meanwhile. [RUN-CHILD-DELETED]
+    The children come first, so that an interrupted call can be repeated. A marker keeps the
+    workflow from acting on their ends meanwhile. [RUN-CHILD-DELETED]
     """
     if any(key.startswith(_OF_CHILDREN) for key in records):
         await durable.checkpointer.supply(workflow, keys.DELETING, None)

@@ -237,7 +237,7 @@ async def _watch(
 async def _outcome_within(
     durable: Durable[E], workflow: str, wait: timedelta
 ) -> Finished[object] | Failed | None:
-    """Is `result` without parsing, which would drop the notes of a typed value."""
+    """Is `result` without parsing, which would drop the metadata of a typed value."""
     if (ended := await durable.result(workflow)) is not None:
         return ended
     await durable.watch(workflow, wait)

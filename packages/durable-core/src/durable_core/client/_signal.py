@@ -23,7 +23,7 @@ from typing import cast
 
 from durable_core import keys
 from durable_core._operations.store_calls import as_stored
-from durable_core._values.notes import without_notes
+from durable_core._values.notes import without_metadata
 from durable_core._values.plain_form import is_dict, plain
 from durable_core._values.redaction import redacted, safe_cause
 from durable_core._values.rounding import would_round
@@ -258,7 +258,7 @@ def _check_answer(listed: Listed | None, key: str, value: object) -> None:
 
 def _plain_answer(workflow: str, key: str, value: object) -> object:
     try:
-        return without_notes(plain(value))
+        return without_metadata(plain(value))
     except NotEncodable as refused:
         raise NotEncodable(refused.reason, workflow, key) from None
     except Exception as refused:  # of a model's serializer

@@ -189,7 +189,7 @@ def _copy_records(
 class _Copy(Generic[E]):
     """Stands in for a checkpointer.
 
-    It has no way to reach the store, and discards the notes that the engine writes.
+    It has no way to reach the store, and discards the markers that the engine writes.
     """
 
     def __init__(self, checkpointer: Checkpointer[E], history: dict[str, Written]) -> None:

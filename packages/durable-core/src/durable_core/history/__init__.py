@@ -12,7 +12,7 @@ records have a prefix from `durable_core.keys`:
 | `start:<step>` | a token: an `at_most_once` step is about to run |
 | `sleep:<call>`, `until:<call>`, `clock:<call>` | a deadline or the time, in ISO 8601 |
 | `inbox:<n>`; `read:<call>` | a message; the key of the last one that the call has read |
-| `life:`; `life:<note>` | the run's id after an `Again`; notes, which `keys` lists |
+| `life:`; `life:<marker>` | the run's id after an `Again`; markers, which `keys` lists |
 | `life:start`; `life:checkpoint:<n>:<step>` | see `starts`; a step's progress |
 | `child:<call>` | the id of the child workflow |
 | `ended:<child id>` | `{value}`, or `{kind, message}`: "Failed", "Cancelled" or "Deleted" |
@@ -33,7 +33,7 @@ The formats are in these modules. The names of those with an underscore are impo
 | `_cancellation` | a cancellation, and the outcome |
 | `_children` | the link between a parent and its child |
 | `_order`, `_ticks` | the order of parallel calls; the timers of a polling loop in it |
-| `_records` | checkpoints of steps, and notes on passes |
+| `_records` | checkpoints of steps, and markers of passes |
 | `sealing` | a failure under an encrypting codec |
 
 Example:

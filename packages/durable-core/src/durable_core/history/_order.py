@@ -52,8 +52,8 @@ class Entry:
     call, counted from the outermost one; only histories without `fired` have that. `origin` is the
     second name of a timer that fired. `has_all_noted` says that the order names every call that
     was open at an inline return. `change` is the number of the change with which this pass added
-    it. `newest_note` is the number of the newest record with this entry or one behind it, as far as
-    the history has `added` calls.
+    it. `newest_marker` is the number of the newest record with this entry or one behind it, as far
+    as the history has `added` calls.
     """
 
     event: Event
@@ -63,7 +63,7 @@ class Entry:
     origin: str | None = None
     has_all_noted: bool = False
     change: int = 0
-    newest_note: int = 0
+    newest_marker: int = 0
     has_happened: bool = False  # ahead of its turn
 
 
@@ -72,7 +72,7 @@ class StoredOrder:
 
     Attributes:
         entries: The events.
-        notes: How many records there are.
+        marker_count: How many records there are.
         is_barred: Whether one of them is the bar to old workers.
         known: The calls that they name.
         added: Those that they name only as added, each with the number of that record.
@@ -83,19 +83,19 @@ class StoredOrder:
 
     def __init__(self, workflow: str, records: History) -> None:
         self.entries: list[Entry] = []
-        self.notes: int = 0
+        self.marker_count: int = 0
         self.is_barred: bool = False
         self.known: set[str] = set()
         self.added: dict[str, int] = {}
-        while (key := order_key(self.notes + 1)) in records:
-            self.notes += 1
+        while (key := order_key(self.marker_count + 1)) in records:
+            self.marker_count += 1
             stored = records[key]
             if stored == BAR:
                 self.is_barred = True
                 continue
             try:
                 # as the engine made it, or this fails
-                self._apply_note(cast("Mapping[str, Iterable[object]]", stored))
+                self._apply_marker(cast("Mapping[str, Iterable[object]]", stored))
             except (LookupError, TypeError, AttributeError, ValueError):
                 raise NotParsed(
                     workflow, key, shortened(stored), "it is not a valid record of the call order"
@@ -103,15 +103,15 @@ class StoredOrder:
         if self.added:
             newest = 0
             for entry in reversed(self.entries):
-                entry.newest_note = newest = max(newest, entry.newest_note)
+                entry.newest_marker = newest = max(newest, entry.newest_marker)
 
-    def _apply_note(self, note: Mapping[str, Iterable[object]]) -> None:
-        for key in map(str, note.get("added", ())):
+    def _apply_marker(self, marker: Mapping[str, Iterable[object]]) -> None:
+        for key in map(str, marker.get("added", ())):
             self.known.add(key)
-            self.added[key] = self.notes
-        for change in note["order"]:
+            self.added[key] = self.marker_count
+        for change in marker["order"]:
             self._apply(change)
-        for key in map(str, note.get("waiting", ())):
+        for key in map(str, marker.get("waiting", ())):
             self.known.add(key)
             self.added.pop(key, None)
 
@@ -143,14 +143,15 @@ class StoredOrder:
         if entry.event.kind != "fired":
             self.known.add(entry.event.key)
         if self.added:
-            entry.newest_note = self.notes
+            entry.newest_marker = self.marker_count
             if entry.event.kind in ENDS:
                 self.added.pop(entry.event.key, None)
 
     def _apply_ticks(self, change: StoredTicks) -> None:
         index = change.get("at", len(self.entries))
         self.entries[index:index] = [
-            Entry(Event("fired", name), newest_note=self.notes) for name in names_of(change)
+            Entry(Event("fired", name), newest_marker=self.marker_count)
+            for name in names_of(change)
         ]
 
 
@@ -204,5 +205,5 @@ def truncate_order(
     for end, entry in enumerate(order.entries):
         if entry.event.kind == "returned" and runs_again(entry.event.key):
             changes = [removal(index) for index in reversed(range(end, len(order.entries)))]
-            return {order_key(order.notes + 1): {"order": changes}}
+            return {order_key(order.marker_count + 1): {"order": changes}}
     return {}

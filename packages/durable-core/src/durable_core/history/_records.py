@@ -1,4 +1,4 @@
-"""What a history is, and its records of progress: checkpoints of steps, and notes on passes."""
+"""What a history is, and its records of progress: checkpoints of steps, and markers of passes."""
 
 from collections.abc import Iterator
 from itertools import takewhile
@@ -48,7 +48,7 @@ def checkpoint_count(records: History, step: str) -> int:
     return count
 
 
-# Notes on passes. A note holds only until a pass records something else.
+# Markers of passes. A marker holds only until a pass records something else.
 
 
 class CrashCount(Value):
@@ -65,13 +65,13 @@ class CrashCount(Value):
 
 
 def began_key(token: int) -> str:
-    """Returns the key of the note at the start of a pass. `None` under it voids earlier notes."""
+    """Returns the key of the marker at the start of a pass. `None` under it voids earlier ones."""
     return f"{BEGAN}{token}"
 
 
 def crash_count(records: History) -> CrashCount | None:
     """Returns the last crash count, or `None` if the workflow has made progress since."""
-    match _last_note(records):
+    match _last_marker(records):
         case {"lapses": int(lapses), "crashes": int(crashes)}:
             return CrashCount(lapses, crashes)
         case _:
@@ -79,7 +79,7 @@ def crash_count(records: History) -> CrashCount | None:
 
 
 def failure_report_key(token: int) -> str:
-    """Returns the key of the note that a child writes before it reports its failure."""
+    """Returns the key of the marker that a child writes before it reports its failure."""
     return f"{BEGAN}{token}, ended"
 
 
@@ -90,14 +90,14 @@ def failure_report_record(reason: str) -> dict[str, object]:
 
 def reported_failure(records: History) -> str | None:
     """Returns the failure that a child reported to its parent, or `None` if it has run since."""
-    match _last_note(records):
+    match _last_marker(records):
         case {"told": str(reason)}:
             return reason
         case _:
             return None
 
 
-def _last_note(records: History) -> object:
+def _last_marker(records: History) -> object:
     """Returns the last `began:` record, or `None` if a pass has recorded something else since."""
     for key in reversed(list(records)):
         if key.startswith(BEGAN):

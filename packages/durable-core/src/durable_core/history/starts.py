@@ -87,13 +87,13 @@ class StartNote(Value):
         return self.deadline
 
 
-_NO_NOTE = StartNote()
+_NO_OPTIONS = StartNote()
 
 
 def start_note(records: History) -> StartNote:
     """Returns the options that a workflow was started with."""
     if keys.STARTED not in records or not is_dict(record := records[keys.STARTED]):
-        return _NO_NOTE
+        return _NO_OPTIONS
     deadline = record.get("deadline")
     begins = record.get("begins")
     return StartNote(
@@ -143,8 +143,8 @@ def describe_start(
     texts = {} if tags is None else tags_as_text(workflow, tags)
     if (deadline := options.get("deadline")) is not None:
         deadline = _checked_time(deadline, f"the deadline of workflow {workflow[:80]!r}")
-    note = StartNote(delay, deadline, ahead, by_message, begins)
-    return Start(workflow, value, queue or "", delay, ahead, texts, note.as_record())
+    start_options = StartNote(delay, deadline, ahead, by_message, begins)
+    return Start(workflow, value, queue or "", delay, ahead, texts, start_options.as_record())
 
 
 def _checked_delay(

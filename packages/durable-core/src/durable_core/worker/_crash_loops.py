@@ -62,9 +62,9 @@ class CrashLoopDetector(Generic[E]):
             if quarantine is not None:
                 return quarantine
             self._running = holder
-        note = history.CrashCount(lapses, crashes).as_record()
+        marker = history.CrashCount(lapses, crashes).as_record()
         checkpointer = self._settings.durable.checkpointer
-        await checkpointer.record(holder, history.began_key(holder.token), note)
+        await checkpointer.record(holder, history.began_key(holder.token), marker)
         return None
 
     def release(self, holder: Pass) -> None:

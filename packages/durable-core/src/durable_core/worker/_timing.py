@@ -21,15 +21,15 @@ async def apply_start_options(records: Records[E]) -> Pause | None:
     """Gives the records their deadline. Returns a pause if the workflow must not begin yet."""
     if keys.STARTED not in records or keys.CANCEL in records:
         return None
-    note = start_note(records)
-    if not note.delay and note.begins is None and note.deadline is None:
+    start_options = start_note(records)
+    if not start_options.delay and start_options.begins is None and start_options.deadline is None:
         return None
     started = await _started_at(records)
-    records.deadline = note.deadline_after(started)
+    records.deadline = start_options.deadline_after(started)
     if records.is_overdue:
         await records.cancel_for_deadline()
         return None
-    begins = note.begins_after(started)
+    begins = start_options.begins_after(started)
     if begins == started or begins <= records.claim.now():
         return None
     return Pause(begins, (Wait("time", "delayed start", begins),), "sleeping")

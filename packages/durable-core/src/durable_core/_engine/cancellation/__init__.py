@@ -279,9 +279,9 @@ class Cancellation(Generic[E_contra]):
     async def _tell(self, call: Call) -> None:
         """Raises `Cancelled` in the call of a stray, which may yet get an answer."""
         self._calls.raise_if_over()
-        note = keys.TOLD + self._calls.whole_of(call.key)
-        if note not in self._records:
-            await self._records.note(note, None)
+        marker = keys.TOLD + self._calls.whole_of(call.key)
+        if marker not in self._records:
+            await self._records.note(marker, None)
         self._told.add(call.key)
         self._strays.note_told(call.task)
         raise self._cancelled_at(call.key)

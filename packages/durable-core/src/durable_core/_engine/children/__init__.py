@@ -57,7 +57,8 @@ class Children(Generic[E_contra]):
     ) -> T:
         """Starts a child unless it is started, and returns its result.
 
-        Without `returns` that is the stored form, with its notes. An empty `queue` is the parent's.
+        Without `returns` that is the stored form, with its metadata. An empty `queue` is the
+        parent's.
         """
         keys.check_workflow(child)
         if returns is not None:
@@ -274,8 +275,9 @@ class Children(Generic[E_contra]):
         ahead = start_note(self._records).ahead
         if not (ahead or start.queue) or not isinstance(durable, Starter):
             return await durable.arrive(start.workflow, keys.INPUT, start.value)
-        note = StartNote(ahead=ahead).as_record()
-        (written,) = await durable.start_many([replace(start, ahead=ahead, note=note)])
+        start_options = StartNote(ahead=ahead).as_record()
+        start = replace(start, ahead=ahead, note=start_options)
+        (written,) = await durable.start_many([start])
         return written
 
     # Reviving. A child reports its end only once, so later ends are recorded as attempts.

@@ -343,23 +343,25 @@ class Order(Generic[E_contra]):
     def _open_added(self, ticket: Ticket, *, is_wait: bool) -> None:
         """Notes a call without a position that a replay makes. [RUN-ORDER-CHANGED]"""
         key = ticket.key
-        note = self.log.added.get(key)
+        marker = self.log.added.get(key)
         if key in self.log.known:  # so its end needs a position
             ticket.overlaps = True
-            if note is None:  # its beginning has just got one
+            if marker is None:  # its beginning has just got one
                 self.log.unnoted[key] = None
-        if note is not None and not self.log.is_past(note):
+        if marker is not None and not self.log.is_past(marker):
             ticket.is_early = True
-            self._early.setdefault(note, []).append(ticket)
+            self._early.setdefault(marker, []).append(ticket)
             return
         ticket.is_known = False
         self._unknown.add(ticket)
         if ticket.rank is LIVE and not is_wait:
             self._pause_for_added(ticket)
 
-    def _admit_early(self, notes: list[int]) -> bool:
+    def _admit_early(self, markers: list[int]) -> bool:
         """Takes the early calls of some records for new, and returns whether there are any."""
-        tickets = [one for note in notes for one in self._early.pop(note) if one in self._held]
+        tickets = [
+            one for marker in markers for one in self._early.pop(marker) if one in self._held
+        ]
         for ticket in tickets:
             ticket.is_early = ticket.is_known = False
         self._unknown.update(tickets)

@@ -42,7 +42,7 @@ class OrderLog(Generic[E_contra]):
         self._position = 0
         self._pending: dict[Event, int] = {}  # how often each event is still to come
         self._inline: set[Event] = set()  # those loaded ones that pass before their call asks
-        self._notes = 0  # how many records there are
+        self._marker_count = 0  # how many records there are
         self._is_barred = False  # whether one of them is the bar to old workers
         self._wants_bar = False
         self._unsent: list[object] = []
@@ -63,7 +63,7 @@ class OrderLog(Generic[E_contra]):
     @property
     def exists(self) -> bool:
         """Whether the history has an order."""
-        return self._notes > (1 if self._is_barred else 0)
+        return self._marker_count > (1 if self._is_barred else 0)
 
     @property
     def head(self) -> Entry | None:
@@ -79,9 +79,9 @@ class OrderLog(Generic[E_contra]):
         """Whether something that an earlier pass recorded is still to happen."""
         return bool(self._pending) and (head := self.head) is not None and not head.change
 
-    def is_past(self, note: int) -> bool:
+    def is_past(self, marker: int) -> bool:
         """Returns whether all events have happened that a record and the later ones have added."""
-        return (head := self.head) is None or head.newest_note < note
+        return (head := self.head) is None or head.newest_marker < marker
 
     def expects(self, event: Event) -> bool:
         """Returns whether an event is still to come."""
@@ -181,7 +181,7 @@ class OrderLog(Generic[E_contra]):
         else:
             self._unsent.append(insertion(entry, None if index == len(self._entries) else index))
         if index < len(self._entries):
-            entry.newest_note = self._entries[index].newest_note
+            entry.newest_marker = self._entries[index].newest_marker
         self._entries.insert(index, entry)
         self._pending[entry.event] = self._pending.get(entry.event, 0) + 1
         if entry.event.kind != "fired":
@@ -254,16 +254,16 @@ class OrderLog(Generic[E_contra]):
 
     async def _write(self) -> None:
         if self._wants_bar and not self._is_barred:
-            await self._records.note(order_key(self._notes + 1), BAR)
-            self._notes += 1
+            await self._records.note(order_key(self._marker_count + 1), BAR)
+            self._marker_count += 1
             self._is_barred = True
         while self.saved < self._wanted:
             changes = self._changes
             order = [one.as_change() if isinstance(one, Ticks) else one for one in self._unsent]
-            note = {"order": order, **self._take_open_calls()}
+            marker = {"order": order, **self._take_open_calls()}
             self._unsent = []
-            await self._records.note(order_key(self._notes + 1), note)
-            self._notes += 1
+            await self._records.note(order_key(self._marker_count + 1), marker)
+            self._marker_count += 1
             self.saved = changes
 
     def _take_open_calls(self) -> dict[str, list[str]]:
@@ -274,7 +274,7 @@ class OrderLog(Generic[E_contra]):
             self.added.clear()
         elif self.unnoted:
             named["added"] = list(self.unnoted)
-            self.added.update(dict.fromkeys(self.unnoted, self._notes + 1))
+            self.added.update(dict.fromkeys(self.unnoted, self._marker_count + 1))
         self.known.update(self.unnoted)
         self.unnoted.clear()
         return named
@@ -282,7 +282,7 @@ class OrderLog(Generic[E_contra]):
     def _load(self) -> None:
         stored = StoredOrder(self._records.claim.holder.workflow, self._records.loaded)
         self._entries = stored.entries
-        self._notes = stored.notes
+        self._marker_count = stored.marker_count
         self._is_barred = stored.is_barred
         self.known = stored.known
         self.added = stored.added

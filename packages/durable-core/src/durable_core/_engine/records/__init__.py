@@ -287,7 +287,7 @@ class Records(Generic[E_contra]):
         return end if end is not None and end in self else None
 
     async def note(self, key: str, value: object) -> None:
-        """Records something for the engine alone.
+        """Records a *marker*, which is for the engine alone.
 
         It is no progress of the workflow, and observers do not hear of it.
         """

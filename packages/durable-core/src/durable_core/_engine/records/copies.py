@@ -10,12 +10,12 @@ from copy import deepcopy
 from typing import cast
 
 from durable_core._values.classes import SCALARS
-from durable_core._values.notes import Noted, NotedDict, NotedList, with_note
+from durable_core._values.notes import Noted, NotedDict, NotedList, with_metadata
 from durable_core.contract import T
 
 
 def copy_of(stored: object) -> object:
-    """Returns a decoded value that shares nothing mutable with this one. It keeps its notes."""
+    """Returns a decoded value that shares nothing mutable with this one. It keeps its metadata."""
     return stored if type(stored) in SCALARS else _copy(stored, {})
 
 
@@ -29,7 +29,7 @@ def _copy(stored: object, made: dict[int, object]) -> object:
     kind = type(stored)
     if kind is dict or kind is NotedDict:
         original = cast("dict[object, object]", stored)  # by its type
-        fields = original.copy() if kind is dict else _with_notes(original)
+        fields = original.copy() if kind is dict else _copy_with_metadata(original)
         made[id(stored)] = fields
         for name, part in original.items():
             if type(part) not in SCALARS:
@@ -37,7 +37,7 @@ def _copy(stored: object, made: dict[int, object]) -> object:
         return fields
     if kind is list or kind is NotedList:
         listed = cast("list[object]", stored)  # by its type
-        items = listed.copy() if kind is list else _with_notes(listed)
+        items = listed.copy() if kind is list else _copy_with_metadata(listed)
         made[id(stored)] = items
         for number, part in enumerate(listed):
             if type(part) not in SCALARS:
@@ -46,8 +46,8 @@ def _copy(stored: object, made: dict[int, object]) -> object:
     return stored if isinstance(stored, Noted) else _copy_object(stored, made)
 
 
-def _with_notes(container: T) -> T:
-    return cast("T", with_note(container, {}))  # a shallow copy of the same type
+def _copy_with_metadata(container: T) -> T:
+    return cast("T", with_metadata(container, {}))  # a shallow copy of the same type
 
 
 def _copy_object(stored: object, made: dict[int, object]) -> object:

@@ -3,8 +3,8 @@
 Clauses: [RUN-VALUE-STEP]
 
 A result that would come back as something else is recorded anyway, or its step would run
-again. Its record notes the refusal, so that a later pass, which no longer has the object to compare
-with, refuses it too.
+again. Its record has the refusal as metadata, so that a later pass, which no longer has the object
+to compare with, refuses it too.
 """
 
 from collections.abc import Awaitable
@@ -18,7 +18,7 @@ from durable_core._values.classes import fields_of
 from durable_core._values.comparison import Changed, Comparison, Path, difference_from_record
 from durable_core._values.hints import name_of
 from durable_core._values.mocks import MockParser, is_placeholder
-from durable_core._values.notes import Refusal, note_of, with_note
+from durable_core._values.notes import Refusal, metadata_of, with_metadata
 from durable_core._values.plain_form import is_plain
 from durable_core._values.plans import planned_form
 from durable_core._values.readers import declared_type, form_of
@@ -116,9 +116,9 @@ def _may_plan(records: Destination[E_contra], key: str, value: object) -> bool:
 async def _record_refused(
     records: Destination[E_contra], key: str, stored: object, refusal: Refusal, took: timedelta
 ) -> Recorded:
-    recorded = await records.record(key, with_note(stored, {"refusal": refusal}), took)
-    # a custom codec may keep no notes
-    if recorded.first and "refusal" not in note_of(recorded.value):
+    recorded = await records.record(key, with_metadata(stored, {"refusal": refusal}), took)
+    # a custom codec may keep no metadata
+    if recorded.first and "refusal" not in metadata_of(recorded.value):
         raise NotParsed(
             records.claim.holder.workflow, key, shortened(stored), refusal["reason"], fresh=True
         )

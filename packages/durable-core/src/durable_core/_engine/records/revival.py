@@ -4,7 +4,7 @@ Clauses: [RUN-CAUGHT-FINAL]
 
 The new round cannot be recorded when the workflow fails: if the worker died before the store had
 the failure, the next one would run the step after its compensation. So the failing pass only notes
-the steps, and the next pass decides. An empty note says that it has done so.
+the steps, and the next pass decides. An empty marker says that it has done so.
 """
 
 from collections.abc import Sequence
@@ -19,7 +19,7 @@ from durable_core.contract import E
 async def note_revivable(records: Records[E], steps: Sequence[str]) -> None:
     """Notes the steps, as the workflow fails permanently."""
     if steps and _noted_steps(records) != list(steps):
-        await records.note(_key(_count_notes(records) + 1), list(steps))
+        await records.note(_key(_count_markers(records) + 1), list(steps))
 
 
 async def revive_steps(records: Records[E], *, is_redelivered: bool) -> None:
@@ -31,14 +31,14 @@ async def revive_steps(records: Records[E], *, is_redelivered: bool) -> None:
         for step in steps:
             if step not in records:
                 await records.note(history.next_attempt_key(records, step), dict(NEW_ROUND))
-    await records.note(_key(_count_notes(records) + 1), [])
+    await records.note(_key(_count_markers(records) + 1), [])
 
 
 def _key(number: int) -> str:
     return f"{keys.REVIVABLE}{number}"
 
 
-def _count_notes(records: Records[E]) -> int:
+def _count_markers(records: Records[E]) -> int:
     count = 0
     while _key(count + 1) in records:
         count += 1
@@ -46,5 +46,5 @@ def _count_notes(records: Records[E]) -> int:
 
 
 def _noted_steps(records: Records[E]) -> list[str]:
-    last = records.get(_key(_count_notes(records)), [])
+    last = records.get(_key(_count_markers(records)), [])
     return list(cast("list[str]", last))  # as `note_revivable` wrote it

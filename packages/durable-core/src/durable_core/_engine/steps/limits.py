@@ -4,7 +4,7 @@
     any more: within a second while another step runs, and else at the end of the pass. A step asks
     for no slot once its pass is over, nor while a replay is about to cancel it.
 [RUN-STEP-WITHDRAW-UNREACHED] It leaves the list also if the pass does not get to the step, because
-    it fails earlier or a deploy has removed the step. For that a note names the lists in which it
+    it fails earlier or a deploy has removed the step. For that a marker names the lists in which it
     has waited.
 """
 
@@ -73,7 +73,7 @@ class Limits(Generic[E_contra]):
         self._asking: dict[str, Entrance] = {}  # by the keys of the steps that want a slot
         self._abandoned: list[Limiting] = []
         self._withdrawing = asyncio.Lock()
-        self._notes = 0  # how many of the notes on wait lists are known
+        self._marker_count = 0  # how many of the markers of wait lists are known
         self._left: set[str] = set()  # the lists in which the workflow surely has no position
 
     def entrance(self, limit: Limiting) -> Entrance:
@@ -163,13 +163,13 @@ class Limits(Generic[E_contra]):
             await claim.store.withdraw(claim.holder.workflow, name)
             self._left.add(name)
         if current - noted:
-            await self._records.note(f"{keys.WAIT_LISTS}{self._notes + 1}", sorted(current))
+            await self._records.note(f"{keys.WAIT_LISTS}{self._marker_count + 1}", sorted(current))
 
     def _noted_lists(self) -> set[str]:
         """Returns the lists in which the workflow may have a position from an earlier pass."""
-        while f"{keys.WAIT_LISTS}{self._notes + 1}" in self._records:
-            self._notes += 1
-        if not self._notes:
+        while f"{keys.WAIT_LISTS}{self._marker_count + 1}" in self._records:
+            self._marker_count += 1
+        if not self._marker_count:
             return set()
-        names = self._records[f"{keys.WAIT_LISTS}{self._notes}"]
+        names = self._records[f"{keys.WAIT_LISTS}{self._marker_count}"]
         return set(cast("list[str]", names))  # as `_update_noted_lists` wrote it

@@ -78,7 +78,7 @@ class Refusals(Generic[E_contra]):
 
     async def _refuse(self, entry: str, reason: str) -> None:
         await self._bar_old_workers()  # they would raise `NotParsed` in the read
-        # first the note, so that no version of the workflow serves what its caller was refused
+        # first the marker, so that no version of the workflow serves what its caller was refused
         await self._records.note(keys.REFUSED + entry, reason)
         await self._confirm(entry)
         number = keys.inbox_number(entry)
