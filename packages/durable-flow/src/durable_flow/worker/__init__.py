@@ -331,10 +331,14 @@ def _run_here(settings: _Settings, store_options: dict[str, object], child: Chil
             asyncio.run(work())
 
 
+def _is_in_memory(store: object) -> bool:
+    return offers(store, StandIn) and store.is_test_double
+
+
 def _create_worker(
     store: Durable[Never], settings: _Settings, child: Child | None
 ) -> Worker[Never]:
-    if child and child.count > 1 and offers(store, StandIn) and store.is_test_double:
+    if child and child.count > 1 and _is_in_memory(store):
         raise Misconfigured(
             "processes cannot share an in-memory store: omit --processes, or use SQLite, Postgres "
             "or Redis"
