@@ -6,12 +6,12 @@ import pytest
 from shop import HOUR, Shop
 
 from durable_core import Cancelled, Finished, Retry, Run, cancel, start
-from durable_core._engine.failures import held_back
+from durable_core._engine import failures
 
 
 @pytest.fixture(autouse=True)
 def impatient(monkeypatch):
-    monkeypatch.setattr(held_back, "_PATIENCE", 0.01)
+    monkeypatch.setattr(failures, "_PATIENCE", 0.01)
 
 
 @pytest.fixture

@@ -99,7 +99,7 @@ async def _(_real, _durable, _workflow):
 
 @breaks(
     "RUN-WORK-RUNNING",
-    "durable_core.worker._running_steps:RunningSteps.sample",
+    "durable_core.worker._lease:RunningSteps.sample",
     "no running step is shown",
 )
 def _(_real, _running, _steps, _now):

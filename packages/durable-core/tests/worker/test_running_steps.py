@@ -11,7 +11,7 @@ from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable
 from durable_core import NotAsked, Worker, answer, result, start, status
 from durable_core.contract import Wait
-from durable_core.worker._running_steps import RunningSteps
+from durable_core.worker._lease import RunningSteps
 
 SECOND = timedelta(seconds=1)
 

@@ -16,9 +16,8 @@ from durable_core._engine.cancellation import cancel_children
 from durable_core._engine.functions.interception import StepInterceptor
 from durable_core._engine.functions.step_contexts import step_context
 from durable_core._engine.functions.threads import step_executor
-from durable_core._engine.passes import BUDGET, ActivePass, PassResult
+from durable_core._engine.passes import BUDGET, ActivePass, PassResult, prepare_restart
 from durable_core._engine.passes.read_ahead import ReadAhead
-from durable_core._engine.passes.restart import prepare_restart
 from durable_core._engine.records import Records
 from durable_core._engine.records.claim import Claim
 from durable_core._operations.family import PARENT_ENDED

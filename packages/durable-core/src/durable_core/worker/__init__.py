@@ -5,13 +5,13 @@
 | module | job |
 | --- | --- |
 | `_loop`, `_startup`, `_signals`, `_drain` | takes turns, from the start to the shutdown |
-| `_turn`, `_lease` | runs one turn, and renews it |
+| `_turn`, `_lease` | runs one turn, renews it, and lists its long steps |
 | `_routing` | finds the function for an id |
 | `_decisions`, `_finalization` | what follows a pass: a retry, a wait or the end |
 | `_parent`, `_next_run`, `_timing` | a child's end, unread messages, delays and deadlines |
 | `_cache` | keeps waiting workflows in memory |
 | `_crash_loops`, `_overrun`, `_outage` | crashing workflows, overlong steps, an unavailable store |
-| `_reporting`, `_running_steps`, `_sealing` | what the log, the observer and operators see |
+| `_sealing` | passes the reasons of failures through the codec |
 | `_settings` | the configuration, as these modules see it |
 """
 

@@ -1,4 +1,4 @@
-"""What a worker decides to do with a turn, how the store learns it, and which errors are final.
+"""What a worker decides to do with a turn, how that is reported, and which errors are final.
 
 [RUN-WORK-RETRY] A failure is retried with exponential backoff and jitter, up to a limit of
     consecutive failures; then the workflow fails permanently with the reason, in at most 4 000
@@ -12,14 +12,16 @@ import traceback
 from datetime import datetime, timedelta
 from typing import TypeAlias, assert_never, cast
 
-from durable_core._engine.failure_report import is_exception_group, is_marked_final
+from durable_core._engine.failure_report import is_exception_group, is_marked_final, log_failure
 from durable_core._engine.retry import SOON
-from durable_core.contract import Durable, E, Turn, Value, Wait
+from durable_core.contract import Delivery, Durable, E, Turn, Value, Wait
 from durable_core.errors import SAME_EVERY_PASS, NotParsed
+from durable_core.events import GaveUp, PutBack, Retried, log, notify
 from durable_core.history import cancelled_outcome
 from durable_core.history.sealing import Sealer
 from durable_core.run import Again, Run
-from durable_core.worker._sealing import seal_failure
+from durable_core.worker._sealing import observable, seal_failure
+from durable_core.worker._settings import WorkerSettings, may_log_messages
 
 _CORE = os.path.dirname(os.path.dirname(__file__))
 
@@ -155,3 +157,34 @@ def _is_bad_argument(error: BaseException) -> bool:
         return False
     files = [frame.f_code.co_filename for frame, _ in traceback.walk_tb(error.__traceback__)]
     return bool(files) and files[-1].startswith(_CORE)
+
+
+def report_decision(settings: WorkerSettings[E], delivery: Delivery, decision: Decision) -> None:
+    """Reports a decision that the store has accepted, if it is a failure or a requeue.
+
+    [RUN-WORK-LOG] Without any logging configured, the first failure of a kind prints the workflow,
+        the attempt, the step, the error, its line and the next attempt, and the traceback without
+        the frames of this library. A name without a workflow function, an unavailable store and a
+        worker that stops are logged as well. Values of steps never are.
+    """
+    if isinstance(decision, Fail):
+        _report_failure(settings, delivery, decision)
+    elif isinstance(decision, HandBack):
+        _report_requeue(settings, delivery.workflow, decision)
+
+
+def _report_failure(settings: WorkerSettings[E], delivery: Delivery, failure: Fail) -> None:
+    again_in = failure.again_in
+    messages = may_log_messages(settings)
+    log_failure(delivery, failure.reason, failure.error, again_in, messages=messages)
+    reason = observable(settings.sealer, failure.reason, failure.error)
+    if again_in is None:
+        notify(settings.observer, GaveUp(delivery.workflow, reason, delivery.attempt))
+    else:
+        notify(settings.observer, Retried(delivery.workflow, reason, delivery.attempt, again_in))
+
+
+def _report_requeue(settings: WorkerSettings[E], workflow: str, requeue: HandBack) -> None:
+    seconds = requeue.again_in.total_seconds()
+    log.info("%s: requeued, to run again in %.1f s: %s", workflow, seconds, requeue.reason)
+    notify(settings.observer, PutBack(workflow, requeue.reason, requeue.again_in))

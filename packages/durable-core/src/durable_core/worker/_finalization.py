@@ -8,7 +8,7 @@ from dataclasses import replace
 from typing import Generic
 
 from durable_core._engine.cancellation import cancel_children
-from durable_core._engine.passes.restart import prepare_restart
+from durable_core._engine.passes import prepare_restart
 from durable_core._engine.records import Records
 from durable_core._engine.waits.requests import drop_requests, unanswered_requests
 from durable_core._operations.family import PARENT_ENDED

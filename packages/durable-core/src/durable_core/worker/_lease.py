@@ -1,14 +1,19 @@
-"""Keeps a turn by renewing it at the store. [RUN-WORK]"""
+"""Keeps a turn by renewing it at the store, and shows operators its long steps. [RUN-WORK]"""
 
+from collections.abc import Sequence
+from datetime import datetime, timedelta
 from enum import Enum, auto
 from typing import Generic
 
 from durable_core._engine.records import Claim
 from durable_core.contract import E, Turn, Wait
 from durable_core.errors import Fenced
+from durable_core.history import RUNNING_STEP
 from durable_core.worker._outage import Outage
-from durable_core.worker._running_steps import RunningSteps
 from durable_core.worker._settings import WorkerSettings, heartbeat_interval
+
+_LONG = 1.5  # seconds
+_MAX_STEPS = 20
 
 
 class Renewal(Enum):
@@ -17,6 +22,37 @@ class Renewal(Enum):
     CONFIRMED = auto()
     LOST = auto()
     STORE_UNAVAILABLE = auto()
+
+
+class RunningSteps:
+    """Samples the steps of one pass at each tick of the heartbeat. A step itself does nothing.
+
+    `claimed_at` is the start of the pass by the store's clock, and `claimed` by the monotonic one.
+
+    [RUN-WORK-RUNNING] Within four seconds of its start, a running step is among the waits that the
+        store lists for its workflow: of kind "time" and type "running", with its start as `due`, to
+        the second. It leaves the list when it ends. A quick step causes no call to the store.
+    """
+
+    def __init__(self, claimed_at: datetime, claimed: float) -> None:
+        self._claimed_at = claimed_at
+        self._claimed = claimed
+        self._first_seen: dict[str, float] = {}
+
+    def sample(self, steps: Sequence[str], now: float) -> tuple[Wait, ...]:
+        """Notes which steps are running, and returns the oldest that have done so for long."""
+        self._first_seen = {step: self._first_seen.get(step, now) for step in steps}
+        long_running = [
+            Wait(
+                "time",
+                step,
+                self._claimed_at + timedelta(seconds=seen - self._claimed),
+                RUNNING_STEP,
+            )
+            for step, seen in self._first_seen.items()
+            if now - seen >= _LONG
+        ]
+        return tuple(long_running[:_MAX_STEPS])
 
 
 class Lease(Generic[E]):

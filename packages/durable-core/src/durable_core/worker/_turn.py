@@ -41,6 +41,7 @@ from durable_core.worker._decisions import (
     HandBack,
     Pause,
     is_final,
+    report_decision,
     send_decision,
 )
 from durable_core.worker._drain import Grace, StepGate
@@ -48,7 +49,6 @@ from durable_core.worker._finalization import Finalizer
 from durable_core.worker._lease import Lease, Renewal
 from durable_core.worker._outage import Outage
 from durable_core.worker._parent import ParentLink
-from durable_core.worker._reporting import report_decision
 from durable_core.worker._sealing import note_codec, seal_retry
 from durable_core.worker._settings import (
     WorkerSettings,

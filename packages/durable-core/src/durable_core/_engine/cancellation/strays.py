@@ -18,9 +18,12 @@ from weakref import WeakKeyDictionary, ref
 
 from durable_core._engine.branches import Task
 from durable_core._engine.failure_report import leaves
-from durable_core._engine.introspection import has_unretrieved_error
+from durable_core._engine.introspection import (
+    has_shield,
+    has_unretrieved_error,
+    is_in_shielded_scope,
+)
 from durable_core._engine.introspection.blocks import Block, blocks_around_caller
-from durable_core._engine.introspection.shields import has_shield, is_in_shielded_scope
 from durable_core.errors import Cancelled
 
 

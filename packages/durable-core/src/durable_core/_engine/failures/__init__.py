@@ -30,25 +30,26 @@ None of this applies to an exception that the workflow function raises itself.
 
 import asyncio
 import sys
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from typing import Generic
 
 from durable_core import history, keys
 from durable_core._engine.branches import Task, branch, scope
-from durable_core._engine.failures.held_back import HeldBack
-from durable_core._engine.failures.origins import steps_behind
+from durable_core._engine.failure_report import is_exception_group, leaves, step_of
 from durable_core._engine.failures.unread import Unread
 from durable_core._engine.failures.unrecorded import Unrecorded
-from durable_core._engine.introspection import error_in
+from durable_core._engine.introspection import awaited_by, error_in, waits_for_peer
 from durable_core._engine.introspection.blocks import Block, blocks_around, blocks_around_caller
 from durable_core._engine.records import Records
 from durable_core._engine.records.caught import read_caught
 from durable_core._engine.records.exception_form import rebuild
 from durable_core._engine.suspension import Call, Calls, Ended
 from durable_core.contract import E_contra, Wait
+from durable_core.errors import DurableError, GiveUp
 
 # A cleanup that repeats its own step would be refused forever. After so many calls it has to wait.
 _MOST_REFUSALS = 200
+_PATIENCE = 1.0  # seconds for plain cleanup, which may wait for the application in the same way
 
 
 class Failures(Generic[E_contra]):
@@ -344,3 +345,65 @@ class Failures(Generic[E_contra]):
         if self._held_back is not None:
             self._held_back.close()
         self.will_retry = self.thread = self._held_back = self._left_unread = None
+
+
+class HeldBack:
+    """Watches a pass from the first call that it refuses, until it is over.
+
+    That keeps a pass whose cleanup is held back from waiting forever. [RUN-CAUGHT-CLEANUP]
+
+    The calls of such a cleanup raise the exception that is passing through, so the code after them
+    does not run. A branch that waits for a sign of that code, at a queue, an event or a future,
+    gets the exception there. The pass is over in any case: it is retried, or the next one runs the
+    cleanup.
+    """
+
+    def __init__(self, calls: Calls, error: BaseException) -> None:
+        self._calls = calls
+        self._error = error
+        self._timer = calls.lane.later(_PATIENCE, self._wake_branches)
+
+    def close(self) -> None:
+        """Stops watching."""
+        self._timer.cancel()
+
+    def _wake_branches(self) -> None:
+        calls = self._calls
+        if calls.is_over:
+            return
+        self._timer = calls.lane.later(_PATIENCE, self._wake_branches)
+        if calls.executing_keys or calls.lane.is_busy:
+            return
+        for task in filter(waits_for_peer, list(calls.lane.branches())):
+            if (awaited := awaited_by(task)) is not None:
+                awaited.set_exception(self._error)
+
+
+def steps_behind(error: BaseException, among: Mapping[str, Exception]) -> list[str]:
+    """Returns the steps whose exceptions an error is, holds, or was raised because of."""
+    origins = {id(origin) for origin in _origins_of(error, set())}
+    return [
+        step
+        for step, raised in among.items()
+        if any(id(leaf) in origins for leaf in leaves(raised))
+    ]
+
+
+def _origins_of(error: BaseException, seen: set[int]) -> Iterator[BaseException]:
+    """Returns an error, and what led to it: back to the first one that a call has raised.
+
+    So the failure of a compensation is not taken for the failure that it compensates.
+    """
+    if id(error) in seen:
+        return
+    seen.add(id(error))
+    if is_exception_group(error):
+        for member in error.exceptions:
+            yield from _origins_of(member, seen)
+        return
+    yield error
+    is_of_library = isinstance(error, DurableError) and not isinstance(error, GiveUp)
+    if isinstance(error, Exception) and not is_of_library and step_of(error) is None:
+        for earlier in (error.__cause__, error.__context__):
+            if earlier is not None:
+                yield from _origins_of(earlier, seen)

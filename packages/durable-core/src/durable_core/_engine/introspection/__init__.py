@@ -41,7 +41,8 @@ _WRAPPERS = frozenset({"async_generator_asend", "coroutine_wrapper", "Unawaited"
 _PRIMITIVES = frozenset({"Queue", "Lock", "Semaphore", "Event", "Condition"})
 WAIT_CALLBACK = "_wait.<locals>._on_completion"  # with which a task tells an `asyncio.wait`
 # The callbacks with which a task ends the future of a `gather` or a `shield`.
-_PASS_OUTWARDS = ("gather.<locals>._done_callback", "shield.<locals>._inner_done_callback")
+_SHIELD = "shield.<locals>._inner_done_callback"
+_PASS_OUTWARDS = ("gather.<locals>._done_callback", _SHIELD)
 # The modules whose own cleanup the application does not notice.
 _TRANSPARENT = ("asyncio.", "durable_core.")
 
@@ -349,6 +350,23 @@ def setters_of_timer() -> tuple[str, str]:
     while frame is not None and (_is_library(frame) or _module_of(frame) == "contextlib"):
         frame = frame.f_back
     return inner, "" if frame is None or _is_engine(frame) else frame.f_code.co_name
+
+
+def has_shield(future: object) -> bool:
+    """Returns whether `shield` is around a task, or around the `gather` that it is part of.
+
+    Without the detail no task counts as shielded: it gets `Cancelled` like any other.
+    """
+    return any(_SHIELD in callback_names(one) for one in (future, *futures_around(future)))
+
+
+def is_in_shielded_scope(task: Task) -> bool:
+    """Returns whether a task is inside anyio's `CancelScope(shield=True)` now, if that shows."""
+    states = getattr(sys.modules.get("anyio._backends._asyncio"), "_task_states", None)
+    scope = None if states is None else getattr(states.get(task), "cancel_scope", None)
+    while scope is not None and not getattr(scope, "shield", False):
+        scope = getattr(scope, "_parent_scope", None)
+    return scope is not None
 
 
 def _is_running(one: object) -> bool:

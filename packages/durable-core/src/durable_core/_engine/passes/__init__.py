@@ -11,7 +11,7 @@ from weakref import ref
 from durable_core import history
 from durable_core._engine.again import Again
 from durable_core._engine.branches import Task, running, scope
-from durable_core._engine.cancellation import Cancellation
+from durable_core._engine.cancellation import Cancellation, cancel_children
 from durable_core._engine.children import Children
 from durable_core._engine.failure_report import is_exception_group, leaves, step_of
 from durable_core._engine.failures import Failures
@@ -32,6 +32,9 @@ from durable_core._engine.suspension import Calls
 from durable_core._engine.versions import Patches, warn_of_unreached
 from durable_core._engine.waits import Waits
 from durable_core._engine.waits.early_answers import EarlyAnswers
+from durable_core._engine.waits.requests import drop_requests, unanswered_requests
+from durable_core._log import log
+from durable_core._operations.family import PARENT_BEGAN_AGAIN
 from durable_core.contract import Durable, E_contra, Failed, Finished, Pass, T, T_co, Wait
 from durable_core.errors import (
     Cancelled,
@@ -467,3 +470,31 @@ def _error_of(task: asyncio.Task[T]) -> BaseException | None:
 
 def _has_returned(task: asyncio.Task[T]) -> bool:
     return not task.cancelled() and task.exception() is None
+
+
+async def prepare_restart(
+    durable: Durable[E_contra] | None,
+    records: Records[E_contra],
+    active: ActivePass[E_contra] | None,
+    after: str | None,
+) -> None:
+    """Cancels the children, and answers the requests up to `after`, which the restart removes.
+
+    It comes before `Again` removes the records, and can be repeated.
+
+    Clauses: [RUN-CHILD-ORPHAN] [RUN-ASK-DROPPED]
+    """
+    requests = unanswered_requests(records, after or "")
+    has_children = records.may_have_children
+    if active is not None and (requests or has_children):
+        # should this pass be repeated, the next one reads no more than this one
+        await active.record_empty_reads()
+    if durable is not None and has_children:
+        await cancel_children(durable, records, PARENT_BEGAN_AGAIN)
+    if requests:
+        await drop_requests(records, requests, "has begun again")
+        log.warning(
+            "%s: began again without replying to %d of its requests, whose callers get NoReply",
+            records.claim.holder.workflow,
+            len(requests),
+        )
