@@ -1,4 +1,4 @@
-"""`fork`, which is in another distribution."""
+"""Forwards `fork` to `durable-flow`, where it has moved."""
 
 from importlib import import_module
 

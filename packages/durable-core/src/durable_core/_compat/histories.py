@@ -1,5 +1,4 @@
-"""What a history of data format 1 needs besides `Records.adopt`: migrated, or in a store of that
-release.
+"""Reads histories of data format 1, whether migrated or still in a store of that release.
 
 Clauses: [RUN-OLD-KEYS]
 """

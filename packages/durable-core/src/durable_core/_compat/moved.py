@@ -1,4 +1,4 @@
-"""What the modules in `modules/` share.
+"""Forwards a former module to its new path, for the modules in `modules/`.
 
 That folder is on the path of the package, so `durable_core.memory` is found there.
 """

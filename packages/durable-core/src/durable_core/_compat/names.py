@@ -1,4 +1,4 @@
-"""The names that modules of the first release had: where each one is, and what to use instead."""
+"""Maps the first release's names to where each one is, and to what to use instead."""
 
 _HERE = "durable_core._compat"
 

@@ -1,6 +1,4 @@
-"""The first release's names for the methods of a scheduler and for states, each with the current
-one.
-"""
+"""Maps the first release's names of scheduler methods and of states to the current ones."""
 
 from durable_core.contract import State
 

@@ -1,4 +1,4 @@
-"""Stores that were written to the first release's contract, behind the current one.
+"""Adapts stores that were written to the first release's contract to the current one.
 
 Each adapter forwards what has not changed. It drops what is only shown to operators, and refuses
 what such a store cannot do. `ask_roundtrip` also serves the stores of release 0.2.

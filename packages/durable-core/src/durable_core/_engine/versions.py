@@ -1,4 +1,7 @@
-"""How far another version of a workflow's function has got. [RUN-PATCHED] [RUN-REPLAY]"""
+"""Implements `patched`, and finds how far another version of a workflow has got.
+
+Clauses: [RUN-PATCHED] [RUN-REPLAY]
+"""
 
 from collections.abc import Collection
 from functools import partial

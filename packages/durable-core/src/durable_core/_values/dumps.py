@@ -1,5 +1,4 @@
-"""The plain form of a pydantic model or a msgspec struct: what its library writes, made
-deterministic, and with metadata.
+"""Turns a pydantic model or a msgspec struct into a deterministic plain form, with metadata.
 
 The libraries write a set in the order of its hashes, which differs between processes, and keep
 neither zones nor unset fields. So the object and its dump are walked side by side. Where a custom

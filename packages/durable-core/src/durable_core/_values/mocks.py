@@ -1,4 +1,4 @@
-"""The result of a step whose function a test has replaced with a mock.
+"""Records and restores the result of a step whose function a test has replaced with a mock.
 
 Clauses: [RUN-VALUE-MOCK]
 """

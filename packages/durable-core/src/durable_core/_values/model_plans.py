@@ -1,4 +1,4 @@
-"""The plan for a pydantic model, made from the core schema by which pydantic writes and reads it.
+"""Makes the plan for a pydantic model, from pydantic's core schema.
 
 A part of the schema may have only the keys that are listed here. So a validator, a serializer, an
 alias, a constraint, and whatever a later pydantic adds, leave the model to the general path.

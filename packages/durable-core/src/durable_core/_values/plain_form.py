@@ -1,4 +1,4 @@
-"""The plain form of a value: what JSON has, and nothing else.
+"""Turns a value into its *plain form*, which has only the types of JSON, or refuses it.
 
 `durable_core.parsing` makes the value again.
 """

@@ -1,4 +1,4 @@
-"""A plan for each type whose values surely come back as they were given. [RUN-VALUE]
+"""Skips the check at the write for types whose values surely come back unchanged. [RUN-VALUE]
 
 The general path makes the plain form of a value, reads that back, and compares the two. A plan
 makes the same plain form in one walk, and needs no comparison: it accepts only parts that are

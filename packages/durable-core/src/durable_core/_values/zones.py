@@ -1,4 +1,4 @@
-"""The time zone of a datetime or a time, of which ISO 8601 keeps only the offset."""
+"""Stores and restores the time zone of a datetime, of which ISO 8601 keeps only the offset."""
 
 from datetime import datetime, time, tzinfo
 from typing import TypeVar, cast

@@ -1,4 +1,4 @@
-"""`Home`: where a store may be used. [ANY-HOME] `Opened`: how it is opened and closed."""
+"""Keeps a store in the process and event loop that opened it, and opens and closes it."""
 
 import asyncio
 import os

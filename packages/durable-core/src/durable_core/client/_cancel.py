@@ -2,23 +2,6 @@
 
 `durable_core.history._cancellation` has the other half: how a cancellation is stored.
 `durable_core._engine.cancellation` delivers it to the workflow function.
-
-[RUN-CANCEL] From then on no step function and no wait begins, and running calls finish. When no
-    branch can proceed, one call raises `Cancelled`. It is the same call on every pass, even if its
-    answer has come since. What that branch does next runs as usual. If the function lets the
-    exception propagate, the workflow ends as cancelled, and `result` reports that. If it returns,
-    the workflow has finished. A running pass checks for a cancellation at its next call, if it has
-    not checked for a twentieth of its lease duration. An `at_most_once` step whose outcome is
-    unknown raises `OutcomeUnknown` instead.
-[RUN-CANCEL-FAILED] A failed workflow is retried so that it receives the cancellation, and so are
-    its failed children. A workflow function that fails because a call has failed, or returned a
-    value that it cannot parse, receives the cancellation at that call. One that fails in another
-    way before it receives the cancellation ends as cancelled without cleanup, which is logged, and
-    its children are cancelled. If the function does not read all recorded results, it first gets
-    five attempts, because another version of the code may be able to. Only a cleanup that fails
-    leaves a failed workflow.
-[RUN-DELETE] A workflow that waits for the result of this one, because it started it, receives
-    `StepFailed`, with the kind "Deleted". `store.delete` alone does not notify it.
 """
 
 from collections.abc import Mapping
@@ -94,14 +77,23 @@ async def delete(durable: Durable[E], workflow: str, /) -> int:
     if has_family and isinstance(durable, WorkflowLocks):
         await durable.refuse_callers_lock(workflow)
     if parent is not None:
-        gone = RecordedFailure("Deleted", f"somebody deleted {workflow!r}").as_record()
-        await send_to_engine(current_store(durable), parent, keys.ENDED + workflow, gone)
+        await _report_deletion(current_store(durable), workflow, parent)
     if keys.OUTCOME in records:
         count = await durable.delete(workflow)
     else:
         count = await _delete_with_children(current_store(durable), workflow, records)
     await _delete_replies(durable, workflow)
     return count
+
+
+async def _report_deletion(durable: Durable[E], workflow: str, parent: str) -> None:
+    """Notifies the parent of a workflow that is deleted.
+
+    [RUN-DELETE] A workflow that waits for the result of this one, because it started it, receives
+        `StepFailed`, with the kind "Deleted". `store.delete` alone does not notify it.
+    """
+    gone = RecordedFailure("Deleted", f"somebody deleted {workflow!r}").as_record()
+    await send_to_engine(durable, parent, keys.ENDED + workflow, gone)
 
 
 async def _delete_with_children(

@@ -1,4 +1,4 @@
-"""Refuses a message or a signal for a full inbox. [RUN-SIZE]
+"""Refuses a message or a signal for a full inbox.
 
 The two are counted apart: a workflow that waits for one kind must not be cut off by a pile of the
 other. Without a limit the store is not asked.
@@ -24,7 +24,7 @@ _FEW = 32  # records among which the last read of a workflow that keeps up usual
 
 
 async def check_room_for_message(client: object, workflow: str) -> None:
-    """Raises `TooLarge` if the limit of unread messages is reached.
+    """Raises `TooLarge` if the limit of unread messages is reached. [RUN-SIZE]
 
     It reads the history only back to the last message that was read.
     """
@@ -44,7 +44,7 @@ async def check_room_for_message(client: object, workflow: str) -> None:
 
 
 async def check_room_for_signal(client: object, workflow: str, key: str) -> None:
-    """Raises `TooLarge` if the limit of unread signals is reached."""
+    """Raises `TooLarge` if the limit of unread signals is reached. [RUN-SIZE]"""
     limit = limits_of(client).messages
     if limit is not None:
         records = await _signals_and_answers(client, workflow)

@@ -1,9 +1,4 @@
-"""Finds workflows, and retries failed ones: `status`, `workflows` and `revive`.
-
-[RUN-ANY-QUEUE] `result`, `told` and `revive` agree with `status`, whatever queue the caller's store
-    has. With a store that cannot revive in another queue, `revive` raises an error that names the
-    queue.
-"""
+"""Finds workflows, and retries failed ones: `status`, `workflows` and `revive`."""
 
 from collections.abc import Mapping, Sequence
 from typing import cast
@@ -133,6 +128,12 @@ def is_bound_to_queue(store: object) -> bool:
 
 
 async def find_failed_elsewhere(store: object, workflow: str) -> Listed | None:
+    """Returns the status of a workflow that has failed in another queue than the store's.
+
+    [RUN-ANY-QUEUE] `result`, `told` and `revive` agree with `status`, whatever queue the caller's
+        store has. With a store that cannot revive in another queue, `revive` raises an error that
+        names the queue.
+    """
     if not is_bound_to_queue(store):
         return None
     found = await status(cast("Catalog", store), workflow)  # as `is_bound_to_queue` checked

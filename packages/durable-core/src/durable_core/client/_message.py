@@ -1,12 +1,6 @@
 """Sends messages to a workflow's inbox: `send`, and `ask`, which waits for the reply.
 
 `durable_core.history.messages` has the other half: how a message and its reply are stored.
-
-[RUN-SEND-START] With `start`, one commit starts a workflow that is unknown or has finished, and
-    delivers the message. Each run has its own idempotency keys and ids from `child_id`.
-[RUN-ASK] The caller gets the value of the first `run.reply` to its message. A repeat with the same
-    `once` delivers nothing and gets the same reply: also after `Again`, and after the workflow has
-    ended. If the workflow ends or is deleted without replying, `NoReply` is raised.
 """
 
 import asyncio
@@ -168,7 +162,11 @@ async def ask(
 async def _deliver(
     client: Client, workflow: str, envelope: Envelope, once: str | None, options: StartOptions
 ) -> Entry[object]:
-    """Adds a message to an inbox, wrapped only if it has to be, and returns its entry."""
+    """Adds a message to an inbox, wrapped only if it has to be, and returns its entry.
+
+    [RUN-SEND-START] With `start`, one commit starts a workflow that is unknown or has finished, and
+        delivers the message. Each run has its own idempotency keys and ids from `child_id`.
+    """
     workflow = as_name(workflow)
     once = as_name(once)
     message = envelope.message
@@ -200,7 +198,13 @@ async def _deliver(
 async def _wait_for_reply(
     durable: Durable[E], workflow: str, reply_id: str, timeout: timedelta
 ) -> Finished[object] | Failed | None:
-    """Returns the outcome that holds the reply, or `None` after the timeout."""
+    """Returns the outcome that holds the reply, or `None` after the timeout.
+
+    [RUN-ASK] The caller gets the value of the first `run.reply` to its message. A repeat with the
+        same `once` delivers nothing and gets the same reply: also after `Again`, and after the
+        workflow has ended. If the workflow ends or is deleted without replying, `NoReply` is
+        raised.
+    """
     monotonic = monotonic_of(durable)
     until = monotonic() + timeout.total_seconds()
     while (left := until - monotonic()) > 0:

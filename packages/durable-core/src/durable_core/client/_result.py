@@ -1,10 +1,4 @@
-"""Waits for what a workflow produces: its outcome with `result`, and its stream with `told`.
-
-[RUN-TOLD] Every entry after that number is delivered once, in order, no matter why the reader asks
-    again. It ends when the workflow has an outcome or has failed, and everything was read. A
-    workflow that is yet to be started is waited for. If it is deleted after the reader has seen it,
-    or the reader continues after a number, the reading ends within seconds.
-"""
+"""Waits for what a workflow produces: its outcome with `result`, and its stream with `told`."""
 
 import asyncio
 import time
@@ -186,6 +180,11 @@ async def told(
         async for entry in told(store, "chat/1"):
             print(entry.number, entry.value)
         ```
+
+    [RUN-TOLD] Every entry after the number `after` is delivered once, in order, no matter why the
+        reader asks again. It ends when the workflow has an outcome or has failed, and everything
+        was read. A workflow that is yet to be started is waited for. If it is deleted after the
+        reader has seen it, or the reader continues after a number, the reading ends within seconds.
     """
     workflow = as_name(workflow)
     store = streams_of(durable.checkpointer)

@@ -1,21 +1,6 @@
 """Sends the value that a workflow waits for: `signal` and `answer`.
 
 `durable_core.history.signals` has the other half: how a signal is stored until it is read.
-
-[RUN-SIGNAL] The value is kept until the workflow reads it, also across `Again` and while the
-    workflow has failed, and it answers one wait. It never starts a workflow. If the workflow
-    already waits, a value of a wrong type is refused; one that came earlier makes the attempt fail,
-    and a corrected signal counts. Without `once`, a signal for a key that has an answer in this
-    iteration changes nothing. With `once`, each id counts once, and signals for one key answer one
-    iteration each, in order.
-[RUN-EARLY] An early answer that was given by `arrive` belongs to its iteration: if `Again` discards
-    it unread, that is logged. When the workflow reads one that lies before records of earlier
-    calls, a worker records their keys under `life:asked:`.
-[RUN-SIGNAL-COST] On a store with `Excerpts` the sender of a signal loads no results of steps. A
-    wait for a signal does not look at the signals for other keys.
-[RUN-ANSWER] A value that the workflow does not wait for is refused, and nothing changes. So is one
-    of another type than the workflow asks for, as far as the store shows what that is. An answer
-    that may arrive before the wait begins needs `signal`.
 """
 
 from contextlib import suppress
@@ -158,6 +143,15 @@ async def _keep_signal(
 
     A full inbox still takes one that `is_awaited`, or the workflow could never go on.
 
+    [RUN-SIGNAL] The value is kept until the workflow reads it, also across `Again` and while the
+        workflow has failed, and it answers one wait. It never starts a workflow. If the workflow
+        already waits, a value of a wrong type is refused; one that came earlier makes the attempt
+        fail, and a corrected signal counts. Without `once`, a signal for a key that has an answer
+        in this iteration changes nothing. With `once`, each id counts once, and signals for one key
+        answer one iteration each, in order.
+    [RUN-SIGNAL-COST] On a store with `Excerpts` the sender of a signal loads no results of steps. A
+        wait for a signal does not look at the signals for other keys.
+
     Raises: `NotAsked`, `NotEncodable`.
     """
     # a joined client can only write
@@ -234,6 +228,10 @@ def _check_answer(listed: Listed | None, key: str, value: object) -> None:
     """Refuses a value that a wait of the workflow could not read.
 
     Without a wait under the key, any value passes. [RUN-ANSWER-FIELDS]
+
+    [RUN-ANSWER] `answer` refuses a value that the workflow does not wait for, and nothing changes.
+        It also refuses one of another type than the workflow asks for, as far as the store shows
+        what that is. An answer that may arrive before the wait begins needs `signal`.
 
     Raises: `NotAsked`, `NotEncodable`.
     """

@@ -1,11 +1,6 @@
 """Starts workflows: `start` and `start_many`.
 
 `durable_core.history.starts` has the other half: how a start and its options are stored.
-
-[RUN-START] It is `arrive` under the key `input`, for which `run.input` waits; `first` is false when
-    the id was started with another one.
-[RUN-START-MANY] It is `start` for each workflow. If an id, an option or, given a store, an input is
-    invalid, none is started.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -160,7 +155,13 @@ async def time_for(client: Client, options: StartOptions) -> datetime | None:
 async def _write_starts(
     client: Client, starts: Sequence[Start], options: StartOptions
 ) -> Sequence[Recorded]:
-    """Starts workflows that share their options. Any store can do that if `ahead` is all."""
+    """Starts workflows that share their options. Any store can do that if `ahead` is all.
+
+    [RUN-START] `start` is `arrive` under the key `input`, for which `run.input` waits; `first` is
+        false when the id was started with another one.
+    [RUN-START-MANY] `start_many` is `start` for each workflow. If an id, an option or, given a
+        store, an input is invalid, none is started.
+    """
     needs_starter = [f"{name}=" for name, value in options.items() if value and name != "ahead"]
     if needs_starter or isinstance(client, Starter):
         return await starter_of(client, " and ".join(needs_starter)).start_many(starts)

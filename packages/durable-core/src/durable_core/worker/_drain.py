@@ -1,4 +1,4 @@
-"""Which steps a worker still begins once it shuts down.
+"""Decides which steps a worker still begins during a graceful shutdown.
 
 [RUN-WORK-BOUNDARY] After a signal no step begins: a workflow is requeued when its running steps
     have ended. After `drain()` steps still begin in the first fifth of the grace period, so that

@@ -1,4 +1,4 @@
-"""What becomes of a message with `start=` that its workflow ends without reading.
+"""Restarts a workflow that would end without reading a message that has `start=`.
 
 [RUN-SEND-UNREAD] Instead of the end, the workflow begins again with that message's input and the
     unread messages, as after `Again`. There are two exceptions, which are logged: a cancellation

@@ -1,4 +1,4 @@
-"""What a worker does so that nothing of a turn gets past the store's codec.
+"""Passes the reasons of a turn's failures through the store's codec, which may encrypt them.
 
 Clauses: [RUN-SEAL] [RUN-CODEC-NOTE]
 """

@@ -1,4 +1,4 @@
-"""What the parts of a worker know about its configuration."""
+"""The configuration of a worker as its parts see it, and the types of workflow functions."""
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from datetime import timedelta

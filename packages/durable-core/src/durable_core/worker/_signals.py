@@ -1,4 +1,4 @@
-"""Signals as calls in the event loop, with every handler restored afterwards.
+"""Handles process signals in the event loop, and restores the previous handlers afterwards.
 
 [RUN-WORK-FORK] A process that is forked meanwhile has Python's default handlers in place of the
     worker's, so that SIGTERM ends it, however soon that comes. One that a step forks also has them

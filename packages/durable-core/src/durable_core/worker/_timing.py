@@ -1,4 +1,4 @@
-"""The delay and the deadline that a workflow was started with.
+"""Applies the delay and the deadline that a workflow was started with.
 
 [RUN-START-DELAY] The workflow function does not run before the delay is over, whatever wakes the
     workflow. Only a cancellation ends the delay. One that was given as a moment ends then, by the

@@ -1,7 +1,5 @@
 """How a cancellation reaches the workflow: as `Cancelled`, from the same call in every replay.
 
-Clauses: [RUN-CANCEL] [RUN-CANCEL-FAILED]
-
 `cancel()` only writes the record `cancel:`. The engine does the rest, in three stages:
 
 1. **Notice.** A pass finds that record when it begins, or later in `check`. From then on it begins
@@ -15,6 +13,20 @@ Clauses: [RUN-CANCEL] [RUN-CANCEL-FAILED]
 
 The first pass does not raise, because its branches may have got further than they will in a replay.
 
+[RUN-CANCEL] After `cancel` no step function and no wait begins, and running calls finish. When no
+    branch can proceed, one call raises `Cancelled`. It is the same call on every pass, even if its
+    answer has come since. What that branch does next runs as usual. If the function lets the
+    exception propagate, the workflow ends as cancelled, and `result` reports that. If it returns,
+    the workflow has finished. A running pass checks for a cancellation at its next call, if it has
+    not checked for a twentieth of its lease duration. An `at_most_once` step whose outcome is
+    unknown raises `OutcomeUnknown` instead.
+[RUN-CANCEL-FAILED] A failed workflow is retried so that it receives the cancellation, and so are
+    its failed children. A workflow function that fails because a call has failed, or returned a
+    value that it cannot parse, receives the cancellation at that call. One that fails in another
+    way before it receives the cancellation ends as cancelled without cleanup, which is logged, and
+    its children are cancelled. If the function does not read all recorded results, it first gets
+    five attempts, because another version of the code may be able to. Only a cleanup that fails
+    leaves a failed workflow.
 [RUN-CANCEL-RACE] If `Cancelled` ends a task in `asyncio.wait`, and the workflow does not read the
     result of that task, its next call raises `Cancelled`, or its `return` does. So a cancelled call
     is never mistaken for the winner of a race.

@@ -1,4 +1,4 @@
-"""Which branches of a cancelled workflow have not heard of it: its *strays*.
+"""Finds the branches of a cancelled workflow that have not received `Cancelled`: its *strays*.
 
 `Cancelled` is raised in one call. A `TaskGroup` then cancels the other branches, but `gather` and
 `create_task` let them go on, beside the cleanup or after it.

@@ -1,4 +1,4 @@
-"""The lane of a pass: its own queue of callbacks, its timers and its tasks, on the shared loop.
+"""Gives a pass its own queue of callbacks, timers and tasks on the shared loop: its *lane*.
 
 A workflow function sees the application's event loop, so locks, pools and clients work across its
 border. But what is scheduled in the context of a pass goes to its lane: see `host`. So the engine

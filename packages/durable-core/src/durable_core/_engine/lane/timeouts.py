@@ -1,4 +1,4 @@
-"""Which timers of asyncio are around a call, in its own task and in those that await it."""
+"""Finds the timers of asyncio around a call, in its own task and in those that await it."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""How long the claim of a pass surely lasts, by monotonic time and without asking the store."""
+"""Tracks how long the claim of a pass surely lasts, by monotonic time, without asking the store."""
 
 import asyncio
 import math

@@ -1,4 +1,4 @@
-"""Copies of recorded values.
+"""Copies recorded values, so that a workflow cannot change what a pass has loaded.
 
 [RUN-OWN-COPY] Each call gives the workflow a value of its own: an input, an answer, a signal, a
     message, a checkpoint, or the result of a step or a child. Changing it changes no record and no

@@ -1,4 +1,4 @@
-"""The progress of a running step, which its next attempt reads.
+"""Saves the progress of a running step, which its next attempt reads.
 
 [RUN-CHECKPOINT] The next attempt of a step reads its last stored checkpoint, also after a crash.
     The first hundred of a step are stored immediately. After that the time between two writes grows

@@ -1,4 +1,4 @@
-"""The arguments of a step, and the errors for wrong ones."""
+"""Checks the function and the options of a step, and finds the parser of its result."""
 
 import inspect
 from collections.abc import Coroutine

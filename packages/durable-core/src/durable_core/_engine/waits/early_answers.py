@@ -1,4 +1,9 @@
-"""What a pass does with answers and signals that came before the workflow asked for them."""
+"""What a pass does with answers and signals that came before the workflow asked for them.
+
+[RUN-EARLY] An early answer that was given by `arrive` belongs to its iteration: if `Again` discards
+    it unread, that is logged. When the workflow reads one that lies before records of earlier
+    calls, a worker records their keys under `life:asked:`.
+"""
 
 from collections.abc import Collection, Iterable
 from itertools import count
