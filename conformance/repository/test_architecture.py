@@ -1,0 +1,30 @@
+"""The Architecture page shows the tree that is on disk."""
+
+import re
+from pathlib import Path
+
+import pytest
+
+ROOT = Path(__file__).parents[2]
+PAGE = (ROOT / "docs/explanation/architecture.md").read_text()
+PATH = r"[\w/]+(?:/|\.py|\.sql|\.lua)"
+
+
+def files_in(folder):
+    """Folders do not count by themselves: a move leaves some that hold only bytecode."""
+    return [path for path in folder.rglob("*") if path.suffix in (".py", ".sql", ".lua")]
+
+
+@pytest.mark.parametrize("package", ["durable_core", "durable_flow"])
+def test_the_tree_has_the_entries_of_the_package(package):
+    lines = re.search(rf"^{package}/\n((?:  .*\n)+)", PAGE, re.MULTILINE)[1].splitlines()
+    shown = [name.rstrip("/") for line in lines for name in line.split("  ")[1].split()]
+    (folder,) = ROOT.glob(f"packages/*/src/{package}")
+    entries = {path.relative_to(folder).parts[0] for path in files_in(folder)}
+    assert sorted(shown) == sorted(entries - {"__init__.py"})
+
+
+def test_every_path_that_the_page_names_exists():
+    folders = [*ROOT.glob("packages/*/src"), ROOT / "conformance"]
+    files = "\n".join(path.as_posix() for folder in folders for path in files_in(folder))
+    assert [name for name in re.findall(f"`({PATH})`", PAGE) if f"/{name}" not in files] == []
