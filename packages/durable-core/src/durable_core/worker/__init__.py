@@ -266,15 +266,16 @@ async def serve(
     if len(functions) == 1 and not callable(functions[0]):
         names = by_name(functions[0])
     else:
-        distinct = {getattr(one, "__name__", "") for one in functions if callable(one)}
+        callables = [one for one in functions if callable(one)]
+        distinct = {getattr(one, "__name__", "") for one in callables}
         if len(distinct) < max(len(functions), 1):
             raise Misconfigured(
                 "serve() takes one function, or several with names of their own: write `serve(url, "
                 "order, refund)`"
             )
-        names = by_name(functions)
+        names = by_name(callables)
         if len(functions) == 1:  # [RUN-SERVE]
-            names = {**names, "": functions[0]}
+            names = {**names, "": callables[0]}
     try:
         opening = open(url, **options)
     except TypeError as error:
