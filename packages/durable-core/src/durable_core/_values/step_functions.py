@@ -26,11 +26,11 @@ _SUSPENDS = CO_COROUTINE | CO_GENERATOR | CO_ASYNC_GENERATOR
 _return_types: dict[ref[FunctionType], Callable[[object], object]] = {}
 
 
-def function_of(step_function: object) -> object:
+def function_of(effect: object) -> object:
     """Returns what a step function calls, without `functools.partial` around it."""
-    while isinstance(step_function, partial):
-        step_function = step_function.func
-    return step_function
+    while isinstance(effect, partial):
+        effect = effect.func
+    return effect
 
 
 def is_async_def(function: object) -> bool:
@@ -78,15 +78,13 @@ def _promises_awaitable(function: object) -> bool:
         return False
 
 
-def returned_by(step_function: object) -> Callable[[object], object]:
+def returned_by(effect: object) -> Callable[[object], object]:
     """Returns the type that a step function's own annotation says it returns.
 
     Raises: `Misconfigured`, saying what to write, when it says none or when the annotation cannot
     be read.
     """
-    function = step_function
-    if type(function) is not FunctionType:
-        function = _annotated_function(step_function)
+    function = effect if type(effect) is FunctionType else _annotated_function(effect)
     if type(function) is not FunctionType:
         return _read_return_type(function)
     found = _return_types.get(ref(function))

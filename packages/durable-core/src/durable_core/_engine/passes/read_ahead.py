@@ -42,7 +42,7 @@ class ReadAhead(Generic[E_contra]):
         self._last_parser: Parser[object] = object
 
     def take(
-        self, key: str, function: object, args: tuple[object, ...], returns: Returns
+        self, key: str, effect: object, args: tuple[object, ...], returns: Returns
     ) -> Finished[object] | None:
         """Returns the result of a step, or `None` if only `Run.step` can replay it."""
         workflow = self._replay.workflow
@@ -57,14 +57,14 @@ class ReadAhead(Generic[E_contra]):
         if returns is None and args and callable(args[0]):
             return None  # it may be a parser, as in the first release
         try:
-            if function is not self._last_function or returns is not self._last_returns:
-                self._last_parser = parser_of(workflow, key, function, returns)
-                self._last_function = function
+            if effect is not self._last_function or returns is not self._last_returns:
+                self._last_parser = parser_of(workflow, key, effect, returns)
+                self._last_function = effect
                 self._last_returns = returns
             value = parsed(workflow, key, self._last_parser, stored)
         except Exception:
             return None  # the run raises it
-        self._taken.append((key, function, args))
+        self._taken.append((key, effect, args))
         return Finished(value)
 
     def note_caller(self) -> None:

@@ -251,7 +251,7 @@ class Steps(Generic[E_contra]):
         return None if due is None else Wait("time", key, due)
 
     async def _wait_for_attempt(self, call: Call, wait: Wait, entrance: Entrance | None) -> None:
-        call.is_executing = False
+        call.effect = False
         make_room = self._make_room.get(self._calls.together.get(call.key))
         if make_room is not None and wait == self._backoff(call.key):
             make_room(call.key)
@@ -361,7 +361,7 @@ class Steps(Generic[E_contra]):
         await records.claim.ready(records.checkpointer, key, within)
         self._calls.raise_if_over()
         sent = records.claim.monotonic()
-        call.is_executing = True
+        call.effect = True
         try:
             value = await records.checkpointer.transact(records.claim.holder, key, effect)
         except Exception as error:  # perhaps only the reply to the commit was lost
@@ -579,7 +579,7 @@ class StepAttempt(Generic[E_contra]):
             await records.claim.ready(records.checkpointer, self._key, within)
         if calls.is_over and not calls.spares(self._call):
             calls.raise_if_over()
-        self._call.is_executing = True
+        self._call.effect = True
 
     async def _record_start(self) -> None:
         """Records that an `at_most_once` step is about to run, unless another pass has done so."""

@@ -128,7 +128,7 @@ class Calls:
     @property
     def executing_keys(self) -> tuple[str, ...]:
         """The keys of the steps whose functions are running."""
-        return tuple(call.key for call in self._calls if call.is_executing)
+        return tuple(call.key for call in self._calls if call.effect)
 
     @property
     def is_steady(self) -> bool:

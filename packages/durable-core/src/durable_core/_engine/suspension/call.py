@@ -17,7 +17,7 @@ from durable_core.contract import Wait
 class Call:
     """One call of the run. It waits while it has a `wait`, and is in flight otherwise.
 
-    `made_in` is where its task was made, see `scope`. `is_executing` says that its function runs,
+    `made_in` is where its task was made, see `scope`. `effect` says that its step function runs,
     and `once` that this may happen only once. `spared` cancels a step function that continues
     though its step was cancelled. A limit calls `interrupted` when the step is cancelled and cannot
     end immediately. `is_woken_early` says that new records have ended its wait, and not its
@@ -28,7 +28,7 @@ class Call:
     key: str
     task: Task
     made_in: object
-    is_executing: bool = False
+    effect: bool = False
     once: bool = False
     spared: Callable[[], object] | None = None
     wait: Wait | None = None
