@@ -27,6 +27,11 @@ def _(real, outside, timer):
     return False
 
 
+@breaks("RUN-ORDER-CHANGED", f"{ORDER}._is_spared", "a retry waits for the former cancellations")
+def _(real, order, event):
+    return False
+
+
 @breaks("RUN-ORDER-TIMER", f"{ORDER}._repeat_timer", "a timer that fired does not fire again")
 def _(real, order, timer):
     order.log.advance()

@@ -232,7 +232,8 @@ def errors_in_task_groups(task: Task) -> Iterator[BaseException]:
             groups.append(frame.f_locals.get("self"))
     for group in groups:
         if type(group).__name__ == "TaskGroup":  # of asyncio, or of anyio
-            yield from getattr(group, "_errors", None) or getattr(group, "_exceptions", ())
+            yield from getattr(group, "_errors", None) or ()
+            yield from getattr(group, "_exceptions", ())
 
 
 def is_in_function(task: Task, qualified_name: str) -> bool:

@@ -19,7 +19,8 @@ parallel writes may be confirmed in another order than they were stored.
 [RUN-ORDER-CHANGED] A call that the order does not know is new: it runs, and is inserted. One that
     the workflow no longer makes is skipped once the workflow is idle. Both are recorded, so they
     happen once. Nothing is skipped while a new step waits for its next attempt or for a limit. A
-    new call stays behind the events that were inserted while it was open.
+    new call stays behind the events that were inserted while it was open. Once a step without a
+    result has run again, a cancellation that the workflow does not repeat is skipped immediately.
 [RUN-ORDER-OLD] In a history without an order, recorded calls return without waiting, as they did
     when it was written. That is recorded too, so that an answer which arrives later changes
     nothing.
@@ -97,6 +98,7 @@ class Order(Generic[E_contra]):
         self._is_inline = not self.log.exists  # [RUN-ORDER-OLD]
         self._has_inline_return = False
         self._has_new_wait = False
+        self._has_rerun = False  # whether a call that has a position and no result has run again
         self._timers_at_return = 0  # how many had been set when the last call ended
         self._is_interleaved = False  # other branches run between calls that do not overlap
         self._last_caller: ref[Task] | None = None
@@ -478,8 +480,13 @@ class Order(Generic[E_contra]):
 
     def _advance(self) -> bool:
         """Lets the next call continue, and returns whether there is one."""
-        while (head := self.log.head) is not None and self._has_happened(head.event):
-            self.log.advance()
+        while (head := self.log.head) is not None:
+            if self._has_happened(head.event):
+                self.log.advance()
+            elif self._has_rerun and self._is_spared(head.event):
+                self.log.skip(head.event)
+            else:
+                break
         if self._early and self._admit_early(list(filter(self.log.is_past, self._early))):
             return True
         if head is not None and (parked := self._listed.get(head.event)) is not None:
@@ -497,6 +504,7 @@ class Order(Generic[E_contra]):
         ticket = self._by_key.get(head.event.key)
         if head.event.kind == "returned" and ticket is not None:
             # it has no result, and may need the others
+            self._has_rerun |= ticket in self._held
             return ticket in self._held and self._begin(list(self._held))
         # the next call may follow one that is new [RUN-ORDER-CHANGED]
         held_new, self._held_new = self._held_new, []
@@ -521,6 +529,15 @@ class Order(Generic[E_contra]):
             is_interrupted = ticket is not None and ticket.is_interrupted
             return is_interrupted or Event("cancelled", event.key) in self._listed
         return False
+
+    def _is_spared(self, event: Event) -> bool:
+        """Returns whether the workflow leaves a call open that it had cancelled by now.
+
+        That followed from a failure which this pass has not repeated. Waiting until the workflow is
+        idle would not do: it may poll for a call that comes behind. [RUN-ORDER-CHANGED]
+        """
+        ticket = self._by_key.get(event.key)
+        return event.kind == "cancelled" and ticket is not None and not ticket.is_interrupted
 
     def _begin(self, tickets: list[Ticket]) -> bool:
         """Lets calls that are held begin their work, and returns whether there were any."""

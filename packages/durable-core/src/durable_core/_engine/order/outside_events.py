@@ -156,8 +156,15 @@ class OutsideEvents(Generic[E_contra]):
             return False
         if (expected := self.expected) is not None and kind_in(expected.event.key) == "timer":
             return timer.kind != "timer"  # a library need not set its timers on every pass
-        is_in_time = timer.call is not None and self._log.expects(Event("returned", timer.call))
-        return (timer.kind == "wait" and is_in_time) or self._has_lost_race(timer)
+        return self._was_in_time(timer) or self._has_lost_race(timer)
+
+    def _was_in_time(self, timer: Timer) -> bool:
+        """Returns whether a timer is that of an `asyncio.wait` for a call that returns later."""
+        if timer.kind != "wait":
+            return False
+        if timer.call is not None and self._log.expects(Event("returned", timer.call)):
+            return True
+        return timer.task is not None and self._expects_return_in(awaited_futures(timer.task))
 
     def _has_lost_race(self, timer: Timer) -> bool:
         """Returns whether a task that only sleeps is raced against a call that returns later."""
@@ -165,7 +172,10 @@ class OutsideEvents(Generic[E_contra]):
             return False
         races = (awaited_futures(task) for task in self._lane.branches() if is_in_wait(task))
         rivals = {rival for race in races if timer.task in race for rival in race}
-        calls = (ticket.key for ticket in self._tickets.values() if ticket.task in rivals)
+        return self._expects_return_in(rivals)
+
+    def _expects_return_in(self, tasks: Collection[object]) -> bool:
+        calls = (ticket.key for ticket in self._tickets.values() if ticket.task in tasks)
         return any(self._log.expects(Event("returned", call)) for call in calls)
 
     def _expects_call_event(self) -> bool:

@@ -1,0 +1,91 @@
+"""A loop that polls a call ends, though the order has that call behind an event that is gone."""
+
+import asyncio
+from datetime import timedelta
+
+import pytest
+
+from durable_conformance.passes import Completed
+from probe import Effect, Held
+
+HOUR = timedelta(hours=1)
+TICK = 0.002
+MOST_POLLS = 50  # after the call has a result
+
+
+async def by_wait(task):
+    await asyncio.wait([task], timeout=TICK)
+
+
+async def by_sleep(task):
+    await asyncio.sleep(TICK)
+
+
+async def by_steps_alone(task):
+    await asyncio.sleep(0)
+
+
+async def watch(run, effect, pause, report):
+    task = asyncio.create_task(run.step("export", effect, returns=str))
+    for number in range(MOST_POLLS):
+        await pause(task)
+        if task.done():
+            return task.result()
+        await run.step(f"progress {number}", report, returns=int)
+    return "it polls forever"
+
+
+@pytest.mark.parametrize("pause", [by_wait, by_sleep, by_steps_alone])
+async def test_the_cancellations_of_a_failed_pass_do_not_hold_up_its_retry(probe, pause):
+    """RUN-ORDER-CHANGED: the step succeeds this time, so its task group cancels nothing."""
+
+    async def pay(run):
+        await run.step("pay", Effect(1), returns=int)
+        await run.step("receipt", Effect(1), returns=int)
+
+    async def body(run):
+        watching = asyncio.create_task(watch(run, Effect("exported"), pause, Effect(1)))
+        async with asyncio.TaskGroup() as group:
+            group.create_task(pay(run))
+            approval = group.create_task(run.awaiting("approval", bool))
+            exported = await watching
+            approval.cancel()
+        return exported
+
+    # as a pass leaves it in which `export` ended while the failure of `pay` was on its way out
+    order = ["pay", {"event": "cancelled", "call": "approval"}, "export"]
+    await probe.supply_now("life:order:1", {"order": order})
+    await probe.supply_now("export", "exported")
+    assert await probe.advance(body) == Completed("exported")
+
+
+async def test_a_removed_step_does_not_hold_up_a_wait_that_had_timed_out_before(probe):
+    """RUN-ORDER-TIMER, RUN-ORDER-CHANGED: only the first timeout is named after the call."""
+    export, reported = Held("exported"), asyncio.Event()
+
+    async def report() -> int:
+        reported.set()
+        return 1
+
+    async def pause(task):
+        is_short = is_new or not reported.is_set()
+        await asyncio.wait([task], timeout=TICK if is_short else HOUR.total_seconds())
+
+    async def removed(run):
+        async def after_a_report() -> None:
+            await reported.wait()
+
+        if not is_new:
+            await run.step("removed", after_a_report)
+            export.go.set()
+
+    async def body(run):
+        exported, _ = await asyncio.gather(watch(run, export, pause, report), removed(run))
+        await run.sleep("end", HOUR)
+        return exported
+
+    is_new = False
+    await probe.advance(body)
+    probe.clock.advance(HOUR)
+    is_new = True
+    assert await probe.advance(body) == Completed("exported")
