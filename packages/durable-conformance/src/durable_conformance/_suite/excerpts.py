@@ -9,7 +9,7 @@ from durable_conformance._suite._common import allowed_after, begun, together, t
 from durable_conformance._support.case import shows
 from durable_conformance._support.context import Bench
 from durable_conformance._support.expect import answers, holds, raises, same
-from durable_core.codec import JsonCodec
+from durable_core.codec import JsonCodec, coding_of
 from durable_core.contract import Excerpts
 from durable_core.keys import inbox_key
 
@@ -116,14 +116,16 @@ class Reversing:
 
 @shows("CKP-EXCERPT-COST", of=Excerpts)
 async def it_has_nothing_else(bench: Bench) -> None:
-    """With the default codec it has no other result of a step, and no other entry."""
+    """It has no other result of a step and, if the codec is JSON, no other entry."""
     workflow = bench.workflow()
     await together(*(bench.checkpointer.supply(workflow, f"k{n}", "paid") for n in range(20)))
     values = ("paid", "prepaid", "other", "last")
     entries = [(await bench.checkpointer.append(workflow, value)).key for value in values]
     store = bench.as_a(Excerpts, bench.checkpointer)
     found = await store.excerpt(workflow, ["k7"], mentioning=["paid"], last=1)
-    same(list(found), ["k7", entries[0], entries[-1]], "the keys of an excerpt")
+    coding = coding_of(bench.checkpointer)
+    allowed = entries if coding is not None and not coding.is_json else [entries[0], entries[-1]]
+    same([key for key in found if key not in allowed], ["k7"], "the other keys of an excerpt")
     same(list(await store.excerpt(workflow, ["k7"])), ["k7"], "the keys of an excerpt of one key")
 
 

@@ -23,6 +23,12 @@ async def everything(old, self, workflow, *arguments, **options):
     return await self.load(workflow)
 
 
+async def record_by_record(old, self, workflow, *arguments, **options):
+    for _ in await self.load(workflow):
+        self.memory.see(workflow)
+    return await old(self, workflow, *arguments, **options)
+
+
 def as_json(old, self, texts):
     return old(Coding(None, str), texts)
 
@@ -32,3 +38,4 @@ mutant("CKP-EXCERPT", "the inbox is not searched", Checkpointer, excerpt=without
 mutant("CKP-EXCERPT", "the last entries are left out", Checkpointer, excerpt=without("last"))
 mutant("CKP-EXCERPT", "every encoding is taken for JSON", Coding, spellings=as_json)
 mutant("CKP-EXCERPT-COST", "it is the whole history", Checkpointer, excerpt=everything)
+mutant("CKP-EXCERPT-COST", "every record is read for it", Checkpointer, excerpt=record_by_record)
