@@ -9,7 +9,7 @@ breaks = MUTANTS.breaks
 
 @breaks(
     "RUN-WORK-FORK",
-    "durable_core.worker._signals:_signals_to_reset",
+    "durable_core.worker._os_signals:_signals_to_reset",
     "a forked process keeps the worker's handlers",
 )
 def _(_real):

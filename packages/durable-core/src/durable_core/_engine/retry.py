@@ -12,8 +12,10 @@ Once they are used up, only `revive` in `durable_core.client._manage` retries it
 import random
 from dataclasses import dataclass
 from datetime import timedelta
+from typing import TypeGuard
 
 from durable_core._engine.failure_report import is_marked_final, leaves
+from durable_core.errors import DurableError
 from durable_core.keys import check_duration, check_limit
 
 _SECOND = timedelta(seconds=1)
@@ -74,6 +76,11 @@ class Retry:
         doubled = 2 ** min(failures - 1, 64)
         longest = self.first * doubled if self.first < self.most / doubled else self.most
         return max(longest * random.uniform(0.5, 1), timedelta.resolution)
+
+
+def is_retryable(error: BaseException) -> TypeGuard[Exception]:
+    """Returns whether a step's `retry=` applies to an error. The library's own are not retried."""
+    return isinstance(error, Exception) and not isinstance(error, DurableError)
 
 
 def _retry_after(error: BaseException) -> float:

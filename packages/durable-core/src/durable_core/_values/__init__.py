@@ -13,6 +13,7 @@
 | `dumps` | the plain form of what pydantic and msgspec write |
 | `readers`, `models`, `aliases` | build a value of a declared type from its plain form |
 | `rows` | what a table class of SQLModel does not do itself |
+| `rounding` | finds integers that a `float` cannot hold |
 | `storable` | finds the types of which no value can be stored |
 | `comparison`, `verification` | check at the write that a value will come back as it was given |
 | `plans`, `model_plans`, `writers` | spare that check where a type cannot change a value |

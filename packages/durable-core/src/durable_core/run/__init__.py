@@ -7,6 +7,8 @@ Its methods hand each call to `durable_core._engine`. What a workflow calls with
 | `current` | `current_run` and `is_recorded`, for libraries that make steps |
 | `caching` | `never_cache`, and the settings of the worker's cache |
 | `_progress`, `_uncommitted` | `checkpoint`, `last_checkpoint` and `raise_if_cancelled` in a step |
+
+`_former_internals` keeps the attributes that `Run` had in an earlier release.
 """
 
 from __future__ import annotations

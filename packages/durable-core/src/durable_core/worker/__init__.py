@@ -4,7 +4,7 @@
 
 | module | job |
 | --- | --- |
-| `_loop`, `_startup`, `_signals`, `_drain` | takes turns, from the start to the shutdown |
+| `_loop`, `_startup`, `_os_signals`, `_drain` | takes turns, from the start to the shutdown |
 | `_turn`, `_lease` | runs one turn, renews it, and lists its long steps |
 | `_routing` | finds the function for an id |
 | `_decisions`, `_finalization` | what follows a pass: a retry, a wait or the end |
@@ -36,9 +36,9 @@ from durable_core.history.sealing import Sealer
 from durable_core.keys import check_duration, check_limit, check_wait
 from durable_core.run.caching import WorkflowCache
 from durable_core.worker._loop import Loop, Stage
+from durable_core.worker._os_signals import call_on_signals, quiet_interrupt
 from durable_core.worker._routing import Postponement, Router, Unrouted, by_name
 from durable_core.worker._settings import WorkflowFunctions
-from durable_core.worker._signals import call_on_signals, quiet_interrupt
 from durable_core.worker._startup import default_worker_name
 
 __all__ = ["Retry", "Worker", "serve"]

@@ -9,7 +9,7 @@ from datetime import timedelta
 from functools import partial
 from itertools import repeat
 from types import MethodType
-from typing import Generic, TypeAlias, TypeGuard, TypeVar, TypeVarTuple, cast
+from typing import Generic, TypeAlias, TypeVar, TypeVarTuple, cast
 
 from durable_core import history, keys
 from durable_core._engine.branches import scope
@@ -22,7 +22,7 @@ from durable_core._engine.lane import context_for_step
 from durable_core._engine.records import Records
 from durable_core._engine.records.results import Planned, record_result
 from durable_core._engine.replay import NOTHING, Replay, step_failed
-from durable_core._engine.retry import Retry
+from durable_core._engine.retry import Retry, is_retryable
 from durable_core._engine.steps.cancellable import CancellableSteps
 from durable_core._engine.steps.checkpoints import StepCheckpoints as StepCheckpoints
 from durable_core._engine.steps.each import Window, items_of
@@ -610,7 +610,7 @@ class StepAttempt(Generic[E_contra]):
                 self._has_returned = True
                 failure = history.RecordedFailure(type(error).__name__, message_of(error))
                 recorded = await records.record(keys.FAILED + key, failure.as_record(), took)
-            elif retry is not None and _is_retryable(error):
+            elif retry is not None and is_retryable(error):
                 self._has_returned = True
                 recorded = await self._record_failed_attempt(retry, error, took)
             elif error is raised:
@@ -672,10 +672,6 @@ class StepAttempt(Generic[E_contra]):
                 return raised
         is_unknown = self._call.once and not isinstance(error, self._options.get("failures", ()))
         return OutcomeUnknown(self._workflow, self._key) if is_unknown else error
-
-
-def _is_retryable(error: BaseException) -> TypeGuard[Exception]:
-    return isinstance(error, Exception) and not isinstance(error, DurableError)
 
 
 # Not through the loop's task factory, which costs more. An eager task starts immediately.
