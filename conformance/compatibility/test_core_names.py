@@ -1,21 +1,33 @@
 """What a public module of core defined in a release, and what the distributions of 0.2 import from
-core, is still found at that path, without a warning.
+core, is still found at that path, without a warning. So is what a public module of any
+distribution of 0.2 imported from another public module.
 
 `test_surface.py` compares signatures, but only of the names in `__all__`, and ignores warnings.
 """
 
 import ast
+import json
+import subprocess
+import sys
 import warnings
 
 import pytest
 
 from conformance.compatibility.cases import case
-from conformance.compatibility.releases import RELEASES
+from conformance.compatibility.releases import RELEASES, ROOT
 from durable_core._compat.names import FORMER
+from durable_flow import schedule
+from durable_flow.schedule import _plan
 
 # Modules of the first release that 0.2 has deprecated, and names that it no longer had
 DEPRECATED_MODULES = "graph memory observer outcome reference resume split testing"
 REMOVED = {("durable_core.client", "copied_before"), ("durable_core.run", "WRONG_ANSWER")}
+DEPRECATED = {
+    (module, name)
+    for module, names in FORMER.items()
+    for name, (_, instead) in names.items()
+    if instead is not None
+}
 
 
 def defined_in(file):
@@ -48,6 +60,23 @@ def imported_from_core(tree):
     }
 
 
+def is_public(path):
+    return not any(part.startswith("_") for part in path.split("."))
+
+
+def public_imports(tree):
+    for source in tree.glob("packages/*/src"):
+        for file in source.rglob("*.py"):
+            path = ".".join(file.relative_to(source).with_suffix("").parts)
+            module = path.removesuffix(".__init__")
+            for node in ast.parse(file.read_text()).body:
+                if isinstance(node, ast.ImportFrom) and node.module.startswith("durable_"):
+                    for alias in node.names:
+                        name = alias.asname or alias.name
+                        if is_public(f"{module}.{node.module}.{name}"):
+                            yield module, name
+
+
 def problems_with(places):
     problems = []
     for module, name in sorted(places):
@@ -61,8 +90,7 @@ def problems_with(places):
 
 @pytest.mark.parametrize("release", [case(release, "defined") for release in RELEASES.values()])
 def test_what_a_public_module_of_core_defined_is_found_there(release, checkout):
-    deprecated = {(module, name) for module, names in FORMER.items() for name in names}
-    places = public_definitions(checkout(release).tree) - deprecated - REMOVED
+    places = public_definitions(checkout(release).tree) - DEPRECATED - REMOVED
     assert len(places) > 50
     assert problems_with(places) == []
 
@@ -76,3 +104,29 @@ def test_what_the_distributions_of_a_release_import_from_core_is_found(release, 
     places = imported_from_core(checkout(release).tree)
     assert len(places) > 100
     assert problems_with(places) == []
+
+
+@pytest.mark.parametrize(
+    "release",
+    [case(release, "imports") for release in RELEASES.values() if release.version != "0.1.0"],
+)
+def test_what_a_public_module_imported_for_its_own_use_is_found_there(release, checkout):
+    places = set(public_imports(checkout(release).tree))
+    # It needs Django 6.
+    places = {place for place in places if place[0] != "durable_flow.django.tasks"}
+    assert len(places) > 1000
+    # In a process of its own, as Django's settings cannot be taken back.
+    program = f"""
+import json, sys
+from django.conf import settings
+from {__name__} import problems_with
+
+settings.configure()
+sys.exit("\\n".join(problems_with(json.load(sys.stdin))) or 0)
+"""
+    command = [sys.executable, "-c", program]
+    subprocess.run(command, input=json.dumps(list(places)), text=True, cwd=ROOT, check=True)
+
+
+def test_the_times_of_a_plan_are_found_where_late_0_1_had_them():
+    assert schedule.times is _plan.times

@@ -165,7 +165,7 @@ _CURRENT = "backend client codec contract errors events execution history keys p
 _MOVED = "asking bulk deprecation messages sealing signalling sizes starting tagging urls"
 _MODULES = {*_CURRENT.split(), *_MOVED.split()}
 
-_DEPRECATED = ("dict_of", "fork", "list_of", "moment", "nothing")
+_FORMER = ("dict_of", "fork", "former_names", "list_of", "moment", "nothing")
 # the former paths of modules, such as `memory` and `urls`
 __path__.append(os.path.join(os.path.dirname(__file__), "_compat", "modules"))
 
@@ -183,7 +183,7 @@ def _load(name: str) -> object:
         return found
     if name in _MODULES or name == "outcome":  # which is deprecated, and so not in `dir()`
         return import_module(f"{__name__}.{name}")
-    if name in _DEPRECATED:
+    if name in _FORMER:
         from durable_core.backend.deprecation import former_names
 
         return former_names(__name__, "durable_core._compat.names")(name)

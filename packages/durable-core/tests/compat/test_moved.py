@@ -43,7 +43,8 @@ def test_every_former_name_is_there():
     from durable_core._compat.names import FORMER
 
     for module, names in FORMER.items():
-        for name in names:
+        deprecated = [name for name, (_, instead) in names.items() if instead is not None]
+        for name in deprecated:
             with pytest.warns(DeprecationWarning, match=f"{module}.{name} is deprecated"):
                 getattr(importlib.import_module(module), name)
         assert not hasattr(importlib.import_module(module), "never_there")

@@ -5,6 +5,7 @@ import pickle
 import subprocess
 import sys
 from datetime import timedelta
+from unittest import mock
 
 import pytest
 
@@ -13,8 +14,6 @@ from durable_core import Retry
 
 MOVED = {
     "answer_types": "client.answer_types",
-    "asking": "client",
-    "bulk": "client",
     "caching": "run.caching",
     "current": "run.current",
     "deprecation": "backend.deprecation",
@@ -54,6 +53,32 @@ def test_the_former_path_is_the_current_module(old, new):
     former = importlib.import_module(f"durable_core.{old}")
     assert former is importlib.import_module(f"durable_core.{new}")
     assert getattr(durable_core, old) is former
+
+
+@pytest.mark.parametrize(
+    ("module", "names"), [("asking", {"ask"}), ("bulk", {"start_many", "workflows"})]
+)
+def test_a_star_import_of_a_joined_module_takes_no_more_than_it_did(module, names):
+    taken = {}
+    exec(f"from durable_core.{module} import *", taken)
+    del taken["__builtins__"]
+    assert taken == {name: getattr(durable_core, name) for name in names}
+
+
+def test_a_star_import_of_the_client_takes_what_its_functions_return_and_raise():
+    taken = {}
+    exec("from durable_core.client import *", taken)
+    for name in ("result", "Finished", "Failed", "Listed", "NotAsked"):
+        assert taken[name] is getattr(durable_core, name)
+
+
+def test_a_name_that_a_module_only_imported_is_not_listed_and_can_be_patched():
+    history = durable_core.history
+    assert "CANCEL" not in dir(history)
+    with mock.patch("durable_core.history.CANCEL", "other:"):
+        assert history.CANCEL == "other:"
+    assert history.CANCEL == durable_core.keys.CANCEL
+    assert not hasattr(history, "UNKNOWN")
 
 
 def test_the_modules_that_a_release_loaded_are_attributes_after_a_bare_import():
@@ -99,4 +124,6 @@ for file in folder.glob("*/**/*.py"):
         importlib.import_module(".".join(parts).removesuffix(".__init__"))
 print(*sys.modules)
 """
-    assert {f"durable_core.{old}" for old in MOVED}.isdisjoint(run_python(program).split())
+    assert {f"durable_core.{old}" for old in (*MOVED, "asking", "bulk")}.isdisjoint(
+        run_python(program).split()
+    )

@@ -20,6 +20,8 @@ _SUBMODULES = {
     "web": "answer_form audit axis filters forms guard manage pages",
 }
 _JOINED = {"cli.worker": "cli.serve"}
+# They imported `parse_duration` for their own use.
+_WITH_PARSE_DURATION = ("cli.write", "web.manage")
 
 
 def forward(package: str) -> None:
@@ -30,5 +32,7 @@ def forward(package: str) -> None:
     for name in _SUBMODULES[package].split():
         former = f"{package}.{name}"
         module = import_module(f"durable_console._{_JOINED.get(former, former)}")
+        if former in _WITH_PARSE_DURATION:
+            vars(module)["parse_duration"] = import_module("durable_flow.inputs").parse_duration
         sys.modules[f"durable_console.{former}"] = module
     sys.modules[f"durable_console.{package}"] = import_module(f"durable_console._{package}")

@@ -52,8 +52,8 @@ def former_names(module: str, compat: str) -> Callable[[str], object]:
     Args:
         module: The name of that module.
         compat: The name of a module with a table `FORMER`, which is imported at the first miss.
-            `FORMER[module][name]` is a pair: where the object is, as `"module:name"`, and what to
-            use instead.
+            `FORMER[module][name]` is a pair: where the object is, as `"module:name"` or as
+            `"module"`, and what to use instead. If that is `None`, the name does not warn.
 
     Example:
         ```python
@@ -68,8 +68,9 @@ def former_names(module: str, compat: str) -> Callable[[str], object]:
             raise AttributeError(f"module {module!r} has no attribute {name!r}")
         place, instead = former
         home, _, attribute = place.partition(":")
-        found = getattr(import_module(home), attribute)
-        warn(f"{module}.{name}", instead)
+        found = getattr(import_module(home), attribute) if attribute else import_module(home)
+        if instead is not None:
+            warn(f"{module}.{name}", instead)
         return found
 
     return find

@@ -53,3 +53,8 @@ __all__ = [
 
 if not TYPE_CHECKING:  # or type checkers would accept any name
     __getattr__ = former_names(__name__, "durable_core._compat.names")
+    # 0.2 had no `__all__`, so `import *` also gave what these functions take, return and raise.
+    globals()["__all__"] += [
+        *("Catalog", "Client", "Durable", "Failed", "Finished", "Listed", "Published", "Recorded"),
+        *("Misconfigured", "NotAsked", "ReservedKey", "SizeLimits"),
+    ]

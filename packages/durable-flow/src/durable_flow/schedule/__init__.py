@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from datetime import UTC, datetime
 from functools import cache
-from typing import TypeVar
+from typing import TYPE_CHECKING, TypeVar
 
 from durable_core import Again, Durable, Run, send
+from durable_core.backend.deprecation import former_names
 from durable_core.backend.drivers import check_not_joined
 from durable_core.events import log
 from durable_core.keys import SCHEDULE, check_workflow
@@ -224,3 +225,7 @@ def say_unknown(schedule: str, name: str) -> None:
         schedule,
         name,
     )
+
+
+if not TYPE_CHECKING:  # or type checkers would accept any name
+    __getattr__ = former_names(__name__, "durable_flow._compat.names")

@@ -1,5 +1,15 @@
-"""`durable_core.asking` of release 0.2."""
+"""`durable_core.asking` of release 0.2.
 
-from durable_core._compat.moved import forward
+It is not another name of `client`, or `import *` would replace the builtin `open`.
+"""
 
-forward(__name__, "durable_core.client")
+from typing import TYPE_CHECKING
+
+from durable_core.backend.deprecation import former_names
+from durable_core.client import ask
+
+__all__ = ["ask"]
+
+
+if not TYPE_CHECKING:  # or type checkers would accept any name
+    __getattr__ = former_names(__name__, "durable_core._compat.names")

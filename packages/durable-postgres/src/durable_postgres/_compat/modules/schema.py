@@ -1,8 +1,8 @@
-"""The former path of `_schema`, with the two names that it has lost to `_migrations`."""
+"""The former path of `_schema`, with the names that it has lost."""
 
 import sys
 
-from durable_postgres import _migrations, _schema
+from durable_postgres import _migrations, _schema, _sql
 
-_schema.__dict__.update(migrations=_migrations.migrations, rendered=_migrations.rendered)
+_schema.__dict__.update(migrations=_migrations.migrations, rendered=_migrations.rendered, sql=_sql)
 sys.modules[__name__] = _schema

@@ -1,7 +1,8 @@
-"""The former path of `_schema`."""
+"""The former path of `_schema`, with the name that it has lost."""
 
 import sys
 
-from durable_sqlite import _schema
+from durable_sqlite import _schema, _sql
 
+_schema.__dict__.update(sql=_sql)
 sys.modules[__name__] = _schema

@@ -3,10 +3,12 @@
 import inspect
 from argparse import ArgumentParser
 from collections.abc import Callable, Collection
+from typing import TYPE_CHECKING
 
 from django.core.management.base import BaseCommand, CommandError, CommandParser
 from django.db import connections
 
+from durable_core.backend.deprecation import former_names
 from durable_core.errors import DurableError
 from durable_flow import worker
 from durable_flow.django._client import client
@@ -77,3 +79,7 @@ def _close_pools() -> None:
     for connection in connections.all(initialized_only=True):
         if close_pool := getattr(connection, "close_pool", None):  # only some backends have one
             close_pool()
+
+
+if not TYPE_CHECKING:  # or type checkers would accept any name
+    __getattr__ = former_names(__name__, "durable_flow._compat.names")

@@ -1,0 +1,14 @@
+"""Maps the names that a module has lost to where each one is. They do not warn."""
+
+FORMER = {
+    "durable_flow.django.management.commands.durable_worker": {
+        "Workflow": ("durable_flow:Workflow", None)
+    },
+    "durable_flow.schedule": {
+        "INPUT": ("durable_core.keys:INPUT", None),
+        "MAX_BYTES": ("durable_core.keys:MAX_BYTES", None),
+        "NotAsked": ("durable_core:NotAsked", None),
+        "revive": ("durable_core:revive", None),
+        "times": ("durable_flow.schedule._plan:times", None),
+    },
+}
