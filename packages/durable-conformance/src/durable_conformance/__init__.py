@@ -13,8 +13,11 @@ These names are imported lazily: the pytest plugin imports this package in every
 session, and needs none of it.
 """
 
-from __future__ import annotations
+# The former paths of modules, such as `bench`. This comes first: a thread that imports one of
+# them does not wait for the thread that runs this file.
+__path__.append(f"{__path__[0]}/_compat/modules")
 
+# ruff: noqa: E402
 import importlib
 import os
 from typing import TYPE_CHECKING
@@ -48,9 +51,7 @@ __all__ = [
 
 _HOMES = {"Conformance": "_runner.pytest_class", "Report": "_runner.report", "check": "_runner.run"}
 
-# The former paths of modules, such as `durable_conformance.bench`.
-_FORMER_MODULES = os.path.join(os.path.dirname(__file__), "_compat", "modules")
-__path__.append(_FORMER_MODULES)
+_FORMER_MODULES = __path__[-1]
 
 
 def __getattr__(name: str) -> object:

@@ -1,6 +1,10 @@
 """Inspect and manage workflows: `console(store)` for an application, and the `durable` CLI."""
 
-import os
+# The former paths of modules, such as `cli`. This comes first: a thread that imports one of
+# them does not wait for the thread that runs this file.
+__path__.append(f"{__path__[0]}/_compat")
+
+# ruff: noqa: E402
 from importlib import import_module
 from typing import TYPE_CHECKING
 
@@ -10,9 +14,6 @@ if TYPE_CHECKING:
     from durable_console._web import console
 
 __all__ = ["console"]
-
-# the module paths of earlier releases, such as `cli` and `words`
-__path__.append(os.path.join(os.path.dirname(__file__), "_compat"))
 
 
 def __getattr__(name: str) -> object:

@@ -23,7 +23,11 @@ The modules, each of which imports only those above it:
 `_compat/`, `answer_types`, `caching`, `current` and `home` serve programs for earlier releases.
 """
 
-import os
+# The former paths of modules, such as `urls`. This comes first: a thread that imports one of
+# them does not wait for the thread that runs this file.
+__path__.append(f"{__path__[0]}/_compat/modules")
+
+# ruff: noqa: E402
 from importlib import import_module
 from typing import TYPE_CHECKING
 
@@ -166,8 +170,6 @@ _MOVED = "asking bulk deprecation messages sealing signalling sizes starting tag
 _MODULES = {*_CURRENT.split(), *_MOVED.split()}
 
 _FORMER = ("dict_of", "fork", "former_names", "list_of", "moment", "nothing")
-# the former paths of modules, such as `memory` and `urls`
-__path__.append(os.path.join(os.path.dirname(__file__), "_compat", "modules"))
 
 
 def _load(name: str) -> object:

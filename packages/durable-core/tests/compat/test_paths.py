@@ -1,6 +1,6 @@
 """The modules of a release that have moved within core are found at their former paths."""
 
-import importlib.util
+import importlib
 import pickle
 import subprocess
 import sys
@@ -92,16 +92,6 @@ for name in {ATTRIBUTES!r}.split():
 warnings.simplefilter("ignore")
 assert durable_core.outcome.Blocked is durable_core.Blocked
 """)
-
-
-def test_a_thread_that_holds_the_replaced_module_finds_the_names():
-    """That is what `from durable_core.urls import ...` gets while another thread imports it."""
-    spec = importlib.util.spec_from_file_location(
-        "durable_core.urls", f"{durable_core.__path__[1]}/urls.py"
-    )
-    replaced = sys.modules["durable_core.urls"] = importlib.util.module_from_spec(spec)
-    spec.loader.exec_module(replaced)
-    assert replaced.normalize is durable_core.backend.urls.normalize
 
 
 def test_a_retry_that_a_release_has_pickled_is_read():

@@ -4,6 +4,11 @@
 `limit`, `graph`, `fork` and the others.
 """
 
+# The former paths of modules, such as `_plan`. This comes first: a thread that imports one of
+# them does not wait for the thread that runs this file.
+__path__.append(f"{__path__[0]}/_compat/modules")
+
+# ruff: noqa: E402
 from importlib import import_module
 from typing import TYPE_CHECKING
 
@@ -11,9 +16,6 @@ if TYPE_CHECKING:
     from durable_flow.workflows import Workflow, workflow
 
 __all__ = ["Workflow", "workflow"]
-
-# former paths of modules whose classes may be in stored values
-__path__.append(f"{__path__[0]}/_compat/modules")
 
 
 def _load(name: str) -> object:

@@ -1,8 +1,10 @@
 """Durable workflows on Redis and Valkey."""
 
-from __future__ import annotations
+# The former paths of modules, such as `schema`. This comes first: a thread that imports one of
+# them does not wait for the thread that runs this file.
+__path__.append(f"{__path__[0]}/_compat/modules")
 
-import os
+# ruff: noqa: E402
 from importlib import import_module
 from typing import TYPE_CHECKING
 
@@ -24,7 +26,6 @@ __all__ = [
 
 # Modules that have moved keep their released paths, also as attributes of the package.
 _MOVED = ("schema",)
-__path__.append(os.path.join(os.path.dirname(__file__), "_compat", "modules"))
 
 
 def _moved_module(name: str) -> object:

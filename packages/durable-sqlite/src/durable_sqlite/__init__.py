@@ -1,6 +1,10 @@
 """Durable workflows on SQLite."""
 
-import os
+# The former paths of modules, such as `sql`. This comes first: a thread that imports one of
+# them does not wait for the thread that runs this file.
+__path__.append(f"{__path__[0]}/_compat/modules")
+
+# ruff: noqa: E402
 from importlib import import_module
 from typing import TYPE_CHECKING
 
@@ -23,7 +27,6 @@ __all__ = [
 
 # Modules that have moved keep their released paths, also as attributes of the package.
 _MOVED = ("schema", "sql")
-__path__.append(os.path.join(os.path.dirname(__file__), "_compat", "modules"))
 
 
 def _moved_module(name: str) -> object:

@@ -35,4 +35,7 @@ def forward(package: str) -> None:
         if former in _WITH_PARSE_DURATION:
             vars(module)["parse_duration"] = import_module("durable_flow.inputs").parse_duration
         sys.modules[f"durable_console.{former}"] = module
-    sys.modules[f"durable_console.{package}"] = import_module(f"durable_console._{package}")
+    current = import_module(f"durable_console._{package}")
+    # A thread that waits for this import already holds the module that is replaced.
+    vars(sys.modules[f"durable_console.{package}"])["__getattr__"] = current.__getattribute__
+    sys.modules[f"durable_console.{package}"] = current

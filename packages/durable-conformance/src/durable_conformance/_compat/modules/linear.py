@@ -6,4 +6,5 @@ from durable_conformance._models import linearizability
 from durable_core.backend.deprecation import warn
 
 warn(__name__, "durable_conformance.explained")
+__getattr__ = linearizability.__getattribute__  # for a thread that already holds this module
 sys.modules[__name__] = linearizability

@@ -26,4 +26,5 @@ _former = {
 for _name, _module in _former.items():
     sys.modules[f"{__name__}.{_name}"] = _module
     setattr(_suite, _name, _module)
+__getattr__ = _suite.__getattribute__  # for a thread that already holds this module
 sys.modules[__name__] = _suite

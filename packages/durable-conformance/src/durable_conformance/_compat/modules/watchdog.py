@@ -4,4 +4,5 @@ import sys
 
 from durable_conformance._support import watchdog
 
+__getattr__ = watchdog.__getattribute__  # for a thread that already holds this module
 sys.modules[__name__] = watchdog

@@ -1,6 +1,8 @@
 """The former path of `schedule._plan`, under which a codec may have pickled its classes."""
 
 import sys
-from importlib import import_module
 
-sys.modules[__name__] = import_module("durable_flow.schedule._plan")
+from durable_flow.schedule import _plan
+
+__getattr__ = _plan.__getattribute__  # for a thread that already holds this module
+sys.modules[__name__] = _plan

@@ -1,6 +1,8 @@
 """The former path of `schedule._listing`, under which a codec may have pickled its classes."""
 
 import sys
-from importlib import import_module
 
-sys.modules[__name__] = import_module("durable_flow.schedule._listing")
+from durable_flow.schedule import _listing
+
+__getattr__ = _listing.__getattribute__  # for a thread that already holds this module
+sys.modules[__name__] = _listing

@@ -5,4 +5,5 @@ import sys
 from durable_postgres import _migrations, _schema, _sql
 
 _schema.__dict__.update(migrations=_migrations.migrations, rendered=_migrations.rendered, sql=_sql)
+__getattr__ = _schema.__getattribute__  # for a thread that already holds this module
 sys.modules[__name__] = _schema

@@ -4,4 +4,5 @@ import sys
 
 from durable_sqlite import _sql
 
+__getattr__ = _sql.__getattribute__  # for a thread that already holds this module
 sys.modules[__name__] = _sql
