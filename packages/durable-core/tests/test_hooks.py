@@ -13,7 +13,16 @@ from durable_conformance.testing import MemoryDurable
 from durable_core import Again, SizeLimits, Worker, contract
 from durable_core.client import monotonic_of
 from durable_core.codec import Coding, JsonCodec, coding_of
-from durable_core.contract import Catalog, Durable, Finished, Joiner, Pipelined, Watchable, offers
+from durable_core.contract import (
+    Catalog,
+    Checkpointer,
+    Durable,
+    Finished,
+    Joiner,
+    Pipelined,
+    Watchable,
+    offers,
+)
 from durable_core.errors import Misconfigured, TooLarge
 from durable_core.execution.transactional import TransactionalStep
 
@@ -137,6 +146,37 @@ def test_a_wrapper_that_encodes_differently_does_not_have_the_coding_of_its_stor
             return self._inner.roundtrip(repr(value))
 
     assert coding_of(Wrapper(OnlyCoded())) is None
+
+
+def test_a_subclass_that_overrides_roundtrip_has_the_coding_that_it_uses():
+    """The inherited one would store the tracebacks of an encrypting subclass in the clear."""
+    own = Coding(None, str)
+
+    class WithItsOwn(OnlyCoded):
+        def roundtrip(self, value):
+            return own.roundtrip(value)
+
+    class WithNone(OnlyCoded):
+        def roundtrip(self, value):
+            return super().roundtrip(repr(value))
+
+    class Declaring(OnlyCoded):
+        coding = own
+
+        def __init__(self):
+            pass
+
+        def roundtrip(self, value):
+            return value
+
+    class Inheriting(OnlyCoded, Checkpointer):
+        pass
+
+    assert coding_of(WithItsOwn()) is own
+    assert coding_of(WithNone()) is None
+    assert coding_of(Declaring()) is own
+    inheriting = Inheriting()
+    assert coding_of(inheriting) is inheriting.coding
 
 
 @pytest.mark.parametrize("others", [{}, {"coding": "utf-8"}])

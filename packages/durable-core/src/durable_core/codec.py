@@ -4,8 +4,9 @@ import json
 import json.encoder
 from collections.abc import Callable, Iterable, Iterator, KeysView, Mapping
 from contextlib import suppress
+from functools import lru_cache
 from json.scanner import make_scanner
-from typing import TYPE_CHECKING, Generic, NoReturn, cast
+from typing import TYPE_CHECKING, Generic, NoReturn, Protocol, cast
 
 from durable_core._values.notes import Noted, read_metadata, write_metadata
 from durable_core._values.plain_form import is_plain, is_same_value, plain
@@ -251,7 +252,8 @@ def coding_of(store: object) -> Coding[object] | None:
         checkpointer = getattr(store, "checkpointer", store)
         # Not `offers`: a wrapper with its own `roundtrip` must not pass on its store's `coding`.
         owner = getattr(getattr(checkpointer, "roundtrip", None), "__self__", checkpointer)
-        coding: object = object.__getattribute__(owner, "coding")
+        is_declared = not _overrides_roundtrip(type(owner))
+        coding: object = object.__getattribute__(owner, "coding") if is_declared else None
     except Exception:
         coding = None
     if not isinstance(coding, Coding):
@@ -259,6 +261,17 @@ def coding_of(store: object) -> Coding[object] | None:
 
         coding = ask_roundtrip(checkpointer, Coding)
     return cast("Coding[object]", coding) if isinstance(coding, Coding) else None
+
+
+@lru_cache
+def _overrides_roundtrip(kind: type) -> bool:
+    """Returns whether a class overrides the `roundtrip` that its inherited `coding` describes."""
+    implementing = [
+        vars(base)
+        for base in kind.__mro__
+        if "roundtrip" in vars(base) and Protocol not in base.__bases__
+    ]
+    return len(implementing) > 1 and "coding" not in implementing[0]
 
 
 def first_by_value(store: object, value: object, recorded: Recorded) -> Recorded:

@@ -1641,7 +1641,8 @@ class Coded(Protocol):
         """The `Coding` that encodes every value. This module cannot import its class.
 
         It counts only on the object whose method `roundtrip` is: a wrapper with a `roundtrip` of
-        its own may encode differently.
+        its own may encode differently. So may a subclass that overrides `roundtrip`, and there it
+        counts only if that subclass defines it again.
         """
         ...
 
