@@ -7,7 +7,6 @@ from pathlib import Path
 
 import pytest
 
-import durable_core
 from conformance.repository import settings_reference
 from durable_core.contract import Checkpointer, Scheduler
 
@@ -35,17 +34,6 @@ def test_every_page_of_a_release_exists_or_redirects():
     assert set(released) - pages - set(redirects) == set()
     assert pages & set(redirects) == set()
     assert {target.partition("#")[0] for target in redirects.values()} <= pages
-
-
-def test_every_name_of_core_is_in_the_reference():
-    text = "".join(page.read_text() for page in (DOCS / "reference").glob("*.md"))
-    included = set(re.findall(r"^::: (\S+)\n(?!    options:\s+\{?members: false)", text, re.M))
-    missing = []
-    for name in durable_core.__all__:
-        module = getattr(durable_core, name).__module__
-        if not included & {f"durable_core.{name}", f"{module}.{name}", module}:
-            missing.append(name)
-    assert missing == ["Outcome"]  # a union of the three results of `resume`, which are there
 
 
 def parameters(method):

@@ -1,0 +1,291 @@
+"""Finds the public modules and names that no reference page has.
+
+A module is public if no part of its path begins with an underscore. Its public names are those
+without an underscore in front that it defines, lists in `__all__` or re-exports as `x as x`, and
+the methods and attributes of such a class, also inherited ones. A place is written `module:`,
+`module:name` or `module:Class.member`. An object that is on a page under one of its places is
+documented, and so is a member that implements a documented protocol.
+
+The source is read with griffe, as mkdocstrings reads it, and is not run. So a name that only
+`__getattr__` or `setattr` provides is not seen. Nor is an attribute that neither the class body
+nor a plain `self.name = …` in `__init__` defines.
+"""
+
+from __future__ import annotations
+
+import ast
+import re
+from collections import defaultdict
+from collections.abc import Collection, Iterator
+from importlib import import_module
+from operator import attrgetter
+from pathlib import Path
+from typing import NamedTuple, TypeAlias
+
+import griffe
+
+Member: TypeAlias = griffe.Object | griffe.Alias
+
+_DIRECTIVE = re.compile(r"^::: (\S+)\n((?: +\S.*\n)*)", re.MULTILINE)
+_OPTION = re.compile(r"(\w+): *(\[.*?\]|\w+)")
+_MODELLED_OPTIONS = {"members", "inherited_members", "show_if_no_docstring", "show_root_heading"}
+_LAYOUT_OPTIONS = {
+    "heading_level",
+    "show_root_full_path",
+    "merge_init_into_class",
+    "separate_signature",
+    "show_bases",
+    "show_root_toc_entry",
+}
+_NO_DUNDERS = 'filters: ["!^_"]'  # hides no public name
+# An entry of `Args:` or `Attributes:`
+_DESCRIBED = re.compile(r"^    (\w+): ", re.MULTILINE)
+
+
+class Definition(NamedTuple):
+    """Where an object is defined, and what users call it. Its re-exports have the same."""
+
+    path: str
+    name: str
+
+
+class Gaps(NamedTuple):
+    """What `gaps` finds.
+
+    Attributes:
+        undocumented: A place of each module and name that is on no page, and was not released.
+        needless: The released places that excuse nothing: they are documented, or private.
+    """
+
+    undocumented: list[str]
+    needless: list[str]
+
+
+def released_places() -> set[str]:
+    """Returns the places that were released without a page, and so cannot be hidden."""
+    lines = Path(__file__).with_name("released_names.txt").read_text().splitlines()
+    return {line for line in lines if not line.startswith("#")}
+
+
+def gaps(root: Path, released: Collection[str]) -> Gaps:
+    """Compares the packages of a repository with its reference pages."""
+    source = Source(root)
+    documented = set(_documented(source, root / "docs" / "reference"))
+    documented.update(_implementations(source, documented))
+    undocumented: list[str] = []
+    needed: set[str] = set()
+    for definition, places in source.places.items():
+        if definition in documented:
+            continue
+        excuses = {place for place in places if place in released}
+        excuses = excuses or set(_former_places(places, released))
+        needed |= excuses
+        if not excuses:
+            undocumented.append(min(places, key=len))
+    return Gaps(sorted(undocumented), sorted(set(released) - needed))
+
+
+def _former_places(places: list[str], released: Collection[str]) -> Iterator[str]:
+    """Yields the released places from which an object has moved: they import the same one."""
+    for place in places:
+        module, _, name = place.partition(":")
+        for former in released:
+            former_module, _, former_name = former.partition(":")
+            if name and name == former_name and _is_same(former_module, module, name):
+                yield former
+
+
+def _is_same(one_module: str, other_module: str, name: str) -> bool:
+    if one_module.partition(".")[0] != other_module.partition(".")[0]:
+        return False  # and no other distribution is imported
+    outermost = attrgetter(name.partition(".")[0])
+    try:
+        return outermost(import_module(one_module)) is outermost(import_module(other_module))
+    except (ImportError, AttributeError):
+        return False
+
+
+class Source:
+    """The packages of a repository.
+
+    Attributes:
+        places: Each public module and name, with all its public places.
+    """
+
+    def __init__(self, root: Path) -> None:
+        self._folders = sorted(root.glob("packages/*/src"))
+        loader = griffe.GriffeLoader(search_paths=self._folders, allow_inspection=False)
+        for folder in self._folders:
+            for file in folder.glob("*/__init__.py"):
+                loader.load(file.parent.name, try_relative_path=False)
+        self._modules = loader.modules_collection
+        self.places = self._public_places()
+
+    def find(self, path: str) -> Member | None:
+        """Returns what has a dotted path."""
+        try:
+            found: Member = self._modules.get_member(path)
+        except KeyError:
+            return None
+        return found
+
+    def _public_places(self) -> dict[Definition, list[str]]:
+        places: dict[Definition, list[str]] = defaultdict(list)
+        for module, file in self._public_modules():
+            places[Definition(module, "")].append(f"{module}:")
+            for name in self._names_in(module, file):
+                member = self.find(f"{module}.{name}")
+                if member is None:
+                    places[Definition(f"{module}.{name}", name)].append(f"{module}:{name}")
+                elif member.is_alias or not member.is_module:
+                    for qualified, definition in _with_members(member):
+                        places[definition].append(f"{module}:{qualified}")
+        return places
+
+    def _public_modules(self) -> Iterator[tuple[str, Path]]:
+        for folder in self._folders:
+            for file in sorted(folder.rglob("*.py")):
+                path = ".".join(file.relative_to(folder).with_suffix("").parts)
+                module = path.removesuffix(".__init__")
+                if "._" not in module:
+                    yield module, file
+
+    def _names_in(self, module: str, file: Path) -> list[str]:
+        names = set(_defined_in(ast.parse(file.read_text())))
+        found = self.find(module)
+        if isinstance(found, griffe.Module):
+            names.update(map(str, found.exports or ()))
+        return sorted(name for name in names if not name.startswith("_"))
+
+
+def _defined_in(node: ast.AST) -> Iterator[str]:
+    """Yields the globals that code defines or re-exports. griffe misses loops and unpackings."""
+    for child in ast.iter_child_nodes(node):
+        if isinstance(child, ast.FunctionDef | ast.AsyncFunctionDef | ast.ClassDef):
+            yield child.name
+        elif isinstance(child, ast.Name) and isinstance(child.ctx, ast.Store):
+            yield child.id
+        elif isinstance(child, ast.alias) and child.asname == child.name:
+            yield child.name
+        elif not isinstance(child, ast.comprehension | ast.Lambda):
+            yield from _defined_in(child)
+
+
+def _target(member: Member) -> griffe.Object | None:
+    """Returns the object behind any imports, or `None` if it is in none of our packages."""
+    try:
+        return member.final_target if isinstance(member, griffe.Alias) else member
+    except griffe.AliasResolutionError:
+        return None
+
+
+def _definition(member: Member) -> Definition:
+    return Definition((_target(member) or member).path, member.name)
+
+
+def _with_members(member: Member) -> Iterator[tuple[str, Definition]]:
+    """Yields the name of an object, and the dotted names of its members if it is a class."""
+    yield member.name, _definition(member)
+    target = _target(member)
+    if isinstance(target, griffe.Class):
+        for name, inner in target.all_members.items():
+            # pytest collects the kit's cases, and no program calls them
+            if not name.startswith(("_", "test_")):
+                for qualified, definition in _with_members(inner):
+                    yield f"{member.name}.{qualified}", definition
+
+
+def _documented(source: Source, pages: Path) -> Iterator[Definition]:
+    """Yields what mkdocstrings renders for the lines `::: path` of the pages."""
+    for page in sorted(pages.glob("*.md")):
+        for path, block in _DIRECTIVE.findall(page.read_text()):
+            options: dict[str, str] = dict(_OPTION.findall(block.replace(_NO_DUNDERS, "")))
+            if unknown := options.keys() - _MODELLED_OPTIONS - _LAYOUT_OPTIONS:
+                raise ValueError(f"{page.name}: tell {__name__} what the options {unknown} render")
+            root = source.find(path)
+            if root is None:
+                raise ValueError(f"{page.name} has `::: {path}`, and the source has no such name")
+            if options.get("show_root_heading") == "false":
+                continue  # only the text of its docstring is shown
+            parts = path.split(".")
+            for end in range(len(parts)):
+                yield Definition(".".join(parts[: end + 1]), "")  # the modules on its path
+            yield from _rendered(root, options)
+
+
+def _rendered(member: Member, options: dict[str, str]) -> Iterator[Definition]:
+    """Yields an object that is on a page, and those of its members that are shown with it."""
+    yield _definition(member)
+    target = _target(member)
+    if not isinstance(target, griffe.Module | griffe.Class):
+        return
+    nested_options = {name: value for name, value in options.items() if name != "members"}
+    for inner in target.all_members.values():
+        if _has_heading(inner, options):
+            yield from _rendered(inner, nested_options)
+        elif _is_described_by(target, inner, options):
+            yield _definition(inner)
+
+
+def _has_heading(member: Member, options: dict[str, str]) -> bool:
+    target = _target(member)
+    if target is None or target.is_module:
+        return False
+    if member.inherited and options.get("inherited_members") != "true":
+        return False
+    if "members" in options:
+        return member.name in re.findall(r"\w+", options["members"])
+    if member.is_imported and not member.is_public:
+        return False
+    return target.has_docstrings or options.get("show_if_no_docstring") == "true"
+
+
+def _is_described_by(owner: griffe.Object, member: Member, options: dict[str, str]) -> bool:
+    """Returns whether the docstring of a class or module, or a dataclass's signature, has it."""
+    if owner.docstring and member.name in _DESCRIBED.findall(owner.docstring.value):
+        return True
+    return (
+        isinstance(owner, griffe.Class)
+        and "dataclass" in owner.labels
+        and member.name in owner.parameters
+        and options.get("merge_init_into_class") != "false"
+    )
+
+
+def _implementations(source: Source, documented: set[Definition]) -> list[Definition]:
+    """Returns the members with which public classes implement the documented protocols."""
+    classes = {
+        definition: found
+        for definition in source.places
+        if isinstance(found := source.find(definition.path), griffe.Class)
+    }
+    protocols = [
+        _interface(kind)
+        for definition, kind in classes.items()
+        if definition in documented and any(_is_protocol(str(base)) for base in kind.bases)
+    ]
+    implementations: list[Definition] = []
+    for offered in map(_interface, classes.values()):
+        implemented = [asked for asked in protocols if asked.keys() <= offered.keys()]
+        # a class that has only an attribute of a protocol, such as `queue`, has it by chance
+        if any("(" in key for asked in implemented for key in asked):
+            for asked in implemented:
+                implementations += [offered[key] for key in asked if asked[key] in documented]
+    return implementations
+
+
+def _is_protocol(base: str) -> bool:
+    return base.partition("[")[0] in ("Protocol", "typing.Protocol")
+
+
+def _interface(kind: griffe.Class) -> dict[str, Definition]:
+    """Returns the members of a class: an attribute by its name, and a method by its signature."""
+    members: dict[str, Definition] = {}
+    for name, member in kind.all_members.items():
+        key = name
+        if isinstance(function := _target(member), griffe.Function):
+            keyword = "async def" if "async" in function.labels else "def"
+            parameters = ", ".join(parameter.name for parameter in function.parameters)
+            key = f"{keyword} {name}({parameters})"
+        members[key] = _definition(member)
+    return members
