@@ -1,21 +1,40 @@
 """The plan of a schedule, and which of its due runs are started or skipped."""
 
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, fields, is_dataclass
 from datetime import datetime, timedelta
 from itertools import chain, islice, takewhile
-from typing import Literal, TypeAlias, get_args
+from typing import Literal, TypeAlias, TypeVar, get_args
 
 from durable_flow.schedule._cron import times_after
 
 Missed: TypeAlias = Literal["each", "last", "none"]
 Overlap: TypeAlias = Literal["allow", "skip", "queue", "cancel"]
 
+T = TypeVar("T")
+
 _LATE = timedelta(minutes=5)
 # counting blocks the event loop, and a schedule may have been paused for years
 _MOST_COUNTED = 10_000
 
 
+def reads_older_pickles(kind: type[T]) -> type[T]:
+    """Gives a dataclass with slots the defaults of the fields that were added after a pickle.
+
+    Such a pickle has the values by position, so a new field must come last.
+    """
+    assert is_dataclass(kind)
+    known = fields(kind)
+
+    def restore(self: T, values: list[object]) -> None:
+        for at, field in enumerate(known):
+            object.__setattr__(self, field.name, values[at] if at < len(values) else field.default)
+
+    setattr(kind, "__setstate__", restore)  # noqa: B010 - type checkers refuse the assignment
+    return kind
+
+
+@reads_older_pickles
 @dataclass(frozen=True, slots=True)
 class Plan:
     """When runs are due, and what becomes of those that were missed or would overlap.

@@ -26,7 +26,14 @@ from durable_flow.schedule._overlap import (
     joined,
     without_first,
 )
-from durable_flow.schedule._plan import Backlog, Plan, problem_with, runs_to_start, times
+from durable_flow.schedule._plan import (
+    Backlog,
+    Plan,
+    problem_with,
+    reads_older_pickles,
+    runs_to_start,
+    times,
+)
 
 E = TypeVar("E")
 
@@ -39,6 +46,7 @@ _CAUSES = {
 }
 
 
+@reads_older_pickles
 @dataclass(frozen=True, slots=True)
 class State:
     """The input of one round of a schedule.
@@ -60,6 +68,7 @@ class State:
         return replace(self, plan=change.plan or self.plan, paused=paused)
 
 
+@reads_older_pickles
 @dataclass(frozen=True, slots=True)
 class Change:
     """A message to a schedule. `backfill` has the first and the last moment, both included."""
