@@ -19,7 +19,7 @@ from conformance.compatibility.workflows import Workflows
 from conformance.compatibility.write import FINISHED, INPUT, observe
 from durable_core import Finished, Worker, ask, signal
 from durable_core.events import PassBegan
-from durable_postgres._schema import printed
+from durable_postgres.schema import printed  # the path that a released backend has too
 
 MINUTE = timedelta(minutes=1)
 FORMAT_MARK = "life:format"
