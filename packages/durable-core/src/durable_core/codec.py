@@ -251,7 +251,7 @@ def coding_of(store: object) -> Coding[object] | None:
     try:
         checkpointer = getattr(store, "checkpointer", store)
         # Not `offers`: a wrapper with its own `roundtrip` must not pass on its store's `coding`.
-        owner = getattr(getattr(checkpointer, "roundtrip", None), "__self__", checkpointer)
+        owner: object = getattr(getattr(checkpointer, "roundtrip", None), "__self__", checkpointer)
         kind: type = type(owner)
         is_declared = not _overrides_roundtrip(kind)
         coding: object = object.__getattribute__(owner, "coding") if is_declared else None

@@ -5,6 +5,7 @@ a second time under that name, and register its cases twice.
 """
 
 import sys
+from functools import partial
 from types import ModuleType
 
 from durable_conformance import _suite
@@ -26,5 +27,5 @@ _former = {
 for _name, _module in _former.items():
     sys.modules[f"{__name__}.{_name}"] = _module
     setattr(_suite, _name, _module)
-__getattr__ = _suite.__getattribute__  # for a thread that already holds this module
+__getattr__ = partial(getattr, _suite)  # for a thread that already holds this module
 sys.modules[__name__] = _suite
