@@ -20,7 +20,7 @@ def _(real, order, timer):
 
 @breaks(
     "RUN-ORDER-TIMER",
-    "durable_core._engine.order.outside_events:OutsideEvents.is_renamed",
+    "durable_core._engine.order.outside_events:OutsideEvents.note_maybe_moved",
     "a moved sleep leaves its position to a later one",
 )
 def _(real, outside, timer):

@@ -1,7 +1,7 @@
 """A branch that gets its turn while a step's exception ends the workflow has not acted on it."""
 
 import asyncio
-from contextlib import asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager
 
 import anyio
 import pytest
@@ -84,6 +84,17 @@ async def asyncio_group():
         yield lambda function: group.create_task(function())
 
 
+class OwnGroup(asyncio.TaskGroup):
+    pass
+
+
+@asynccontextmanager
+async def subclass_in_a_stack():
+    async with AsyncExitStack() as stack:
+        group = await stack.enter_async_context(OwnGroup())
+        yield lambda function: group.create_task(function())
+
+
 @asynccontextmanager
 async def anyio_group():
     async with anyio.create_task_group() as group:
@@ -132,7 +143,7 @@ def beside_a_slow_group(shop, open_group, is_member):
 
 
 @pytest.mark.parametrize("is_member", [True, False], ids=["in a task", "in the block"])
-@pytest.mark.parametrize("open_group", [asyncio_group, anyio_group])
+@pytest.mark.parametrize("open_group", [asyncio_group, anyio_group, subclass_in_a_stack])
 async def test_a_call_beside_a_task_group_that_is_failing_does_not_prevent_the_retry(
     open_group, is_member
 ):

@@ -59,6 +59,30 @@ async def test_the_cancellations_of_a_failed_pass_do_not_hold_up_its_retry(probe
     assert await probe.advance(body) == Completed("exported")
 
 
+async def test_a_step_that_recovers_leaves_the_cancellation_of_another_race(probe):
+    """RUN-ORDER-CHANGED: a deploy has added a step before it, and the answer came too late."""
+    ship = Effect(1)
+
+    async def approve(run):
+        await run.awaiting("approval", bool)
+        await run.step("ship", ship, returns=int)
+
+    async def body(run):
+        mail = asyncio.create_task(run.step("mail", Effect(1), returns=int))
+        approval = asyncio.create_task(approve(run))
+        await run.step("refusal", Effect(1), returns=int)
+        await run.step("added", Effect(1), returns=int)
+        approval.cancel()
+        await asyncio.wait([approval, mail])
+
+    order = ["mail", "refusal", {"event": "cancelled", "call": "approval"}]
+    await probe.supply_now("life:order:1", {"order": order})
+    await probe.supply_now("refusal", 1)
+    await probe.supply_now("approval", True)
+    assert await probe.advance(body) == Completed(None)
+    assert ship.runs == 0
+
+
 async def test_a_removed_step_does_not_hold_up_a_wait_that_had_timed_out_before(probe):
     """RUN-ORDER-TIMER, RUN-ORDER-CHANGED: only the first timeout is named after the call."""
     export, reported = Held("exported"), asyncio.Event()

@@ -565,6 +565,29 @@ async def test_a_moved_sleep_with_no_call_beside_it_leaves_its_position_to_no_ot
     assert await probe.advance(lambda run: body(run, True)) == Completed("in time")
 
 
+async def test_a_sleep_that_a_deploy_puts_in_a_timeout_takes_no_position_of_a_later_one(probe):
+    """RUN-ORDER-TIMER, RUN-ORDER-CHANGED: the first sleep was alone, and so has none of its own."""
+    quote = Held("quote")
+
+    async def pause(seconds):
+        await asyncio.sleep(seconds)
+
+    async def body(run, is_new):
+        async with asyncio.timeout(NEVER if is_new else None):
+            await pause(SHORT)
+        quoted = asyncio.create_task(run.step("quote", quote, returns=str))
+        late = asyncio.create_task(pause(NEVER if is_new else SHORT))
+        done, _ = await asyncio.wait([quoted, late], return_when=asyncio.FIRST_COMPLETED)
+        quote.go.set()
+        await quoted
+        await run.sleep("end", HOUR)
+        return "late" if late in done else "in time"
+
+    await probe.advance(lambda run: body(run, False))
+    probe.clock.advance(HOUR)
+    assert await probe.advance(lambda run: body(run, True)) == Completed("late")
+
+
 def expiring(added):
     """Returns a body in which a payment races a sleep, with something added before the sleep."""
 

@@ -15,6 +15,7 @@ import functools
 import gc
 import sys
 from collections.abc import Callable, Generator, Iterator
+from contextlib import AsyncExitStack
 from contextvars import Context, Token
 from dataclasses import dataclass
 from itertools import pairwise
@@ -231,7 +232,10 @@ def errors_in_task_groups(task: Task) -> Iterator[BaseException]:
         if frame.f_code.co_qualname.startswith("TaskGroup."):  # it is leaving that one
             groups.append(frame.f_locals.get("self"))
     for group in groups:
-        if type(group).__name__ == "TaskGroup":  # of asyncio, or of anyio
+        if isinstance(group, AsyncExitStack):  # the loop reaches what this adds
+            exits = getattr(group, "_exit_callbacks", ())
+            groups.extend(getattr(function, "__self__", None) for _, function in exits)
+        elif any(base.__name__ == "TaskGroup" for base in type(group).__mro__):  # asyncio or anyio
             yield from getattr(group, "_errors", None) or ()
             yield from getattr(group, "_exceptions", ())
 

@@ -19,8 +19,8 @@ parallel writes may be confirmed in another order than they were stored.
 [RUN-ORDER-CHANGED] A call that the order does not know is new: it runs, and is inserted. One that
     the workflow no longer makes is skipped once the workflow is idle. Both are recorded, so they
     happen once. Nothing is skipped while a new step waits for its next attempt or for a limit. A
-    new call stays behind the events that were inserted while it was open. Once a step without a
-    result has run again, a cancellation that the workflow does not repeat is skipped immediately.
+    new call stays behind the events that were inserted while it was open. If a step that had failed
+    succeeds, the cancellations that directly follow it and are not repeated are skipped at once.
 [RUN-ORDER-OLD] In a history without an order, recorded calls return without waiting, as they did
     when it was written. That is recorded too, so that an answer which arrives later changes
     nothing.
@@ -98,7 +98,7 @@ class Order(Generic[E_contra]):
         self._is_inline = not self.log.exists  # [RUN-ORDER-OLD]
         self._has_inline_return = False
         self._has_new_wait = False
-        self._has_rerun = False  # whether a call that has a position and no result has run again
+        self._has_recovered = False  # whether the last listed return had no result before this pass
         self._timers_at_return = 0  # how many had been set when the last call ended
         self._is_interleaved = False  # other branches run between calls that do not overlap
         self._last_caller: ref[Task] | None = None
@@ -460,6 +460,9 @@ class Order(Generic[E_contra]):
         if head is None or (parked := self._listed.pop(head.event, None)) is None:
             return False
         self.log.advance()
+        if head.event.kind == "returned":
+            is_rerun = parked.ticket.rank is LIVE
+            self._has_recovered = is_rerun and head.event.key in self._records
         return self._release(parked)
 
     def _book(self) -> None:
@@ -483,7 +486,7 @@ class Order(Generic[E_contra]):
         while (head := self.log.head) is not None:
             if self._has_happened(head.event):
                 self.log.advance()
-            elif self._has_rerun and self._is_spared(head.event):
+            elif self._has_recovered and self._is_spared(head.event):
                 self.log.skip(head.event)
             else:
                 break
@@ -504,7 +507,6 @@ class Order(Generic[E_contra]):
         ticket = self._by_key.get(head.event.key)
         if head.event.kind == "returned" and ticket is not None:
             # it has no result, and may need the others
-            self._has_rerun |= ticket in self._held
             return ticket in self._held and self._begin(list(self._held))
         # the next call may follow one that is new [RUN-ORDER-CHANGED]
         held_new, self._held_new = self._held_new, []
@@ -602,7 +604,7 @@ class Order(Generic[E_contra]):
     def _repeat_timer(self, timer: Timer) -> bool:
         """Fires the timer that the order has next."""
         self.log.advance()
-        self._is_inline = False
+        self._is_inline = self._has_recovered = False
         self._lane.fire(timer)
         return True
 
@@ -614,8 +616,8 @@ class Order(Generic[E_contra]):
         if timer is None:
             return False
         # With no call open the pass does not become idle, so `fire_timer` has not looked at it.
-        if not self._open and self._needs_position(timer) and self._outside.is_renamed(timer):
-            return self._repeat_timer(timer)
+        if not self._open and self._needs_position(timer):
+            self._outside.note_maybe_moved(timer)
         self._fire_new_timer(timer)
         return True
 

@@ -53,6 +53,7 @@ class OutsideEvents(Generic[E_contra]):
         self._log = order
         self._tickets = tickets
         self._has_logged_skip = False
+        self._maybe_moved: set[tuple[str, str]] = set()
         self.is_spontaneous: bool = False
         self.is_unexplained: bool = False
         self.interrupted: list[Ticket] = []
@@ -154,7 +155,10 @@ class OutsideEvents(Generic[E_contra]):
             return True
         if self._expects_call_event():
             return False
-        if (expected := self.expected) is not None and kind_in(expected.event.key) == "timer":
+        expected = self.expected
+        if expected is not None and _without_branch(expected.event.key) in self._maybe_moved:
+            return True
+        if expected is not None and kind_in(expected.event.key) == "timer":
             return timer.kind != "timer"  # a library need not set its timers on every pass
         return self._was_in_time(timer) or self._has_lost_race(timer)
 
@@ -203,12 +207,14 @@ class OutsideEvents(Generic[E_contra]):
             timers = [timer for timer in timers if timer.kind == "wait"] or timers
         return timers[0] if len(timers) == 1 else None
 
-    def is_renamed(self, timer: Timer) -> bool:
-        """Returns whether the order has a timer next, under its name from before a deploy."""
-        expected = self.expected
-        if expected is None or expected.event.kind != "fired" or self.next_timer() is not None:
-            return False
-        return self._renamed(expected, waits_outside=True) == [timer]
+    def note_maybe_moved(self, timer: Timer) -> None:
+        """Notes a timer that the order may have under its name from before a deploy.
+
+        It may as well be a later timer of the same function that the order has. So only a timer of
+        that very name can take the position afterwards.
+        """
+        if self._log.is_replaying:
+            self._maybe_moved.add(_without_branch(timer.origin))
 
     def _renamed(self, fired: Entry, *, waits_outside: bool = False) -> list[Timer]:
         """Returns the timers that an entry may mean, now that the code has changed."""
@@ -218,6 +224,8 @@ class OutsideEvents(Generic[E_contra]):
             return same
         kind = kind_in(origin)
         if fired.origin is not None or kind == "timer":
+            return []
+        if _without_branch(origin) in self._maybe_moved:
             return []
         timers = [timer for timer in timers if timer.kind == kind and timer.call is None]
         # set by the same function, in a task that has moved
@@ -252,3 +260,9 @@ class OutsideEvents(Generic[E_contra]):
             message = "%s: the timer that the order has at %r is gone: the replay may diverge"
             log.warning(message, self._workflow, key)
         return None
+
+
+def _without_branch(origin: str) -> tuple[str, str]:
+    """Returns the setter of a timer, and its number in its branch; the first has none."""
+    _, slash, last = origin.rpartition("/")
+    return setter_in(origin), "".join(last.split("#")[2 if slash else 1 :])
