@@ -64,6 +64,11 @@ def _(real, strays, branches):
     return None
 
 
+@breaks("RUN-CANCEL-BRANCHES", f"{STRAYS}:_is_logged", "a callback hides it from the function")
+def _(real, task, creator):
+    return False
+
+
 @breaks("RUN-CANCEL-BRANCHES", f"{STRAYS}:_is_in_shield", "a shield does not protect")
 def _(real, node):
     return False

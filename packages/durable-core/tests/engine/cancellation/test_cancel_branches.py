@@ -234,6 +234,47 @@ async def test_the_function_gets_it_although_a_background_task_had_it_first(shop
     assert await cancelled(shop, order) == CANCELLED
 
 
+def log_exception(task):
+    return task.cancelled() or task.exception()
+
+
+def log_result(task):
+    with suppress(BaseException):
+        task.result()
+
+
+@pytest.mark.parametrize("log", [log_exception, log_result])
+@pytest.mark.parametrize("is_kept", [True, False], ids=["kept", "forgotten"])
+async def test_a_callback_that_logs_it_does_not_hide_it_from_the_function(shop, log, is_kept):
+    """RUN-CANCEL-BRANCHES"""
+
+    async def order(run: Run):
+        tasks = [asyncio.ensure_future(run.awaiting("approved", bool))]
+        tasks[0].add_done_callback(log)
+        if not is_kept:
+            tasks[0].add_done_callback(tasks.remove)
+        await shop.step(run, "reserve")
+        await run.awaiting("paid", bool)
+
+    assert await cancelled(shop, order) == CANCELLED
+
+
+@pytest.mark.parametrize("steps", [0, 1], ids=["at once", "after a step"])
+async def test_a_function_that_awaits_such_a_task_has_heard_of_it(shop, steps):
+    """RUN-CANCEL-BRANCHES"""
+
+    async def order(run: Run):
+        approval = asyncio.ensure_future(run.awaiting("approved", bool))
+        approval.add_done_callback(log_exception)
+        for _ in range(steps):
+            await shop.step(run, "reserve")
+        with suppress(Cancelled):
+            await approval
+        return await shop.step(run, "apologize")
+
+    assert await cancelled(shop, order) == Finished("apologize")
+
+
 async def test_a_function_that_waits_for_its_pool_does_not_hang(shop):
     """RUN-CANCEL-BRANCHES: it gets `Cancelled` at the queue."""
 

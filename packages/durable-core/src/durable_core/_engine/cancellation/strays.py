@@ -19,9 +19,13 @@ from weakref import WeakKeyDictionary, ref
 from durable_core._engine.branches import Task
 from durable_core._engine.failure_report import leaves
 from durable_core._engine.introspection import (
+    awaited_futures,
+    error_in,
+    has_application_callback,
     has_shield,
     has_unretrieved_error,
     is_in_shielded_scope,
+    was_raised_by_awaiter,
 )
 from durable_core._engine.introspection.blocks import Block, blocks_around_caller
 from durable_core.errors import Cancelled
@@ -32,11 +36,13 @@ class _Node:
     """A task in the tree of a workflow's tasks.
 
     `reporting` are the tasks that it has created in which, or below which, `Cancelled` was raised.
+    `is_logged` says that a callback may read its exception while its creator does not wait for it.
     """
 
     creator: _Node | None
     is_stray: bool = False
     is_shielded: bool = False
+    is_logged: bool = False
     # weak: what an ended task refers to would count as shared with the application
     reference: ref[Task] | None = None
     reporting: dict[_Node, None] = field(default_factory=dict["_Node", None])
@@ -87,6 +93,7 @@ class Strays:
         node.is_stray = False
         while node.creator is not None and node not in node.creator.reporting:
             node.creator.reporting[node] = None
+            node.is_logged = _is_logged(node.task, node.creator.task)
             node = node.creator
 
     def is_stray(self, task: Task) -> bool:
@@ -123,10 +130,20 @@ def _has_heard(node: _Node) -> bool:
     return not node.is_stray
 
 
+def _is_logged(task: Task | None, creator: Task | None) -> bool:
+    if creator is None or not has_application_callback(task):
+        return False
+    return task not in awaited_futures(creator)
+
+
 def _has_reported(node: _Node) -> bool:
     """Returns whether a task has ended, and its creator may know how."""
     task = node.task
-    return task is None or (task.done() and not has_unretrieved_error(task))
+    if task is None:
+        return not node.is_logged
+    if node.is_logged and error_in(task) is not None:
+        return was_raised_by_awaiter(task)
+    return task.done() and not has_unretrieved_error(task)
 
 
 def _is_in_shield(node: _Node | None) -> bool:
