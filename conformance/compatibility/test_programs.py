@@ -130,6 +130,15 @@ def test_a_backend_of_a_release_works_with_this_core(release, backend, checkout)
         assert passed(released.tree, *scenarios, environment=environment) > 20
 
 
+@pytest.mark.parametrize("release", [case(RELEASES["bb46f06d"], "crash-everywhere")])
+def test_crash_everywhere_of_a_release_accepts_correct_workflows_with_this_core(release, checkout):
+    """It compares histories, so a new kind of record can look like a fault of the workflow."""
+    released = checkout(release)
+    tests = "packages/durable-conformance/tests/test_testing_crash.py"
+    environment = released.environment("durable-conformance")
+    assert passed(released.tree, tests, "-k", "survives", environment=environment) > 0
+
+
 @pytest.mark.parametrize(
     "release",
     # The distributions of 0.1 declare `durable-core<0.2`.

@@ -33,6 +33,12 @@ class StepInterceptor(Generic[E]):
     records_caught_exceptions: bool = True
     """Whether an exception of a step is recorded when the workflow catches it and goes on."""
 
+    records_read_answers: bool = False
+    """Whether a pass records that it has read an answer, as under a worker, for `run.patched`.
+
+    That record has no fixed position, which a tool that compares histories has to allow for.
+    """
+
     will_retry: Callable[[BaseException], bool] | None = None
     """For a tool that retries a workflow as a worker does: says whether it will after an error.
 
