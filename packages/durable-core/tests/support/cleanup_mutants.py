@@ -64,9 +64,9 @@ def _(real, strays, branches):
     return None
 
 
-@breaks("RUN-CANCEL-BRANCHES", f"{STRAYS}:_is_logged", "a callback hides it from the function")
-def _(real, task, creator):
-    return False
+@breaks("RUN-CANCEL-BRANCHES", f"{STRAYS}:Strays.note_held", "a callback hides it from a branch")
+def _(real, strays, task, is_held):
+    return None
 
 
 @breaks("RUN-CANCEL-BRANCHES", f"{STRAYS}:_is_in_shield", "a shield does not protect")

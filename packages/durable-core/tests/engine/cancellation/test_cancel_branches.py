@@ -259,6 +259,23 @@ async def test_a_callback_that_logs_it_does_not_hide_it_from_the_function(shop, 
     assert await cancelled(shop, order) == CANCELLED
 
 
+@pytest.mark.parametrize("wrap", [asyncio.shield, asyncio.ensure_future])
+async def test_nor_does_another_task_that_awaits_it(shop, wrap):
+    """RUN-CANCEL-BRANCHES"""
+
+    async def follow(task):
+        await wrap(task)
+
+    async def order(run: Run):
+        approval = asyncio.ensure_future(run.awaiting("approved", bool))
+        following = asyncio.create_task(follow(approval))
+        following.add_done_callback(log_exception)
+        await shop.step(run, "reserve")
+        await run.awaiting("paid", bool)
+
+    assert await cancelled(shop, order) == CANCELLED
+
+
 @pytest.mark.parametrize("steps", [0, 1], ids=["at once", "after a step"])
 async def test_a_function_that_awaits_such_a_task_has_heard_of_it(shop, steps):
     """RUN-CANCEL-BRANCHES"""

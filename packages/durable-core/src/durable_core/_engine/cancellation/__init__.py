@@ -265,6 +265,7 @@ class Cancellation(Generic[E_contra]):
             raise
         if self._was_told(call.key) or (self._strays.is_caller_stray() and self._is_new(call.key)):
             await self._tell(call)
+        self._strays.note_held(call.task, False)
         if was_held and self._calls.has_returned:  # like any wait that the workflow leaves behind
             await self._calls.hold(call, Wait("time", keys.CANCEL, None))
 
@@ -374,6 +375,8 @@ class Cancellation(Generic[E_contra]):
             in_order = () if self._calls.order is None else self._calls.order.callers()
             at_gate = (call.task for call in held)
             self._strays.begin([*self._calls.lane.branches(), *in_order, *at_gate])
+            for call in held:
+                self._strays.note_held(call.task, True)
             self._deliver(held)
         return True
 

@@ -19,13 +19,9 @@ from weakref import WeakKeyDictionary, ref
 from durable_core._engine.branches import Task
 from durable_core._engine.failure_report import leaves
 from durable_core._engine.introspection import (
-    awaited_futures,
-    error_in,
-    has_application_callback,
     has_shield,
     has_unretrieved_error,
     is_in_shielded_scope,
-    was_raised_by_awaiter,
 )
 from durable_core._engine.introspection.blocks import Block, blocks_around_caller
 from durable_core.errors import Cancelled
@@ -36,13 +32,14 @@ class _Node:
     """A task in the tree of a workflow's tasks.
 
     `reporting` are the tasks that it has created in which, or below which, `Cancelled` was raised.
-    `is_logged` says that a callback may read its exception while its creator does not wait for it.
+    `is_held` says that it has been in one call since before that. It has then not read their
+    exceptions, though a callback or another task may have.
     """
 
     creator: _Node | None
     is_stray: bool = False
     is_shielded: bool = False
-    is_logged: bool = False
+    is_held: bool = False
     # weak: what an ended task refers to would count as shared with the application
     reference: ref[Task] | None = None
     reporting: dict[_Node, None] = field(default_factory=dict["_Node", None])
@@ -87,13 +84,16 @@ class Strays:
             node.is_stray = True
             node.is_shielded = has_shield(task)  # a shield is gone once its owner is cancelled
 
+    def note_held(self, task: Task, is_held: bool) -> None:
+        """Notes that a task waits at the gate as `Cancelled` is first raised, or has left it."""
+        self._node_of(task).is_held = is_held
+
     def note_told(self, task: Task) -> None:
         """Notes that `Cancelled` is raised in a task."""
         node = self._node_of(task)
         node.is_stray = False
         while node.creator is not None and node not in node.creator.reporting:
             node.creator.reporting[node] = None
-            node.is_logged = _is_logged(node.task, node.creator.task)
             node = node.creator
 
     def is_stray(self, task: Task) -> bool:
@@ -126,24 +126,15 @@ class Strays:
 
 def _has_heard(node: _Node) -> bool:
     if node.is_stray and (task := node.task) is not None:
-        node.is_stray = not (task.cancelling() or any(map(_has_reported, node.reporting)))
+        has_report = not node.is_held and any(map(_has_reported, node.reporting))
+        node.is_stray = not (task.cancelling() or has_report)
     return not node.is_stray
-
-
-def _is_logged(task: Task | None, creator: Task | None) -> bool:
-    if creator is None or not has_application_callback(task):
-        return False
-    return task not in awaited_futures(creator)
 
 
 def _has_reported(node: _Node) -> bool:
     """Returns whether a task has ended, and its creator may know how."""
     task = node.task
-    if task is None:
-        return not node.is_logged
-    if node.is_logged and error_in(task) is not None:
-        return was_raised_by_awaiter(task)
-    return task.done() and not has_unretrieved_error(task)
+    return task is None or (task.done() and not has_unretrieved_error(task))
 
 
 def _is_in_shield(node: _Node | None) -> bool:
