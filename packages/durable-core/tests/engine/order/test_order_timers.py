@@ -588,6 +588,33 @@ async def test_a_sleep_that_a_deploy_puts_in_a_timeout_takes_no_position_of_a_la
     assert await probe.advance(lambda run: body(run, True)) == Completed("late")
 
 
+async def test_sleeps_that_move_together_with_a_race_keep_its_winner(probe):
+    """RUN-ORDER-TIMER, RUN-ORDER-CHANGED"""
+    quote = Held("quote")
+
+    async def pause(seconds):
+        await asyncio.sleep(seconds)
+
+    async def ask(run, is_new):
+        async with asyncio.timeout(NEVER):
+            await pause(SHORT)
+        quoted = asyncio.create_task(run.step("quote", quote, returns=str))
+        await pause(NEVER if is_new else SHORT)
+        outcome = "in time" if quoted.done() else "late"
+        quote.go.set()
+        await quoted
+        return outcome
+
+    async def body(run, is_new):
+        outcome = await (asyncio.create_task(ask(run, True)) if is_new else ask(run, False))
+        await run.sleep("end", HOUR)
+        return outcome
+
+    await probe.advance(lambda run: body(run, False))
+    probe.clock.advance(HOUR)
+    assert await probe.advance(lambda run: body(run, True)) == Completed("late")
+
+
 def expiring(added):
     """Returns a body in which a payment races a sleep, with something added before the sleep."""
 

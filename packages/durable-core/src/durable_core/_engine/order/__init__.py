@@ -773,8 +773,11 @@ class Order(Generic[E_contra]):
                 self._log_added_waits(head.event.key)
             self.log.skip(head.event)
             has_skipped = True
+            was_moved = self._outside.take_moved(head)
             if self._advance():
                 break
+            if was_moved and self._outside.timer_to_fire(branches, waits_outside=waits_outside):
+                break  # the next timer has moved with it
         if has_skipped:
             self.move()
         return has_skipped

@@ -216,6 +216,14 @@ class OutsideEvents(Generic[E_contra]):
         if self._log.is_replaying:
             self._maybe_moved.add(_without_branch(timer.origin))
 
+    def take_moved(self, skipped: Entry) -> bool:
+        """Returns whether a skipped entry is that of a timer which has fired under a new name."""
+        name = _without_branch(skipped.event.key)
+        if skipped.event.kind != "fired" or name not in self._maybe_moved:
+            return False
+        self._maybe_moved.remove(name)
+        return True
+
     def _renamed(self, fired: Entry, *, waits_outside: bool = False) -> list[Timer]:
         """Returns the timers that an entry may mean, now that the code has changed."""
         origin = fired.origin or fired.event.key
