@@ -5,4 +5,4 @@ from durable_console._web import console
 
 __all__ = ["console"]
 
-forward("web")
+forward(__name__, "web")

@@ -24,10 +24,11 @@ _JOINED = {"cli.worker": "cli.serve"}
 _WITH_PARSE_DURATION = ("cli.write", "web.manage")
 
 
-def forward(package: str) -> None:
+def forward(importing: str, package: str) -> None:
     """Makes `cli` or `web`, and each submodule that it had, another name of the private module.
 
-    The submodules are registered at once, or Python would find their files and run them again.
+    `importing` is the module that calls this. The submodules are registered at once, or Python
+    would find their files and run them again.
     """
     for name in _SUBMODULES[package].split():
         former = f"{package}.{name}"
@@ -37,5 +38,5 @@ def forward(package: str) -> None:
         sys.modules[f"durable_console.{former}"] = module
     current = import_module(f"durable_console._{package}")
     # A thread that waits for this import already holds the module that is replaced.
-    vars(sys.modules[f"durable_console.{package}"])["__getattr__"] = current.__getattribute__
+    vars(sys.modules[importing])["__getattr__"] = current.__getattribute__
     sys.modules[f"durable_console.{package}"] = current

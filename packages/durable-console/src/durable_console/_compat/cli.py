@@ -2,4 +2,4 @@
 
 from durable_console._compat import forward
 
-forward("cli")
+forward(__name__, "cli")
