@@ -660,8 +660,11 @@ async def test_an_added_step_that_retries_keeps_the_winner(probe, call):
     assert "shipped" not in await probe.keys()
 
 
+@pytest.mark.parametrize("has_crashed", [False, True])
 @pytest.mark.parametrize("before", ["a", "b"])
-async def test_an_added_step_keeps_a_race_of_two_answers_that_came_early(probe, before):
+async def test_an_added_step_keeps_a_race_of_two_answers_that_came_early(
+    probe, before, has_crashed
+):
     """RUN-ORDER-CHANGED, RUN-ORDER-OLD: both had returned when the race was decided."""
 
     async def body(run, added):
@@ -678,6 +681,8 @@ async def test_an_added_step_keeps_a_race_of_two_answers_that_came_early(probe, 
     for key in "ab":
         await probe.supply_now(key, key)
     await probe.advance(lambda run: body(run, None))
+    if has_crashed:  # between the result of the added step and its position
+        await probe.supply_now("added", None)
     await probe.advance(lambda run: body(run, before))
     probe.clock.advance(HOUR)
     assert await probe.advance(lambda run: body(run, before)) == Completed(["a", "b"])

@@ -356,7 +356,8 @@ class Order(Generic[E_contra]):
             return
         ticket.is_known = False
         self._unknown.add(ticket)
-        if ticket.rank is LIVE and not is_wait:
+        # with a result too: a crash may have come between that and its position
+        if ticket.rank.source in (Source.LIVE, Source.LOADED) and not is_wait:
             self._pause_for_added(ticket)
 
     def _admit_early(self, markers: list[int]) -> bool:
