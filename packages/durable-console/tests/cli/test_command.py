@@ -5,6 +5,7 @@ import json
 import re
 from contextlib import suppress
 from datetime import timedelta
+from importlib.metadata import version
 from pathlib import Path
 from typing import cast
 
@@ -260,9 +261,12 @@ def test_no_escape_sequence_gets_through_to_the_terminal(shop: str) -> None:
         (["answer", "contract/lena", "sigend", "yes"], "and it waits for 'signed'\n"),
         (["answer", "contract/lean", "signed", "yes"], "there is no workflow contract/lean\n"),
         (["answer", "invoice/1", "signed", "yes"], "does not wait for 'signed'"),
-        (
+        pytest.param(
             ["delete", "contract/lena"],
             "not confirmed, and nothing was changed: pass --yes to skip the prompt\n",
+            marks=pytest.mark.skipif(
+                version("click").startswith("8.1."), reason="the input of its runner never ends"
+            ),
         ),
         (["stats", "--store", "sqlite:///no-such.db"], "no-such.db' does not exist\n"),
         (["stats", "--store", "mysql://shop"], "no store for mysql:// is installed"),

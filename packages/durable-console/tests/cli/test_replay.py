@@ -3,6 +3,7 @@
 import asyncio
 import json
 import sys
+from importlib.metadata import version
 
 import pytest
 from click.testing import CliRunner
@@ -75,6 +76,7 @@ def test_the_exit_status_says_whether_the_code_fits(durable, arguments, status, 
     assert (ended.exit_code, said in ended.output) == (status, True), ended.output
 
 
+@pytest.mark.skipif(version("click").startswith("8.1."), reason="its runner mixes in stderr")
 def test_json_has_one_line_for_each_workflow(durable):
     lines = [
         json.loads(line) for line in durable("replayed_shop:broken", "--json").stdout.splitlines()

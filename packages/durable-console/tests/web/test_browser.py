@@ -58,7 +58,10 @@ def served() -> Generator[Served]:
     listening = socket.create_server(("127.0.0.1", 0))
     server = uvicorn.Server(
         uvicorn.Config(
-            console(store, name="shop", may_write=True), log_level="warning", lifespan="off"
+            console(store, name="shop", may_write=True),
+            log_level="warning",
+            lifespan="off",
+            ws="none",
         )
     )
 

@@ -1,6 +1,7 @@
 """Names and modules of the first release that are elsewhere today."""
 
 import importlib
+import shutil
 import subprocess
 import sys
 from datetime import timedelta
@@ -56,10 +57,11 @@ def run_python(program, *flags):
     ).stdout
 
 
-def test_the_error_says_what_to_install():
+def test_the_error_says_what_to_install(tmp_path):
+    shutil.copytree(Path(durable_core.__file__).parent, tmp_path / "durable_core")
     program = f"""
 import sys
-sys.path.append({str(Path(durable_core.__file__).parents[1])!r})
+sys.path.append({str(tmp_path)!r})
 for name in "memory", "testing", "reference", "graph", "fork", "split":
     try:
         exec("from durable_core import fork" if name == "fork" else f"import durable_core.{{name}}")
