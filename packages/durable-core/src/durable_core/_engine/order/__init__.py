@@ -97,6 +97,7 @@ class Order(Generic[E_contra]):
         )
         self._is_inline = not self.log.exists  # [RUN-ORDER-OLD]
         self._has_inline_return = False
+        self._follows_inline = False  # the workflow still reacts to a replayed inline return
         self._has_new_wait = False
         self._has_recovered = False  # whether the last listed return had no result before this pass
         self._timers_at_return = 0  # how many had been set when the last call ended
@@ -373,12 +374,15 @@ class Order(Generic[E_contra]):
         return bool(tickets)
 
     def _pause_for_added(self, ticket: Ticket) -> None:
-        """Lets a new step run alone if an inline return is next. [RUN-ORDER-CHANGED]
+        """Lets a new step run alone if an inline return is next, or has just happened.
 
         Such returns are not separated by quiet, so the step must seem to take no time.
+        [RUN-ORDER-CHANGED]
         """
         head = self.log.head
-        if head is not None and head.has_all_noted and not self._lane.is_paused:
+        is_next = head is not None and head.has_all_noted
+        is_past = self._follows_inline and ticket.rank is LIVE
+        if (is_next or is_past) and not self._lane.is_paused:
             self._running_alone = ticket
             self._lane.pause(self._records.claim.alive.total_seconds())
 
@@ -395,6 +399,7 @@ class Order(Generic[E_contra]):
         """Returns whether a call that has its result returns without waiting. [RUN-ORDER-OLD]"""
         event, head = Event("returned", key), self.log.head
         if head is not None and head.event == event and head.is_inline:
+            self._follows_inline = head.has_all_noted
             self.log.advance()
         elif not self._is_inline:
             return False
@@ -430,6 +435,7 @@ class Order(Generic[E_contra]):
             self._lane.wake()
 
     def _tick(self) -> bool:
+        self._follows_inline = self._follows_inline and self._lane.is_paused
         if self._calls.is_over:
             self._release_all()
         else:
