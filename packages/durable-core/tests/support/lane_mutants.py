@@ -27,7 +27,9 @@ def _(real, outside, timer):
     return False
 
 
-@breaks("RUN-ORDER-CHANGED", f"{ORDER}._is_spared", "a retry waits for the former cancellations")
+@breaks(
+    "RUN-ORDER-CHANGED", f"{ORDER}._is_uncancelled", "a retry waits for the former cancellations"
+)
 def _(real, order, event):
     return False
 

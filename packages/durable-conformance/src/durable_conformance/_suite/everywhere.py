@@ -1,4 +1,4 @@
-"""Rules for every method: which thread may call it, that it ends, and which input it refuses."""
+"""Cases for every method: thread and event loop affinity, timeouts, and input validation."""
 
 from __future__ import annotations
 

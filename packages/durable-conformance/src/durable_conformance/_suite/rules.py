@@ -1,4 +1,4 @@
-"""Rules for every method: the store's clock, repeated calls, signatures and reserved keys."""
+"""Cases for every method: the store's clock, idempotency, signatures and reserved keys."""
 
 from __future__ import annotations
 

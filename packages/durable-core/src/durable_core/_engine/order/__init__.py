@@ -493,7 +493,7 @@ class Order(Generic[E_contra]):
         while (head := self.log.head) is not None:
             if self._has_happened(head.event):
                 self.log.advance()
-            elif self._has_recovered and self._is_spared(head.event):
+            elif self._has_recovered and self._is_uncancelled(head.event):
                 self.log.skip(head.event)
             else:
                 break
@@ -539,7 +539,7 @@ class Order(Generic[E_contra]):
             return is_interrupted or Event("cancelled", event.key) in self._listed
         return False
 
-    def _is_spared(self, event: Event) -> bool:
+    def _is_uncancelled(self, event: Event) -> bool:
         """Returns whether the workflow leaves a call open that it had cancelled by now.
 
         That followed from a failure which this pass has not repeated. Waiting until the workflow is
