@@ -40,11 +40,8 @@ FIRST_PAGES = {
 # The theme draws its search dialog in a shadow root.
 DIALOG = "[...document.body.children].find(element => element.shadowRoot)?.shadowRoot"
 HAS_FOCUS = f"return {DIALOG}?.activeElement?.tagName === 'INPUT'"
-# Each result links to its page with the query in `h`, which tells it from those of a prefix.
-FIRST_PAGE = f"""
-    const first = {DIALOG}.querySelector('a[role=option]');
-    return first && new URL(first).searchParams.get('h') === arguments[0] ? first.pathname : null;
-"""
+FIRST_PAGE = f"return {DIALOG}.querySelector('a[role=option]')?.pathname"
+BACKSPACE = "\ue003"
 
 
 @pytest.fixture
@@ -58,12 +55,17 @@ def site():
 
 
 def first_page(browser, term):
-    """Type a term over the previous one, and return the path of its first result."""
+    """Search for a term, and return the path of its first result.
+
+    Results stay until the next ones arrive, and nothing tells which query they are for. So this
+    waits for an empty list, and then pastes the term: typing would search for each prefix.
+    """
     browser.run(f"{DIALOG}.querySelector('input').select()")
-    for key in term:
-        browser.press(key)
-    browser.wait(lambda: browser.run(FIRST_PAGE, term), lambda: f"results for {term!r}")
-    return browser.run(FIRST_PAGE, term)
+    browser.press(BACKSPACE)
+    browser.wait(lambda: not browser.run(FIRST_PAGE), lambda: "an empty list of results")
+    browser.run("document.execCommand('insertText', false, arguments[0])", term)
+    browser.wait(lambda: browser.run(FIRST_PAGE), lambda: f"results for {term!r}")
+    return browser.run(FIRST_PAGE)
 
 
 def test_the_usual_terms_find_their_pages_first(site):
