@@ -12,6 +12,7 @@ from durable_console._cli.options import (
     print_json,
     print_note,
     refuse_queue,
+    takes_limit,
     takes_url,
     with_store,
 )
@@ -22,13 +23,7 @@ from durable_core.contract import LimitSeen
 
 
 @click.command()
-@click.option(
-    "--limit",
-    default=100,
-    show_default=True,
-    type=click.IntRange(1),
-    help="Print at most this many limits.",
-)
+@takes_limit("limits", default=100)
 @JSON_LINES
 @takes_url
 @with_store

@@ -14,6 +14,7 @@ from durable_console._cli.options import (
     JSON_LINES,
     print_json,
     print_note,
+    takes_limit,
     takes_url_as,
     with_store,
 )
@@ -32,13 +33,7 @@ from durable_core import Store
 @click.option("--asking", is_flag=True, help="It waits for a signal or an approval.")
 @click.option("--failed", is_flag=True, help="It has failed permanently.")
 @click.option("--group", is_flag=True, help="Group failed and retrying workflows by cause.")
-@click.option(
-    "--limit",
-    default=50,
-    show_default=True,
-    type=click.IntRange(1),
-    help="Print at most this many lines.",
-)
+@takes_limit("lines", default=50)
 @JSON_LINES
 @takes_url_as("prefix")
 @with_store

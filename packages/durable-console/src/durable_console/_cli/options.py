@@ -44,6 +44,17 @@ class Trouble(click.ClickException):
         click.echo(f"durable: {formatting.indented(self.message)}", err=True)
 
 
+def takes_limit(what: str, *, default: int) -> Callable[[F], F]:
+    """Adds `--limit` to a command that prints a list. `what` names its items, in the plural."""
+    return click.option(
+        "--limit",
+        default=default,
+        show_default=True,
+        type=click.IntRange(1),
+        help=f"Print at most this many {what}.",
+    )
+
+
 def takes_store(command: F) -> F:
     """Adds the options that say which store."""
     url = "sqlite:///shop.db, postgresql://…, redis://… or a file. Default: $DURABLE_URL."

@@ -17,6 +17,7 @@ from durable_console._cli.options import (
     known,
     print_json,
     print_note,
+    takes_limit,
     takes_url,
     takes_url_as,
     with_store,
@@ -71,13 +72,7 @@ async def show(store: Store, workflow: str, values: bool, as_json: bool) -> None
 
 @click.command()
 @click.argument("workflow")
-@click.option(
-    "--limit",
-    default=1_000,
-    show_default=True,
-    type=click.IntRange(1),
-    help="Print at most this many descendants.",
-)
+@takes_limit("descendants", default=1_000)
 @JSON_LINES
 @with_store
 async def tree(store: Store, workflow: str, limit: int, as_json: bool) -> None:
