@@ -83,7 +83,10 @@ class Compared(RuleBasedStateMachine):
 
     def state(self, workflow: str) -> State:
         """Returns a workflow as the reference has it."""
-        name = self.name(workflow)
+        return self.state_by_id(self.name(workflow))
+
+    def state_by_id(self, name: str) -> State:
+        """Returns a workflow as the reference has it, by the id that it has in the store."""
         return self.states.get(name, State(name))
 
     def keep(self, state: State) -> None:
@@ -181,7 +184,7 @@ class Ledgers(Compared):
         """record."""
         seen = self.ask(self.bench.checkpointer.record(holder, key, value), "record")
         state, promised = reference.record(
-            self.states.get(holder.workflow, State(holder.workflow)),
+            self.state_by_id(holder.workflow),
             self.now,
             holder,
             key,
@@ -220,7 +223,7 @@ class Ledgers(Compared):
         alive = LONG if self.bench.at.clock is None else alive
         seen = self.ask(self.bench.checkpointer.renew(holder, alive), "renew")
         state, promised = reference.renew(
-            self.states.get(holder.workflow, State(holder.workflow)), self.now, holder, alive
+            self.state_by_id(holder.workflow), self.now, holder, alive
         )
         self.keep(state)
         self.agree(seen, promised, "renew")
@@ -232,7 +235,7 @@ class Ledgers(Compared):
             budget = alive = LONG
         seen = self.ask(self.bench.checkpointer.extend(holder, budget, alive), "extend")
         state, promised = reference.extend(
-            self.states.get(holder.workflow, State(holder.workflow)),
+            self.state_by_id(holder.workflow),
             self.now,
             holder,
             budget,
@@ -245,11 +248,7 @@ class Ledgers(Compared):
     def release(self, holder: Pass) -> None:
         """release."""
         self.ask(self.bench.checkpointer.release(holder), "release")
-        self.keep(
-            reference.release(
-                self.states.get(holder.workflow, State(holder.workflow)), self.now, holder
-            )
-        )
+        self.keep(reference.release(self.state_by_id(holder.workflow), self.now, holder))
 
     @rule(workflow=WORKFLOWS)
     def discard(self, workflow: str) -> None:
@@ -311,7 +310,7 @@ class Wakeups(Compared):
                 [], [state.workflow for state in due], "next_delivery, which returns nothing,"
             )
             return Delivery(self.name("a"), "none", 1, 0, self.now)
-        before = self.states.get(given.workflow, State(given.workflow))
+        before = self.state_by_id(given.workflow)
         state, promised = reference.next_delivery(
             before, self.now, self.bench.scheduler.lease, given.receipt
         )
@@ -325,7 +324,7 @@ class Wakeups(Compared):
     def renew(self, delivery: Delivery) -> None:
         """renew."""
         self.ask(self.bench.scheduler.renew(delivery), "renew")
-        before = self.states.get(delivery.workflow, State(delivery.workflow))
+        before = self.state_by_id(delivery.workflow)
         self.keep(
             reference.renew_delivery(before, self.now, delivery, self.bench.scheduler.lease)[0]
         )
@@ -339,28 +338,20 @@ class Wakeups(Compared):
         self.ask(
             self.bench.scheduler.wake_at(delivery, when, attempt=attempt, lapses=lapses), "wake_at"
         )
-        before = self.states.get(delivery.workflow, State(delivery.workflow))
+        before = self.state_by_id(delivery.workflow)
         self.keep(reference.wake_at(before, self.now, delivery, self.now + moment, attempt, lapses))
 
     @rule(delivery=deliveries)
     def done(self, delivery: Delivery) -> None:
         """done."""
         self.ask(self.bench.scheduler.done(delivery), "done")
-        self.keep(
-            reference.done(
-                self.states.get(delivery.workflow, State(delivery.workflow)), self.now, delivery
-            )
-        )
+        self.keep(reference.done(self.state_by_id(delivery.workflow), self.now, delivery))
 
     @rule(delivery=deliveries)
     def give_up(self, delivery: Delivery) -> None:
         """give_up."""
         self.ask(self.bench.scheduler.give_up(delivery, "reason"), "give_up")
-        self.keep(
-            reference.give_up(
-                self.states.get(delivery.workflow, State(delivery.workflow)), delivery, "reason"
-            )
-        )
+        self.keep(reference.give_up(self.state_by_id(delivery.workflow), delivery, "reason"))
 
     @rule(workflow=WORKFLOWS)
     def given_up(self, workflow: str) -> None:
@@ -423,7 +414,7 @@ class Turns(Compared):
             nobody = self.name("a")
             return Turn(Pass(nobody, 0, self.now), Delivery(nobody, "none", 1, 0, self.now), {})
         (turn,) = given
-        before = self.states.get(turn.holder.workflow, State(turn.holder.workflow))
+        before = self.state_by_id(turn.holder.workflow)
         state, promised = reference.begin(
             before, self.now, lease, LONG, turn.delivery.receipt, turn.holder.token
         )
@@ -448,7 +439,7 @@ class Turns(Compared):
     def renew(self, turn: Turn) -> None:
         """renew."""
         seen = self.ask(self.bench.durable.renew(turn), "renew")
-        before = self.states.get(turn.holder.workflow, State(turn.holder.workflow))
+        before = self.state_by_id(turn.holder.workflow)
         state, promised = reference.renew_turn(before, self.now, turn, self.bench.scheduler.lease)
         self.keep(state)
         self.agree(seen is None, promised is None, "whether renew returns None")
@@ -457,7 +448,7 @@ class Turns(Compared):
     def finish(self, turn: Turn, value: object) -> None:
         """finish."""
         seen = self.ask(self.bench.durable.finish(turn, value), "finish")
-        before = self.states.get(turn.holder.workflow, State(turn.holder.workflow))
+        before = self.state_by_id(turn.holder.workflow)
         state, promised = reference.finish(before, self.now, turn, _text(value))
         self.keep(state)
         self.agree(self.by_value(value, seen), self.recorded(promised), "finish")
@@ -467,7 +458,7 @@ class Turns(Compared):
         """pause."""
         due = None if moment is None else self.run(self.bench.scheduler.now()) + moment
         self.ask(self.bench.durable.pause(turn, due), "pause")
-        before = self.states.get(turn.holder.workflow, State(turn.holder.workflow))
+        before = self.state_by_id(turn.holder.workflow)
         self.keep(
             reference.pause(before, self.now, turn, None if moment is None else self.now + moment)
         )
@@ -476,14 +467,14 @@ class Turns(Compared):
     def fail(self, turn: Turn, again_in: timedelta | None) -> None:
         """fail."""
         self.ask(self.bench.durable.fail(turn, "reason", again_in), "fail")
-        before = self.states.get(turn.holder.workflow, State(turn.holder.workflow))
+        before = self.state_by_id(turn.holder.workflow)
         self.keep(reference.fail(before, self.now, turn, "reason", again_in))
 
     @rule(turn=turns, again_in=st.sampled_from((NOW, LONG)))
     def hand_back(self, turn: Turn, again_in: timedelta) -> None:
         """hand_back."""
         self.ask(self.bench.durable.hand_back(turn, again_in), "hand_back")
-        before = self.states.get(turn.holder.workflow, State(turn.holder.workflow))
+        before = self.state_by_id(turn.holder.workflow)
         self.keep(reference.hand_back(before, self.now, turn, again_in))
 
     @rule(workflow=WORKFLOWS)
