@@ -28,10 +28,16 @@ def _(real, outside, timer):
 
 
 @breaks(
-    "RUN-ORDER-CHANGED", f"{ORDER}._is_uncancelled", "a retry waits for the former cancellations"
+    "RUN-ORDER-FAILED", f"{ORDER}._is_uncancelled", "a retry waits for the former cancellations"
 )
 def _(real, order, event):
     return False
+
+
+@breaks("RUN-ORDER-FAILED", f"{ORDER}._book", "a step that ends records what a failure has caused")
+def _(real, order):
+    order._unrecorded.clear()
+    real(order)
 
 
 @breaks("RUN-ORDER-TIMER", f"{ORDER}._repeat_timer", "a timer that fired does not fire again")

@@ -27,6 +27,10 @@ async def by_steps_alone(task):
 
 async def watch(run, effect, pause, report):
     task = asyncio.create_task(run.step("export", effect, returns=str))
+    return await poll(run, task, pause, report)
+
+
+async def poll(run, task, pause, report):
     for number in range(MOST_POLLS):
         await pause(task)
         if task.done():
@@ -37,7 +41,7 @@ async def watch(run, effect, pause, report):
 
 @pytest.mark.parametrize("pause", [by_wait, by_sleep, by_steps_alone])
 async def test_the_cancellations_of_a_failed_pass_do_not_hold_up_its_retry(probe, pause):
-    """RUN-ORDER-CHANGED: the step succeeds this time, so its task group cancels nothing."""
+    """RUN-ORDER-FAILED: the step succeeds this time, so its task group cancels nothing."""
 
     async def pay(run):
         await run.step("pay", Effect(1), returns=int)
@@ -52,15 +56,50 @@ async def test_the_cancellations_of_a_failed_pass_do_not_hold_up_its_retry(probe
             approval.cancel()
         return exported
 
-    # as a pass leaves it in which `export` ended while the failure of `pay` was on its way out
+    # as version 0.2 leaves it if `export` ends while the failure of `pay` is on its way out
     order = ["pay", {"event": "cancelled", "call": "approval"}, "export"]
     await probe.supply_now("life:order:1", {"order": order})
     await probe.supply_now("export", "exported")
     assert await probe.advance(body) == Completed("exported")
 
 
+@pytest.mark.parametrize("pause", [by_wait, by_sleep, by_steps_alone])
+@pytest.mark.parametrize("between", ["a step", "a timer"])
+async def test_a_retry_does_not_wait_for_what_followed_the_failure_later(probe, pause, between):
+    """RUN-ORDER-FAILED: something else comes between the failure and the cancellation."""
+    pay, other, export = Effect(ConnectionError(), 1), Held(1), Held("exported")
+
+    async def paying(run):
+        try:
+            await run.step("pay", pay, returns=int)
+        finally:
+            other.go.set()
+
+    async def body(run):
+        approval = asyncio.create_task(run.awaiting("approval", bool))
+        exporting = asyncio.create_task(run.step("export", export, returns=str))
+        beside = [run.step("other", other, returns=int)] if between == "a step" else []
+        failure, *_ = await asyncio.gather(paying(run), *beside, return_exceptions=True)
+        if failure is not None:
+            if between == "a timer":
+                await asyncio.sleep(TICK)
+            approval.cancel()
+            await asyncio.wait([approval])
+            export.go.set()
+            await exporting
+            raise failure
+        exported = await poll(run, exporting, pause, Effect(1))
+        approval.cancel()
+        return exported
+
+    with pytest.raises(ConnectionError):
+        await probe.advance(body)
+    assert await probe.advance(body) == Completed("exported")
+    assert export.runs == 1
+
+
 async def test_a_step_that_recovers_leaves_the_cancellation_of_another_race(probe):
-    """RUN-ORDER-CHANGED: a deploy has added a step before it, and the answer came too late."""
+    """RUN-ORDER-FAILED: a deploy has added a step before it, and the answer came too late."""
     ship = Effect(1)
 
     async def approve(run):

@@ -19,8 +19,11 @@ parallel writes may be confirmed in another order than they were stored.
 [RUN-ORDER-CHANGED] A call that the order does not know is new: it runs, and is inserted. One that
     the workflow no longer makes is skipped once the workflow is idle. Both are recorded, so they
     happen once. Nothing is skipped while a new step waits for its next attempt or for a limit. A
-    new call stays behind the events that were inserted while it was open. If a step that had failed
-    succeeds, the cancellations that directly follow it and are not repeated are skipped at once.
+    new call stays behind the events that were inserted while it was open.
+[RUN-ORDER-FAILED] A retry need not repeat what has followed from a failure without a record. A step
+    that only ends after such a failure adds nothing to the recorded order. If the order has the
+    failure anyway and its step succeeds, the cancellations that directly follow it and are not
+    repeated are skipped at once.
 [RUN-ORDER-OLD] In a history without an order, recorded calls return without waiting, as they did
     when it was written. That is recorded too, so that an answer which arrives later changes
     nothing.
@@ -473,10 +476,15 @@ class Order(Generic[E_contra]):
         return self._release(parked)
 
     def _book(self) -> None:
-        """Gives steps their positions while they write, unless another call waits for one."""
+        """Gives steps their positions while they write, unless another call waits for one.
+
+        Not after an unrecorded failure either: that would record what the workflow has cancelled
+        because of it, and a retry would wait for the same. [RUN-ORDER-FAILED]
+        """
         if not self._writing:
             return
-        if self.log.is_replaying or self._has_unplaced_calls() or self._outside.is_unexplained:
+        has_others_first = self.log.is_replaying or self._has_unplaced_calls()
+        if has_others_first or self._outside.is_unexplained or self._unrecorded:
             self._writing.clear()
             return
         for ticket in self._writing:
@@ -543,7 +551,7 @@ class Order(Generic[E_contra]):
         """Returns whether the workflow leaves a call open that it had cancelled by now.
 
         That followed from a failure which this pass has not repeated. Waiting until the workflow is
-        idle would not do: it may poll for a call that comes behind. [RUN-ORDER-CHANGED]
+        idle would not do: it may poll for a call that comes behind. [RUN-ORDER-FAILED]
         """
         ticket = self._by_key.get(event.key)
         return event.kind == "cancelled" and ticket is not None and not ticket.is_interrupted
