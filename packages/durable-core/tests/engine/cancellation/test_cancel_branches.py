@@ -148,6 +148,44 @@ async def test_cleanup_may_follow_the_except_block(shop, join):
     assert await cancelled(shop, order) == Finished("clean up")
 
 
+async def test_as_completed_gives_the_cancellation_of_each_wait(shop, caplog):
+    """RUN-CANCEL-BRANCHES: its queue is not shared, though the first exception refers to it."""
+
+    async def order(run: Run):
+        told = []
+        for ended in asyncio.as_completed([run.awaiting(name, bool) for name in "ab"]):
+            try:
+                await ended
+            except Cancelled as error:
+                told.append(error.key)
+        return sorted(told)
+
+    assert await cancelled(shop, order) == Finished(["a", "b"])
+    assert not caplog.messages
+
+
+async def test_a_queue_that_a_cancelled_branch_has_used_is_not_shared(shop, caplog):
+    """RUN-CANCEL-BRANCHES: only the pass refers to that branch."""
+
+    async def leg(run, name, ended):
+        try:
+            await run.awaiting(name, bool)
+        except Cancelled:
+            ended.put_nowait(name)
+            raise
+
+    async def order(run: Run):
+        ended = asyncio.Queue()
+        legs = {asyncio.create_task(leg(run, name, ended)) for name in "ab"}
+        for task in legs:
+            task.add_done_callback(legs.discard)
+        del task
+        return sorted([await ended.get(), await ended.get()])
+
+    assert await cancelled(shop, order) == Finished(["a", "b"])
+    assert not caplog.messages
+
+
 async def test_a_late_answer_does_not_take_the_cancellation_back(shop):
     """RUN-CANCEL-BRANCHES: a replay raises it at the same call."""
 

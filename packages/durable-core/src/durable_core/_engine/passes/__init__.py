@@ -162,12 +162,13 @@ class ActivePass(Generic[E_contra]):
         return self.waits_for_other_code and bool(self.replay.unasked)
 
     def argument_holders(self) -> list[object]:
-        """Returns what keeps the functions, arguments and exceptions of steps, for `sharing`.
+        """Returns what keeps the functions, arguments and exceptions of calls, for `sharing`.
 
         An object refers to its attributes through its dict, or since Python 3.13 directly.
         """
         holders = [self.replay, self.steps, self._failures, self._failures.unrecorded]
-        return [*holders, *map(vars, holders), *self._failures.tasks()]
+        raised_in = [*self._failures.tasks(), self.calls.retrieve_at_close]
+        return [*holders, *map(vars, holders), *raised_in]
 
     async def execute(self, body: Callable[[R], Awaitable[T]], run: R) -> PassResult[T]:
         """Implements `execute_pass`."""

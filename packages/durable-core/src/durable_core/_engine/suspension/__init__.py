@@ -112,7 +112,7 @@ class Calls:
         )
         self._waiters = Waiters(self.lane, patience)
         # their exceptions are for the workflow to retrieve, until the pass is closed
-        self._retrieve_at_close: list[Task] = []
+        self.retrieve_at_close: list[Task] = []
         self.order: Ordering | None = None  # until the pass is closed
         self.gate: Gate | None = None  # likewise
         self.keeper: Keeper | None = None  # likewise
@@ -239,7 +239,7 @@ class Calls:
     def _note_failure(self, call: Call, error: BaseException) -> None:
         is_of_pass = isinstance(error, (Interruption, Cancelled))
         if isinstance(error, Cancelled) and not self._is_closed:
-            self._retrieve_at_close.append(call.task)
+            self.retrieve_at_close.append(call.task)
         elif is_of_pass or self.has_returned:
             call.task.add_done_callback(_retrieve_error)
             if not is_of_pass and not isinstance(error, asyncio.CancelledError):
@@ -437,8 +437,8 @@ class Calls:
         self.dormant.stop_timer()
         self._waiters.forget()
         self.lane.close()
-        while self._retrieve_at_close:
-            task = self._retrieve_at_close.pop()
+        while self.retrieve_at_close:
+            task = self.retrieve_at_close.pop()
             if task.done():
                 _retrieve_error(task)
             else:
