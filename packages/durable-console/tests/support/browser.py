@@ -25,7 +25,8 @@ MISSING = (
 
 # the key under which the protocol names an element
 _ELEMENT = "element-6066-11e4-a52e-4f735466cecf"
-_PATIENCE = 30.0
+# After a slow answer, a page of the console waits ten times as long before it asks again.
+_PATIENCE = 180.0
 _FLAGS = (
     "--headless",
     "--disable-gpu",
