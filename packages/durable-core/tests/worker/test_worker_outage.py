@@ -177,14 +177,22 @@ def test_work_the_store_is_back_when_everything_is_answered_again() -> None:
     assert events == [StoreLost("ConnectionError: x"), StoreBack()]
 
 
-async def test_work_a_begin_that_never_answers_is_given_up() -> None:
+async def test_work_a_begin_that_never_answers_is_given_up(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     """RUN-WORK: a connection into nothing does not keep the worker from its work."""
-    durable = Faulty(lease=timedelta(seconds=0.05))
+    durable = Faulty()
     durable.faults["begin"] = [None]
     events: list[Event] = []
     await start(durable, "job/1")
     worker = Worker(durable, observer=events.append)
     running = asyncio.create_task(worker.run({"job": quick}))
+    while "begin" not in durable.calls:  # noqa: ASYNC110
+        await asyncio.sleep(0)
+    # With a short lease instead, a busy machine would let a later `begin` time out as well.
+    loop = asyncio.get_running_loop()
+    loop_time = loop.time
+    monkeypatch.setattr(loop, "time", lambda: loop_time() + 2 * MINUTE.total_seconds())
     assert await result(durable, "job/1", int, wait=MINUTE) == Finished(1)
     worker.drain()
     await running
