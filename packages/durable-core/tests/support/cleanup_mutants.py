@@ -64,8 +64,17 @@ def _(real, strays, branches):
     return None
 
 
-@breaks("RUN-CANCEL-BRANCHES", f"{STRAYS}:Strays.note_held", "a callback hides it from a branch")
+@breaks("RUN-CANCEL-BRANCHES", f"{STRAYS}:Strays.note_held", "another task hides it from a branch")
 def _(real, strays, task, is_held):
+    return None
+
+
+@breaks(
+    "RUN-CANCEL-BRANCHES",
+    "durable_core._engine.cancellation.readers:Readers.watch",
+    "a callback hides it from a branch",
+)
+def _(real, readers, task):
     return None
 
 

@@ -314,6 +314,67 @@ async def test_nor_does_another_task_that_awaits_it(shop, wrap):
     assert await cancelled(shop, order) == CANCELLED
 
 
+@pytest.mark.parametrize("log", [log_exception, log_result])
+@pytest.mark.parametrize("beside", ["a shielded sleep", "a race", "an event"])
+async def test_a_function_that_runs_again_after_such_a_callback_begins_nothing(shop, log, beside):
+    """RUN-CANCEL-BRANCHES, RUN-CANCEL-RACE: it does not wait in a call of its own."""
+
+    async def order(run: Run):
+        approval = asyncio.ensure_future(run.awaiting("approved", bool))
+        approval.add_done_callback(log)
+        await shop.step(run, "reserve")
+        if beside == "a shielded sleep":
+            await asyncio.shield(run.sleep("grace", 3 * HOUR))
+        elif beside == "a race":
+            expiry = asyncio.ensure_future(run.sleep("expiry", 99 * HOUR))
+            await asyncio.wait([approval, expiry], return_when=asyncio.FIRST_COMPLETED)
+        else:
+            await asyncio.Event().wait()
+        await shop.step(run, "ship")
+
+    assert await cancelled(shop, order) == CANCELLED
+    assert shop.done == ["reserve"]
+
+
+async def test_a_function_at_an_event_gets_it_although_another_task_has_read_it(shop):
+    """RUN-CANCEL-BRANCHES"""
+
+    async def follow(task, approved):
+        with suppress(Cancelled):
+            await task
+            approved.set()
+
+    async def order(run: Run):
+        approved = asyncio.Event()
+        approval = asyncio.ensure_future(run.awaiting("approved", bool))
+        following = asyncio.create_task(follow(approval, approved))
+        await approved.wait()
+        await following
+
+    assert await cancelled(shop, order) == CANCELLED
+
+
+@pytest.mark.parametrize("log", [log_exception, log_result])
+@pytest.mark.parametrize("read", ["exception", "result", "gather"])
+async def test_a_function_that_reads_such_a_task_has_heard_of_it(shop, log, read):
+    """RUN-CANCEL-BRANCHES, RUN-CANCEL-RACE: and the task has its own methods back at the end."""
+    approvals = []
+
+    async def order(run: Run):
+        approval = asyncio.ensure_future(run.awaiting("approved", bool))
+        approvals.append(approval)
+        approval.add_done_callback(log)
+        await asyncio.wait([approval])
+        if read == "gather":
+            await asyncio.gather(approval, return_exceptions=True)
+        else:
+            (log_exception if read == "exception" else log_result)(approval)
+        return await shop.step(run, "apologize")
+
+    assert await cancelled(shop, order) == Finished("apologize")
+    assert all(approval.result.__self__ is approval for approval in approvals)
+
+
 @pytest.mark.parametrize("steps", [0, 1], ids=["at once", "after a step"])
 async def test_a_function_that_awaits_such_a_task_has_heard_of_it(shop, steps):
     """RUN-CANCEL-BRANCHES"""

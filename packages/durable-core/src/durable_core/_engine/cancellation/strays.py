@@ -17,12 +17,9 @@ from dataclasses import dataclass, field
 from weakref import WeakKeyDictionary, ref
 
 from durable_core._engine.branches import Task
+from durable_core._engine.cancellation.readers import Readers
 from durable_core._engine.failure_report import leaves
-from durable_core._engine.introspection import (
-    has_shield,
-    has_unretrieved_error,
-    is_in_shielded_scope,
-)
+from durable_core._engine.introspection import awaited_by, has_shield, is_in_shielded_scope
 from durable_core._engine.introspection.blocks import Block, blocks_around_caller
 from durable_core.errors import Cancelled
 
@@ -32,8 +29,8 @@ class _Node:
     """A task in the tree of a workflow's tasks.
 
     `reporting` are the tasks that it has created in which, or below which, `Cancelled` was raised.
-    `is_held` says that it has been in one call since before that. It has then not read their
-    exceptions, though a callback or another task may have.
+    `is_held` says that it has been in one call since before that, and `awaited` is what it waited
+    for then. While either lasts it has not read their exceptions, though another task may have.
     """
 
     creator: _Node | None
@@ -42,6 +39,7 @@ class _Node:
     is_held: bool = False
     # weak: what an ended task refers to would count as shared with the application
     reference: ref[Task] | None = None
+    awaited: ref[asyncio.Future[object]] | None = None
     reporting: dict[_Node, None] = field(default_factory=dict["_Node", None])
 
     @property
@@ -49,11 +47,18 @@ class _Node:
         """The task, unless it is gone."""
         return None if self.reference is None else self.reference()
 
+    @property
+    def has_run(self) -> bool:
+        """Whether the task has left the place at which it waited as `Cancelled` was raised."""
+        awaited = None if self.awaited is None else self.awaited()
+        return not self.is_held and (awaited is None or awaited.done())
+
 
 class Strays:
     """Follows the tasks of a pass in which `Cancelled` is raised."""
 
-    def __init__(self) -> None:
+    def __init__(self, readers: Readers) -> None:
+        self._readers = readers
         self._nodes: WeakKeyDictionary[Task, _Node] = WeakKeyDictionary()
         self._starting: list[_Node] = []  # an eager task runs before its creator knows it
 
@@ -83,6 +88,8 @@ class Strays:
             node = self._node_of(task)
             node.is_stray = True
             node.is_shielded = has_shield(task)  # a shield is gone once its owner is cancelled
+            if (awaited := awaited_by(task)) is not None:
+                node.awaited = ref(awaited)
 
     def note_held(self, task: Task, is_held: bool) -> None:
         """Notes that a task waits at the gate as `Cancelled` is first raised, or has left it."""
@@ -94,12 +101,25 @@ class Strays:
         node.is_stray = False
         while node.creator is not None and node not in node.creator.reporting:
             node.creator.reporting[node] = None
+            if (reporting := node.task) is not None:
+                self._readers.watch(reporting)
             node = node.creator
 
     def is_stray(self, task: Task) -> bool:
         """Returns whether a task has not heard of the cancellation, and is not shielded."""
         node = self._node_of(task)
-        return not _has_heard(node) and not _is_in_shield(node) and not is_in_shielded_scope(task)
+        return not (self._has_heard(node) or _is_in_shield(node) or is_in_shielded_scope(task))
+
+    def _has_heard(self, node: _Node) -> bool:
+        if node.is_stray and (task := node.task) is not None:
+            has_report = node.has_run and any(map(self._has_reported, node.reporting))
+            node.is_stray = not (task.cancelling() or has_report)
+        return not node.is_stray
+
+    def _has_reported(self, node: _Node) -> bool:
+        """Returns whether a task has ended, and its creator may know how."""
+        task = node.task
+        return task is None or (task.done() and self._readers.is_read(task))
 
     def is_caller_stray(self) -> bool:
         """Returns whether the running task is a stray, and is not unwinding."""
@@ -122,19 +142,6 @@ class Strays:
         for node in self._nodes.values():
             node.reporting.clear()
         self._nodes.clear()
-
-
-def _has_heard(node: _Node) -> bool:
-    if node.is_stray and (task := node.task) is not None:
-        has_report = not node.is_held and any(map(_has_reported, node.reporting))
-        node.is_stray = not (task.cancelling() or has_report)
-    return not node.is_stray
-
-
-def _has_reported(node: _Node) -> bool:
-    """Returns whether a task has ended, and its creator may know how."""
-    task = node.task
-    return task is None or (task.done() and not has_unretrieved_error(task))
 
 
 def _is_in_shield(node: _Node | None) -> bool:

@@ -18,6 +18,7 @@ from collections.abc import Callable, Generator, Iterator
 from contextlib import AsyncExitStack
 from contextvars import Context, Token
 from dataclasses import dataclass
+from inspect import CO_COROUTINE
 from itertools import pairwise
 from operator import attrgetter
 from types import (
@@ -178,6 +179,16 @@ def callback_names(future: object) -> list[str]:
     """Returns the names of what a future calls when it ends; none if it does not say."""
     callbacks: list[tuple[object, Context]] = getattr(future, "_callbacks", None) or []
     return [getattr(callback, "__qualname__", "") for callback, _ in callbacks]
+
+
+def was_raised_by_awaiter(task: asyncio.Future[object]) -> bool:
+    """Returns whether another coroutine has raised the exception of a task; `False` if unknown."""
+    error = error_in(task)
+    if error is None or error.__traceback__ is None or not isinstance(task, asyncio.Task):
+        return False
+    code = error.__traceback__.tb_frame.f_code
+    is_own = code is getattr(task.get_coro(), "cr_code", code)
+    return bool(code.co_flags & CO_COROUTINE) and not is_own
 
 
 def awaited_futures(task: Task) -> list[object]:

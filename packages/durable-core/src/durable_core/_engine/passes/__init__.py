@@ -167,8 +167,8 @@ class ActivePass(Generic[E_contra]):
         An object refers to its attributes through its dict, or since Python 3.13 directly.
         """
         holders = [self.replay, self.steps, self._failures, self._failures.unrecorded]
-        raised_in = [*self._failures.tasks(), self.calls.retrieve_at_close]
-        return [*holders, *map(vars, holders), *raised_in]
+        cancelled = [self.calls.retrieve_at_close, self._cancellation.readers.tasks]
+        return [*holders, *map(vars, holders), *self._failures.tasks(), *cancelled]
 
     async def execute(self, body: Callable[[R], Awaitable[T]], run: R) -> PassResult[T]:
         """Implements `execute_pass`."""
@@ -221,6 +221,7 @@ class ActivePass(Generic[E_contra]):
         try:
             await until_done(task, self.calls.cancel)
         finally:
+            self._cancellation.close()
             await until_done(self.calls.close(), self.calls.cancel)
             _error_of(task)
             del task  # avoids a reference cycle: task, exception, this frame
