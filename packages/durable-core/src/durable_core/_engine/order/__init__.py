@@ -100,7 +100,7 @@ class Order(Generic[E_contra]):
         )
         self._is_inline = not self.log.exists  # [RUN-ORDER-OLD]
         self._has_inline_return = False
-        self._follows_inline = False  # the workflow still reacts to a replayed inline return
+        self._inline_caller: ref[Task] | None = None  # it still reacts to a replayed inline return
         self._has_new_wait = False
         self._has_recovered = False  # whether the last listed return had no result before this pass
         self._timers_at_return = 0  # how many had been set when the last call ended
@@ -194,7 +194,8 @@ class Order(Generic[E_contra]):
 
     def waits(self, key: str) -> None:
         """Notes that a call waits for a time or for an external event."""
-        self._resume_after(self._by_key.get(self._calls.whole_of(key)))
+        if self._running_alone is not None and not self.awaits_added_step():
+            self._resume_after(self._by_key.get(self._calls.whole_of(key)))
         if (ticket := self._by_key.get(key)) is not None:
             self._has_new_wait = True
             if self._looking.pop(ticket, None) is not None and ticket.overlaps:
@@ -377,32 +378,44 @@ class Order(Generic[E_contra]):
         return bool(tickets)
 
     def _pause_for_added(self, ticket: Ticket) -> None:
-        """Lets a new step run alone if an inline return is next, or has just happened.
+        """Lets a new step run alone if an inline return is next, or its branch has just had one.
 
-        Such returns are not separated by quiet, so the step must seem to take no time.
-        [RUN-ORDER-CHANGED]
+        Such returns are not separated by quiet, so the step must seem to take no time. In another
+        branch it may be a loser, which must not begin. [RUN-ORDER-CHANGED]
         """
+        if not ticket.overlaps and self._lane.is_quiet:
+            return  # nothing can overtake it, and it gets no position [RUN-ORDER-ALONE]
         head = self.log.head
         is_next = head is not None and head.has_all_noted
-        is_past = self._follows_inline and ticket.rank is LIVE
+        caller = None if self._inline_caller is None else self._inline_caller()
+        is_past = caller is ticket.task and ticket.rank is LIVE
         if (is_next or is_past) and not self._lane.is_paused:
             self._running_alone = ticket
             self._lane.pause(self._records.claim.alive.total_seconds())
 
     def _resume_after(self, ticket: Ticket | None) -> bool:
         """Lets the other branches continue if they pause for a call, and says whether they did."""
-        is_paused = ticket is self._running_alone and self._lane.is_paused
-        if is_paused:
-            self._running_alone = None
+        if ticket is None or ticket is not self._running_alone:
+            return False
+        self._running_alone = None
+        was_paused = self._lane.is_paused
+        if was_paused:
             self._lane.resume()
             self.move()
-        return is_paused
+        elif not self._calls.is_over:
+            log.warning(
+                "%s: its replay has continued beside the new step %r, which took longer than a "
+                "lease duration, and may diverge. Put the step behind `run.patched`",
+                self._records.claim.holder.workflow,
+                ticket.key,
+            )
+        return was_paused
 
     def _returns_inline(self, key: str) -> bool:
         """Returns whether a call that has its result returns without waiting. [RUN-ORDER-OLD]"""
         event, head = Event("returned", key), self.log.head
         if head is not None and head.event == event and head.is_inline:
-            self._follows_inline = head.has_all_noted
+            self._inline_caller = ref(self._calls.current_task()) if head.has_all_noted else None
             self.log.advance()
         elif not self._is_inline:
             return False
@@ -438,7 +451,8 @@ class Order(Generic[E_contra]):
             self._lane.wake()
 
     def _tick(self) -> bool:
-        self._follows_inline = self._follows_inline and self._lane.is_paused
+        if not self._lane.is_paused:
+            self._inline_caller = None
         if self._calls.is_over:
             self._release_all()
         else:
@@ -738,7 +752,8 @@ class Order(Generic[E_contra]):
         if head is None or head.event.kind != "fired":
             return False
         is_gated = any(self._calls.is_gated(ticket.key) for ticket in self._unknown)
-        return is_gated or self.awaits_added_step()
+        is_cancelled = any(ticket.is_interrupted for ticket in self._unknown)
+        return is_gated or is_cancelled or self.awaits_added_step()
 
     def awaits_added_step(self) -> bool:
         """Returns whether the next event may follow a new step that waits to run."""

@@ -494,6 +494,9 @@ class Calls:
         if left > 0 and self.lane.is_busy:
             self._next_check = self.lane.later(0, self._check_idle)
             return
+        if self.lane.is_paused and self.order is not None and self.order.awaits_added_step():
+            self._suspend_replay(Outside())  # the other branches must not get ahead of that step
+            return
         branches: dict[Task, object] = {task: task for task in self.lane.branches()}
         callers: dict[Task, object] = {call.task: call for call in self._calls}
         dormant = cast("dict[Task, object]", self.dormant.tasks)  # only its keys are read
@@ -516,13 +519,17 @@ class Calls:
         # [RUN-SUSPEND-SHARED] [RUN-ORDER-CHANGED]
         awaits_step = order is not None and not self.has_returned and order.awaits_added_step()
         if outside.is_contended or awaits_step:
-            self._restore_dormant()
-            self._raise_suspension(self._waits(), outside)
-            self._cancel_tasks()  # the parked calls may not return
+            self._suspend_replay(outside)
         elif order is None or not order.unblock(known, waits_outside=is_waited_for):
             self._handle_idle(branches, outside)
         elif not self.is_over:
             outside.log_skipped(self._workflow)
+
+    def _suspend_replay(self, outside: Outside) -> None:
+        """Suspends a pass that has not got to the end of the recorded order."""
+        self._restore_dormant()
+        self._raise_suspension(self._waits(), outside)
+        self._cancel_tasks()  # the parked calls may not return
 
     def _find_outside(
         self, branches: Collection[Task], known: Collection[Task], since: float, *, is_blocked: bool
