@@ -13,3 +13,21 @@ breaks = MUTANTS.breaks
 )
 def _(real, log, note):
     return True
+
+
+@breaks(
+    "RUN-ORDER-CHANGED",
+    "durable_core._engine.order:Order._replace_unreached",
+    "timers fire while a replay waits for the calls of a loser",
+)
+def _(real, order, head):
+    return False
+
+
+@breaks(
+    "RUN-ORDER-CHANGED",
+    "durable_core._engine.order.recorded:OrderLog.cancelled_with",
+    "a loser with an added step ends too early",
+)
+def _(real, log, event):
+    return []

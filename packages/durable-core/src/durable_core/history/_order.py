@@ -17,6 +17,7 @@ A record whose `waiting` is `None` is no part of the order: see `OrderLog.bar_ol
 
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
+from itertools import count, takewhile
 from typing import Literal, NamedTuple, TypeAlias, cast, get_args
 
 from durable_core import keys
@@ -153,6 +154,19 @@ class StoredOrder:
             Entry(Event("fired", name), newest_marker=self.marker_count)
             for name in names_of(change)
         ]
+
+
+def open_before(records: History, event: Event) -> set[str]:
+    """Returns the calls that the order names as open, in its records before that of an event."""
+    named: set[str] = set()
+    wanted = insertion(Entry(event), None)
+    for key in takewhile(records.__contains__, map(order_key, count(1))):
+        # `StoredOrder` has accepted it
+        marker = cast("Mapping[str, list[object] | None]", records[key])
+        if wanted in (marker["order"] or ()):
+            return named
+        named.update(map(str, marker.get("waiting") or ()))
+    return set()
 
 
 def order_key(number: int) -> str:

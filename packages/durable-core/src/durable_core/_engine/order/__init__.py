@@ -19,7 +19,8 @@ parallel writes may be confirmed in another order than they were stored.
 [RUN-ORDER-CHANGED] A call that the order does not know is new: it runs, and is inserted. One that
     the workflow no longer makes is skipped once the workflow is idle. Both are recorded, so they
     happen once. Nothing is skipped while a new step waits for its next attempt or for a limit. A
-    new call stays behind the events that were inserted while it was open.
+    new call stays behind the events that were inserted while it was open. One that is cancelled
+    ends in place of the cancelled calls that its branch no longer reaches.
 [RUN-ORDER-FAILED] A retry need not repeat what has followed from a failure without a record. A step
     that only ends after such a failure adds nothing to the recorded order. If the order has the
     failure anyway and its step succeeds, the cancellations that directly follow it and are not
@@ -103,6 +104,7 @@ class Order(Generic[E_contra]):
         self._inline_caller: ref[Task] | None = None  # it still reacts to a replayed inline return
         self._has_new_wait = False
         self._has_recovered = False  # whether the last listed return had no result before this pass
+        self._has_ended_added = False  # a cancelled added call, since the last listed call ended
         self._timers_at_return = 0  # how many had been set when the last call ended
         self._is_interleaved = False  # other branches run between calls that do not overlap
         self._last_caller: ref[Task] | None = None
@@ -484,6 +486,7 @@ class Order(Generic[E_contra]):
         if head is None or (parked := self._listed.pop(head.event, None)) is None:
             return False
         self.log.advance()
+        self._has_ended_added = False
         if head.event.kind == "returned":
             is_rerun = parked.ticket.rank is LIVE
             self._has_recovered = is_rerun and head.event.key in self._records
@@ -539,7 +542,40 @@ class Order(Generic[E_contra]):
             return ticket in self._held and self._begin(list(self._held))
         # the next call may follow one that is new [RUN-ORDER-CHANGED]
         held_new, self._held_new = self._held_new, []
-        return self._begin(held_new) or self._release_first(self._new)
+        if self._begin(held_new) or self._release_first(self._new):
+            return True
+        return self._is_unreached(head.event) and self._replace_unreached(head.event)
+
+    def _is_unreached(self, event: Event) -> bool:
+        """Returns whether an event is the cancellation of a call that is not open."""
+        return event.kind == "cancelled" and event.key not in self._by_key
+
+    def _replace_unreached(self, head: Event) -> bool:
+        """Ends the cancelled added steps of a loser in place of the calls that it has not reached.
+
+        Returns whether the order has moved. Waiting until the workflow is idle would not do: a
+        timer without a position may fire first. [RUN-ORDER-CHANGED]
+        """
+        if not self._unknown:
+            return self._has_ended_added and self._skip_unreached(1)
+        first = first_parked(self._unlisted)
+        is_parked = first is not None and first.event.kind == "cancelled"
+        if not is_parked or not all(ticket.is_interrupted for ticket in self._unknown):
+            return False
+        unreached = sum(map(self._is_unreached, {head, *self.log.cancelled_with(head)}))
+        if unreached > len(self._unknown):  # the added steps take the last positions
+            return self._skip_unreached(unreached - len(self._unknown))
+        self._has_ended_added = True
+        return self._release_first(self._unlisted)
+
+    def _skip_unreached(self, most: int) -> bool:
+        """Skips the cancellations of unreached calls that are next. There is at least one."""
+        for _ in range(most):
+            if (head := self.log.head) is None or not self._is_unreached(head.event):
+                break
+            self.log.skipped.append(head.event.key)
+            self.log.skip(head.event)
+        return True
 
     def _is_preceded(self, parked: Parked) -> bool:
         """Returns whether a call without a position was recorded before this one.

@@ -20,6 +20,7 @@ from durable_core.history._order import (
     Event,
     StoredOrder,
     insertion,
+    open_before,
     order_key,
     removal,
 )
@@ -86,6 +87,11 @@ class OrderLog(Generic[E_contra]):
     def expects(self, event: Event) -> bool:
         """Returns whether an event is still to come."""
         return event in self._pending
+
+    def cancelled_with(self, event: Event) -> list[Event]:
+        """Returns the coming cancellations of calls that are known to be open at an event."""
+        calls = open_before(self._records.loaded, event)
+        return [end for key in calls if self.expects(end := Event("cancelled", key))]
 
     def has_ended_sleep(self, key: str) -> bool:
         """Returns whether an earlier pass saw a sleep end.
