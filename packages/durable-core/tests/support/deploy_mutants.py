@@ -31,3 +31,12 @@ def _(real, order, head):
 )
 def _(real, log, event):
     return []
+
+
+@breaks(
+    "RUN-ORDER-OLD",
+    "durable_core._engine.order.recorded:OrderLog.require_existence",
+    "a new history is taken for an old one",
+)
+def _(real, log):
+    return None

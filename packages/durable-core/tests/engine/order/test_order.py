@@ -387,6 +387,38 @@ async def test_a_history_without_an_order_replays_as_it_did_and_stays_so(probe):
     assert seen == [["a1", "a2", "b1"], ["a1", "a2", "b1", "late"]]
 
 
+@pytest.mark.parametrize("at_most_once", [False, True])
+async def test_parallel_steps_of_a_failed_pass_are_not_taken_for_an_old_history(
+    probe, at_most_once
+):
+    """RUN-ORDER-OLD: the first branch would free its dock before the second one takes one."""
+    pay, load = Effect(ConnectionError(), 1), Held(1)
+
+    async def paying(run):
+        try:
+            await run.step("pay", pay, returns=int)
+        finally:
+            load.go.set()
+
+    async def body(run):
+        docks = [1, 2]
+
+        async def loading(crate):
+            dock = docks.pop()
+            await run.step(f"{crate} at {dock}", load, returns=int, at_most_once=at_most_once)
+            docks.append(dock)
+
+        calls = paying(run), loading("a"), loading("b")
+        failure, *_ = await asyncio.gather(*calls, return_exceptions=True)
+        if failure is not None:
+            raise failure
+
+    with pytest.raises(ConnectionError):
+        await probe.advance(body)
+    assert await probe.advance(body) == Completed(None)
+    assert load.runs == 2
+
+
 @pytest.mark.parametrize("stored", [None, {"order": [5]}, {"order": [{"skip": 3}]}])
 async def test_an_unreadable_order_is_refused(probe, stored):
     """RUN-ORDER: and not taken for none."""

@@ -123,7 +123,7 @@ async def test_suspend_noted_a_lost_claim_that_a_body_hides_is_no_fault_of_its_w
     """RUN-SUSPEND-NOTED: the workflow is alive in another pass, and this one completes nothing."""
     holder = await probe.take()
     await probe.inner.discard("w")
-    with pytest.raises(Fenced, match="'x'"):
+    with pytest.raises(Fenced, match=r"'x'|'life:order:1'"):  # whichever it writes first
         await probe.advance(body, holder=holder)
     assert await probe.keys() == []
 

@@ -27,7 +27,7 @@ parallel writes may be confirmed in another order than they were stored.
     repeated are skipped at once.
 [RUN-ORDER-OLD] In a history without an order, recorded calls return without waiting, as they did
     when it was written. That is recorded too, so that an answer which arrives later changes
-    nothing.
+    nothing. A history gets its first record of the order before a call begins beside another.
 """
 
 from __future__ import annotations
@@ -162,6 +162,8 @@ class Order(Generic[E_contra]):
             self._overlap(next(iter(self._open)))
         if self._open:
             self._overlap(ticket)
+            if rank is LIVE:  # a later pass must not take this for an old history [RUN-ORDER-OLD]
+                self.log.require_existence()
         elif not self._lane.is_quiet:
             self.move()
             if rank is LIVE:
