@@ -148,6 +148,27 @@ async def test_an_added_rival_of_an_early_answer_does_not_begin(probe):
     assert reject.runs == 0
 
 
+async def test_an_added_step_that_retries_in_a_loser_does_not_hold_up_the_race(probe):
+    """RUN-ORDER-CHANGED: the loser's task is the first one."""
+
+    async def withdrawn(run):
+        if is_new:
+            await run.step("remind", Effect(OSError()), returns=int, retry=Retry(HOUR, HOUR))
+        await run.awaiting("withdrawn", str)
+
+    async def body(run):
+        won = await race(withdrawn=withdrawn(run), approved=run.awaiting("approved", str))
+        await run.sleep("end", HOUR)
+        return won
+
+    await answered_early(probe, "approved")
+    is_new = False
+    await probe.advance(body)
+    probe.clock.advance(HOUR)
+    is_new = True
+    assert await probe.advance(body) == Completed(["approved"])
+
+
 async def test_a_step_added_after_the_race_gets_the_lock_of_the_loser(probe, caplog):
     """RUN-ORDER-CHANGED: it does not run alone, so the loser can end."""
     lock = asyncio.Lock()

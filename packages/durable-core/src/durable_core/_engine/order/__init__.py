@@ -198,7 +198,9 @@ class Order(Generic[E_contra]):
 
     def waits(self, key: str) -> None:
         """Notes that a call waits for a time or for an external event."""
-        if self._running_alone is not None and not self.awaits_added_step():
+        # Before the first inline return nothing can get ahead, and the step may be a loser.
+        stays_paused = self._inline_caller is not None and self.awaits_added_step()
+        if self._running_alone is not None and not stays_paused:
             self._resume_after(self._by_key.get(self._calls.whole_of(key)))
         if (ticket := self._by_key.get(key)) is not None:
             self._has_new_wait = True
