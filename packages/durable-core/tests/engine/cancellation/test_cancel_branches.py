@@ -1,7 +1,7 @@
 """After `cancel`, only cleanup begins steps."""
 
 import asyncio
-from contextlib import suppress
+from contextlib import asynccontextmanager, suppress
 
 import anyio
 import pytest
@@ -334,6 +334,56 @@ async def test_a_function_that_runs_again_after_such_a_callback_begins_nothing(s
 
     assert await cancelled(shop, order) == CANCELLED
     assert shop.done == ["reserve"]
+
+
+async def test_nor_does_a_wait_for_the_first_exception_read_it(shop):
+    """RUN-CANCEL-RACE: asyncio looks at the exception, but the function does not."""
+
+    async def order(run: Run):
+        tasks = [asyncio.ensure_future(run.awaiting(name, bool)) for name in "ab"]
+        await asyncio.wait(tasks, return_when=asyncio.FIRST_EXCEPTION)
+        await shop.step(run, "ship")
+
+    assert await cancelled(shop, order) == CANCELLED
+    assert not shop.done
+
+
+async def test_a_callback_may_pass_it_on_to_the_function(shop):
+    """RUN-CANCEL-BRANCHES"""
+
+    async def order(run: Run):
+        errors = asyncio.Queue()
+        approval = asyncio.ensure_future(run.awaiting("approved", bool))
+        approval.add_done_callback(lambda task: errors.put_nowait(log_exception(task)))
+        await errors.get()
+        return await shop.step(run, "apologize")
+
+    assert await cancelled(shop, order) == Finished("apologize")
+
+
+class TaskSubclass(asyncio.Task):
+    """asyncio wakes the awaiter of such a task through its `result`."""
+
+
+@pytest.mark.parametrize("kind", [asyncio.Task, TaskSubclass])
+async def test_a_context_manager_may_catch_it_for_the_function(shop, kind):
+    """RUN-CANCEL-BRANCHES"""
+
+    @asynccontextmanager
+    async def until_cancelled():
+        with suppress(Cancelled):
+            yield
+
+    async def order(run: Run):
+        approval = asyncio.ensure_future(run.awaiting("approved", bool))
+        approval.add_done_callback(log_result)
+        async with until_cancelled():
+            await approval
+        return await shop.step(run, "apologize")
+
+    loop = asyncio.get_running_loop()
+    loop.set_task_factory(lambda loop, coroutine, **options: kind(coroutine, loop=loop, **options))
+    assert await cancelled(shop, order) == Finished("apologize")
 
 
 async def test_a_function_at_an_event_gets_it_although_another_task_has_read_it(shop):

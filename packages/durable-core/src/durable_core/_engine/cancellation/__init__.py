@@ -33,10 +33,11 @@ The first pass does not raise, because its branches may have got further than th
 [RUN-CANCEL-BRANCHES] A branch that exists when `Cancelled` is first raised gets it too, at its next
     call without a result, and so do the branches that it creates until then. That is recorded, so
     it is the same call on every pass. Exempt is a branch that has had `Cancelled` from a task of
-    its own, is cancelled, is in a cleanup, or is shielded. What only a done callback has read does
-    not count. A workflow function that ends waits for the cleanup steps of these branches. If no
-    call is left, a branch that still waits at a lock, a queue or an event gets `Cancelled` there.
-    So does a cleanup that waits for such a branch, which is logged.
+    its own, is cancelled, is in a cleanup, or is shielded. A done callback's read counts only for a
+    branch that is then woken at a queue, an event or a future. A workflow function that ends waits
+    for the cleanup steps of these branches. If no call is left, a branch that still waits at a
+    lock, a queue or an event gets `Cancelled` there. So does a cleanup that waits for such a
+    branch, which is logged.
 [RUN-CANCEL-AGAIN] An iteration that begins with a cancellation, and returns `Again` without any
     call but `run.input`, ends as cancelled.
 """
@@ -88,7 +89,7 @@ class Cancellation(Generic[E_contra]):
         self._expected_children: dict[str, str] = {}  # ids, by the names of calls at the gate
         self._for_other_queues: set[str] = set()  # those of the names whose child has `queue=`
         self.readers: Readers = Readers()
-        self._overlooked = Overlooked(self.readers)
+        self._overlooked = Overlooked()
         self._strays = Strays(self.readers)
         self._told: set[str] = set()  # the calls that have raised `Cancelled` in this pass
         self.notice()

@@ -10,9 +10,14 @@ import asyncio
 from collections.abc import Collection
 from dataclasses import dataclass
 
-from durable_core._engine.cancellation.readers import Readers
 from durable_core._engine.failure_report import leaves
-from durable_core._engine.introspection import Task, awaited_by, awaited_futures, is_in_wait
+from durable_core._engine.introspection import (
+    Task,
+    awaited_by,
+    awaited_futures,
+    has_unretrieved_error,
+    is_in_wait,
+)
 from durable_core.errors import Cancelled
 
 
@@ -25,8 +30,7 @@ class _Race:
 class Overlooked:
     """Watches the calls of `asyncio.wait` that were in flight when `Cancelled` was raised."""
 
-    def __init__(self, readers: Readers) -> None:
-        self._readers = readers
+    def __init__(self) -> None:
         self._races: list[_Race] = []
 
     def watch(self, branches: Collection[Task]) -> None:
@@ -41,8 +45,7 @@ class Overlooked:
         It is returned only once.
         """
         for race in self._races:
-            overlooked = _overlooked_in(race, self._readers) if race.decided.done() else None
-            if overlooked is not None:
+            if race.decided.done() and (overlooked := _overlooked_in(race)) is not None:
                 self.forget()
                 return overlooked
         return None
@@ -52,10 +55,10 @@ class Overlooked:
         self._races.clear()
 
 
-def _overlooked_in(race: _Race, readers: Readers) -> Cancelled | None:
+def _overlooked_in(race: _Race) -> Cancelled | None:
     """Several tasks of a race may end with `Cancelled`. It is enough to have read one of them."""
     ended = [task for task in race.tasks if asyncio.isfuture(task) and task.done()]
-    unread = [task for task in ended if not readers.is_read(task)]
+    unread = [task for task in ended if has_unretrieved_error(task)]
     if any(_cancellation_of(task) for task in ended if task not in unread):
         return None
     return next(filter(None, map(_cancellation_of, unread)), None)

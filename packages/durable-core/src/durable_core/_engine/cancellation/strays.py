@@ -19,7 +19,14 @@ from weakref import WeakKeyDictionary, ref
 from durable_core._engine.branches import Task
 from durable_core._engine.cancellation.readers import Readers
 from durable_core._engine.failure_report import leaves
-from durable_core._engine.introspection import awaited_by, has_shield, is_in_shielded_scope
+from durable_core._engine.introspection import (
+    awaited_by,
+    awaited_futures,
+    has_shield,
+    has_unretrieved_error,
+    is_in_shielded_scope,
+    waits_for_peer,
+)
 from durable_core._engine.introspection.blocks import Block, blocks_around_caller
 from durable_core.errors import Cancelled
 
@@ -31,12 +38,14 @@ class _Node:
     `reporting` are the tasks that it has created in which, or below which, `Cancelled` was raised.
     `is_held` says that it has been in one call since before that, and `awaited` is what it waited
     for then. While either lasts it has not read their exceptions, though another task may have.
+    `awaits_peer` says that this was a queue or the like, to which a callback can pass them on.
     """
 
     creator: _Node | None
     is_stray: bool = False
     is_shielded: bool = False
     is_held: bool = False
+    awaits_peer: bool = False
     # weak: what an ended task refers to would count as shared with the application
     reference: ref[Task] | None = None
     awaited: ref[asyncio.Future[object]] | None = None
@@ -90,6 +99,8 @@ class Strays:
             node.is_shielded = has_shield(task)  # a shield is gone once its owner is cancelled
             if (awaited := awaited_by(task)) is not None:
                 node.awaited = ref(awaited)
+                # the future of a shield stands for another
+                node.awaits_peer = waits_for_peer(task) and awaited in awaited_futures(task)
 
     def note_held(self, task: Task, is_held: bool) -> None:
         """Notes that a task waits at the gate as `Cancelled` is first raised, or has left it."""
@@ -112,14 +123,15 @@ class Strays:
 
     def _has_heard(self, node: _Node) -> bool:
         if node.is_stray and (task := node.task) is not None:
-            has_report = node.has_run and any(map(self._has_reported, node.reporting))
+            has_report = node.has_run and any(self._knows(node, one.task) for one in node.reporting)
             node.is_stray = not (task.cancelling() or has_report)
         return not node.is_stray
 
-    def _has_reported(self, node: _Node) -> bool:
+    def _knows(self, creator: _Node, task: Task | None) -> bool:
         """Returns whether a task has ended, and its creator may know how."""
-        task = node.task
-        return task is None or (task.done() and self._readers.is_read(task))
+        if task is None or (creator.awaits_peer and task in self._readers.read_by_callback):
+            return True
+        return task.done() and not has_unretrieved_error(task)
 
     def is_caller_stray(self) -> bool:
         """Returns whether the running task is a stray, and is not unwinding."""

@@ -18,7 +18,6 @@ from collections.abc import Callable, Generator, Iterator
 from contextlib import AsyncExitStack
 from contextvars import Context, Token
 from dataclasses import dataclass
-from inspect import CO_COROUTINE
 from itertools import pairwise
 from operator import attrgetter
 from types import (
@@ -181,16 +180,6 @@ def callback_names(future: object) -> list[str]:
     return [getattr(callback, "__qualname__", "") for callback, _ in callbacks]
 
 
-def was_raised_by_awaiter(task: asyncio.Future[object]) -> bool:
-    """Returns whether another coroutine has raised the exception of a task; `False` if unknown."""
-    error = error_in(task)
-    if error is None or error.__traceback__ is None or not isinstance(task, asyncio.Task):
-        return False
-    code = error.__traceback__.tb_frame.f_code
-    is_own = code is getattr(task.get_coro(), "cr_code", code)
-    return bool(code.co_flags & CO_COROUTINE) and not is_own
-
-
 def awaited_futures(task: Task) -> list[object]:
     """Returns what has yet to end for a task to continue.
 
@@ -350,6 +339,19 @@ def is_called_by_asyncio() -> bool:
     """Returns whether asyncio or anyio has called the function that asks; `False` if unknown."""
     frame_at: Callable[[int], FrameType] | None = getattr(sys, "_getframe", None)
     return frame_at is not None and _is_library(frame_at(2))
+
+
+def is_called_for_awaiter() -> bool:
+    """Returns whether the caller of the function that asks passes a result on to an awaiter.
+
+    `gather`, `shield` and task groups do, and so does the wakeup of a task, which the lane runs.
+    `asyncio.wait` only looks. Without the detail every caller counts.
+    """
+    frame_at: Callable[[int], FrameType] | None = getattr(sys, "_getframe", None)
+    if frame_at is None:
+        return True
+    frame = frame_at(2)
+    return (_is_library(frame) or _is_engine(frame)) and frame.f_code.co_qualname != WAIT_CALLBACK
 
 
 def setters_of_timer() -> tuple[str, str]:
