@@ -2,12 +2,13 @@
 
 import asyncio
 from contextlib import asynccontextmanager, suppress
+from datetime import timedelta
 
 import anyio
 import pytest
 from orders import HOUR, ORDER, Orders
 
-from durable_conformance.testing import crash_everywhere
+from durable_conformance.testing import MemoryDurable, crash_everywhere
 from durable_core import (
     Again,
     Cancelled,
@@ -358,6 +359,23 @@ async def test_a_callback_may_pass_it_on_to_the_function(shop):
         await errors.get()
         return await shop.step(run, "apologize")
 
+    assert await cancelled(shop, order) == Finished("apologize")
+
+
+async def test_or_to_a_future_that_the_function_gathers(shop):
+    """RUN-CANCEL-BRANCHES"""
+
+    async def order(run: Run):
+        error = asyncio.get_running_loop().create_future()
+        approval = asyncio.ensure_future(run.awaiting("approved", bool))
+        approval.add_done_callback(
+            lambda task: error.done() or error.set_result(log_exception(task))
+        )
+        await asyncio.gather(error)
+        return await shop.step(run, "apologize")
+
+    # a pass waits one lease duration for a bare future
+    shop.store = MemoryDurable(clock=shop.clock, lease=timedelta(seconds=0.05))
     assert await cancelled(shop, order) == Finished("apologize")
 
 

@@ -99,8 +99,7 @@ class Strays:
             node.is_shielded = has_shield(task)  # a shield is gone once its owner is cancelled
             if (awaited := awaited_by(task)) is not None:
                 node.awaited = ref(awaited)
-                # the future of a shield stands for another
-                node.awaits_peer = waits_for_peer(task) and awaited in awaited_futures(task)
+                node.awaits_peer = _awaits_peer(task)
 
     def note_held(self, task: Task, is_held: bool) -> None:
         """Notes that a task waits at the gate as `Cancelled` is first raised, or has left it."""
@@ -154,6 +153,14 @@ class Strays:
         for node in self._nodes.values():
             node.reporting.clear()
         self._nodes.clear()
+
+
+def _awaits_peer(task: Task) -> bool:
+    """As `waits_for_peer`, but it looks through `wait`, `gather` and `shield`."""
+    futures = awaited_futures(task)
+    if awaited_by(task) in futures:
+        return waits_for_peer(task)
+    return not all(isinstance(future, asyncio.Task) for future in futures)
 
 
 def _is_in_shield(node: _Node | None) -> bool:
