@@ -8,7 +8,8 @@ import anyio
 import pytest
 from orders import HOUR, ORDER, Orders
 
-from durable_conformance.testing import MemoryDurable, crash_everywhere
+from durable_conformance.passes import Completed
+from durable_conformance.testing import crash_everywhere
 from durable_core import (
     Again,
     Cancelled,
@@ -18,9 +19,11 @@ from durable_core import (
     Worker,
     WorkflowCache,
     cancel,
+    keys,
     result,
     start,
 )
+from probe import Effect
 
 CANCELLED = Failed("enough", cancelled=True)
 
@@ -362,7 +365,7 @@ async def test_a_callback_may_pass_it_on_to_the_function(shop):
     assert await cancelled(shop, order) == Finished("apologize")
 
 
-async def test_or_to_a_future_that_the_function_gathers(shop):
+async def test_or_to_a_future_that_the_function_gathers(probe):
     """RUN-CANCEL-BRANCHES"""
 
     async def order(run: Run):
@@ -372,11 +375,12 @@ async def test_or_to_a_future_that_the_function_gathers(shop):
             lambda task: error.done() or error.set_result(log_exception(task))
         )
         await asyncio.gather(error)
-        return await shop.step(run, "apologize")
+        return await run.step("apologize", Effect("sorry"), returns=str)
 
-    # a pass waits one lease duration for a bare future
-    shop.store = MemoryDurable(clock=shop.clock, lease=timedelta(seconds=0.05))
-    assert await cancelled(shop, order) == Finished("apologize")
+    lease = timedelta(seconds=0.05)  # a pass waits so long for a bare future
+    await probe.supply_now(keys.CANCEL, "enough")
+    await probe.advance(order, alive=lease)
+    assert await probe.advance(order, alive=lease) == Completed("sorry")
 
 
 class TaskSubclass(asyncio.Task):
