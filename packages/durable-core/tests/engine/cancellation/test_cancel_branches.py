@@ -340,16 +340,18 @@ async def test_a_function_that_runs_again_after_such_a_callback_begins_nothing(s
     assert shop.done == ["reserve"]
 
 
-async def test_nor_does_a_wait_for_the_first_exception_read_it(shop):
-    """RUN-CANCEL-RACE: asyncio looks at the exception, but the function does not."""
+async def test_a_function_that_waits_for_the_first_exception_has_heard_of_it(shop):
+    """RUN-CANCEL-RACE: it may compensate before it reads the results."""
 
     async def order(run: Run):
         tasks = [asyncio.ensure_future(run.awaiting(name, bool)) for name in "ab"]
-        await asyncio.wait(tasks, return_when=asyncio.FIRST_EXCEPTION)
-        await shop.step(run, "ship")
+        done, pending = await asyncio.wait(tasks, return_when=asyncio.FIRST_EXCEPTION)
+        if pending:
+            await shop.step(run, "release")
+        return [task.result() for task in done]
 
     assert await cancelled(shop, order) == CANCELLED
-    assert not shop.done
+    assert shop.done == ["release"]
 
 
 async def test_a_callback_may_pass_it_on_to_the_function(shop):

@@ -168,22 +168,17 @@ async def test_it_knows_when_asyncio_is_the_caller():
     assert answers == [False, True]
 
 
-async def test_it_knows_who_passes_a_result_on():
+async def test_it_knows_who_reads_for_an_awaiter():
     class Noting(asyncio.Future):
         def exception(self):
             answers.append(introspection.is_called_for_awaiter())
             return super().exception()
 
-    async def first_exception(future):
-        await asyncio.wait([future, asyncio.Future()], return_when=asyncio.FIRST_EXCEPTION)
-
-    answers = []
-    for join in (first_exception, asyncio.gather):
-        future = Noting()
-        asyncio.get_running_loop().call_soon(future.set_exception, KeyError())
-        await asyncio.gather(join(future), return_exceptions=True)
+    answers, future = [], Noting()
+    asyncio.get_running_loop().call_soon(future.set_exception, KeyError())
+    await asyncio.wait([future, asyncio.Future()], return_when=asyncio.FIRST_EXCEPTION)
     future.exception()
-    assert answers == [False, True, False]
+    assert answers == [True, False]
 
 
 async def test_until_done_outlasts_a_cancellation_and_raises_it_afterwards():

@@ -342,16 +342,13 @@ def is_called_by_asyncio() -> bool:
 
 
 def is_called_for_awaiter() -> bool:
-    """Returns whether the caller of the function that asks passes a result on to an awaiter.
+    """Returns whether the caller of the function that asks acts for an awaiter of a future.
 
-    `gather`, `shield` and task groups do, and so does the wakeup of a task, which the lane runs.
-    `asyncio.wait` only looks. Without the detail every caller counts.
+    `gather`, `wait` and task groups do, and so does the wakeup of a task, which the lane runs.
+    Without the detail every caller counts.
     """
     frame_at: Callable[[int], FrameType] | None = getattr(sys, "_getframe", None)
-    if frame_at is None:
-        return True
-    frame = frame_at(2)
-    return (_is_library(frame) or _is_engine(frame)) and frame.f_code.co_qualname != WAIT_CALLBACK
+    return frame_at is None or _is_library(frame_at(2)) or _is_engine(frame_at(2))
 
 
 def setters_of_timer() -> tuple[str, str]:
