@@ -347,6 +347,19 @@ async def a_race_that_keeps_the_loser(run: Run[MemoryEffect]) -> str:
     return "slow" if slow in done else "quick"
 
 
+async def a_race_whose_loser_may_not_begin(run: Run[MemoryEffect]) -> str:
+    async def timed() -> str:
+        await run.now("asked")
+        return await run.step("slow", slowly, "slow")
+
+    calls = run.step("quick", give, "quick"), timed(), run.step("other", give, "other")
+    tasks = list(map(asyncio.ensure_future, calls))
+    done, pending = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+    for loser in pending:
+        loser.cancel()
+    return "slow" if tasks[1] in done else "quick"
+
+
 async def a_race_with_an_answer(run: Run[MemoryEffect]) -> str:
     quote = asyncio.create_task(run.step("quote", slowly, "5 euros"))
     cancel = asyncio.create_task(run.awaiting("cancelled", str))
@@ -393,7 +406,13 @@ async def test_it_finds_what_no_type_checker_can_see(body: Body, said: str) -> N
 
 
 @pytest.mark.parametrize(
-    "body", [a_race_of_two_steps, a_race_that_keeps_the_loser, a_race_with_an_answer]
+    "body",
+    [
+        a_race_of_two_steps,
+        a_race_that_keeps_the_loser,
+        a_race_whose_loser_may_not_begin,
+        a_race_with_an_answer,
+    ],
 )
 async def test_a_race_between_calls_of_the_run_is_no_fault(body):
     """RUN-SETTLE, RUN-ORDER: its winner is recorded."""

@@ -230,9 +230,10 @@ class RepeatedEffects(Effects):
 
     async def run(self, key: str, effect: Callable[[], Awaitable[object]]) -> object:
         """Returns what the step's effect gave."""
-        attempt = self._next(key)
-        if attempt.kind == "unfinished":
-            await asyncio.get_running_loop().create_future()  # until somebody cancels it, as then
+        # it is chance whether the loser of a race had begun
+        has_lost = key in self._real.losers and key not in self._real.attempts
+        if has_lost or (attempt := self._next(key)).kind == "unfinished":
+            return await asyncio.Future[object]()  # until somebody cancels it, as then
         return _given(attempt)
 
     def apply(self, key: str, effect: MemoryEffect, data: dict[str, object]) -> object:

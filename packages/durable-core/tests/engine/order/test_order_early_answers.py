@@ -127,6 +127,23 @@ async def test_an_added_step_that_retries_keeps_such_a_race(probe, place):
     assert notify.runs == 3
 
 
+async def test_a_sleep_beside_a_step_does_not_end_the_replay_of_an_old_history(probe):
+    """RUN-ORDER-OLD: version 0.1 had both answers after the sleep."""
+
+    async def body(run):
+        watching = asyncio.create_task(run.step("watch", Held(1), returns=int))
+        await asyncio.sleep(SHORT)
+        won = await race(a=run.awaiting("a", str), b=run.awaiting("b", str))
+        watching.cancel()
+        await run.sleep("end", HOUR)
+        return won
+
+    await answered_early(probe, "a", "b")
+    await probe.advance(body)
+    probe.clock.advance(HOUR)
+    assert await probe.advance(body) == Completed(["a", "b"])
+
+
 async def test_an_added_rival_of_an_early_answer_does_not_begin(probe):
     """RUN-ORDER-CHANGED, RUN-ORDER-LOSER"""
     reject = Effect(1)

@@ -33,10 +33,12 @@ class StepInterceptor(Generic[E]):
     records_caught_exceptions: bool = True
     """Whether an exception of a step is recorded when the workflow catches it and goes on."""
 
-    records_read_answers: bool = False
-    """Whether a pass records that it has read an answer, as under a worker, for `run.patched`.
+    records_as_worker: bool = False
+    """Whether a pass writes two more records, as it does under a worker.
 
-    That record has no fixed position, which a tool that compares histories has to allow for.
+    One says that it has read an answer, for `run.patched`, and has no fixed position. The other
+    precedes the first parallel calls, so a race may end before its loser has begun. A tool that
+    compares runs has to allow for both.
     """
 
     will_retry: Callable[[BaseException], bool] | None = None

@@ -109,6 +109,7 @@ class Order(Generic[E_contra]):
         self._is_interleaved = False  # other branches run between calls that do not overlap
         self._last_caller: ref[Task] | None = None
         self.is_moving: bool = False
+        self.is_recorded_first: bool = True  # before parallel calls begin; not for some tools
 
     # What a call does
 
@@ -162,7 +163,7 @@ class Order(Generic[E_contra]):
             self._overlap(next(iter(self._open)))
         if self._open:
             self._overlap(ticket)
-            if rank is LIVE:  # a later pass must not take this for an old history [RUN-ORDER-OLD]
+            if rank is LIVE and self.is_recorded_first:  # or it may pass for old [RUN-ORDER-OLD]
                 self.log.require_existence()
         elif not self._lane.is_quiet:
             self.move()
@@ -714,7 +715,6 @@ class Order(Generic[E_contra]):
             origin = None if timer.call is None else timer.origin
             self.log.insert(Entry(Event("fired", timer.name), origin=origin))
             self.log.require_open_calls()
-            self._is_inline = False
         self._outside.is_spontaneous = True
         self._lane.fire(timer)
 
@@ -766,14 +766,14 @@ class Order(Generic[E_contra]):
         return {timer.task for timer in timers if self._outside.is_decided(timer)}
 
     def fire_timer(self, branches: Collection[Task], outside: Outside, *, is_patient: bool) -> bool:
-        """Fires a timer that the replay needs, and returns whether it found one.
+        """Fires a timer that the replay needs, and returns whether the workflow can continue.
 
         `is_patient` says that the pass still waits for the branches that are outside.
         """
         waits_outside = bool(outside.tasks) and not self._calls.has_returned
         head = self.log.head
         if self._is_timer_preceded():
-            return False
+            return self._end_cancelled()  # or a sleeping branch would hold it up for a lease
         if timer := self._outside.timer_to_fire(branches, waits_outside=waits_outside):
             if head is not None and head.event.kind == "fired":
                 self._repeat_timer(timer)
@@ -821,10 +821,7 @@ class Order(Generic[E_contra]):
 
         Returns whether a call can continue.
         """
-        first = first_parked(self._unlisted)
-        if first is not None and first.event.kind == "cancelled":
-            self._release_first(self._unlisted)  # it is new, and the next call may wait for its end
-            self.move()
+        if self._end_cancelled():
             return True
         if self._admit_early(list(self._early)):  # the next event may follow one of them by now
             self.move()
@@ -851,6 +848,15 @@ class Order(Generic[E_contra]):
         if has_skipped:
             self.move()
         return has_skipped
+
+    def _end_cancelled(self) -> bool:
+        """Ends a cancelled call without a position, and returns whether there is one."""
+        first = first_parked(self._unlisted)
+        if first is None or first.event.kind != "cancelled":
+            return False
+        self._release_first(self._unlisted)  # it is new, and the next event may wait for its end
+        self.move()
+        return True
 
     def _log_added_waits(self, skipped: str) -> None:
         """Logs that a skipped call may only be late: nothing tells that from a removed one."""

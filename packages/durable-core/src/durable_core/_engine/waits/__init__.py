@@ -152,7 +152,7 @@ class Waits(Generic[E_contra]):
     async def record_read_answers(self) -> None:
         """Records how far answers have brought a pass that ends before the workflow does."""
         interceptor = self._replay.interceptor
-        if interceptor is None or interceptor.records_read_answers:
+        if interceptor is None or interceptor.records_as_worker:
             await self._read_answers.record(self._replay.called)
 
     async def input(self, returns: Parser[T]) -> T:
