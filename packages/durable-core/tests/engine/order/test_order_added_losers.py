@@ -29,7 +29,7 @@ async def race(*branches):
 
 async def lose(run, *keys):
     await run.step(f"before {keys[0]}", Effect(1), returns=int)
-    await asyncio.gather(*(run.awaiting(key, int) for key in keys), return_exceptions=True)
+    await asyncio.gather(*(run.awaiting(key, int) for key in keys))
 
 
 async def recorded(probe, *markers, **results):
@@ -65,8 +65,8 @@ async def test_a_sleep_that_had_not_ended_does_not_end_meanwhile(probe):
     assert hedge.runs == 0
 
 
-async def test_the_loser_ends_where_its_last_call_had_ended(probe):
-    """RUN-ORDER-CHANGED: two calls of another branch came before that."""
+async def test_the_loser_ends_where_its_first_call_had_ended(probe):
+    """RUN-ORDER-CHANGED: a `gather` that is cancelled does not wait for the others."""
     path = []
 
     async def contest(run):
@@ -88,7 +88,7 @@ async def test_the_loser_ends_where_its_last_call_had_ended(probe):
         **dict.fromkeys(["winner", *"abc"], 1),
     )
     await probe.advance(body)
-    assert path == ["a", "b", "race", "c"]
+    assert path == ["race", "a", "b", "c"]
 
 
 async def test_two_losers_end_each_in_its_own_place(probe):

@@ -561,26 +561,27 @@ class Order(Generic[E_contra]):
         Returns whether the order has moved. Waiting until the workflow is idle would not do: a
         timer without a position may fire first. [RUN-ORDER-CHANGED]
         """
-        if not self._unknown:
-            return self._has_ended_added and self._skip_unreached(1)
-        first = first_parked(self._unlisted)
-        is_parked = first is not None and first.event.kind == "cancelled"
-        if not is_parked or not all(ticket.is_interrupted for ticket in self._unknown):
-            return False
-        unreached = sum(map(self._is_unreached, {head, *self.log.cancelled_with(head)}))
-        if unreached > len(self._unknown):  # the added steps take the last positions
-            return self._skip_unreached(unreached - len(self._unknown))
-        self._has_ended_added = True
-        return self._release_first(self._unlisted)
+        if self._unknown and not self._is_replaced(head):
+            first = first_parked(self._unlisted)
+            is_parked = first is not None and first.event.kind == "cancelled"
+            if not is_parked or not all(ticket.is_interrupted for ticket in self._unknown):
+                return False
+            self._has_ended_added = True
+            return self._release_first(self._unlisted)
+        if self._has_ended_added:
+            self.log.skipped.append(head.key)
+            self.log.skip(head)
+        return self._has_ended_added
 
-    def _skip_unreached(self, most: int) -> bool:
-        """Skips the cancellations of unreached calls that are next. There is at least one."""
-        for _ in range(most):
-            if (head := self.log.head) is None or not self._is_unreached(head.event):
-                break
-            self.log.skipped.append(head.event.key)
-            self.log.skip(head.event)
-        return True
+    def _is_replaced(self, head: Event) -> bool:
+        """Returns whether each added step that is left has an unreached call behind this one.
+
+        With more such calls, nothing tells whether its branch had ended with the first or the last.
+        """
+        if not self._has_ended_added or not all(one.is_interrupted for one in self._unknown):
+            return False
+        later = set(self.log.cancelled_with(head)) - {head}
+        return sum(map(self._is_unreached, later)) == len(self._unknown)
 
     def _is_preceded(self, parked: Parked) -> bool:
         """Returns whether a call without a position was recorded before this one.
