@@ -40,7 +40,8 @@ async def poll(run, task, pause, report):
 
 
 @pytest.mark.parametrize("pause", [by_wait, by_sleep, by_steps_alone])
-async def test_the_cancellations_of_a_failed_pass_do_not_hold_up_its_retry(probe, pause):
+@pytest.mark.parametrize("call", ["approval", "made after the failure"])
+async def test_the_cancellations_of_a_failed_pass_do_not_hold_up_its_retry(probe, pause, call):
     """RUN-ORDER-FAILED: the step succeeds this time, so its task group cancels nothing."""
 
     async def pay(run):
@@ -57,9 +58,28 @@ async def test_the_cancellations_of_a_failed_pass_do_not_hold_up_its_retry(probe
         return exported
 
     # as version 0.2 leaves it if `export` ends while the failure of `pay` is on its way out
-    order = ["pay", {"event": "cancelled", "call": "approval"}, "export"]
+    order = ["pay", {"event": "cancelled", "call": call}, "export"]
     await probe.supply_now("life:order:1", {"order": order})
     await probe.supply_now("export", "exported")
+    assert await probe.advance(body) == Completed("exported")
+
+
+@pytest.mark.parametrize("pause", [by_wait, by_sleep])
+async def test_a_new_timer_ends_the_wait_for_later_cancellations(probe, pause):
+    """RUN-ORDER-FAILED: another call had returned while the failure was on its way out."""
+
+    async def body(run):
+        approval = asyncio.create_task(run.awaiting("approval", bool))
+        steps = [run.step(name, Effect(1), returns=int) for name in ("pay", "other")]
+        exported, *_ = await asyncio.gather(
+            watch(run, Effect("exported"), pause, Effect(1)), *steps
+        )
+        approval.cancel()
+        return exported
+
+    order = ["pay", "other", {"event": "cancelled", "call": "approval"}, "export"]
+    await probe.supply_now("life:order:1", {"order": order})
+    await probe.supply_now("other", 1)
     assert await probe.advance(body) == Completed("exported")
 
 

@@ -24,7 +24,8 @@ parallel writes may be confirmed in another order than they were stored.
 [RUN-ORDER-FAILED] A retry need not repeat what has followed from a failure without a record. A step
     that only ends after such a failure adds nothing to the recorded order. If the order has the
     failure anyway and its step succeeds, the cancellations that directly follow it and are not
-    repeated are skipped at once.
+    repeated are skipped at once. So are later ones that a new timer has not brought, unless a new
+    call is open.
 [RUN-ORDER-OLD] In a history without an order, recorded calls return without waiting, as they did
     when it was written. That is recorded too, so that an answer which arrives later changes
     nothing. A history gets its first record of the order before a call begins beside another.
@@ -104,6 +105,7 @@ class Order(Generic[E_contra]):
         self._inline_caller: ref[Task] | None = None  # it still reacts to a replayed inline return
         self._has_new_wait = False
         self._has_recovered = False  # whether the last listed return had no result before this pass
+        self._has_any_recovered = False
         self._has_ended_added = False  # a cancelled added call, since the last listed call ended
         self._timers_at_return = 0  # how many had been set when the last call ended
         self._is_interleaved = False  # other branches run between calls that do not overlap
@@ -495,6 +497,7 @@ class Order(Generic[E_contra]):
         if head.event.kind == "returned":
             is_rerun = parked.ticket.rank is LIVE
             self._has_recovered = is_rerun and head.event.key in self._records
+            self._has_any_recovered |= self._has_recovered
         return self._release(parked)
 
     def _book(self) -> None:
@@ -604,13 +607,13 @@ class Order(Generic[E_contra]):
         return False
 
     def _is_uncancelled(self, event: Event) -> bool:
-        """Returns whether the workflow leaves a call open that it had cancelled by now.
+        """Returns whether a call that the workflow had cancelled by now is open, or was not made.
 
         That followed from a failure which this pass has not repeated. Waiting until the workflow is
         idle would not do: it may poll for a call that comes behind. [RUN-ORDER-FAILED]
         """
         ticket = self._by_key.get(event.key)
-        return event.kind == "cancelled" and ticket is not None and not ticket.is_interrupted
+        return event.kind == "cancelled" and (ticket is None or not ticket.is_interrupted)
 
     def _begin(self, tickets: list[Ticket]) -> bool:
         """Lets calls that are held begin their work, and returns whether there were any."""
@@ -716,6 +719,8 @@ class Order(Generic[E_contra]):
             origin = None if timer.call is None else timer.origin
             self.log.insert(Entry(Event("fired", timer.name), origin=origin))
             self.log.require_open_calls()
+        if self._has_any_recovered and not self._unknown:  # it may poll [RUN-ORDER-FAILED]
+            self._has_recovered = True
         self._outside.is_spontaneous = True
         self._lane.fire(timer)
 
