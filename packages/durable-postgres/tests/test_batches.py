@@ -174,7 +174,7 @@ async def test_each_finish_of_a_group_gets_its_own_answer(durable, sent, operato
     answers = await asyncio.gather(
         *(durable.finish(turns[name], place, seen=seen) for place, name in enumerate(names))
     )
-    assert [name for name in sent if name != "NOTIFY"] == ["FINISH group"]
+    assert [name for name in sent if name not in ("NOTIFY", "HINT")] == ["FINISH group"]
     assert [one.value for one in answers] == ["before", 1, 2, 3, 3, 5]
     assert [await durable.result(name) for name in names] == [Finished(a.value) for a in answers]
     outcome = (await durable.checkpointer.history("new"))["outcome:"]
