@@ -390,5 +390,6 @@ async def test_step_fresh_though_a_sibling_blocked_the_loop(probe: Probe) -> Non
             for name in "ab":
                 group.create_task(run.step(name, blocking, name, returns=lambda _: None))
 
+    await probe.supply_order()  # a write would count as a heartbeat
     await probe.advance(body)
     assert order == ["a after 0 calls", "b after 1 calls"]

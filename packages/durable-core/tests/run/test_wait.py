@@ -112,6 +112,7 @@ async def test_sleep_whose_deadline_passes_while_it_is_held_goes_on(probe: Probe
         return "both"
 
     order: list[str] = []
+    await probe.supply_order()
     task = asyncio.create_task(probe.advance(body))
     await sibling.began.wait()
     probe.tick(3_600)
@@ -228,6 +229,7 @@ async def test_await_until_is_answered_when_its_deadline_passes_while_it_is_held
             answer = group.create_task(approval(run))
         return [answer.result(), step.result()]
 
+    await probe.supply_order()
     task = asyncio.create_task(probe.advance(body))
     await sibling.began.wait()
     probe.tick(3_600)

@@ -194,6 +194,10 @@ class Probe:
         """Supply a value."""
         return await self.inner.supply(self.workflow, key, value)
 
+    async def supply_order(self) -> None:
+        """Give the history an empty order, so that no write precedes its first parallel calls."""
+        await self.supply_now(f"{ORDER}1", {"order": []})
+
     # The checkpointer
 
     async def _call(self, method: str, key: str, call: Callable[[], Awaitable[T]]) -> T:

@@ -106,6 +106,7 @@ async def test_graph_runs_so_many_at_once_and_no_more(probe: Probe) -> None:
             run, Node("all", total, *(Node(f"{number}", work) for number in range(9))), limit=3
         )
 
+    await probe.supply_order()
     assert await probe.advance(body) == Completed(9)
     assert most == 3
 
