@@ -86,8 +86,8 @@ async def test_what_a_stopped_step_returns_is_its_result():
     shop = Shop()
 
     async def stubborn() -> str:
-        await cancel(shop.store, "w")
         try:
+            await cancel(shop.store, "w")  # the step may be stopped before this returns
             await asyncio.Event().wait()
         except asyncio.CancelledError:
             return "done"
