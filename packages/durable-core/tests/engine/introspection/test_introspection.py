@@ -23,6 +23,7 @@ INTERNALS = "|".join(
         r"_getframe|currentframe|walk_tb|walk_stack|\.(f|tb|cr|gi|ag)_[a-z]+",  # frames
         r"\bdis\.|co_code|co_exceptiontable",  # bytecode
         r"_fut_waiter|_log_traceback|_asyncio_future",  # the private parts of asyncio
+        r"get_coro\b",  # it can crash the interpreter
     ]
 )
 
@@ -203,6 +204,43 @@ async def test_until_done_outlasts_a_cancellation_and_raises_it_afterwards():
         assert task.cancelled()
 
 
+@pytest.mark.skipif(sys.version_info < (3, 12), reason="tasks start eagerly from 3.12 on")
+async def test_a_branch_may_end_while_it_is_created(probe):
+    class Fragile(asyncio.Task):
+        def get_coro(self):
+            assert not self.done(), "Python 3.12.1 would have crashed"
+            return super().get_coro()
+
+    async def cached_price():
+        return 5
+
+    async def body(run):
+        return await asyncio.create_task(cached_price())
+
+    asyncio.get_running_loop().set_task_factory(asyncio.create_eager_task_factory(Fragile))
+    assert await probe.advance(body) == Completed(5)
+
+
+async def test_a_running_coroutine_awaits_nothing():
+    """Python 3.12 misreads a counter in the bytecode, which changes with each `await`."""
+    found = set()
+
+    async def look():
+        found.add(tuple(introspection.coroutines_of(asyncio.current_task())))
+
+    class Call:
+        def __await__(self):
+            return look().__await__()
+
+    async def busy():
+        for _ in range(1_000):
+            await Call()
+
+    coroutine = busy()
+    await asyncio.create_task(coroutine)
+    assert found == {(coroutine,)}
+
+
 def test_a_newer_python_is_refused_only_if_it_lacks_a_detail(monkeypatch):
     introspection.require_internals((3, 99))
     monkeypatch.delattr(asyncio.tasks, "_wait")
@@ -211,7 +249,7 @@ def test_a_newer_python_is_refused_only_if_it_lacks_a_detail(monkeypatch):
 
 
 def test_objects_without_the_details_get_the_safe_answers(monkeypatch):
-    plain = SimpleNamespace(get_coro=lambda: None, get_name=lambda: "task")
+    plain = SimpleNamespace(done=lambda: False, get_coro=lambda: None, get_name=lambda: "task")
     assert introspection.awaited_by(plain) is None
     assert introspection.blocked_at(plain) is None
     assert introspection.has_unretrieved_error(plain) is False

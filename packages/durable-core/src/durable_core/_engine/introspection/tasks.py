@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import dis
 import gc
 import sys
 from collections.abc import Coroutine, Iterator
@@ -37,6 +38,7 @@ _Running: TypeAlias = "CoroutineType[object, object, object] | AsyncGeneratorTyp
 _WRAPPERS = frozenset({"async_generator_asend", "coroutine_wrapper", "Unawaited"})
 # The classes of asyncio and anyio with which one task waits for another.
 _PRIMITIVES = frozenset({"Queue", "Lock", "Semaphore", "Event", "Condition"})
+_YIELD_VALUE = dis.opmap["YIELD_VALUE"]
 
 
 if sys.version_info >= (3, 12):
@@ -168,9 +170,22 @@ def namespaces_of(task: Task) -> list[object]:
     return [frame.f_globals for frame in own]
 
 
+def outermost_coroutine(task: Task) -> object:
+    """Returns the coroutine that a task runs, or `None` if the task has ended.
+
+        loop.set_task_factory(asyncio.eager_task_factory)
+        ...
+        await asyncio.create_task(cached_price())  # returns without waiting
+
+    That task ends inside `create_task`. Early releases of Python 3.12 then crash in its `get_coro`.
+    Test: `test_a_branch_may_end_while_it_is_created`.
+    """
+    return None if task.done() else task.get_coro()
+
+
 def coroutines_of(task: Task) -> Iterator[_Running]:
     """Returns the coroutines and async generators that await each other, the innermost last."""
-    awaited: object = task.get_coro()
+    awaited: object = outermost_coroutine(task)
     while awaited is not None:
         if type(awaited).__name__ in _WRAPPERS:
             awaited = next(filter(_is_running, gc.get_referents(awaited)), None)
@@ -178,7 +193,28 @@ def coroutines_of(task: Task) -> Iterator[_Running]:
             awaited = _coroutine_behind(awaited)
             continue
         yield awaited
-        awaited = awaited.cr_await if isinstance(awaited, CoroutineType) else awaited.ag_await
+        awaited = _awaited_in(awaited)
+
+
+def _awaited_in(running: _Running) -> object:
+    """Returns what a coroutine or an async generator awaits, or `None` while its own code runs.
+
+        except Cancelled:
+            await run.step("refund", refund)  # the engine looks at the task that makes this call
+
+    Before Python 3.13, `cr_await` and `ag_await` guess from the next bytes of the code whether it
+    waits. In running code those may be a counter, and a wrong guess crashes the interpreter.
+    Test: `test_a_running_coroutine_awaits_nothing`.
+    """
+    if sys.version_info < (3, 13) and not _stands_at_yield(running):
+        return None
+    return running.cr_await if isinstance(running, CoroutineType) else running.ag_await
+
+
+def _stands_at_yield(running: _Running) -> bool:
+    """Unlike `cr_suspended`, this also holds while an exception is thrown into what it awaits."""
+    frame = _frame_of(running)
+    return frame is not None and frame.f_code.co_code[frame.f_lasti] == _YIELD_VALUE
 
 
 def _coroutine_behind(proxy: object) -> object:
@@ -204,7 +240,7 @@ def suspended_frames(task: Task) -> list[tuple[FrameType, int]] | None:
     """
     stack = list(coroutines_of(task))
     innermost = stack[-1] if stack else None
-    awaited = innermost.cr_await if isinstance(innermost, CoroutineType) else None
+    awaited = _awaited_in(innermost) if isinstance(innermost, CoroutineType) else None
     if type(awaited).__name__ != "FutureIter":
         return None
     frames: list[tuple[FrameType, int]] = []

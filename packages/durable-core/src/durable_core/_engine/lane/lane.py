@@ -13,6 +13,7 @@ from weakref import ref
 
 from durable_core._engine.branches import Branch, Task, branch, scope
 from durable_core._engine.introspection.owners import note_callers_as_wrappers
+from durable_core._engine.introspection.tasks import outermost_coroutine
 from durable_core._engine.lane.host import Arguments, Function, Host, guest
 from durable_core._engine.lane.timers import Callback, Timers
 from durable_core._engine.lane.timers import Timer as Timer
@@ -87,7 +88,7 @@ class Lane:
             context.run(branch.set, Branch())
             # not every task factory takes a context
             task = context.run(asyncio.create_task, coroutine)
-            self._is_wrapped = task.get_coro() is not coroutine
+            self._is_wrapped = outermost_coroutine(task) is not coroutine
             return task
         except BaseException:
             coroutine.close()

@@ -16,6 +16,7 @@ from typing import TypeAlias, cast
 from durable_core._engine.branches import Branch, Task, branch
 from durable_core._engine.introspection import containers_in
 from durable_core._engine.introspection.owners import is_of_tool, note_wrapping_coroutine
+from durable_core._engine.introspection.tasks import outermost_coroutine
 
 AnyCoroutine: TypeAlias = Coroutine[object, object, object]
 
@@ -49,8 +50,8 @@ def place_of(layers: list[AnyCoroutine]) -> Branch:
 
 def note_wrapping(task: Task, layers: list[AnyCoroutine]) -> None:
     """Notes what a new task has around the coroutine for which it was created."""
-    outermost: object = task.get_coro()
-    if outermost is layers[-1] or task.done():
+    outermost = outermost_coroutine(task)
+    if outermost is None or outermost is layers[-1]:
         return
     if outermost is not layers[0]:
         note_wrapping_coroutine(outermost)
