@@ -23,7 +23,7 @@ def connect(tmp_path, monkeypatch):
     @contextmanager
     def connect(name):
         file = str(tmp_path / name)
-        with closing(sqlite3.connect(file, TIMEOUT, isolation_level=None)) as connection:
+        with closing(sqlite3.connect(file, timeout=TIMEOUT, isolation_level=None)) as connection:
             yield lambda statement: contention.execute_on_sqlite(
                 file,
                 connection,
