@@ -16,6 +16,7 @@ from durable_core import (
     Finished,
     Retry,
     Run,
+    Worker,
     WorkflowCache,
     answer,
     checkpoint,
@@ -165,8 +166,9 @@ async def test_children_get_their_items_as_they_were_at_the_call(count):
     assert await shop.result("parent") == Finished([[0], *([number] for number in range(count))])
 
 
-async def test_a_default_counts_as_it_was_at_the_call():
-    """RUN-OWN-COPY: another branch changes it during the wait."""
+@pytest.mark.parametrize("cache", [None, WorkflowCache(min_records=0)], ids=["replayed", "cached"])
+async def test_a_default_counts_as_it_was_at_the_call(cache):
+    """RUN-OWN-COPY: another branch changes it during the wait, or while a replay defers that."""
     shop = Shop()
 
     async def body(run: Run):
@@ -174,15 +176,14 @@ async def test_a_default_counts_as_it_was_at_the_call():
         waiting = asyncio.create_task(run.awaiting("who", list, timeout=HOUR, default=default))
         await run.awaiting("go", bool)
         default.clear()
-        await run.step("slow", pass_time)
+        await run.step("note", shop.note, "changed")
         return await waiting
 
-    async def pass_time() -> None:
-        shop.clock.advance(2 * HOUR)
-
+    worker = Worker(shop.store, cache=cache)
     await start(shop.store, "w")
-    await shop.settle(body)
+    await worker.settle(body)
     await answer(shop.store, "w", "go", True)
-    await shop.settle(body)
-    await shop.settle(body, HOUR)
+    await worker.settle(body)
+    shop.clock.advance(2 * HOUR)
+    await worker.settle(body)
     assert await shop.result("w") == Finished(["nobody"])

@@ -157,6 +157,9 @@ class Waits(Generic[E_contra]):
             keys.check_duration(timeout, f"the timeout of {key!r}")
         self.early.note_question(key)
         parse = check_parser(returns)
+        if timeout is not None and key not in self._records:
+            # A replay may defer the wait, while another branch changes the default. [RUN-OWN-COPY]
+            default = self._records.snapshot(key, as_declared(returns, default))
         try:
             value = await self._replay.call(
                 key, key, parse, self._wait_for_answer, returns, timeout, default, is_wait=True
@@ -212,7 +215,7 @@ class Waits(Generic[E_contra]):
         key = call.key
         due = None
         if timeout is not None:
-            default = self._records.as_stored(key, as_declared(returns, default))
+            default = self._records.as_stored(key, default)
             parsed(self._workflow, key, returns, copy_of(default), fresh=True)
             due = await self._fix_deadline(call, keys.UNTIL + key, timeout)
         signal = self.early.signal_for(key, returns)
