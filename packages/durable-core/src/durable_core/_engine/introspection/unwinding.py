@@ -28,7 +28,7 @@ _JUMPS_IF_UNMATCHED = frozenset({"POP_JUMP_FORWARD_IF_FALSE", "POP_JUMP_IF_FALSE
 # These change only the stack, and the locals of a frame that is about to end.
 _HARMLESS = frozenset(
     {"PUSH_EXC_INFO", "POP_EXCEPT", "COPY", "SWAP", "POP_TOP", "NOP", "EXTENDED_ARG", "BUILD_TUPLE"}
-    | {"LOAD_CONST", "STORE_FAST", "STORE_FAST_STORE_FAST", "DELETE_FAST"}
+    | {"LOAD_CONST", "LOAD_COMMON_CONSTANT", "STORE_FAST", "STORE_FAST_STORE_FAST", "DELETE_FAST"}
 )
 
 
