@@ -135,6 +135,42 @@ async def test_a_retry_helps_or_names_a_command_that_does(url, call, has_acted):
         assert not has_acted or (await status(store, "document/1-2")).state == "finished"
 
 
+@pytest.mark.parametrize("error", [ConnectionError, GiveUp])
+@pytest.mark.parametrize("block", ["except", "finally"])
+async def test_a_retry_that_runs_the_step_again_advises_no_fork(url, block, error):
+    """An operator who followed that advice would ship twice."""
+    errors = [error("down"), error("still down")]
+
+    async def ship() -> None:
+        if errors:
+            raise errors.pop()
+
+    async def refund() -> None:
+        pass
+
+    @workflow
+    async def order(run: Run) -> None:
+        try:
+            await run.step("ship", ship)
+        except error:
+            if block == "except":
+                await run.step("refund", refund)
+            raise
+        finally:
+            if block == "finally":
+                await run.step("refund", refund)
+
+    async with durable_core.open(url) as store:
+        worker = Worker(store, retry=Retry(attempts=1))
+        await order.start(store, 1)
+        await worker.settle(order)
+        for state in "failed", "finished":
+            assert "cannot help" not in await cli(url, "show", "order/1")
+            assert "cannot help" not in await cli(url, "retry", "order/1")
+            await worker.settle(order)
+            assert (await status(store, "order/1")).state == state
+
+
 async def fail_once(url, key):
     async def charge() -> None:
         raise TimeoutError("no answer")

@@ -27,6 +27,8 @@ async def retry_advice(store: Store, one: Listed, *, depth: int = _MOST_DEPTH) -
         records = await store.checkpointer.load(one.workflow)
     except NotParsed:  # a retry needs no codec
         return ""
+    if _has_revivable_steps(records):
+        return ""
     calls = dict.fromkeys(filter(None, map(_call_that_may_have_failed, records)))
     if retried := [call for call in calls if _has_new_round(records, call)]:
         child = records.get(keys.CHILD + retried[0])
@@ -45,6 +47,12 @@ async def retry_advice(store: Store, one: Listed, *, depth: int = _MOST_DEPTH) -
         f"A retry cannot help {one.workflow} unless its code has changed: "
         f"{_explain(records, call)}. {_remedy(one, records, call)}"
     )
+
+
+def _has_revivable_steps(records: Mapping[str, object]) -> bool:
+    """Returns whether a retry runs steps again although their exceptions are recorded."""
+    markers = sum(key.startswith(keys.REVIVABLE) for key in records)
+    return bool(records.get(f"{keys.REVIVABLE}{markers}"))
 
 
 def _call_that_may_have_failed(key: str) -> str:
