@@ -209,11 +209,15 @@ class AnyHarness:
 
     window: ClassVar[timedelta] = timedelta(milliseconds=300)
     """The shortest lease that is reliable on a busy machine, if the clock cannot be moved.
+
+    A failure that may be due to timing is rerun with four times the window, and with sixteen times
+    if the event loop lagged.
     """
 
     patience: ClassVar[timedelta] = timedelta(seconds=30)
     """How long a case may go without progress before it counts as stuck, also if a call blocks the
-    event loop. A call that has nothing to wait for may take a sixth of it.
+    event loop. A call that has nothing to wait for may take a sixth of it, and a whole case twenty
+    times as long.
     """
 
     def start(self) -> str:

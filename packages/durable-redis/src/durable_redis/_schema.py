@@ -1,4 +1,17 @@
-"""Builds every key of the store, with the hash tag that places it on a cluster."""
+"""Builds every key of the store, with the hash tag that places it on a cluster.
+
+After the tag, such as `{durable}`, the main keys are:
+
+- `:r:ID`, `:l:ID`, `:c:ID`, `:t:ID`: a workflow's records, their order, its claim and its stream.
+- `:q:default:…`: the queue.
+- `:i`, `:u`, `:f`, `:m`: all, unfinished and finished workflows, and when each last moved.
+- `:queues…`, `:named`: the names of queues.
+- `:roster…`: what workers have announced about themselves.
+- `:watched`, `:ends`: whose results callers wait for, and their notification.
+- `:tags`, `:tag-index`: tags.
+- `:e:NAME`, `:lasting:NAME`: the slots of a limit, and an index of those that workflows hold over
+  several steps.
+"""
 
 from __future__ import annotations
 
