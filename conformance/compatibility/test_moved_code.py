@@ -18,7 +18,7 @@ import durable_flow
 from conformance.compatibility.cases import case
 from conformance.compatibility.releases import RELEASES
 from durable_conformance.memory import MemoryDurable
-from durable_core import Blocked, Completed, Run, Sleeping, Worker, resume
+from durable_core import Blocked, Completed, Retry, Run, Sleeping, Worker, resume
 from durable_core.run import Ended
 from durable_flow import Workflow, graph, schedule, worker
 from durable_flow.fork import fork
@@ -41,6 +41,8 @@ HOMES = [
     "durable_flow.workflows._workflow",
 ]
 VALUES = [
+    Retry(attempts=3),
+    Limit("mail", 2, 60),
     Completed(5),
     Blocked(("paid",), ()),
     Sleeping("trial", datetime(2030, 1, 1, tzinfo=UTC), (), ()),
@@ -105,6 +107,16 @@ def test_no_class_or_function_names_the_private_module(path):
 def test_inspect_finds_the_source_of_a_class(kind):
     (definition,) = ast.parse(inspect.getsource(kind)).body
     assert definition.name == kind.__name__
+
+
+def test_a_package_is_pickled_by_its_name():
+    """cloudpickle pickles the modules that a function uses."""
+    assert pickle.loads(pickle.dumps(schedule)) is schedule
+
+
+def test_a_pickle_keeps_the_fields_that_a_release_lacks():
+    values = [Retry(on=(OSError,)), Limit("mail", per_second=1, per_hour=9)]
+    assert pickle.loads(pickle.dumps(values)) == values
 
 
 def test_the_annotations_of_a_class_still_resolve():

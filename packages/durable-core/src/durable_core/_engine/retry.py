@@ -13,8 +13,9 @@ Once they are used up, only `revive` in `durable_core.client._manage` retries it
 
 import random
 from collections.abc import Collection
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, fields
 from datetime import timedelta
+from itertools import chain, repeat
 from types import UnionType
 from typing import TypeGuard, cast, get_args
 
@@ -97,6 +98,16 @@ class Retry:
         doubled = 2 ** min(failures - 1, 64)
         longest = self.first * doubled if self.first < self.most / doubled else self.most
         return max(longest * random.uniform(0.5, 1), timedelta.resolution)
+
+
+def _unpickle(retry: Retry, values: list[object]) -> None:
+    """Sets the fields. A pickle of version 0.3 lacks `on`, which becomes `None`."""
+    for one, value in zip(fields(retry), chain(values, repeat(None)), strict=False):
+        object.__setattr__(retry, one.name, value)
+
+
+# Early releases of Python 3.11 would replace this method if it stood in the dataclass.
+setattr(Retry, "__setstate__", _unpickle)  # noqa: B010 - type checkers do not know it
 
 
 def _exception_classes(given: object) -> tuple[type[Exception], ...]:

@@ -4,6 +4,7 @@ What they forward to is in each one's `_compat` package.
 """
 
 import builtins
+import copyreg
 import sys
 import warnings
 from collections.abc import Callable
@@ -84,6 +85,7 @@ def forward_names(package: str, *modules: str) -> None:
     applies in them. What they define has the package as its `__module__`, so a pickle names the
     path that earlier releases know. `inspect` looks for the source of a class in the `__file__` of
     that module, so the package gets the `__file__` of the first one: name that of its classes.
+    `importlib.reload` of the package, and `mock.patch.dict` of its names, do not reach the modules.
 
     Args:
         package: The name of the package.
@@ -121,6 +123,8 @@ def forward_names(package: str, *modules: str) -> None:
                 _rename_module(value, home.__name__, package)
     sys.modules[package].__file__ = homes[0].__file__
     sys.modules[package].__class__ = Package
+    # cloudpickle and dill recognize a module by its exact class
+    copyreg.pickle(Package, lambda _: (import_module, (package,)))  # type: ignore[arg-type,return-value]  # pyright: ignore[reportArgumentType]
 
 
 def _rename_module(value: object, old: str, new: str) -> None:

@@ -5,9 +5,10 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, fields, replace
 from datetime import datetime, timedelta
 from functools import partial
+from itertools import chain, repeat
 from typing import Never
 
 from durable_core import Run
@@ -82,6 +83,16 @@ class Limit:
     def entrance(self, claim: Claim, checkpointer: object, /) -> Entrance:
         """Returns where the steps of one pass get their slots. The engine calls this."""
         return Entrance(self, claim, checkpointer)
+
+
+def _unpickle(limit: Limit, values: list[object]) -> None:
+    """Sets the fields. A pickle of version 0.3 lacks the last two rates, which become `None`."""
+    for one, value in zip(fields(limit), chain(values, repeat(None)), strict=False):
+        object.__setattr__(limit, one.name, value)
+
+
+# Early releases of Python 3.11 would replace this method if it stood in the dataclass.
+setattr(Limit, "__setstate__", _unpickle)  # noqa: B010 - type checkers do not know it
 
 
 class Entrance:
