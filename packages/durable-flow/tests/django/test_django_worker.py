@@ -222,3 +222,21 @@ def test_a_schedule_in_ready_does_not_stop_the_first_migrate(project):
     assert "declare it in DURABLE['SCHEDULES']" in project.log
     assert project.spawn("check", SCHEDULE_IN_READY="1").wait() == 0, project.log
     assert [one.name for one in project.client.schedules()] == ["tick"]
+
+
+PATCHING = """
+from unittest import mock
+from django.core.management import call_command
+from durable_flow import django as integration
+
+with mock.patch.object(integration, "worker_context", wraps=integration.worker_context) as context:
+    with mock.patch("durable_core.Worker.run"):
+        call_command("durable_worker", "--concurrency", "3")
+context.assert_called_once_with(max_connections=3)
+"""
+
+
+def test_the_command_enters_a_patched_worker_context(project):
+    project.client.connect()
+    with project.spawn("shell", "--command", PATCHING) as process:
+        assert process.wait(90) == 0, project.log

@@ -13,7 +13,7 @@ from durable_flow.django._client import client
 from durable_flow.django._connection_limit import ConnectionLimit
 from durable_flow.django._schedules import apply_schedules
 from durable_flow.django._settings import configuration
-from durable_flow.django._threads import cover_default_executor, treating_steps_as_requests
+from durable_flow.django._threads import cover_default_executor, current_limit
 
 
 class DjangoFramework:
@@ -28,8 +28,8 @@ class DjangoFramework:
     @contextmanager
     def worker_context(self, max_connections: int | None, processes: int) -> Generator[None]:
         _open_client()
-        limit = ConnectionLimit(max_connections, processes)
-        with treating_steps_as_requests(limit), limit.closing_unused():
+        share = ConnectionLimit(max_connections, processes).size
+        with integration.worker_context(max_connections=share), current_limit().closing_unused():
             yield
 
     def cover_default_executor(self) -> None:

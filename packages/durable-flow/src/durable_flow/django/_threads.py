@@ -59,13 +59,7 @@ def worker_context(*, max_connections: int | None = None) -> Generator[None]:
     most = cast("object", max_connections)  # whatever the annotation says
     if most is not None and (not isinstance(most, int) or most < 1):
         raise Misconfigured(f"max_connections must be an integer of at least 1, got {most!r}")
-    with treating_steps_as_requests(ConnectionLimit(max_connections)):
-        yield
-
-
-@contextmanager
-def treating_steps_as_requests(limit: ConnectionLimit) -> Generator[None]:
-    """Implements `worker_context`."""
+    limit = ConnectionLimit(max_connections)
     token = _limit.set(limit)
     try:
         # The worker limits its steps, and a pool starts a thread only when none is idle.
@@ -74,6 +68,11 @@ def treating_steps_as_requests(limit: ConnectionLimit) -> Generator[None]:
                 yield
     finally:
         _limit.reset(token)
+
+
+def current_limit() -> ConnectionLimit:
+    """Returns the limit of the `worker_context` around the caller."""
+    return _limit.get()
 
 
 def cover_default_executor() -> None:
