@@ -1,0 +1,65 @@
+"""Passes that meet an unusual result, store or history."""
+
+import asyncio
+
+from orders import ORDER, Orders
+
+from durable_core import Finished, Run, result, tell
+from durable_core._engine.branches import branch
+from durable_flow.fork import fork
+
+
+async def test_a_result_cannot_pass_for_a_cancellation():
+    async def order(run: Run):
+        return {"cancelled:": "three orders"}
+
+    ended = await Orders().run(order)
+    assert not ended.cancelled
+    assert "reserved for cancelled workflows" in ended.reason
+
+
+async def test_an_entry_that_the_store_refuses_does_not_fail_its_step(monkeypatch):
+    """RUN-TELL"""
+    shop = Orders()
+
+    async def refuse(*_, **__):
+        raise ValueError("cannot hold it")
+
+    async def pack() -> str:
+        tell("half done")
+        return "packed"
+
+    async def order(run: Run):
+        return await run.step("pack", pack)
+
+    monkeypatch.setattr(shop.store.checkpointer, "publish", refuse)
+    assert await shop.run(order) == Finished("packed")
+
+
+async def test_the_path_of_a_branch_stays_short_in_a_chain_of_tasks():
+    async def poll(left):
+        return await asyncio.create_task(poll(left - 1)) if left else branch.get().path
+
+    async def order(run: Run):
+        return await poll(100)
+
+    assert len((await Orders().run(order)).value) < 300
+
+
+async def test_a_step_that_a_fork_has_copied_counts_as_progress():
+    """RUN-PATCHED"""
+    shop = Orders()
+
+    async def old(run: Run):
+        await shop.step(run, "charge")
+        await shop.step(run, "ship")
+
+    async def new(run: Run):
+        is_patched = await run.patched("audit")
+        await old(run)
+        return is_patched
+
+    await shop.run(old)
+    await fork(shop.store, ORDER, "order/2", before="ship")
+    await shop.work(new)
+    assert await result(shop.store, "order/2") == Finished(False)
