@@ -132,13 +132,26 @@ class Stream(Generic[E_contra]):
             return [value for _, value in self._remove(name.__eq__)]
 
     def release(self, name: str, unpublished: list[object]) -> None:
-        """Ends `withhold`, and takes back what a transaction has not committed."""
+        """Ends `withhold`, and takes back what a transaction has not committed.
+
+            tell("paid")  # in a transactional step whose commit then fails
+
+        The rollback would lose that entry.
+        Test: `test_the_entries_of_a_failed_commit_are_published_once`.
+        """
         with self._moving:
             self._withheld.discard(name)
             self.entries.extendleft((name, value) for value in reversed(unpublished))
         self._publish_later()
 
     async def _send(self, step: str, values: list[object]) -> None:
+        """Publishes the values of one step, and drops them if the store refuses them.
+
+            tell(value)  # the codec takes the value, and the server does not
+
+        A result is recorded only after its entries, so the step would fail at each attempt.
+        Test: `test_an_entry_that_the_store_refuses_does_not_fail_its_step`.
+        """
         streams = streams_of(self._checkpointer)
         try:
             await streams.publish(self._holder, step, values, keep=_KEPT)

@@ -42,8 +42,16 @@ class Patches(Generic[E_contra]):
         return await replay.in_order(key, result, [record])
 
     async def _decide(self, call: Call, record: str) -> Recorded:
+        """Records the answer of a patch, also in a cancelled workflow.
+
+            if await run.patched("score"):  # added
+                await run.step("score", rate)
+            await run.step("charge", charge)  # recorded
+
+        If the patch waited at the gate, the replay would not reach "charge", which the cleanup has
+        to undo. Test: `test_behind_a_patch_a_step_with_a_result_hides_nothing`.
+        """
         replay = self._replay
-        # a cancelled workflow has to get as far as before, to undo what it did there
         if not replay.cancellation.is_noticed:
             await replay.before_write(call)
         replay.calls.raise_if_over()

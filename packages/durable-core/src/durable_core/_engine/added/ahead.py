@@ -51,9 +51,10 @@ class Ahead:
 
 
 class HistoryAhead(Generic[E_contra]):
-    """Answers that for one pass. `called` are the names of the workflow's calls, in order.
+    """Finds the recorded calls that lie ahead of one pass.
 
-    It reads the store only if the history has a record that the workflow has not reached.
+    `called` are the names of the workflow's calls, in order. This class reads the store only if the
+    history has a record that the workflow has not reached.
     """
 
     def __init__(self, calls: Calls, records: Records[E_contra], order: Order[E_contra]) -> None:
@@ -110,8 +111,12 @@ class HistoryAhead(Generic[E_contra]):
     def _last_lone_result(self, ended: Reversible[str]) -> str | None:
         """Returns the key of the last call's result, unless that call may be of another branch.
 
-        The steps of an `each` are one call, so those of the failing one do not count.
-        See `test_an_added_each_of_which_one_step_fails_is_not_compensated`.
+            await run.each("notice", send, ["mail", "text"])  # added, and "text" fails
+            await run.step("ship", ship)  # recorded
+
+        The steps of an `each` are one call, so the result for "mail" does not count. Otherwise
+        "ship" would seem to be removed, and the workflow would act on the failure.
+        Test: `test_an_added_each_of_which_one_step_fails_is_not_compensated`.
         """
         failing = self._calls.whole_of(next(reversed(ended), ""))
         for call in reversed(ended):
@@ -126,7 +131,15 @@ class HistoryAhead(Generic[E_contra]):
         return list(dict.fromkeys(self._find_unreached(called).values()))
 
     def _passes_all_before(self, key: str) -> bool:
-        """Returns whether a record is that of a wait, or says that a step was revived."""
+        """Returns whether a record is that of a wait, or says that a step was revived.
+
+            await run.awaiting("delivered", bool)  # a deploy has removed "ship" before this wait
+            await run.step("thank", thank)  # fails
+
+        A replay that gets past such a record has passed all earlier ones. Otherwise "ship" would
+        seem to lie ahead, and the workflow could not act on the failure.
+        Test: `test_a_step_that_is_gone_does_not_hold_up_a_failure_after_the_wait`.
+        """
         if key.startswith(keys.AGAIN):
             return self._records[key] == NEW_ROUND
         return key.startswith(_OF_WAITS) or self.is_answer(key)
@@ -169,7 +182,14 @@ async def load_writers(records: Records[E_contra]) -> dict[str, int | None]:
 
 
 def copied_from_pass(records: Records[E_contra]) -> set[str]:
-    """Returns the keys that a fork has copied, and that no client had written."""
+    """Returns the keys that a fork has copied, and that no client had written.
+
+        await run.patched("audit")  # added, and must be `False`
+        await run.step("charge", charge)  # a fork has copied its record
+
+    The copy has no token, so it would pass for an answer that no pass has read.
+    Test: `test_a_step_that_a_fork_has_copied_counts_as_progress`.
+    """
     answers = records.get(keys.FORK)
     if not is_list(answers):
         return set()

@@ -128,7 +128,7 @@ class AddedFailures(Generic[E_contra]):
         return raised.task.done() and raised.path.startswith(branch.get().path + "/")
 
     async def stop_if_ahead(self, called: Collection[str]) -> None:
-        """Ends the pass instead of the exceptions' records, which a new call is waiting for."""
+        """Ends the pass if history lies ahead of an exception that is about to be recorded."""
         if not self._positions:
             return
         error = await self._find_error(self._failures.unrecorded.due, called)
@@ -137,12 +137,23 @@ class AddedFailures(Generic[E_contra]):
         self._calls.raise_if_over()
 
     async def raise_if_ahead(self, ending: BaseException | None, called: Collection[str]) -> None:
-        """Fails a pass that would end or suspend the workflow. `ending` is the workflow's error."""
+        """Fails a pass that would end or suspend the workflow. `ending` is the workflow's error.
+
+            try:
+                await run.step("audit", audit)  # added, and fails
+                await run.step("ship", ship)  # recorded
+            except ConnectionError:
+                return "not shipped"
+
+        No call begins after the exception, so `stop_if_ahead` would not stop this workflow.
+        Test: `test_nothing_else_follows_from_it`.
+        """
         if not self._positions:
             return
         failures = self._failures
         steps = dict(failures.unrecorded.due)
-        if not (isinstance(ending, Exception) and failures.is_retried(ending)):
+        is_retried_anyway = isinstance(ending, Exception) and failures.is_retried(ending)
+        if not is_retried_anyway:
             unread = set(failures.unread_at_end())
             seen = (step for step in failures.unrecorded.steps_in_view() if step not in unread)
             steps.update(dict.fromkeys(seen))

@@ -200,7 +200,17 @@ class Skipping(Generic[E_contra]):
                 self._confirmed += self._in_doubt.pop(whole).steps
 
     async def wait_in_trial(self, call: Call) -> None:
-        """Keeps a call of a trial from beginning anything."""
+        """Keeps a call of a trial from beginning anything.
+
+            await run.step("rent", rent)  # added, and the trial skips it
+            try:
+                await run.step("train", train)  # likewise
+            finally:
+                receipt = await run.step("give back", give_back)
+
+        "give back" is protected, so it would run although nothing was rented.
+        Test: `test_a_trial_runs_no_cleanup_step_that_has_a_result`.
+        """
         while self.is_trial and call.made_in is self._calls.mark:
             if self._cancellation.gate_for(call) is None:
                 self._waiting_cleanups.add(call.key)
@@ -227,6 +237,12 @@ class Skipping(Generic[E_contra]):
 
     @cached_property
     def _plan(self) -> _Plan:
+        """What the trial of an earlier pass has recorded.
+
+        An older worker ignores that record, and may choose "audit" in the module's first program. A
+        replay then skips nothing, or it would take another path than that worker did.
+        Test: `test_the_choice_of_an_older_worker_stands`.
+        """
         if keys.SKIPPED not in self._records:
             return _Plan()
         stored = cast("_StoredPlan", self._records[keys.SKIPPED])  # as `end_trial` wrote it
@@ -236,7 +252,15 @@ class Skipping(Generic[E_contra]):
         return _Plan(frozenset(stored["steps"]), stored["stop"])
 
     def stops_at(self, key: str) -> bool:
-        """Returns whether a wait that is over goes to the gate, so that it is chosen."""
+        """Returns whether a wait that is over goes to the gate, so that it is chosen.
+
+            await run.step("audit", audit)  # added, and skipped
+            await run.step("charge", charge)  # recorded
+            await run.awaiting("shipped", bool)  # answered
+
+        Otherwise no call would be left to raise `Cancelled`, and no cleanup would run.
+        Test: `test_a_workflow_does_not_finish_without_the_skipped_step`.
+        """
         return key == self._plan.stop and history.is_cancellation_pending(self._records)
 
     def skips(self, key: str, parse: object, called: Collection[str]) -> bool:
@@ -252,6 +276,14 @@ class Skipping(Generic[E_contra]):
 
     def _is_added_since_choice(self, key: str, called: Collection[str]) -> bool:
         """Returns whether a deploy during the cleanup has added a step before the chosen call.
+
+            await run.step("audit", audit)  # added, and would raise `Cancelled` before the `try`
+            await run.step("rent", rent)  # recorded
+            try:
+                await run.awaiting("done", bool)  # chosen
+            finally:
+                await run.sleep("draining", HOUR)  # the deploy comes meanwhile
+                await run.step("give back", give_back)
 
         With one branch, the chosen call was the first that neither a record nor the order knows, so
         that needs no trial. See `test_a_deploy_during_the_cleanup_does_not_end_it`, and for the
@@ -280,7 +312,13 @@ class Skipping(Generic[E_contra]):
         return next(reversed(calls_in(earlier).values()), None)
 
     def refuse_return(self) -> None:
-        """Raises `Cancelled` for a workflow that would finish as if a skipped step had run."""
+        """Raises `Cancelled` for a workflow that would finish as if a skipped step had run.
+
+            await run.step("audit", audit)  # added, and skipped
+            return await run.step("charge", charge)  # recorded
+
+        Test: `test_nor_does_one_whose_last_step_is_recorded`.
+        """
         if self._skipped and not self._cancellation.is_delivered:
             step = next(iter(self._skipped))
             log.warning(
@@ -293,8 +331,14 @@ class Skipping(Generic[E_contra]):
     async def before_choice(self, called: Collection[str]) -> tuple[Wait, ...]:
         """Reports the calls that a cleanup will not see, as a cancelled workflow suspends.
 
-        A pass that has noticed the cancellation late made no trial. It returns a wait that makes
-        the next pass due now, and leaves the choice of the call that raises `Cancelled` to that.
+            score = await run.step("score", rate)  # added, and cannot be skipped: it has a result
+            await run.step("charge", charge)  # recorded, and nothing will refund it
+
+        Test: `test_the_log_names_what_the_cleanup_has_not_seen`.
+
+        A pass that has noticed the cancellation late made no trial. This method then returns a wait
+        that makes the next pass due now, so that a trial comes before the choice.
+        Test: `test_a_cancellation_during_one_added_step_skips_the_next`.
         """
         if not history.is_cancellation_pending(self._records) or keys.UNSEEN in self._records:
             return ()
@@ -309,7 +353,11 @@ class Skipping(Generic[E_contra]):
     async def before_end(self, called: Collection[str]) -> None:
         """Reports the calls that a deploy after the choice has hidden, as the workflow ends.
 
-        See `test_a_cleanup_that_a_deploy_ends_is_reported`.
+            score = await run.step("score", rate)  # added during the cleanup; raises `Cancelled`
+            await run.step("rent", rent)  # recorded
+
+        The replay no longer gets to the cleanup, which would end half done and without a warning.
+        Test: `test_a_cleanup_that_a_deploy_ends_is_reported`.
         """
         if not self._has_met_new_call or keys.UNSEEN in self._records:
             return
@@ -320,7 +368,14 @@ class Skipping(Generic[E_contra]):
         await self._report_unseen(list(dict.fromkeys(unseen)))
 
     def _is_of_branch(self, record: str) -> bool:
-        """Returns `False` for an answer, and for a step that a step function may have called."""
+        """Returns `False` for an answer, and for a step that a step function may have called.
+
+            async def drain():  # the function of a step in the cleanup
+                await run.step("stop", stop)
+
+        No replay reaches "stop", so unchanged code would get a warning.
+        Test: `test_a_step_inside_a_step_of_the_cleanup_is_not_reported`.
+        """
         is_ordered = keys.is_reserved(record) or record in self._log.known
         return is_ordered and not self._ahead.is_answer(record)
 

@@ -29,7 +29,7 @@ from durable_core.errors import Cancelled
 
 
 def calls_in_background(calls: Calls, cancelled: Cancelled) -> Collection[str]:
-    """Returns those calls of an idle workflow."""
+    """Returns the calls of an idle workflow that are chosen only if no other call waits."""
     foreground = _tasks_awaited_by(calls.main_task)
     waiting = calls.all_waits()
     background = {*calls.lane.branches(), *(call.task for call in waiting)} - foreground

@@ -130,12 +130,13 @@ class Cancellation(Generic[E_contra]):
         return self.gate_for(call)
 
     def _report_if_going_on(self, caller: Task, name: str) -> bool:
-        """Returns whether it has reported a call, or with `""` the return. [RUN-CANCEL-WENT-ON]
+        """Warns if the workflow goes on after a `Cancelled` that it never raised.
 
             ends = await asyncio.gather(book(run), return_exceptions=True)  # has `Cancelled`
             await run.step("confirm", confirm)
 
-        Test: `test_going_on_after_it_was_only_returned_is_reported_once`.
+        Returns whether it has warned. `name` is the next call, or `""` if the workflow returns.
+        [RUN-CANCEL-WENT-ON] Test: `test_going_on_after_it_was_only_returned_is_reported_once`.
         """
         is_going_on = self.is_delivered and not self._calls.is_over
         if not is_going_on or self.reports.has_gone_on:
@@ -181,7 +182,14 @@ class Cancellation(Generic[E_contra]):
         return None if call.key in self.cleanups.protected else _gate(call.key)
 
     def _is_in_step_function(self, call: Call) -> bool:
-        """Returns whether a step function has made the call. Such a function runs to its end."""
+        """Returns whether a step function has made the call. Such a function runs to its end.
+
+            async def pack():  # a step function, during which the workflow is cancelled
+                await run.step("label", label)
+
+        If "label" waited at the gate, `pack` would stop half done.
+        Test: `test_a_running_step_function_still_makes_its_own_calls`.
+        """
         return call.made_in is not self._calls.mark
 
     def _is_outcome_unknown(self, key: str) -> bool:
@@ -241,14 +249,15 @@ class Cancellation(Generic[E_contra]):
     def _may_have_missed_cleanup(self) -> bool:
         """Returns whether only a pass that knows of the cancellation from its start can choose.
 
-            training = asyncio.create_task(train(run))  # its next call notices it
+            training = asyncio.create_task(train(run))  # its next call notices the cancellation
             try:
                 ...
             finally:
                 await run.step("give back", give_back, retry=RETRY)  # waits for its retry already
 
-        A pass that notices it late has not seen where its tasks were created, nor where a step
-        waits. Test: `test_a_retry_that_began_to_wait_before_another_branch_noticed_is_kept`.
+        A pass that notices the cancellation late has not seen where its tasks were created, nor
+        where a step waits. So that pass might choose "give back".
+        Test: `test_a_retry_that_began_to_wait_before_another_branch_noticed_is_kept`.
         """
         if self._is_known_from_start:
             return False
@@ -270,8 +279,17 @@ class Cancellation(Generic[E_contra]):
     async def choose_call(self) -> None:
         """Records which call of a suspended pass raises `Cancelled`, and makes the next pass due.
 
-        It records no choice until the children have ended: one may finish work that the workflow
-        has to undo. Nor does it while a step of a cleanup waits for its retry or for a limit.
+            receipt = await run.child("pay", "payment/1", returns=str)  # finishes all the same
+
+        The workflow needs the receipt to undo the payment. So the pass records no choice until the
+        children have ended.
+        Test: `test_child_that_finishes_all_the_same_gives_its_result_to_a_cancelled_parent`.
+
+            finally:
+                await run.step("give back", give_back, retry=RETRY)  # raises once
+
+        The pass also records no choice while a protected step waits for its retry or for a limit,
+        or that step would be chosen. Test: `test_keeps_its_retries`.
         """
         if self.is_noticed:
             await self._records.claim.insist(keys.CANCELLED, self._record_choice)
@@ -300,6 +318,15 @@ class Cancellation(Generic[E_contra]):
             await run.child("ship", "shipment/1", returns=str)  # runs, but has no record
 
         Test: `test_child_is_cancelled_though_nobody_recorded_that_it_was_started`.
+
+        The workflow would wait forever for three kinds of child, which never report an end to it:
+
+        - The child of an earlier workflow with this id, while that child cleans up. Test:
+          `test_a_parent_that_waits_for_the_cleanup_of_an_old_child_can_be_cancelled`.
+        - A child with `queue=` that has no input yet. Test:
+          `test_a_cancellation_does_not_wait_for_a_child_that_a_crash_left_unstarted`.
+        - A child that has finished already. Test:
+          `test_a_parent_that_is_cancelled_before_it_meets_its_finished_child_ends`.
         """
         recorded = self._records.children()
         for key, child in self._expected_children.items():
@@ -310,7 +337,8 @@ class Cancellation(Generic[E_contra]):
                 continue
             if is_left_over(child_records):  # of an earlier workflow with this id
                 continue
-            if keys.INPUT not in child_records and key in self._for_other_queues:
+            is_unstarted = keys.INPUT not in child_records
+            if is_unstarted and key in self._for_other_queues:
                 # a cancellation would wake it in this queue, where no worker may know it
                 await durable.delete(child)
                 continue
@@ -323,7 +351,17 @@ class Cancellation(Generic[E_contra]):
     # 3. Deliver
 
     def must_wait(self, key: str) -> bool:
-        """Returns whether a call waits at the gate: it is the chosen one, or had no result then."""
+        """Returns whether a call waits at the gate: it is chosen, or had no result at the choice.
+
+            for number in range(5):
+                with suppress(ConnectionError):
+                    await run.step("ship", ship)  # raises the first time, and is chosen the second
+                await run.awaiting(f"again {number}", bool)
+
+        The choice is only a name. So the recorded exceptions of "ship" come first, or the first
+        attempt would raise `Cancelled`.
+        Test: `test_a_cancellation_during_a_loop_replays_its_earlier_attempts`.
+        """
         if not self.is_noticed:
             return False
         if key == keys.INPUT or self._is_outcome_unknown(key):
@@ -355,8 +393,15 @@ class Cancellation(Generic[E_contra]):
     def _was_cancelled_with_parent(self, child_end: str) -> bool:
         """Returns whether a child ended because of this cancellation: that is no result.
 
-        Neither is an end by an interrupted `delete`, or a fallback in `except` would act on it.
-        Test: `test_a_parent_whose_deletion_was_interrupted_says_so_and_can_be_cancelled`.
+            try:
+                await run.child("ship", "shipment/1", returns=str)  # must raise `Cancelled`
+            except StepFailed:
+                await run.step("ship by post", post)
+
+        Otherwise the workflow would run its fallback. The same holds for a child that an
+        interrupted `delete` has ended. Tests:
+        `test_child_is_cancelled_though_nobody_recorded_that_it_was_started`,
+        `test_a_parent_whose_deletion_was_interrupted_says_so_and_can_be_cancelled`.
         """
         records = self._records
         if history.child_failure_kind(records.get(child_end)) != "Cancelled":
@@ -383,11 +428,37 @@ class Cancellation(Generic[E_contra]):
             self.reports.report_landing(self._name_of(key), cleanup.lines)
 
     def note_task_cancelled(self, key: str) -> None:
-        """Notes that a call raises `asyncio.CancelledError`, because its task is cancelled."""
+        """Notes that a call raises `asyncio.CancelledError`, because its task is cancelled.
+
+            finally:
+                task = asyncio.create_task(run.step("release", release, retry=RETRY))
+                ...
+                task.cancel()  # while "release" waits for its retry
+
+        Without a warning, nobody would learn that "release" never succeeded.
+        Test: `test_a_cleanup_step_whose_task_is_cancelled_is_reported`.
+        """
         if self.is_delivered and not self._calls.is_over:
             self._report_landing(key, self.cleanups.protected.get(key))
 
     async def _pass_gate(self, call: Call) -> None:
+        """Waits at the gate, and then raises `Cancelled` or lets the call begin.
+
+            with suppress(TimeoutError):
+                async with asyncio.timeout(10):  # fires while "quote" is at the gate
+                    await run.step("quote", quote)
+            await run.step("ship", ship)
+
+        A timeout says nothing of the cancellation. So the branch stays a stray, or "ship" would
+        run. Test: `test_a_branch_whose_timeout_fires_meanwhile_still_gets_it`.
+
+            mail = asyncio.shield(run.step("mail", send))  # is at the gate
+            await run.awaiting("approved", bool)  # raises `Cancelled`, which ends the function
+
+        The shield keeps `Cancelled` from "mail". That step has to keep waiting, or it would begin
+        after the workflow function has ended.
+        Test: `test_a_shielded_step_does_not_begin_after_the_function_has_ended`.
+        """
         # The order of a replay may let a call get here only after the delivery. It still waits, as
         # it did in the first pass. Test: `test_a_replay_keeps_the_other_branches_waiting`.
         has_to_wait = not self.is_delivered or call.key in self._made_before_delivery
@@ -395,7 +466,6 @@ class Cancellation(Generic[E_contra]):
             # an eager task gets its shield only after its first step
             await (self._calls.wait_for(call, _gate(call.key)) if has_to_wait else asyncio.sleep(0))
         except asyncio.CancelledError:
-            # Test: `test_a_branch_whose_timeout_fires_meanwhile_still_gets_it`.
             is_timed_out = self._calls.lane.is_timing_out and not self._has_former_rules
             if self.is_delivered and not is_timed_out:  # its `TaskGroup` raises `Cancelled` next
                 self._strays.note_told(call.task)
@@ -595,7 +665,14 @@ class Cancellation(Generic[E_contra]):
         return True
 
     def _deliver(self, at_gate: list[Call]) -> None:
-        """Raises `Cancelled` in the chosen call, and in the other steps of its `each`."""
+        """Raises `Cancelled` in the chosen call, and in the other steps of its `each`.
+
+            await asyncio.shield(run.each("notice", send, ["mail", "text"]))
+
+        An `each` is one call to the workflow. If only the step for "mail" raised, the shield would
+        let the step for "text" run.
+        Test: `test_no_step_of_a_shielded_each_runs_once_one_is_chosen`.
+        """
         self.is_delivered = True
         chosen = next((call for call in at_gate if call.key == self._chosen_call), at_gate[0])
         each_of = self._calls.together
@@ -632,8 +709,15 @@ class Cancellation(Generic[E_contra]):
     def take_overlooked(self, key: str | None = None) -> Cancelled | None:
         """Returns, once, a `Cancelled` that the workflow has overlooked in `asyncio.wait`.
 
-        `key` is the workflow's next call, or `None` if it returns. A recorded call does not raise
-        it, and neither does the cleanup of a branch that is being cancelled.
+        `key` is the workflow's next call, or `None` if the workflow returns. A recorded call does
+        not raise that `Cancelled`, and neither does the cleanup of a branch that is being
+        cancelled:
+
+            finally:  # another branch has overlooked `Cancelled`
+                await run.sleep("grace", HOUR)
+                await run.step("release", release)  # would not run if the sleep raised
+
+        Test: `test_a_wait_in_a_cleanup_does_not_get_what_another_branch_has_overlooked`.
         """
         if key is not None and self._records.result_of(key):
             return None

@@ -46,7 +46,7 @@ from durable_core._engine.suspension import Calls
 from durable_core.contract import E, E_contra
 from durable_core.errors import StepFailed
 
-_MOST_STEPS = 1_000  # a loop in an `except` block must not keep a cancellation out forever
+_MOST_STEPS = 1_000  # that are protected; see `Cleanups.judge`
 
 
 class Cleanups(Generic[E_contra]):
@@ -54,7 +54,7 @@ class Cleanups(Generic[E_contra]):
 
     Attributes:
         protected: The protected steps by key, except those that ended before the cancellation.
-        thread: For a workflow in a thread: the frame in which that waits for its call.
+        thread: For a workflow in a thread: the frame in which the thread waits for its call.
         has_unknown_task: A step's task is older than `begin`, and may belong to a cleanup.
     """
 
@@ -85,7 +85,14 @@ class Cleanups(Generic[E_contra]):
     # Where a call is made
 
     def create_task(self, create: Callable[[], Task]) -> Task:
-        """Creates a task for the calling branch, and notes the cleanup that this is in."""
+        """Creates a task for the calling branch, and notes the cleanup that the branch is in.
+
+            finally:
+                await asyncio.gather(run.step("give back", give_back))
+
+        The frames of the new task show no `finally`, so its step would not be protected.
+        Test: `test_runs_after_a_cancellation_during_the_last_step`.
+        """
         cleanup = self._around_caller()
         self._starting.append(cleanup)
         try:
@@ -143,7 +150,15 @@ class Cleanups(Generic[E_contra]):
             self.judge(key)
 
     def judge(self, key: str) -> None:
-        """Decides whether the running task's step is protected, unless that is decided."""
+        """Decides whether the running task's step is protected, unless that is decided.
+
+            except StepFailed:
+                for number in count():
+                    await run.step(f"poll {number}", poll)
+
+        Only `_MOST_STEPS` steps are protected, or this loop could never be cancelled.
+        Test: `test_protection_ends_after_a_thousand_steps`.
+        """
         may_protect = self._steps_left and not self._calls.is_over
         if not may_protect or key in self._judged:
             return
@@ -172,6 +187,9 @@ class Cleanups(Generic[E_contra]):
     def has_failed(self, error: BaseException) -> bool:
         """Returns whether an error is due to a protected step that may succeed if it runs again.
 
+            finally:
+                await run.step("refund", refund)  # raises at each attempt
+
         The workflow then stays failed, so that it can be revived, and does not end as cancelled.
         Test: `test_a_protected_step_that_keeps_failing_leaves_a_failed_workflow`.
         """
@@ -180,7 +198,16 @@ class Cleanups(Generic[E_contra]):
         return any(step not in records and keys.FAILED + step not in records for step in steps)
 
     def among(self, steps: list[str]) -> list[str]:
-        """Returns those of some failed steps that belong to a cleanup."""
+        """Returns the failed steps that belong to a cleanup. `revive` runs only these again.
+
+            async with AsyncExitStack() as undo:
+                undo.push_async_callback(run.step, "flight", unbook)  # `cancel` comes meanwhile
+                undo.push_async_callback(run.step, "hotel", unbook)  # runs first, and raises
+
+        "hotel" has failed before the cancellation, so it is not protected. It counts too, or the
+        hotel would stay booked.
+        Test: `test_a_cleanup_step_that_failed_just_before_the_cancellation_can_be_revived`.
+        """
         return [step for step in steps if step in self.protected or step in self._failed_earlier]
 
     def forget(self) -> None:
@@ -205,7 +232,11 @@ def _steps_behind(error: BaseException) -> Iterator[str]:
 async def note_failed_cleanup(records: Records[E], error: BaseException) -> None:
     """Notes a cleanup step at which a workflow fails permanently, if the step has no record.
 
-    A later cancellation lands on that step, and does not retry it.
+        finally:
+            await run.step("refund", refund)  # fails the workflow, which an operator then cancels
+
+    With this record "refund" raises `Cancelled`. Otherwise the step would be protected, and run
+    again. Test: `test_it_lands_on_the_step_at_which_the_workflow_has_failed`.
     """
     step = step_of(error)
     if step is None:

@@ -65,7 +65,15 @@ class Overlooked:
         self._races.clear()
 
     def _overlooked_in(self, race: _Race) -> Cancelled | None:
-        """Several tasks of a race may end with `Cancelled`. It is enough to have seen one."""
+        """Returns the `Cancelled` of a task in a race, unless the workflow has seen one of them.
+
+            with suppress(Cancelled):
+                done, _ = await asyncio.wait([paid, waived], return_when=FIRST_COMPLETED)
+                done.pop().result()  # the other task ends with `Cancelled` too
+
+        This workflow knows of the cancellation, and a second `Cancelled` would end its cleanup.
+        Test: `test_a_race_whose_loser_is_cancelled_too_does_not_stop_the_cleanup`.
+        """
         ended = [task for task in race.tasks if asyncio.isfuture(task) and task.done()]
         unseen = [task for task in ended if not self._readers.is_seen(task)]
         if any(_cancellation_of(task) for task in ended if task not in unseen):

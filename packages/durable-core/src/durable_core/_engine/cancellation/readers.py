@@ -63,8 +63,7 @@ class Readers:
     Attributes:
         tasks: Those tasks, and the futures that got their exceptions. Their two methods are wrapped
             until `forget`.
-        trusts_flag: Whether all counts as seen that asyncio takes for retrieved, as it has for a
-            workflow whose cancellation a worker before 0.4 has recorded.
+        trusts_flag: Whether an exception counts as seen once asyncio marks it as retrieved.
     """
 
     def __init__(self) -> None:
@@ -96,7 +95,12 @@ class Readers:
         return error
 
     def is_seen(self, task: Future) -> bool:
-        """Returns whether the workflow can know how a task has ended."""
+        """Returns whether the workflow can know how a task has ended.
+
+        A worker before 0.4 let the program at the top of this module go on. If such a worker has
+        chosen the call, a replay has to go on too, and `trusts_flag` is set.
+        Test: `test_a_choice_that_an_older_worker_has_recorded_replays_as_it_did`.
+        """
         if has_unretrieved_error(task):
             return False
         if self.trusts_flag or task not in self.tasks:
@@ -118,7 +122,15 @@ class Readers:
         return task in self.tasks and self.tasks[task].is_read_by_callback
 
     def raised_in_cleanups(self) -> Iterator[tuple[Cancelled, str]]:
-        """Returns each `Cancelled` that a cleanup got by awaiting a task, with the line."""
+        """Returns each `Cancelled` that a cleanup got by awaiting a task, with the line.
+
+            finally:
+                await reminders  # a task that `Cancelled` has ended
+                await run.step("release", release)  # never runs
+
+        No call of this cleanup raises, so nothing else would warn of it.
+        Test: `test_a_cleanup_that_gets_it_by_awaiting_a_task_is_reported`.
+        """
         for task, reads in self.tasks.items():
             if isinstance(error := error_in(task), Cancelled):
                 line = cleanup_that_awaited(error, reads.first_frame)

@@ -45,10 +45,9 @@ class _Node:
 
     Attributes:
         reporting: The tasks that it has created in which, or below which, `Cancelled` was raised.
-        is_at_gate: It has been in one call since before that.
-        awaited: What it waited for then. While that or the call lasts, it has not read the
-            exceptions of `reporting`, though another task may have.
-        awaits_peer: `awaited` was a queue or the like, to which a callback can pass them on.
+        is_at_gate: The task has been at the gate since before the first `Cancelled`.
+        awaited: What the task waited for at the first `Cancelled`. See `has_run`.
+        awaits_peer: `awaited` was a queue or the like, to which a callback can pass an exception.
         is_told: `Cancelled` was raised in this task itself.
         line: Where it waited when `Cancelled` was first raised below it.
     """
@@ -72,7 +71,15 @@ class _Node:
 
     @property
     def has_run(self) -> bool:
-        """Whether the task has left the place at which it waited as `Cancelled` was raised."""
+        """Whether the task has left the place at which it waited as `Cancelled` was raised.
+
+            approval = asyncio.create_task(approve(run))  # ends with `Cancelled`
+            asyncio.create_task(follow(approval))  # reads that exception
+            await run.step("ship", ship)  # is at the gate all the time
+
+        A task that has not run cannot be the reader. So it stays a stray, or "ship" would begin.
+        Test: `test_a_function_in_a_call_gets_it_although_another_task_has_read_it`.
+        """
         awaited = None if self.awaited is None else self.awaited()
         return not self.is_at_gate and (awaited is None or awaited.done())
 
@@ -165,7 +172,8 @@ class Strays:
         """
         node: _Node | None = self._node_of(task)
         while node is not None and not self._was_raised_in(node):
-            if any(self._knows(node, one.task) for one in node.reporting) and self._has_heard(node):
+            has_report = any(self._knows(node, one.task) for one in node.reporting)
+            if has_report and self._has_heard(node):
                 return node.task, node.line
             node = node.creator
         return None
@@ -185,7 +193,15 @@ class Strays:
         return self._was_raised_in(node)
 
     def is_caller_stray(self) -> bool:
-        """Returns whether the running task is a stray, and is not unwinding."""
+        """Returns whether the running task is a stray, and is not unwinding.
+
+            finally:  # of a stray, and another exception is passing through
+                await run.sleep("grace", HOUR)
+                await run.step("commit", commit)
+
+        If the sleep raised `Cancelled`, "commit" would not run.
+        Test: `test_what_is_shielded_or_unwinding_runs_to_its_end`.
+        """
         task = asyncio.current_task()
         if task is None or not self.is_stray(task):
             return False
@@ -208,7 +224,14 @@ class Strays:
 
 
 def _awaits_peer(task: Task) -> bool:
-    """As `waits_for_peer`, but it looks through `wait`, `gather` and `shield`."""
+    """As `waits_for_peer`, but it looks through `wait`, `gather` and `shield`.
+
+        approval.add_done_callback(lambda task: error.set_result(task.exception()))
+        await asyncio.gather(error)
+
+    This branch gets `Cancelled` through the future, and its next call must not raise it again.
+    Test: `test_or_to_a_future_that_the_function_gathers`.
+    """
     futures = awaited_futures(task)
     if awaited_by(task) in futures:
         return waits_for_peer(task)

@@ -110,7 +110,14 @@ class Children(Generic[E_contra]):
     # Starting
 
     async def _start_and_wait(self, call: Call, start: Start) -> None:
-        """Starts the child if needed, and waits until its end is recorded."""
+        """Starts the child if needed, and waits until its end is recorded.
+
+            await run.child("ship", "shipment/1", returns=str)  # after `delete` and `start`
+
+        While the child of the deleted workflow still cleans up, the call waits for the id.
+        Otherwise the call would adopt that cancelled child.
+        Test: `test_a_parent_that_is_started_again_gets_new_children`.
+        """
         key = call.key
         while keys.CHILD + key not in self._records:
             await self._replay.before_write(call)
@@ -124,7 +131,13 @@ class Children(Generic[E_contra]):
         await self._replay.calls.wait_for(call, Wait("child", key, None))
 
     async def _note_start(self, key: str, start: Start) -> None:
-        """Checks the call, and notes the child for the end of this workflow. [RUN-CHILD-ORPHAN]"""
+        """Checks the call, and notes the child for the end of this workflow. [RUN-CHILD-ORPHAN]
+
+            await run.child("ship", "shipment/1", returns=str)  # the worker dies as it starts this
+
+        The workflow may end without making that call again. Nothing else would then name the child,
+        which would keep running. Test: `test_a_child_whose_start_met_a_crash_ends`.
+        """
         child = start.workflow
         records = self._records
         if keys.ENDED + child in records:
@@ -189,7 +202,13 @@ class Children(Generic[E_contra]):
             await cancel_if_started(self._durable, child, link, PARENT_ENDED)
 
     async def _start_once(self, key: str, start: Start) -> object:
-        """Starts the child, and records and returns its end if it has one already."""
+        """Starts the child, and records and returns its end if it has one already.
+
+            await run.child("ship", "shipment/1", returns=str)  # has no record, and was deleted
+
+        The call raises `StepFailed`, and must not start the deleted child again.
+        Test: `test_child_is_started_though_the_store_is_away_for_a_moment`.
+        """
         child = start.workflow
         records = self._records
         # An earlier pass may have started it, and died before it could record that.
@@ -205,7 +224,15 @@ class Children(Generic[E_contra]):
         return end
 
     def _check_unused(self, key: str, child: str) -> None:
-        """Refuses an id that another call of this workflow has started."""
+        """Refuses an id that another call of this workflow has started.
+
+            with suppress(StepFailed):
+                await run.child("ship", "shipment/1", returns=str)  # an operator deletes the child
+            await run.child("ship again", "shipment/1", returns=str)
+
+        An end is recorded under the child's id, so the second call would get the end of the first.
+        Test: `test_child_that_was_deleted_is_not_started_again_under_another_name`.
+        """
         for other, started in self._records.children().items():
             if started == child:
                 raise Misconfigured(
@@ -219,6 +246,11 @@ class Children(Generic[E_contra]):
         The child's first record says who waits for it, so that each of its passes knows. A mistake
         in the call is returned as `Misconfigured`, not raised, so that it is not confused with an
         error of the store.
+
+            return Again(await run.input(int) + 1)  # in the child, before the parent has its record
+
+        A repeated start finds another input then, and must not take that for a mistake.
+        Test: `test_child_may_begin_anew_before_its_parent_recorded_that_it_was_started`.
         """
         durable = self._durable
         parent = self._workflow
@@ -237,7 +269,8 @@ class Children(Generic[E_contra]):
         link = self._records.parent_record(key)
         linked = first_by_value(durable, link, await checkpointer.supply(child, keys.PARENT, link))
         child_records = await checkpointer.load(child)
-        if is_left_over(child_records) and history.parent_of(child_records) == parent:
+        is_old_child = is_left_over(child_records) and history.parent_of(child_records) == parent
+        if is_old_child:  # of an earlier workflow with this id
             if keys.OUTCOME not in child_records:
                 if not isinstance(await durable.result(child), Failed):
                     return _IN_CLEANUP
@@ -304,7 +337,13 @@ class Children(Generic[E_contra]):
         return None if failure is None else self._records[failure]
 
     async def _revive_and_wait(self, call: Call, child: str) -> None:
-        """Revives a failed child if needed, and waits until its new end is recorded."""
+        """Revives a failed child if needed, and waits until its new end is recorded.
+
+            await run.child("ship", "shipment/1", returns=str)  # fails, and so does this workflow
+
+        Otherwise a revived parent would only replay the child's failure.
+        Test: `test_a_child_runs_and_is_revived_in_its_queue`.
+        """
         await self._replay.before_write(call)
         key = call.key
         records = self._records

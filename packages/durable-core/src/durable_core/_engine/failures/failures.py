@@ -20,8 +20,7 @@ from durable_core._engine.suspension import Call, Calls, Ended
 from durable_core._log import log
 from durable_core.contract import E_contra, Wait
 
-# A cleanup that repeats its own step would be refused forever. After so many calls it has to wait.
-_MOST_REFUSALS = 200
+_MOST_REFUSALS = 200  # in one pass; see `Failures._refuse`
 
 
 class Failures(Generic[E_contra]):
@@ -130,7 +129,16 @@ class Failures(Generic[E_contra]):
     # The workflow's next call
 
     def note_call(self, key: str, called: Collection[str]) -> None:
-        """Decides what a call means for the unrecorded exceptions. Raises if it is refused."""
+        """Decides what a call means for the unrecorded exceptions. Raises if it is refused.
+
+            while True:
+                with suppress(ConnectionError):
+                    await run.step("pack", pack)
+                    return await run.step("ship", ship)  # raises once
+
+        The second call of "pack" only returns its record, so the exception of "ship" needs no
+        record. Test: `test_a_loop_that_repeats_an_earlier_step_too_records_no_exception`.
+        """
         is_in_workflow = scope.get() is self._calls.mark and not self._calls.is_over
         if not is_in_workflow or key == keys.INPUT:
             return
@@ -266,6 +274,9 @@ class Failures(Generic[E_contra]):
                 await run.step("release", release)  # must not run before the retry of "ship"
 
         Test: `test_cleanup_waits_for_the_retry`.
+
+        A cleanup that repeats "release" until it succeeds would spin. So after `_MOST_REFUSALS` the
+        call waits. Test: `test_a_loop_in_a_postponed_cleanup_is_not_refused_forever`.
         """
         self._postpone()
         if self._postponed_calls <= _MOST_REFUSALS:
@@ -290,7 +301,21 @@ class Failures(Generic[E_contra]):
         return next(reversed(self.errors.values())) if handled is None else handled
 
     def _is_cleanup(self, steps: list[str]) -> bool:
-        """Returns whether one of the exceptions is on its way out, through a cleanup."""
+        """Returns whether one of the exceptions is on its way out, through a cleanup.
+
+        In two kinds of cleanup the caller does not handle that exception itself. If they were
+        missed, "release" would run, and the workflow would not be retried.
+
+            finally:  # of a task that the workflow cancels because "ship" has raised
+                await run.step("release", release)
+
+        Test: `test_the_cleanup_of_a_task_that_is_cancelled_for_a_failure_waits_for_the_retry`.
+
+            finally:  # "ship" has raised
+                await asyncio.shield(run.step("release", release))  # in a task of its own
+
+        Test: `test_cleanup_waits_for_the_retry`.
+        """
         handled, blocks = self._handled()
         if handled is not None:
             # as when a `TaskGroup` cancels the siblings of the task that has failed
@@ -332,7 +357,8 @@ class Failures(Generic[E_contra]):
         elif self.is_postponing:
             await self._until_quiet()
         while self.is_postponing:
-            # not only when the pass has unwound: a `finally` may cancel the task, which hides it
+            # Look now: as the pass unwinds, a `finally` may cancel the task and so hide its error.
+            # Test: `test_the_workflow_recovers`.
             self._left_unread = self._unread_to_retry()
             await self._calls.wait_for(call, Wait("time", keys.AGAIN + call.key, None))
         if self.unrecorded.due:
@@ -377,19 +403,26 @@ class Failures(Generic[E_contra]):
                 )
 
     def unread_at_end(self) -> list[str]:
-        """Returns those of them on which the workflow has not acted, as the pass ends."""
+        """Returns the steps of `in_background` on which the workflow has not acted in this pass."""
         steps = self.in_background()
         if self._calls.suspended:
             return steps
         return [step for step in steps if not self.unrecorded.raised[step].privacy.was_awaited]
 
     def leave_in_background(self) -> None:
-        """Keeps their exceptions for the worker."""
+        """Keeps the exceptions of `unread_at_end` for the worker, which schedules a retry.
+
+            reminder = asyncio.create_task(run.step("remind", remind))  # raises once
+            await run.awaiting("approved", bool)
+
+        Otherwise "remind" would not run again before the answer comes.
+        Test: `test_it_is_logged_and_retried`.
+        """
         if self.will_retry is not None:
             self._left_in_background = {step: self.errors[step] for step in self.unread_at_end()}
 
     def take_left_in_background(self) -> dict[str, Exception]:
-        """Returns them, once: their tracebacks refer to this object."""
+        """Returns what `leave_in_background` has kept, once: tracebacks refer to this object."""
         left, self._left_in_background = self._left_in_background, {}
         return left
 
@@ -411,6 +444,14 @@ class Failures(Generic[E_contra]):
     async def _settle_postponed(
         self, error: BaseException | None, *, is_suspended: bool
     ) -> tuple[Wait, ...]:
+        """Implements `settle` for a pass that has postponed calls.
+
+            await asyncio.wait([shipping, mailing])  # the step of `shipping` has raised
+
+        The suspension ends `mailing`, so the function returns. That return does not count, or the
+        failed step would get no retry.
+        Test: `test_a_return_that_only_hides_the_suspension_does_not_prevent_the_retry`.
+        """
         if not is_suspended:
             if isinstance(error, Exception) and self.is_retried(error):
                 return ()

@@ -46,7 +46,7 @@ class Unread:
         self._futures.update(futures_around(task))
 
     def errors(self, callers: Iterable[Task]) -> Iterator[Exception]:
-        """Returns the exceptions that lie in them, or in a task group that waits for its tasks.
+        """Returns the unread exceptions in the followed futures, and in unfinished task groups.
 
         `callers` are the branches that are in a call.
         """
@@ -80,7 +80,14 @@ class Privacy:
 
     @property
     def is_kept(self) -> bool:
-        """Whether the error lies in the task, and only one who asks the task can learn of it."""
+        """Whether the error lies in the task, and only one who asks the task can learn of it.
+
+            asyncio.create_task(run.step("ship", ship))  # raises
+            await run.step("mail", mail)
+
+        "mail" cannot follow from that error, so it need not wait for the retry of "ship".
+        Test: `test_a_task_that_only_leaves_its_collection_holds_back_nothing`.
+        """
         if self._gives_sign or any(wait.done() for wait in self._waits):
             return False
         return has_unretrieved_error(self._task)

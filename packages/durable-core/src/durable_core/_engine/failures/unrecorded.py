@@ -158,7 +158,7 @@ class Unrecorded(Generic[E_contra]):
             self.keep_position(step)
 
     async def record_due(self) -> None:
-        """Records them, unless the next pass raises `Cancelled` at the step itself."""
+        """Records the due exceptions, unless the next pass raises `Cancelled` at their steps."""
         if not self.due or self.is_left_to_cancellation:
             return
         self._writing = self._writing or asyncio.Lock()
@@ -169,6 +169,14 @@ class Unrecorded(Generic[E_contra]):
                 del self.due[step]
 
     async def _record(self, step: str) -> None:
+        """Writes a record for each exception that a step has raised since its last record.
+
+            raise ConnectionError("away", huge_response)  # in a step function
+
+        If the store refuses the exception, the record keeps only its class and the beginning of its
+        message. Otherwise the workflow's next call would raise `NotEncodable`.
+        Test: `test_an_exception_that_the_store_refuses_is_recorded_in_short`.
+        """
         records = self._records
         raised = self.raised[step]
         if self._bar_old_workers is not None:

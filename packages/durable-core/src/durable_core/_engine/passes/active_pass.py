@@ -99,6 +99,7 @@ class ActivePass(Generic[E_contra]):
         self._hidden: tuple[str, ...] = ()  # as in `PassResult`
         # whether a cancellation is left to a version of the function that reads more records
         self.waits_for_other_code: bool = True
+        # `Keeping` and `Listening` are built from `Calls`, so its constructor cannot take them.
         self._keeping = None if cache is None else Keeping(self.replay, cache)
         self.calls.keeper = self._keeping
         self._left_behind: list[Task] = []  # by a workflow function that has raised `Cancelled`
@@ -155,7 +156,14 @@ class ActivePass(Generic[E_contra]):
 
     @property
     def may_be_outdated(self) -> bool:
-        """Whether another version of the workflow got further, and knows better what to undo."""
+        """Whether another version of the workflow got further, and knows better what to undo.
+
+            await run.step("quote", quote, returns=int)  # newer code has recorded a text
+            await run.step("charge", charge)  # recorded
+
+        If this version raised `Cancelled` at "quote", nothing would refund the charge.
+        Test: `test_code_that_cannot_parse_a_record_leaves_the_cleanup_to_code_that_can`.
+        """
         return self.waits_for_other_code and bool(self.replay.unasked)
 
     def argument_holders(self) -> list[object]:
@@ -328,7 +336,10 @@ class ActivePass(Generic[E_contra]):
         return _has_returned(task) or isinstance(self._ending_of(task), Cancelled)
 
     def _leave_failures_in_background(self) -> None:
-        """Tells the worker of them, unless `Cancelled` is yet to come. [RUN-CAUGHT-BACKGROUND]"""
+        """Tells the worker of failed background steps, unless `Cancelled` is yet to come.
+
+        Clauses: [RUN-CAUGHT-BACKGROUND]
+        """
         if not self._failures.errors:
             return
         if self._cancellation.is_delivered or not self._cancellation.is_noticed:
@@ -377,6 +388,13 @@ class ActivePass(Generic[E_contra]):
         )
 
     async def _call_function(self, function: Callable[[R], Awaitable[T]], run: R) -> T:
+        """Calls the workflow function, in the main task.
+
+            sys.exit(2)  # in the workflow function
+
+        `SystemExit` and `GeneratorExit` become a failure of the pass, or they would reach the
+        worker. Test: `test_step_exit_out_of_a_body_is_a_failure_of_the_pass`.
+        """
         await self.calls.lane.entered()
         scope.set(self.calls.mark)
         current.set(self.records.stream)
@@ -418,7 +436,13 @@ class ActivePass(Generic[E_contra]):
             self.calls.note_return()
 
     def _ending_of(self, task: asyncio.Task[T]) -> BaseException | None:
-        """Returns the error of the workflow, or else of a cleanup that has failed after it."""
+        """Returns the error of the workflow, or else of a cleanup that has failed after it.
+
+            await asyncio.gather(book(run, "a"), book(run, "b"))  # the cleanup of "b" raises once
+
+        The function has raised the `Cancelled` of "a" by then. If that counted, the cleanup of "b"
+        would get no retry. Test: `test_such_a_cleanup_is_retried`.
+        """
         for branch in self._left_behind:
             if branch.done() and isinstance(failure := _error_of(branch), Exception):
                 return self._own_error(failure)
@@ -459,7 +483,13 @@ class ActivePass(Generic[E_contra]):
             del task, error
 
     def _as_stored(self, value: object) -> object:
-        """Returns what the workflow function returned as it would come back from the store."""
+        """Returns what the workflow function returned as it would come back from the store.
+
+            return {"cancelled:": "three orders"}
+
+        This result is refused, or clients would read it as a cancellation.
+        Test: `test_a_result_cannot_pass_for_a_cancellation`.
+        """
         if isinstance(value, Again):
             return Again(self.records.as_stored(INPUT, cast("Again[object]", value).value))
         stored = self.records.as_stored(OUTCOME, value)
@@ -471,7 +501,13 @@ class ActivePass(Generic[E_contra]):
         return stored
 
     def _own_error(self, error: BaseException) -> BaseException | None:
-        """Returns what a workflow raised, without suspensions and foreign interruptions."""
+        """Returns what a workflow raised, without suspensions and foreign interruptions.
+
+            await run.step("advance", advance)  # runs another workflow, which raises `Fenced`
+
+        That says nothing about the claim of this pass, so it becomes an ordinary failure.
+        Test: `test_resume_outcome_of_another_workflow_s_interruption_is_a_failure`.
+        """
         for leaf in leaves(error):
             if isinstance(leaf, Interruption) and getattr(leaf, "workflow", None) != self._workflow:
                 failure = DurableError(

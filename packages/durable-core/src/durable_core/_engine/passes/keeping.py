@@ -111,7 +111,15 @@ class Keeping(Generic[E_contra]):
         return ends_soon or len(timers) < len(waits) + len(self._calls.dormant.calls)
 
     def _is_at_rest(self) -> bool:
-        """Returns whether the replay is over, and only the end of a wait can move the workflow."""
+        """Returns whether the replay is over, and only the end of a wait can move the workflow.
+
+            reminder = asyncio.create_task(run.step("remind", remind))  # raises once
+            await run.awaiting("paid", bool)
+
+        A kept pass would not retry "remind", nor an added step whose exception it has caught.
+        Tests: `test_a_pass_with_a_failed_background_step_is_not_kept`,
+        `test_a_pass_with_a_failed_added_step_is_not_kept`.
+        """
         records = self._records
         if keys.CANCEL in records or records.has_former_names:
             return False
@@ -158,7 +166,14 @@ class Keeping(Generic[E_contra]):
         return RETRY if wait.due == history.next_attempt_due(records, wait.key) else _EVERY_TURN
 
     async def mark_history(self) -> None:
-        """Gives the history an id, by which `news` tells it from a later one with equal keys."""
+        """Gives the history an id, by which `news` tells it from a later one with equal keys.
+
+            amount = await run.input(int)
+            await run.awaiting("paid", bool)  # `delete` and `start` bring another input meanwhile
+
+        The kept pass would go on with the old amount.
+        Test: `test_a_kept_pass_does_not_resume_in_a_new_history_with_equal_keys`.
+        """
         if keys.CACHED not in self._records:
             await self._records.note(keys.CACHED, self._records.claim.holder.token)
 
@@ -196,7 +211,14 @@ class Keeping(Generic[E_contra]):
         return news
 
     def _has_own_values(self, news: Mapping[str, object]) -> bool:
-        """Returns whether no other pass has written a record again that a failover had lost."""
+        """Returns whether the store has the same values as this pass for the last turn's records.
+
+            price = await run.step("quote", quote)  # a failover loses this record
+            await run.awaiting("accepted", bool)
+
+        Another worker runs "quote" again, and the kept pass would go on with the lost price.
+        Test: `test_a_kept_pass_is_replayed_if_its_lost_record_has_another_value_now`.
+        """
         return all(is_same_value(news[key], own) for key, own in self._records.since.items())
 
     def _is_expected(self, key: str) -> bool:

@@ -44,7 +44,11 @@ class Listening(Generic[E_contra]):
         self.poll: asyncio.Task[None] | None = None
 
     def still_awaited(self, outside: Outside) -> Outside:
-        """Returns the branches outside that a cancellation has to wait for, if there is one."""
+        """Returns the branches outside that a cancellation has to wait for, if there is one.
+
+        In the module's program, `mail` is left out. Otherwise "paid" would not raise `Cancelled`
+        until the other workflow has released the lock. Test: `test_a_cancellation_is_delivered`.
+        """
         cancellation = self._replay.cancellation
         order = self._replay.order.log
         is_pending = cancellation.is_noticed and not cancellation.is_delivered

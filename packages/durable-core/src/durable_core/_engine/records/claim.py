@@ -93,8 +93,11 @@ class Claim:
     async def _is_replaced(self, refused: Pass) -> bool:
         """Returns whether a write that was refused may be repeated, thanks to `_write_under`.
 
-        If this claim has expired, the worker itself may have taken the workflow, and not have the
-        store's reply yet. [RUN-WORK-OVERRUN]
+            await run.step("export", export)  # outlasts its claim
+
+        The same worker may have taken the workflow again, and not have the store's reply yet. So
+        the write waits a moment for the later claim, or `export` would run again.
+        [RUN-WORK-OVERRUN] Test: `test_it_is_kept_if_it_comes_before_the_reply_with_the_later_turn`.
         """
         loop = asyncio.get_running_loop()
         may_follow = self.gate is not None and (self.spent or self.window_left <= 0)

@@ -263,7 +263,14 @@ def _find_in_module(path: str) -> type | None:
 
 
 def _find_exception(path: str) -> type[Exception] | None:
-    """Returns a loaded class. Of several that a function has defined, it is the newest."""
+    """Returns a loaded class. Of several that a function has defined, it is the newest.
+
+        def connect():
+            class Away(Exception): ...
+
+    No module has `Away` as an attribute, so the subclasses of `Exception` are searched. Otherwise a
+    replay would miss `except Away`. Test: `test_a_group_keeps_its_members_and_their_causes`.
+    """
     found = _find_in_module(path)
     if found is not None:
         return found if issubclass(found, Exception) else None

@@ -163,7 +163,11 @@ class Records(Generic[E_contra]):
     def check_length(self, key: str) -> None:
         """Refuses a new call if the history is at its limit, and warns of a long one. [RUN-SIZE]
 
-        A workflow that is cancelled may always clean up.
+            except Cancelled:
+                await run.step("refund", refund)  # the history is at its limit
+
+        A cancelled workflow is exempt, or it could not clean up.
+        Test: `test_a_history_at_its_limit_still_takes_a_cleanup`.
         """
         length = len(self)
         limit = self.limits.records
@@ -190,7 +194,7 @@ class Records(Generic[E_contra]):
                     await run.step("send", send, lines.pop())  # raises once
                     break
 
-        The second round reads the record of "fetch", which must still have all its lines.
+        The second call of "fetch" reads its record, which must still have all its lines.
         Test: `test_a_step_that_a_retry_loop_repeats_returns_its_record`.
         """
         if key in self._since:
@@ -350,7 +354,13 @@ class Records(Generic[E_contra]):
         return await self.record(history.next_attempt_key(self, key), attempt.as_record(), took)
 
     async def record_too_large(self, key: str, refused: TooLarge) -> StepFailed:
-        """Records a refused result as the failure of its step, and returns that. [RUN-SIZE-STEP]"""
+        """Records a refused result as the failure of its step, and returns that. [RUN-SIZE-STEP]
+
+            await run.step("export", export)  # returns more than the size limit
+
+        Without a record, `export` would run again.
+        Test: `test_a_step_whose_result_is_too_large_does_not_run_again_at_a_revival`.
+        """
         failure = history.RecordedFailure("TooLarge", f"{refused.reason}. {sizes.STEP_REMEDY}")
         await self.record(FAILED + key, failure.as_record())
         return StepFailed(self.claim.holder.workflow, key, failure.kind, failure.message)

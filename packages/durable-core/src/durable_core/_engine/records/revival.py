@@ -27,13 +27,21 @@ from durable_core.contract import E
 
 
 async def note_revivable(records: Records[E], steps: Sequence[str]) -> None:
-    """Notes the steps, as the workflow fails permanently."""
+    """Notes the steps that `revive` runs again, as the workflow fails permanently.
+
+        await run.step("audit", audit)  # added, and fails at each attempt
+        await run.step("ship", ship)  # recorded
+
+    "audit" has no record, so it gets an `again:` record here. Otherwise the next pass would not
+    notice the revival. Test: `test_the_last_attempt_fails_the_workflow_until_it_is_revived`.
+    """
     if not steps or _noted_steps(records) == list(steps):
         return
     for step in steps:
         # Its exception has no record [RUN-ADDED-FAILURE]. But a worker, also one of 0.3, looks for
         # the marker only in a history with an `again:` record, whose position dates the failure.
-        if step not in records and history.last_attempt(records, step) is None:
+        is_unrecorded = step not in records and history.last_attempt(records, step) is None
+        if is_unrecorded:
             await records.note(history.next_attempt_key(records, step), {"revived": False})
     await records.note(_key(_count_markers(records) + 1), list(steps))
 
@@ -53,7 +61,11 @@ async def revive_steps(records: Records[E], *, is_redelivered: bool) -> None:
 def _is_for_cancellation(records: Records[E]) -> bool:
     """Returns whether a cancellation has come since the failure.
 
-    A workflow that has failed in spite of one has noted only steps of its cleanup.
+        finally:
+            await run.step("refund", refund)  # fails the workflow, which is cancelled already
+
+    This cancellation is older than the failure, so it must not keep `revive` from running "refund"
+    again. Test: `test_a_protected_step_that_keeps_failing_leaves_a_failed_workflow`.
     """
     return history.is_cancellation_pending(records) and keys.FAILED_SINCE_CANCEL not in records
 

@@ -101,7 +101,12 @@ class EarlyAnswers(Generic[E_contra]):
     async def carry_over(self, seen: str | None) -> str | None:
         """Makes the coming restart keep exactly the unread signals.
 
-        Returns up to which entry it removes the inbox.
+            amount = await run.awaiting("paid", int)  # was sent 10, and then 20
+            return Again(total + amount)
+
+        The next iteration has to get 20, and not 10 again. Test: `test_each_id_answers_one_life`.
+
+        Returns the entry up to which the restart removes the inbox.
         """
         records = self._records
         while records.has_signals:
@@ -180,7 +185,10 @@ class EarlyAnswers(Generic[E_contra]):
     async def discarded(self, calls: Iterable[str]) -> list[str]:
         """Returns the keys of the answers that the workflow has not read.
 
-        Unlike a result of a step, an answer has no token.
+            return Again(state)  # "paid" is answered, but only the next iteration asks for it
+
+        The restart removes that answer, so the log has to name it. Unlike the result of a step, an
+        answer has no token. Test: `test_again_says_which_answer_it_discards`.
         """
         records = self._records
         used = {
