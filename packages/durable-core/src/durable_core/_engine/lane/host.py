@@ -137,7 +137,10 @@ class Host:
             return lane.call_at(when, callback, args, copy_context())
         if context.get(guest) is lane:
             return lane.call_at(when, callback, args, context)
-        # in an empty context, because the loop calls its other methods
+        # A branch calls `loop.call_later(1, ping, context=Context())`. The loop keeps that timer,
+        # and would fire it late by as much as a replay has put the branch's clock ahead.
+        # Test: `test_only_branches_see_the_clock_that_a_replay_has_put_ahead`.
+        # The context is empty because the loop calls its other methods.
         return Context().run(own, self._loop, when - lane.ahead, callback, *args, context=context)
 
     def _call_later(

@@ -21,10 +21,10 @@ from durable_core._engine.lane.wrapped_tasks import AnyCoroutine, layers_of, not
 
 T = TypeVar("T")
 
-_MOST_ROUNDS = 200  # a task that spins on `sleep(0)` must not block the others forever
+_MOST_ROUNDS = 200  # after so many, a task counts as spinning: see `Lane._has_round`
 _SLICE = 0.002  # seconds after which the rest of the application runs
 _FEW_TASKS = 64  # up to so many, those that have ended are not worth a search
-_ROUNDING = 1e-6  # seconds; anyio sets its timer again if the clock is short of the deadline
+_ROUNDING = 1e-6  # seconds: see `Lane.fire`
 
 
 def context_for_step() -> Context:
@@ -96,7 +96,14 @@ class Lane:
             raise
 
     async def entered(self) -> None:
-        """Returns once the lane runs the calling task. An eager task begins outside it."""
+        """Returns once the lane runs the calling task.
+
+            async with asyncio.timeout(5):  # the workflow's first line, under `eager_task_factory`
+                await run.step("quote", quote)
+
+        An eager task begins outside the lane, where the order would not record this timer.
+        Test: `test_a_timer_that_an_eager_body_sets_first_is_repeated`.
+        """
         if not self._is_running:
             await asyncio.sleep(0)
         if self._is_wrapped:
@@ -122,7 +129,7 @@ class Lane:
 
     @property
     def is_busy(self) -> bool:
-        """Whether it has more to run than what spins, as anyio does while it cancels."""
+        """Whether the lane has more to run than a task that spins, as anyio does to cancel."""
         has_ready = bool(self._ready) and self._rounds < _MOST_ROUNDS
         return has_ready or bool(self._arrived or self._behind_sole)
 
@@ -194,7 +201,11 @@ class Lane:
             self.wake()
 
     def reserve_for(self, task: Task) -> None:
-        """Runs nothing else until the calling task runs again, as if it had not waited."""
+        """Runs nothing else until the calling task runs again, as if it had not waited.
+
+        A `def` workflow needs this while its thread runs: `passes.read_ahead` has the workflow.
+        Test: `test_the_task_does_not_run_while_the_thread_does`.
+        """
         self._sole = task
         self._behind_sole += self._ready
         self._ready.clear()
@@ -223,7 +234,16 @@ class Lane:
                 self.wake()
 
     def _has_round(self) -> bool:
-        """Returns whether there is more to run. A task that spins does not keep causes out."""
+        """Returns whether there is more to run, and lets in the next cause when that is due.
+
+            quote = asyncio.create_task(run.step("quote", quote))
+            while not quote.done():
+                await asyncio.sleep(0)
+
+        This branch *spins*: the lane is never quiet, so the step would never return. After
+        `_MOST_ROUNDS` the lane therefore lets in the next cause anyway.
+        Test: `test_a_branch_that_spins_does_not_keep_a_step_from_returning`.
+        """
         if self._sole is not None:
             if not self._sole.done():
                 return False
@@ -265,12 +285,23 @@ class Lane:
             return True
         if arrived:
             self._ready.append(arrived.popleft())
-        return waiting > 0 or (bool(self._ready) and self._rounds < _MOST_ROUNDS)
+        if waiting > 0:
+            return True
+        is_spinning = self._rounds >= _MOST_ROUNDS
+        return bool(self._ready) and not is_spinning
 
     # Tasks
 
     def create_branch(self, coroutine: AnyCoroutine, create: Callable[[], object]) -> object:
-        """Implements `loop.create_task` for a branch."""
+        """Implements `loop.create_task` for a branch.
+
+            asyncio.create_task(notify())  # starts eagerly, and awaits a future of the application
+            await run.awaiting("paid", bool)
+
+        The lane learns of a task from its first callback, but an eager task begins without one.
+        Unless the lane adopts the task here, the pass suspends without waiting for `notify`.
+        Test: `test_an_eager_branch_that_waits_outside_the_run_is_waited_for`.
+        """
         layers = layers_of(coroutine)
         token = branch.set(place_of(layers))
         self._starting += 1
@@ -342,6 +373,10 @@ class Lane:
 
         The branch has to see that the hour has passed, so the lane puts the clock of branches
         ahead. Test: `test_only_branches_see_the_clock_that_a_replay_has_put_ahead`.
+
+        On a coarse clock, rounding may leave the time just short of the deadline, and anyio would
+        then set its timer again. So the lane adds `_ROUNDING`.
+        Test: `test_a_replay_puts_a_coarse_clock_past_the_deadline_of_a_timer`.
         """
         self.timers.remove(timer)
         self.ahead = max(self.ahead, timer.when() - self.true_time() + _ROUNDING)

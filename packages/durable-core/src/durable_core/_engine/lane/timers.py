@@ -175,7 +175,16 @@ class Timers:
         self._counts: Counter[str] = Counter()
 
     def choose_origin(self, origin: str, former: str) -> str:
-        """Returns a new timer's origin: that of 0.3 if the order has it. [RUN-LOOP-WRAPPED]"""
+        """Returns a new timer's origin: that of 0.3 if the order has it. [RUN-LOOP-WRAPPED]
+
+            first = asyncio.create_task(asyncio.sleep(a))  # a monitoring tool wraps both tasks
+            second = asyncio.create_task(asyncio.sleep(b))
+            await asyncio.wait([first, second], return_when=FIRST_COMPLETED)
+
+        Version 0.3 recorded the winner under the name of the tool's wrapper, which is `former`.
+        Under any other name the replay would not find the winner, and would run the race again.
+        Test: `test_a_race_of_sleeps_that_0_3_named_after_a_wrapper_keeps_its_winner`.
+        """
         is_former_free = former != origin and former not in self.pending
         if not is_former_free or self.is_recorded is None:
             return origin

@@ -5,7 +5,9 @@
     reminder = asyncio.create_task(run.sleep("reminder", DAY))
     reminder.cancel()
 
-Tests: `test_wrapped_tasks.py`.
+The task now runs the tool's coroutine, which awaits the application's. The engine has to look
+through that wrapper. Otherwise the names of timers would change when the tool is switched on, and
+the cancelled sleep would count as never awaited. Tests: `test_wrapped_tasks.py`.
 """
 
 from __future__ import annotations
@@ -59,9 +61,11 @@ def note_wrapping(task: Task, layers: list[AnyCoroutine]) -> None:
 
 
 class _Closer:
-    """Closes the coroutines of a cancelled task, which a wrapper that never began has not done.
+    """Closes the coroutines of a cancelled task. [RUN-AWAIT]
 
-    A call of the run would seem to have been forgotten. [RUN-AWAIT]
+    A wrapper that is cancelled before it begins does not close the coroutine inside it. The pass
+    would then fail, as if the workflow had forgotten to await its call.
+    Test: `test_a_call_whose_task_is_cancelled_before_it_begins_was_not_forgotten`.
     """
 
     def __init__(self, layers: list[AnyCoroutine]) -> None:

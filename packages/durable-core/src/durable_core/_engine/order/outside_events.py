@@ -127,7 +127,15 @@ class OutsideEvents(Generic[E_contra]):
 
     @property
     def awaits_interruption(self) -> bool:
-        """Whether something that the engine cannot see has to cancel a call next."""
+        """Whether something that the engine cannot see has to cancel a call next.
+
+            quotes[user] = asyncio.create_task(run.step("quote", quote))  # a web handler cancels it
+            await asyncio.wait([quotes[user]])
+
+        The replay looks idle, but has to wait for that cancellation. If the replay skipped the
+        event, the step would run again.
+        Test: `test_a_replay_waits_for_the_application_to_cancel_a_step_again`.
+        """
         expected = self.expected
         if expected is None or expected.event.kind != "interrupted":
             return False
@@ -164,7 +172,16 @@ class OutsideEvents(Generic[E_contra]):
         return timers[0] if timers else None
 
     def is_decided(self, timer: Timer) -> bool:
-        """Returns whether the order has a timer later, or shows that it is not what is missing."""
+        """Returns whether the order shows that a replay need not wait for a pending timer.
+
+            reminder = asyncio.create_task(asyncio.sleep(3600))
+            await connect()  # a library, whose `call_later` fired on the first pass only
+            await run.step("quote", quote)
+
+        The order has the library's timer next, and the sleep will not bring that timer back. A
+        replay that waited for the sleep would raise `Nondeterministic` after a lease duration.
+        Test: `test_a_sleeping_branch_is_not_expected_to_set_the_timer_of_a_library`.
+        """
         if self._has_position(timer):
             return True
         if self._expects_call_event():
@@ -218,7 +235,22 @@ class OutsideEvents(Generic[E_contra]):
         return self._log.expects(Event("fired", timer.name))
 
     def timer_to_fire(self, branches: Collection[Task], *, waits_outside: bool) -> Timer | None:
-        """Returns the timer that the next event came from, if only one can be meant."""
+        """Returns the timer that the next event came from, if only one can be meant.
+
+            async with asyncio.timeout(5):
+                await run.step("slow", slow)  # version 0.2 recorded: interrupted by timer 0
+
+        Version 0.2 did not name timers. It numbered the timeouts around the cancelled call, the
+        outermost first. Unless the replay fires that timeout, the step runs again.
+        Test: `test_a_timeout_that_cancelled_a_step_in_0_2_fires_again`.
+
+            await asyncio.wait([slow], timeout=5)
+            await run.step("fallback", fallback)  # version 0.2 recorded: began
+
+        This event has no number, so the replay fires the only timeout that can have caused it.
+        Otherwise the pass would raise `Nondeterministic`.
+        Test: `test_a_timeout_that_began_a_step_in_0_2_fires_again`.
+        """
         expected = self.expected
         timers: list[Timer] = []
         if (named := self.next_timer()) is not None:
@@ -240,8 +272,8 @@ class OutsideEvents(Generic[E_contra]):
             await asyncio.create_task(pause(1))  # was `await pause(1)`, and fires with no call open
             late = asyncio.create_task(pause(3600))  # must not take the position of the first
 
-        It may as well be a later timer of the same function that the order has. So only a timer of
-        that very name can take the position afterwards.
+        The recorded timer may be this one, or a later timer of the same function. So from now on
+        only a timer with exactly the recorded name can take the position.
         Test: `test_a_moved_sleep_with_no_call_beside_it_leaves_its_position_to_no_other`.
         """
         if self._log.is_replaying:

@@ -268,7 +268,8 @@ class OrderLog(Generic[E_contra]):
     def _writing(self, changes: int) -> asyncio.Task[None]:
         """Returns the task that records at least so many changes, started if needed.
 
-        One that has failed stays: nothing may follow a gap.
+        A task that has failed is not replaced, because a later record would leave a gap in the
+        order.
         """
         self._wanted = max(self._wanted, changes)
         writer = self._writer

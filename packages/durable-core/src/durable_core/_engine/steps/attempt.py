@@ -131,7 +131,7 @@ class StepAttempt(Generic[E_contra]):
 
     @property
     def is_to_stop(self) -> bool:
-        """Whether the step function was cancelled, which one in a thread has to ask."""
+        """Whether the step function was cancelled. A function in a thread has to poll for that."""
         return self._is_timed_out or (self._is_cancelled and not self._calls.spares(self._call))
 
     async def _run_in_slot(self) -> Recorded:
@@ -196,6 +196,14 @@ class StepAttempt(Generic[E_contra]):
         return self._call.task.get_loop().call_later(timeout.total_seconds(), self._expire)
 
     def _expire(self) -> None:
+        """Cancels the step function, because its timeout is over.
+
+            await run.step("resize", resize, timeout=SECOND)  # a `def`, on a busy worker
+
+        If the worker has yet to start the step's thread, the timeout begins again. Otherwise the
+        step would fail without having run.
+        Test: `test_a_step_does_not_time_out_while_its_thread_is_being_started`.
+        """
         if self._task is None or self._has_returned:
             return
         if is_waiting_for_thread(self._task):  # a busy worker is no fault of the step
@@ -284,6 +292,7 @@ class StepAttempt(Generic[E_contra]):
 
             await run.step("convert", run_ffmpeg)  # the worker's SIGTERM also kills the subprocess
 
+        The exception comes from the shutdown, so it must not use up an attempt of the step.
         Test: `test_work_interrupted_attempt_runs_again`.
         """
         gate = self._records.claim.gate

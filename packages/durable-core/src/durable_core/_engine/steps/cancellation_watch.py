@@ -92,7 +92,14 @@ class CancellationWatch:
 
 
 def _search_of(checkpointer: object) -> RecordSearch | None:
-    """Returns the checkpointer, unless a subclass changes `load` and only inherits `having`."""
+    """Returns the checkpointer, unless a subclass changes `load` and only inherits `having`.
+
+        class Tenant(MemoryCheckpointer):
+            async def load(self, workflow, *, skip=0): ...  # reads from somewhere else
+
+    The inherited search would miss the cancellation, and a cancellable step would keep running.
+    Test: `test_a_subclass_with_its_own_load_is_not_searched_for_cancellations`.
+    """
     for kind in type(checkpointer).__mro__:
         if "having" in vars(kind):
             return checkpointer if offers(checkpointer, RecordSearch) else None

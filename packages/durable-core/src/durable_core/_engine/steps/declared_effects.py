@@ -4,8 +4,8 @@ Clauses: [RUN-VALUE-DECLARED]
 
     await run.transact("claim", claim_rows, returns=set[int])
 
-The store encodes the result itself, inside its transaction, and does not know the type. See
-`test_declared_values.py` of `durable-flow`.
+The store encodes the result itself, inside its transaction, and does not know the type. So it
+would refuse the set. Test: `test_a_transaction_may_return_such_a_value`.
 """
 
 import inspect

@@ -25,6 +25,11 @@ _WINDOW = 256
 def items_of(records: Records[E], key: str, items: Iterable[A]) -> list[A]:
     """Returns the items of an `each` or a `children` as a list. [RUN-SIZE]
 
+        await run.each("page", fetch, pages)  # has begun, and a deploy lowers `SizeLimits(items=)`
+
+    The limit applies only to a call without records, or the deploy would fail this workflow.
+    Test: `test_an_each_that_has_begun_goes_on_under_a_lower_limit`.
+
     Raises: `Misconfigured` for a set, `TooLarge`.
     """
     if isinstance(items, (set, frozenset)):
@@ -106,10 +111,18 @@ class Window(Generic[A]):
             self._group.create_task(self._run_step(index), context=self._context.copy())
 
     async def _run_step(self, index: int) -> None:
+        """Runs the step of one item, and then makes room for the next item.
+
+            await run.each("page", fetch, range(1000))  # is replayed under `eager_task_factory`
+
+        A recorded step ends without waiting. Each eager task would begin the next one inside
+        itself, up to a `RecursionError`. So under a task factory each task yields first.
+        Test: `test_eager_tasks_replay_a_long_each_without_recursion`.
+        """
         name = self._names[index]
         try:
             if asyncio.get_running_loop().get_task_factory() is not None:
-                await asyncio.sleep(0)  # an eager task would begin its successor recursively
+                await asyncio.sleep(0)
             self._ended[index] = await self._step(name, self._items[index])
         except Exception as error:
             self._ended[index] = error

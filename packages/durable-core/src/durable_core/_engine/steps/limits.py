@@ -115,13 +115,24 @@ class Limits(Generic[E_contra]):
         return ended
 
     async def _wait_until_settled(self) -> None:
-        """Waits for a replay that may cancel the step, and for a withdrawal that it would undo.
+        """Delays a step's request for a slot until parked calls and withdrawals have ended.
 
-        The replay of the workflow in `Limits` comes to "try" before it cancels that step. A slot
-        for "try" would use up the rate that the next step waits for. That workflow is in
-        `test_a_replay_of_the_step_that_gave_up_takes_no_slot`, which passes without this wait too.
+            async def try_when_told():
+                await run.awaiting("go", bool)
+                await run.step("try", render, limit=RATE)
 
-        A limit: in the pass that first cancels "try", that step may take a slot and never begin.
+            trying = asyncio.create_task(try_when_told())
+            await run.awaiting("give up", bool)  # both answers have arrived between two passes
+            trying.cancel()
+
+        The workflow comes to "try" while "give up" is parked. A slot for "try" would use up the
+        rate, although the step never begins. That can still happen if the cause of the cancellation
+        comes during the request.
+        Test: `test_a_step_that_a_parked_answer_will_cancel_takes_no_slot`.
+
+        In the workflow of `Limits`, a step after "cpu" may ask for `GPU` while the withdrawal of
+        "try" is on its way to the store. That withdrawal would take the new step off the wait list.
+        Test: `test_a_step_that_asks_during_a_withdrawal_stays_in_the_wait_list`.
         """
         order = self._calls.order
         if order is not None and order.delays_steps:

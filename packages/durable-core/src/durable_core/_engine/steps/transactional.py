@@ -153,7 +153,13 @@ class WriteLock:
             return await work()
 
     def end_after_commit(self, connection: object) -> None:
-        """Lets the next step go before Django's `on_commit` hooks, which need no lock."""
+        """Lets the next step go before Django's `on_commit` hooks, which need no lock.
+
+            transaction.on_commit(send_mail)  # in a transactional step on SQLite
+
+        Otherwise all other transactional steps would wait until the mail is sent.
+        Test: `test_a_hook_does_not_keep_the_next_step_waiting`.
+        """
         taken = self._taken
 
         def end() -> None:
@@ -312,9 +318,13 @@ class _Attempt(Generic[E_contra]):
             self._transaction.connection = None
 
     async def _work_under(self, holder: Pass, work: Callable[[], Awaitable[object]]) -> object:
-        """Calls the function, and gives the guest the token under which the pass writes by then.
+        """Calls the step function, and then gives `holder` the current fencing token of the pass.
 
-        That is a later one if the step has outlasted its claim. [RUN-WORK-OVERRUN]
+            await run.step("import", import_rows)  # is transactional, and outlasts its claim
+
+        The worker has claimed the workflow again meanwhile. The store would refuse the old token,
+        and the step would roll back and run again. [RUN-WORK-OVERRUN]
+        Test: `test_it_commits_though_its_worker_has_got_the_workflow_again`.
         """
         value = await self._work(work)
         if self._entries is not None:
@@ -341,8 +351,13 @@ class _Attempt(Generic[E_contra]):
     async def _has_landed(self) -> bool:
         """Returns whether the commit succeeded: its reply may be lost, or a hook may have raised.
 
-        A cancellation does not interrupt this, because a failure recorded in error would outrank
-        the result.
+            transaction.on_commit(send_mail)  # in a transactional step; the hook raises
+
+        The step's writes are committed, so the step must not count as failed.
+        Test: `test_an_exception_after_the_commit_keeps_the_result`.
+
+        A cancellation does not interrupt this check, because a failure recorded in error would
+        outrank the result.
         """
         if self._host is None or self.is_test_double:
             return False

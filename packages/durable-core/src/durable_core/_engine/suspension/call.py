@@ -15,14 +15,17 @@ from durable_core.contract import Wait
 
 @dataclass(slots=True, eq=False)
 class Call:
-    """One call of the run. It waits while it has a `wait`, and is in flight otherwise.
+    """One call of the run. The call waits while it has a `wait`, and is in flight otherwise.
 
-    `made_in` is where its task was made, see `scope`. `effect` says that its step function runs,
-    and `once` that this may happen only once. `spared` cancels a step function that continues
-    though its step was cancelled. A limit calls `interrupted` when the step is cancelled and cannot
-    end immediately. `is_woken_early` says that new records have ended its wait, and not its
-    deadline. With `poll`, a wait ends after so many seconds if the pass is still running.
-    `_is_stopped` says that it waits only because an interceptor has refused it.
+    Attributes:
+        made_in: The `scope` in which the call was made.
+        effect: Whether the step function runs.
+        once: Whether the step function may run only once.
+        spared: Cancels a step function that continues although its step was cancelled.
+        is_woken_early: Whether new records have ended the wait, and not its deadline.
+        interrupted: A limit calls this when the step is cancelled and cannot end immediately.
+        poll: The seconds after which the wait ends, if the pass is still running.
+        _is_stopped: Whether the call waits only because an interceptor has refused it.
     """
 
     key: str

@@ -83,9 +83,8 @@ class Calls:
         self._over: asyncio.Future[None] | None = None
         self._failures: dict[str, BaseException] = {}
         self._next_check: asyncio.Handle | None = None
-        self._idle_since: float | None = (
-            None  # when the workflow was first seen to do nothing in the run
-        )
+        # when the workflow was first seen to do nothing in the run
+        self._idle_since: float | None = None
         self._waiters = Waiters(self.lane, patience)
         # their exceptions are for the workflow to retrieve, until the pass is closed
         self.retrieve_at_close: list[Task] = []
@@ -355,14 +354,20 @@ class Calls:
 
         Test: `test_step_maybe_goes_on_though_a_sibling_fails`.
         """
-        return call.once and self.lost is None and (self._is_draining or not self._is_cancelled)
+        if not call.once or self.lost is not None:
+            return False
+        return self._is_draining or not self._is_cancelled
 
     def cancel(self) -> None:
         """Cancels the main task, because the pass is cancelled: from now on it begins nothing more.
 
-        Clauses: [RUN-CLOSED]
+            try:
+                await run.step("ship", ship)  # the worker shuts down here
+            finally:
+                await run.step("release", release)
 
-        Otherwise a `finally` in the workflow would undo work that the next pass does again.
+        If "release" ran, it would undo work that the next pass continues. [RUN-CLOSED]
+        Test: `test_closed_a_cancelled_pass_begins_nothing_more`.
         """
         self._is_draining = self._is_draining and not self._is_cancelled
         self._is_cancelled = True
@@ -498,7 +503,9 @@ class Calls:
             self.lane.is_paused and self.stall is not None and self.stall.awaits_added_step()
         )
         if is_paused_for_added_step:
-            self._suspend_replay(Outside())  # the other branches must not get ahead of that step
+            # The step of `OldHistory.pause_for_added` waits for a retry, and no other branch may
+            # get ahead of it. Test: `test_an_added_step_that_retries_keeps_such_a_race`.
+            self._suspend_replay(Outside())
             return
         branches: dict[Task, object] = {task: task for task in self.lane.branches()}
         callers: dict[Task, object] = {call.task: call for call in self._calls}
@@ -574,9 +581,19 @@ class Calls:
             self._suspend(() if outside.tasks else branches, outside)
 
     def _tell_strays(self, branches: Collection[Task]) -> bool:
-        """Lets `Cancelled` reach the branches that would be left behind, or hang.
+        """Lets `Cancelled` reach the strays, and returns whether there are any.
 
-        Returns whether there are any. [RUN-CANCEL-BRANCHES]
+            await asyncio.gather(book("a"), book("b"))  # each branch has a cleanup
+
+        `gather` raises the first `Cancelled`, and the pass would end without the other cleanup.
+        Test: `test_each_branch_cleans_up_although_gather_has_raised`.
+
+            await queue.join()  # `Cancelled` has ended all consumers
+
+        This branch is in no call that could raise `Cancelled`, so the branch would hang.
+        Test: `test_a_function_that_waits_for_its_pool_does_not_hang`.
+
+        Clauses: [RUN-CANCEL-BRANCHES]
         """
         if self.gate is None or self.is_over:
             return False

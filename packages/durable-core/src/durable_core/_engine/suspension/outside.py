@@ -25,18 +25,26 @@ from durable_core._engine.lane import Lane
 from durable_core._engine.lane.timeouts import timers_in
 from durable_core._log import log
 
-# Seconds to wait for a slot of a shared semaphore of which the pass itself holds another. The
-# other holders may be replays that wait in the same way.
+# Seconds to wait for a slot of a shared semaphore of which the pass itself holds another:
+#
+#     async with slots:  # in more branches than there are slots
+#         await run.awaiting(name, bool)
+#
+# The holders may all be branches of this pass, or replays that wait in the same way. Without this
+# bound the pass would wait for a whole lease duration in vain.
+# Test: `test_a_pass_that_holds_a_slot_does_not_wait_a_lease_for_another`.
 _SLOT = 1.0
 
 
 @dataclass(frozen=True, slots=True)
 class Outside:
-    """`tasks` are the branches to wait for.
+    """The branches of an idle pass that something outside the run may still wake.
 
-    `at_shared` are branches at a primitive that other workflows may release. `timed` are those in
-    an `asyncio.wait` whose timeout is too long to wait for. `is_contended` says that the replay may
-    need a slot of a lock or semaphore that somebody else holds.
+    Attributes:
+        tasks: The branches that the pass waits for.
+        at_shared: The branches at a primitive that other workflows may release.
+        timed: The branches in an `asyncio.wait` whose timeout is too long to wait for.
+        is_contended: Whether the replay may need a lock or semaphore that somebody else holds.
     """
 
     tasks: Collection[Task] = ()
@@ -83,7 +91,14 @@ class Outside:
 
 
 def log_scopes(workflow: str, lane: Lane) -> None:
-    """Logs the branches of a suspending pass that are inside a timeout of anyio."""
+    """Logs the branches of a suspending pass that are inside a timeout of anyio.
+
+        with anyio.fail_after(60):
+            await run.awaiting("paid", bool)
+
+    The deadline ends with the pass, so the workflow may wait forever, and only the log says why.
+    Test: `test_a_timeout_of_anyio_around_an_answer_is_reported`.
+    """
     timers = lane.timers.pending.values()
     tasks = [timer.task for timer in timers if timer.kind == "scope" and timer.task is not None]
     message = (
@@ -150,8 +165,11 @@ class Waiters:
     ) -> dict[Task, bool]:
         """Returns the branches that need a slot from outside, and whether it will be freed.
 
-        Only a walk of all tasks shows who holds it. Until one is due, the pass expects that
-        somebody will free it, which costs nothing but time. [RUN-SUSPEND-WALK]
+        `Calls._suspend_replay` has the workflow, whose step would otherwise be skipped as removed.
+        Test: `test_a_replay_that_gets_no_slot_suspends_and_keeps_the_order`.
+
+        Only a walk of all tasks shows who holds the slot. Until a walk is due, the pass expects
+        that somebody will free the slot, which costs nothing but time. [RUN-SUSPEND-WALK]
         """
         needed: dict[Task, int] = {}
         for task in at_shared:
@@ -226,7 +244,13 @@ class Waiters:
     def _find_shared(self, primitives: set[int], known: Collection[Task], waited: float) -> None:
         """Finds out which primitives are shared. [RUN-SUSPEND-HEAP]
 
-        The longer the pass waits for them, the more it spends on being sure.
+            queue = asyncio.Queue()  # a reference cycle that is garbage refers to it too
+            await asyncio.gather(queue.get(), run.awaiting("approved", bool))
+
+        At first this queue looks shared, and the pass would wait for it instead of suspending. So
+        the longer the pass waits, the more it spends on being sure: it searches the heap, and then
+        collects garbage.
+        Test: `test_a_pass_collects_the_garbage_that_makes_its_queue_look_shared`.
         """
         is_last_chance = waited >= self._patience / 2
         is_search_due = waited >= HEAP.search_after or is_last_chance
@@ -283,7 +307,12 @@ def _find_acquired_outside(known: Collection[Task]) -> dict[int, bool]:
 def _roots(branches: Collection[Task]) -> Iterator[object]:
     """Returns what belongs to the pass for certain.
 
-    Its run is among that, because it keeps the arguments of steps.
+        await run.step("fill", fill, queue)
+        await asyncio.gather(queue.get(), run.awaiting("approved", bool))
+
+    The run keeps the arguments of steps. Unless the run counts as part of the pass, this queue
+    looks shared, and the pass waits for it instead of suspending.
+    Test: `test_a_queue_that_a_step_was_given_is_still_the_bodys_own`.
     """
     for task in branches:
         yield task
