@@ -80,7 +80,7 @@ def _(real, readers, task):
 
 @breaks(
     "RUN-CANCEL-SEEN",
-    "durable_core._engine.introspection.receivers:has_reached_awaiter",
+    "durable_core._introspection.receivers:has_reached_awaiter",
     "a workflow that has caught it gets it again",
 )
 def _(real, error, first_frame):

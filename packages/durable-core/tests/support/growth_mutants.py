@@ -89,7 +89,7 @@ async def _(real, cache):
 
 @breaks(
     "RUN-SUSPEND-WALK",
-    "durable_core._engine.introspection.heap:TaskWalks.is_due",
+    "durable_core._introspection.heap:TaskWalks.is_due",
     "each check makes a walk",
 )
 def _(real, walks, waited):

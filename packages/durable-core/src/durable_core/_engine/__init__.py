@@ -5,7 +5,6 @@ defines its words. A package states its clauses in `__init__.py`. Each imports o
 
 | module | job |
 | --- | --- |
-| `introspection/` | what is read from the inside of CPython and asyncio |
 | `again` | `Again`, which a workflow returns to restart |
 | `failure_report`, `retry` | how a failure is described, and whether and when it is retried |
 | `branches`, `streams` | the tasks of a workflow function, and what its steps publish |
@@ -24,3 +23,9 @@ defines its words. A package states its clauses in `__init__.py`. Each imports o
 | `patterns` | the calls that are made of other calls |
 | `passes/` | builds these parts, and runs one pass to its end or into the cache |
 """
+
+import sys
+
+from durable_core._introspection.required import require_internals
+
+require_internals(sys.version_info[:2])

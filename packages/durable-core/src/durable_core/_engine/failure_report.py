@@ -10,7 +10,7 @@ from functools import partial
 from itertools import islice
 from typing import TypeGuard
 
-from durable_core._engine.introspection.tracebacks import location_of, without_library_frames
+from durable_core._introspection.tracebacks import location_of, without_library_frames
 from durable_core._log import enable_loggers, log
 from durable_core.contract import Delivery
 from durable_core.errors import GiveUp, StepFailed, Swallowed

@@ -22,7 +22,6 @@
 | `small` | checks and copies small JSON data in one walk |
 | `conversions`, `ambiguity` | warn at the read of what the writer could not check |
 | `step_functions` | finds the type that a step function returns |
-| `wrappers` | finds the plain decorators that start an event loop |
 | `mocks` | stands in for that type where the step function is a mock |
 | `shapes`, `wait_types`, `shape_checks` | describe the type of a wait, and check an answer by it |
 | `redaction` | keeps values out of error messages |

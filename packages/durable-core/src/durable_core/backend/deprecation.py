@@ -10,41 +10,19 @@ import warnings
 from collections.abc import Callable
 from functools import wraps
 from importlib import import_module
-from types import FrameType, FunctionType, ModuleType
+from types import FunctionType, ModuleType
 from typing import TYPE_CHECKING, cast, get_args
 
+from durable_core._introspection.warning_level import stacklevel_of_application
 from durable_core.contract import Durable, State, T
 from durable_core.keys import is_former_name
 
 _STATES = get_args(State)
-_DISTRIBUTIONS = (
-    "ai",
-    "conformance",
-    "console",
-    "core",
-    "flow",
-    "postgres",
-    "redis",
-    "split",
-    "sqlite",
-)
-_NOT_THE_CALLER = frozenset(
-    ["importlib", "contextlib", *(f"durable_{name}" for name in _DISTRIBUTIONS)]
-)
 
 
 def warn(old: str, new: str) -> None:
     """Warns "`old` is deprecated: use `new`", at the nearest caller outside the library."""
-    frame: FrameType | None = sys._getframe()  # pyright: ignore[reportPrivateUsage]
-    level = 1
-    while (
-        frame is not None
-        and str(frame.f_globals.get("__name__")).partition(".")[0] in _NOT_THE_CALLER
-    ):
-        # `warnings` does not count these frames
-        if "importlib._bootstrap" not in frame.f_code.co_filename:
-            level += 1
-        frame = frame.f_back
+    level = stacklevel_of_application()
     warnings.warn(f"{old} is deprecated: use {new}", DeprecationWarning, stacklevel=level)
 
 

@@ -12,8 +12,8 @@ from datetime import datetime, timedelta
 from typing import TypeAlias, assert_never, cast
 
 from durable_core._engine.failure_report import is_exception_group, is_marked_final, log_failure
-from durable_core._engine.introspection.tracebacks import innermost_file
 from durable_core._engine.retry import SOON
+from durable_core._introspection.tracebacks import innermost_file
 from durable_core.contract import Delivery, Durable, E, Turn, Value, Wait
 from durable_core.errors import SAME_EVERY_PASS, NotParsed
 from durable_core.events import GaveUp, PutBack, Retried, log, notify

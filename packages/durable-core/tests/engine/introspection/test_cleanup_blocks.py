@@ -13,7 +13,7 @@ from contextlib import (
 
 import pytest
 
-from durable_core._engine.introspection.cleanup_blocks import (
+from durable_core._introspection.cleanup_blocks import (
     cleanup_in,
     has_left_cleanup,
     running_frames,

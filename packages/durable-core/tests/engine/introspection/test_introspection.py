@@ -13,8 +13,35 @@ from types import FunctionType, SimpleNamespace
 
 import pytest
 
+import durable_core
 from durable_conformance.passes import Completed, Waiting
-from durable_core._engine import introspection
+from durable_core._introspection.callers import (
+    Setters,
+    is_called_by_asyncio,
+    is_called_for_awaiter,
+    setters_of_timer,
+)
+from durable_core._introspection.futures import has_unretrieved_error
+from durable_core._introspection.references import (
+    _unknown_count,
+    containers_in,
+    holders_of,
+    is_part_of_context,
+    reference_count,
+)
+from durable_core._introspection.required import require_internals
+from durable_core._introspection.tasks import (
+    Primitive,
+    awaited_by,
+    awaited_futures,
+    blocked_at,
+    context_of,
+    coroutines_of,
+    entered_by,
+    is_in_task_group,
+    line_of,
+)
+from durable_core._introspection.uncancellable import until_done
 from probe import Effect
 
 INTERNALS = "|".join(
@@ -41,32 +68,31 @@ async def waiting(coroutine):
         await asyncio.wait([task])
 
 
-def test_no_other_module_of_the_engine_or_the_worker_reads_internals():
-    core = Path(introspection.__file__).parents[2]
-    sources = [*core.glob("_engine/**/*.py"), *core.glob("worker/*.py"), *core.glob("run/*.py")]
-    found = [path for path in sources if re.search(INTERNALS, path.read_text())]
-    assert {path.parent for path in found} == {Path(introspection.__file__).parent}
+def test_no_other_module_of_core_reads_internals():
+    core = Path(durable_core.__file__).parent
+    found = [path for path in core.rglob("*.py") if re.search(INTERNALS, path.read_text())]
+    assert {path.parent for path in found} == {core / "_introspection"}
 
 
 def test_references_are_counted_and_found():
     held = [[]]
-    count = introspection.reference_count(held[0])
+    count = reference_count(held[0])
     assert count == 2
-    assert [id(one) for one in introspection.containers_in(held)] == [id(held[0])]
-    assert any(holder is held for holder in introspection.holders_of([held[0]]))
+    assert [id(one) for one in containers_in(held)] == [id(held[0])]
+    assert any(holder is held for holder in holders_of([held[0]]))
 
 
 def test_a_module_leads_only_to_its_namespace():
     """The state of a module in C may hold objects that are already freed."""
     module = sys.modules["_asyncio"]
-    assert [id(one) for one in introspection.containers_in(module)] == [id(vars(module))]
+    assert [id(one) for one in containers_in(module)] == [id(vars(module))]
 
 
 def test_a_context_holds_its_values_in_nodes_that_are_recognized():
     variable, context = contextvars.ContextVar("variable"), contextvars.Context()
     context.run(variable.set, [])
-    holders = introspection.holders_of([context[variable]])
-    assert any(map(introspection.is_part_of_context, holders))
+    holders = holders_of([context[variable]])
+    assert any(map(is_part_of_context, holders))
 
 
 async def test_a_task_shows_its_context_its_future_and_its_line():
@@ -77,9 +103,9 @@ async def test_a_task_shows_its_context_its_future_and_its_line():
 
     task = asyncio.create_task(wait(), context=context)
     await asyncio.sleep(0)
-    assert introspection.context_of(task) is context
-    assert introspection.awaited_by(task) is future
-    assert "test_introspection.py" in introspection.line_of(task)
+    assert context_of(task) is context
+    assert awaited_by(task) is future
+    assert "test_introspection.py" in line_of(task)
     future.set_result(None)
     await task
 
@@ -87,9 +113,9 @@ async def test_a_task_shows_its_context_its_future_and_its_line():
 async def test_a_future_shows_whether_its_error_was_retrieved():
     future = asyncio.Future()
     future.set_exception(LookupError())
-    assert introspection.has_unretrieved_error(future)
+    assert has_unretrieved_error(future)
     future.exception()
-    assert not introspection.has_unretrieved_error(future)
+    assert not has_unretrieved_error(future)
 
 
 @pytest.mark.parametrize(
@@ -107,7 +133,7 @@ async def test_it_looks_through_the_ways_to_await_a_future(through):
         await through(future)
 
     async with waiting(wait()) as task:
-        assert introspection.awaited_futures(task) == [future]
+        assert awaited_futures(task) == [future]
 
 
 async def test_it_looks_through_a_task_group():
@@ -118,8 +144,8 @@ async def test_it_looks_through_a_task_group():
             tasks.append(group.create_task(asyncio.sleep(3600)))
 
     async with waiting(group()) as task:
-        assert introspection.is_in_task_group(task)
-        assert introspection.awaited_futures(task) == tasks
+        assert is_in_task_group(task)
+        assert awaited_futures(task) == tasks
 
 
 async def test_it_finds_the_primitive_that_a_task_waits_at_and_those_that_it_holds():
@@ -139,8 +165,8 @@ async def test_it_finds_the_primitive_that_a_task_waits_at_and_those_that_it_hol
                 pass
 
     async with waiting(consume()) as task:
-        assert introspection.blocked_at(task) == introspection.Primitive("Queue", id(queue))
-        assert id(lock) in introspection.entered_by(task)
+        assert blocked_at(task) == Primitive("Queue", id(queue))
+        assert id(lock) in entered_by(task)
 
 
 async def test_it_finds_the_functions_that_set_a_timer(monkeypatch):
@@ -150,7 +176,7 @@ async def test_it_finds_the_functions_that_set_a_timer(monkeypatch):
         return loop.call_soon(callback, *args)
 
     def noting(*arguments):
-        found.append(introspection.setters_of_timer())
+        found.append(setters_of_timer())
         return call_later(*arguments)
 
     async def poll():
@@ -158,7 +184,10 @@ async def test_it_finds_the_functions_that_set_a_timer(monkeypatch):
         await asyncio.wait([asyncio.Future()], timeout=3600)
 
     with monkeypatch.context() as patch:
-        engine = {"__name__": "durable_core._engine.lane.host", "introspection": introspection}
+        engine = {
+            "__name__": "durable_core._engine.lane.host",
+            "setters_of_timer": setters_of_timer,
+        }
         wrapper = FunctionType(noting.__code__, engine, closure=noting.__closure__)
         patch.setattr(loop, "call_later", wrapper)
         await poll()
@@ -167,7 +196,7 @@ async def test_it_finds_the_functions_that_set_a_timer(monkeypatch):
 
 async def test_it_knows_when_asyncio_is_the_caller():
     def ask():
-        answers.append(introspection.is_called_by_asyncio())
+        answers.append(is_called_by_asyncio())
 
     answers = []
     ask()
@@ -179,7 +208,7 @@ async def test_it_knows_when_asyncio_is_the_caller():
 async def test_it_knows_who_reads_for_an_awaiter():
     class Noting(asyncio.Future):
         def exception(self):
-            answers.append(introspection.is_called_for_awaiter())
+            answers.append(is_called_for_awaiter())
             return super().exception()
 
     answers, future = [], Noting()
@@ -193,7 +222,7 @@ async def test_until_done_outlasts_a_cancellation_and_raises_it_afterwards():
     future, noticed = asyncio.Future(), asyncio.Event()
 
     async def wait():
-        await introspection.until_done(future, noticed.set)
+        await until_done(future, noticed.set)
 
     async with waiting(wait()) as task:
         task.cancel()
@@ -226,7 +255,7 @@ async def test_a_running_coroutine_awaits_nothing():
     found = set()
 
     async def look():
-        found.add(tuple(introspection.coroutines_of(asyncio.current_task())))
+        found.add(tuple(coroutines_of(asyncio.current_task())))
 
     class Call:
         def __await__(self):
@@ -242,37 +271,36 @@ async def test_a_running_coroutine_awaits_nothing():
 
 
 def test_a_newer_python_is_refused_only_if_it_lacks_a_detail(monkeypatch):
-    introspection.require_internals((3, 99))
+    require_internals((3, 99))
     monkeypatch.delattr(asyncio.tasks, "_wait")
     with pytest.raises(ImportError, match=r"asyncio\.tasks\._wait, which Python 3\.99 lacks"):
-        introspection.require_internals((3, 99))
+        require_internals((3, 99))
 
 
 def test_objects_without_the_details_get_the_safe_answers(monkeypatch):
     plain = SimpleNamespace(done=lambda: False, get_coro=lambda: None, get_name=lambda: "task")
-    assert introspection.awaited_by(plain) is None
-    assert introspection.blocked_at(plain) is None
-    assert introspection.has_unretrieved_error(plain) is False
-    assert introspection.line_of(plain) == "task"
+    assert awaited_by(plain) is None
+    assert blocked_at(plain) is None
+    assert has_unretrieved_error(plain) is False
+    assert line_of(plain) == "task"
     with monkeypatch.context() as patch:
         patch.delattr(sys, "_getframe")
-        answers = introspection.is_called_by_asyncio(), introspection.setters_of_timer()
-    assert answers == (False, introspection.Setters("", "", ""))
+        answers = is_called_by_asyncio(), setters_of_timer()
+    assert answers == (False, Setters("", "", ""))
 
 
 @pytest.mark.parametrize(
-    ("name", "fallback"),
+    ("real", "fallback"),
     [
-        ("reference_count", introspection.references._unknown_count),
-        ("awaited_by", lambda task: None),
-        ("coroutines_of", lambda task: iter(())),
+        (reference_count, _unknown_count),
+        (awaited_by, lambda task: None),
+        (coroutines_of, lambda task: iter(())),
     ],
 )
-async def test_a_race_keeps_its_winner_without_a_detail(probe, monkeypatch, name, fallback):
+async def test_a_race_keeps_its_winner_without_a_detail(probe, monkeypatch, real, fallback):
     """The pass may wait for longer, which the short lease limits here."""
-    real = getattr(introspection, name)
     for module in [one for key, one in sys.modules.items() if key.startswith("durable_core.")]:
-        if vars(module).get(name) is real:
+        for name in [name for name, value in vars(module).items() if value is real]:
             monkeypatch.setattr(module, name, fallback)
 
     async def body(run):

@@ -9,7 +9,7 @@ import pytest
 from wrapping import wrap_in_blocks
 
 from durable_conformance.passes import Completed
-from durable_core._engine.introspection import owners
+from durable_core._introspection import owners
 from probe import Effect, Held, probing
 
 SHORT, NEVER = 0.001, 3600

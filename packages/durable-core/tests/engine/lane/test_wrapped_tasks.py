@@ -10,7 +10,7 @@ from wrapping import monitored, wrap_eagerly, wrap_in_blocks, wrap_in_proxy, wra
 from durable_conformance.passes import Completed, Sleeping
 from durable_conformance.testing import ManualClock, MemoryDurable
 from durable_core import Finished, Retry, Worker, result, start
-from durable_core._engine.introspection import owners
+from durable_core._introspection import owners
 from durable_core.keys import ORDER
 from probe import Effect, Held, probing
 

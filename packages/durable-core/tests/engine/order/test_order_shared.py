@@ -7,8 +7,8 @@ from types import SimpleNamespace
 import pytest
 
 from durable_conformance.passes import Completed, Sleeping
-from durable_core._engine.introspection import heap
 from durable_core._engine.suspension import outside
+from durable_core._introspection import heap
 from probe import Effect, Held
 
 HOUR = timedelta(hours=1)

@@ -12,7 +12,7 @@ from durable_conformance.memory import MemoryDurable
 from durable_conformance.passes import Sleeping, Waiting
 from durable_conformance.testing import one_pass
 from durable_core import tell
-from durable_core._engine.introspection import heap
+from durable_core._introspection import heap
 from probe import Effect
 
 
@@ -151,8 +151,8 @@ async def test_garbage_does_not_make_a_queue_shared(probe, caplog, monkeypatch):
     """RUN-SUSPEND-SHARED: the frames of an exception that was handled may refer to it until they
     are collected.
     """
-    monkeypatch.setattr("durable_core._engine.introspection.heap._COLLECT_EVERY", 0)
-    monkeypatch.setattr("durable_core._engine.introspection.heap._COLLECT", 0)
+    monkeypatch.setattr("durable_core._introspection.heap._COLLECT_EVERY", 0)
+    monkeypatch.setattr("durable_core._introspection.heap._COLLECT", 0)
 
     async def body(run):
         queue = asyncio.Queue()

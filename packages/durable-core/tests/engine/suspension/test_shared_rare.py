@@ -5,8 +5,8 @@ import gc
 from datetime import timedelta
 
 from durable_conformance.passes import Sleeping, Waiting
-from durable_core._engine.introspection import heap
 from durable_core._engine.suspension import outside
+from durable_core._introspection import heap
 
 DAY = timedelta(days=1)
 SHARED = {}

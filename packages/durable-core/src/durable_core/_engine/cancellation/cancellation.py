@@ -16,10 +16,10 @@ from durable_core._engine.cancellation.readers import Readers
 from durable_core._engine.cancellation.reports import Reports
 from durable_core._engine.cancellation.strays import Strays, is_cancellation
 from durable_core._engine.failure_report import leaves, step_of
-from durable_core._engine.introspection import awaited_by, blocked_at, line_of, waits_for_peer
-from durable_core._engine.introspection.cleanup_blocks import Cleanup
 from durable_core._engine.records import Records
 from durable_core._engine.suspension import Call, Calls
+from durable_core._introspection.cleanup_blocks import Cleanup
+from durable_core._introspection.tasks import awaited_by, blocked_at, line_of, waits_for_peer
 from durable_core._log import log
 from durable_core._operations.family import cancel_children_of, is_left_over
 from durable_core.backend import sizes

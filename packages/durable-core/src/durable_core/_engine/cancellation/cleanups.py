@@ -32,7 +32,9 @@ from weakref import WeakKeyDictionary
 from durable_core import history, keys
 from durable_core._engine.branches import Task, scope
 from durable_core._engine.failure_report import leaves, step_of
-from durable_core._engine.introspection.cleanup_blocks import (
+from durable_core._engine.records import Records
+from durable_core._engine.suspension import Calls
+from durable_core._introspection.cleanup_blocks import (
     Cleanup,
     cleanup_in,
     first_line_of,
@@ -41,8 +43,6 @@ from durable_core._engine.introspection.cleanup_blocks import (
     running_frames,
     waiting_frames,
 )
-from durable_core._engine.records import Records
-from durable_core._engine.suspension import Calls
 from durable_core.contract import E, E_contra
 from durable_core.errors import StepFailed
 

@@ -17,13 +17,10 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import TypeAlias
 
-from durable_core._engine.introspection import (
-    error_in,
-    has_unretrieved_error,
-    is_called_for_awaiter,
-)
-from durable_core._engine.introspection.cleanup_blocks import cleanup_that_awaited
-from durable_core._engine.introspection.receivers import (
+from durable_core._introspection.callers import is_called_for_awaiter
+from durable_core._introspection.cleanup_blocks import cleanup_that_awaited
+from durable_core._introspection.futures import error_in, has_unretrieved_error
+from durable_core._introspection.receivers import (
     Read,
     Receiver,
     first_frame_id,

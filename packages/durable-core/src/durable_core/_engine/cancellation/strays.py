@@ -26,16 +26,15 @@ from weakref import WeakKeyDictionary, ref
 from durable_core._engine.branches import Task
 from durable_core._engine.cancellation.readers import Readers
 from durable_core._engine.failure_report import leaves
-from durable_core._engine.introspection import (
+from durable_core._introspection.blocks import Block, blocks_around_caller
+from durable_core._introspection.cleanup_blocks import first_line_of, waiting_frames
+from durable_core._introspection.futures import error_in, has_shield
+from durable_core._introspection.tasks import (
     awaited_by,
     awaited_futures,
-    error_in,
-    has_shield,
     is_in_shielded_scope,
     waits_for_peer,
 )
-from durable_core._engine.introspection.blocks import Block, blocks_around_caller
-from durable_core._engine.introspection.cleanup_blocks import first_line_of, waiting_frames
 from durable_core.errors import Cancelled
 
 

@@ -9,9 +9,9 @@ from functools import partial
 from typing import Generic, cast
 
 from durable_core import history, keys
-from durable_core._engine.introspection import until_done
 from durable_core._engine.replay import Replay, step_failed
 from durable_core._engine.suspension import Call
+from durable_core._introspection.uncancellable import until_done
 from durable_core._log import log
 from durable_core._operations.family import (
     PARENT_ENDED,

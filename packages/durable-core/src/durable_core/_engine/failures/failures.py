@@ -11,12 +11,12 @@ from durable_core._engine.failures.origins import steps_behind
 from durable_core._engine.failures.postponed import PostponedCleanup
 from durable_core._engine.failures.unread import Unread
 from durable_core._engine.failures.unrecorded import Unrecorded
-from durable_core._engine.introspection import error_in
-from durable_core._engine.introspection.blocks import Block, blocks_around, blocks_around_caller
 from durable_core._engine.records import Records
 from durable_core._engine.records.caught import read_caught
 from durable_core._engine.records.exception_form import rebuild
 from durable_core._engine.suspension import Call, Calls, Ended
+from durable_core._introspection.blocks import Block, blocks_around, blocks_around_caller
+from durable_core._introspection.futures import error_in
 from durable_core._log import log
 from durable_core.contract import E_contra, Wait
 

@@ -11,8 +11,8 @@ not run. A branch that waits for a sign of that code, at a queue, an event or a 
 exception there. Test: `test_a_cleanup_does_not_wait_for_a_task_that_was_held_back`.
 """
 
-from durable_core._engine.introspection import awaited_by, waits_for_peer
 from durable_core._engine.suspension import Calls
+from durable_core._introspection.tasks import awaited_by, waits_for_peer
 
 _PATIENCE = 1.0  # seconds for plain cleanup, which may wait for the application in the same way
 

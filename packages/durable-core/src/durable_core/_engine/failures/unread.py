@@ -15,17 +15,17 @@ from collections.abc import Iterable, Iterator
 from weakref import WeakSet
 
 from durable_core._engine.branches import Task
-from durable_core._engine.introspection import (
+from durable_core._engine.lane import Lane
+from durable_core._introspection.blocks import is_caller_in_try
+from durable_core._introspection.futures import (
     WAIT_CALLBACK,
     callback_names,
     error_in,
-    errors_in_task_groups,
     futures_around,
     has_unretrieved_error,
     waits_around,
 )
-from durable_core._engine.introspection.blocks import is_caller_in_try
-from durable_core._engine.lane import Lane
+from durable_core._introspection.tasks import errors_in_task_groups
 
 # Callbacks that only drop a task that has ended. They tell no more than `task.done()` does.
 # Test: `test_a_task_that_only_leaves_its_collection_holds_back_nothing`.

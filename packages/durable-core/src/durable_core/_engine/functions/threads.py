@@ -21,7 +21,7 @@ from durable_core._engine.functions.idle_threads import has_idle_thread, submit_
 from durable_core._engine.functions.pacing import pacer
 from durable_core._engine.functions.step_contexts import await_in_contexts, call_in_contexts
 from durable_core._engine.functions.wrapped import call_in_loop
-from durable_core._engine.introspection import until_done
+from durable_core._introspection.uncancellable import until_done
 from durable_core._values.step_functions import function_of, is_async
 from durable_core.errors import Misconfigured
 

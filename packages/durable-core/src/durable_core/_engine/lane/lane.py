@@ -12,12 +12,12 @@ from typing import TypeVar, cast
 from weakref import ref
 
 from durable_core._engine.branches import Branch, Task, branch, scope
-from durable_core._engine.introspection.owners import note_callers_as_wrappers
-from durable_core._engine.introspection.tasks import outermost_coroutine
 from durable_core._engine.lane.host import Arguments, Function, Host, guest
 from durable_core._engine.lane.timers import Callback, Timers
 from durable_core._engine.lane.timers import Timer as Timer
 from durable_core._engine.lane.wrapped_tasks import AnyCoroutine, layers_of, note_wrapping, place_of
+from durable_core._introspection.owners import note_callers_as_wrappers
+from durable_core._introspection.tasks import outermost_coroutine
 
 T = TypeVar("T")
 

@@ -8,9 +8,9 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 
-from durable_core._engine.introspection import Task, awaited_futures
 from durable_core._engine.lane.lane import Lane
 from durable_core._engine.lane.timers import Timer
+from durable_core._introspection.tasks import Task, awaited_futures
 
 
 def timers_in(lane: Lane, task: Task) -> list[Timer]:

@@ -20,8 +20,8 @@ from contextvars import Context, ContextVar
 from typing import Literal, TypeAlias
 
 from durable_core._engine.branches import Task, branch
-from durable_core._engine.introspection import Setters, setters_of_timer
 from durable_core._engine.lane.host import Arguments, Function
+from durable_core._introspection.callers import Setters, setters_of_timer
 
 Kind: TypeAlias = Literal["timeout", "scope", "wait", "sleep", "timer"]
 """Of `asyncio.timeout` or `wait_for`; of anyio; of `asyncio.wait`; of a sleep; or any other."""

@@ -16,9 +16,9 @@ from collections.abc import Coroutine
 from typing import TypeAlias, cast
 
 from durable_core._engine.branches import Branch, Task, branch
-from durable_core._engine.introspection import containers_in
-from durable_core._engine.introspection.owners import is_of_tool, note_wrapping_coroutine
-from durable_core._engine.introspection.tasks import outermost_coroutine
+from durable_core._introspection.owners import is_of_tool, note_wrapping_coroutine
+from durable_core._introspection.references import containers_in
+from durable_core._introspection.tasks import outermost_coroutine
 
 AnyCoroutine: TypeAlias = Coroutine[object, object, object]
 

@@ -15,8 +15,8 @@ from __future__ import annotations
 from weakref import ref
 
 from durable_core._engine.branches import Task
-from durable_core._engine.introspection import awaited_by, blocked_at
 from durable_core._engine.suspension import Calls
+from durable_core._introspection.tasks import awaited_by, blocked_at
 
 
 class Interleaving:

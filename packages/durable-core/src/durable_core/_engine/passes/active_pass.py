@@ -17,7 +17,6 @@ from durable_core._engine.failures import Failures
 from durable_core._engine.functions import call_workflow_function, result_as_declared
 from durable_core._engine.functions.interception import StepInterceptor
 from durable_core._engine.functions.unawaited import check_all_awaited
-from durable_core._engine.introspection import until_done
 from durable_core._engine.passes.assembly import assemble_replay
 from durable_core._engine.passes.keeping import Keeping, Policy
 from durable_core._engine.passes.listening import Listening
@@ -32,6 +31,7 @@ from durable_core._engine.suspension import Calls
 from durable_core._engine.versions import Patches
 from durable_core._engine.waits import Waits
 from durable_core._engine.waits.early_answers import EarlyAnswers
+from durable_core._introspection.uncancellable import until_done
 from durable_core.contract import Durable, E_contra, Failed, Finished, Pass, T, T_co, Wait
 from durable_core.errors import (
     Cancelled,

@@ -16,7 +16,6 @@ from durable_core._engine.failure_report import message_of
 from durable_core._engine.functions.idle_threads import is_waiting_for_thread
 from durable_core._engine.functions.pacing import pacer
 from durable_core._engine.functions.threads import ReturnedLate, is_blocking, slots
-from durable_core._engine.introspection import until_done
 from durable_core._engine.lane import context_for_step
 from durable_core._engine.records import Records
 from durable_core._engine.records.results import record_result
@@ -25,6 +24,7 @@ from durable_core._engine.retry import Retry, is_retryable
 from durable_core._engine.steps.options import Options
 from durable_core._engine.steps.transactional import Committed, WriteLock
 from durable_core._engine.suspension import Call, Calls
+from durable_core._introspection.uncancellable import until_done
 from durable_core._log import log
 from durable_core.contract import E_contra, Recorded
 from durable_core.errors import DurableError, Interruption, OutcomeUnknown, TooLarge

@@ -11,7 +11,6 @@ from typing import cast
 
 from durable_core._engine.branches import Task, scope
 from durable_core._engine.failure_report import leaves
-from durable_core._engine.introspection import error_in, futures_around
 from durable_core._engine.lane import Lane
 from durable_core._engine.lane.timeouts import in_timeout
 from durable_core._engine.suspension.call import Call as Call
@@ -19,6 +18,7 @@ from durable_core._engine.suspension.call import Gate, Keeper, Listener, Orderin
 from durable_core._engine.suspension.dormant import Dormant
 from durable_core._engine.suspension.outside import Outside as Outside
 from durable_core._engine.suspension.outside import Waiters, log_scopes
+from durable_core._introspection.futures import error_in, futures_around
 from durable_core.contract import Pass, Wait
 from durable_core.errors import (
     Cancelled,

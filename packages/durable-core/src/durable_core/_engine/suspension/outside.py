@@ -10,7 +10,11 @@ from contextvars import copy_context
 from dataclasses import dataclass
 
 from durable_core._engine.branches import Task, running, waits_outside
-from durable_core._engine.introspection import (
+from durable_core._engine.lane import Lane
+from durable_core._engine.lane.timeouts import timers_in
+from durable_core._introspection.heap import HEAP, TASK_WALKS
+from durable_core._introspection.sharing import shared_among
+from durable_core._introspection.tasks import (
     Primitive,
     blocked_at,
     context_of,
@@ -19,10 +23,6 @@ from durable_core._engine.introspection import (
     is_in_function,
     line_of,
 )
-from durable_core._engine.introspection.heap import HEAP, TASK_WALKS
-from durable_core._engine.introspection.sharing import shared_among
-from durable_core._engine.lane import Lane
-from durable_core._engine.lane.timeouts import timers_in
 from durable_core._log import log
 
 # Seconds to wait for a slot of a shared semaphore of which the pass itself holds another:

@@ -15,8 +15,8 @@ from dataclasses import dataclass
 from enum import Enum, auto
 from types import FrameType
 
-from durable_core._engine.introspection.owners import Owner, owner_of
-from durable_core._engine.introspection.tasks import Task, coroutines_of
+from durable_core._introspection.owners import Owner, owner_of
+from durable_core._introspection.tasks import Task, coroutines_of
 
 _GATHER = "gather.<locals>._done_callback"
 _SHIELD = "shield.<locals>._inner_done_callback"

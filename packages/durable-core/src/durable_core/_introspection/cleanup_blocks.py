@@ -28,9 +28,9 @@ from dataclasses import dataclass
 from functools import lru_cache
 from types import CodeType, FrameType, TracebackType
 
-from durable_core._engine.introspection.blocks import Block, exits_at
-from durable_core._engine.introspection.owners import Owner, owner_of
-from durable_core._engine.introspection.tasks import Task, coroutines_of
+from durable_core._introspection.blocks import Block, exits_at
+from durable_core._introspection.owners import Owner, owner_of
+from durable_core._introspection.tasks import Task, coroutines_of
 
 _EXIT_METHODS = ("__exit__", "__aexit__")
 # These run a task. What lies beyond them has only started the event loop.

@@ -26,13 +26,13 @@ from contextvars import Context
 from types import CodeType, FrameType, FunctionType, ModuleType
 from typing import cast
 
-from durable_core._engine.introspection.heap import HEAP, is_global
-from durable_core._engine.introspection.references import (
+from durable_core._introspection.heap import HEAP, is_global
+from durable_core._introspection.references import (
     containers_in,
     is_part_of_context,
     reference_count,
 )
-from durable_core._engine.introspection.tasks import Task
+from durable_core._introspection.tasks import Task
 
 _MOST_OBJECTS = 50_000
 _NOT_FOLLOWED = (type, ModuleType, CodeType, asyncio.AbstractEventLoop)

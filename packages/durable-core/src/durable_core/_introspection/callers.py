@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from inspect import CO_ASYNC_GENERATOR, CO_COROUTINE, CO_GENERATOR
 from types import FrameType
 
-from durable_core._engine.introspection.owners import Owner, is_of_asyncio, is_of_engine, owner_of
+from durable_core._introspection.owners import Owner, is_of_asyncio, is_of_engine, owner_of
 
 _CAN_AWAIT = CO_COROUTINE | CO_ASYNC_GENERATOR | CO_GENERATOR
 

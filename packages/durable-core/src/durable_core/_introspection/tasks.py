@@ -21,8 +21,8 @@ from types import (
 )
 from typing import TypeAlias, cast
 
-from durable_core._engine.introspection.futures import pending_in
-from durable_core._engine.introspection.owners import (
+from durable_core._introspection.futures import pending_in
+from durable_core._introspection.owners import (
     Owner,
     is_of_application,
     is_of_asyncio,

@@ -28,13 +28,13 @@ from types import CodeType, FrameType, FunctionType
 from typing import cast
 from weakref import WeakValueDictionary
 
-from durable_core._engine.introspection.references import (
+from durable_core._introspection.references import (
     collect_cycles,
     containers_in,
     holders_of,
     is_part_of_context,
 )
-from durable_core._engine.introspection.tasks import Task, namespaces_of
+from durable_core._introspection.tasks import Task, namespaces_of
 
 # Seconds that a pass waits at least before a search, and before a collection.
 _SEARCH = 0.02

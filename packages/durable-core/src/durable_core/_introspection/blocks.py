@@ -24,9 +24,9 @@ from enum import Enum, auto
 from functools import lru_cache
 from types import CodeType, CoroutineType, FrameType
 
-from durable_core._engine.introspection.owners import is_of_application
-from durable_core._engine.introspection.tasks import Task, coroutines_of
-from durable_core._engine.introspection.unwinding import may_run_code
+from durable_core._introspection.owners import is_of_application
+from durable_core._introspection.tasks import Task, coroutines_of
+from durable_core._introspection.unwinding import may_run_code
 
 _MATCHES = frozenset({"CHECK_EXC_MATCH", "CHECK_EG_MATCH"})
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import sys
 from operator import attrgetter
 
 _NEWEST_TESTED = (3, 14)
@@ -27,6 +26,3 @@ def require_internals(version: tuple[int, int]) -> None:
                 f"durable-core needs asyncio.{name}, which Python {version[0]}.{version[1]} lacks: "
                 f"upgrade durable-core, or use Python {_NEWEST_TESTED[0]}.{_NEWEST_TESTED[1]}"
             ) from None
-
-
-require_internals(sys.version_info[:2])

@@ -18,7 +18,7 @@ from functools import lru_cache
 from types import CodeType, FrameType, ModuleType
 from typing import cast
 
-from durable_core._engine.introspection.tasks import Task, suspended_frames
+from durable_core._introspection.tasks import Task, suspended_frames
 from durable_core.errors import Suspended
 
 # what a branch gets when a pass suspends: a `TaskGroup` cancels its tasks and wraps their errors

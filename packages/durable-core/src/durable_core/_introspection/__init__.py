@@ -1,0 +1,24 @@
+"""Everything that core reads from the inside of CPython and asyncio.
+
+asyncio does not report what a task waits for, or who else may wake it. A sandbox would know, but
+workflows run on the application's own event loop. So the engine looks, and only here. Each function
+says why it is needed, and what it returns on a Python that lacks the detail. Those fallbacks are
+safe: the engine waits longer than needed, or reports less. `test_introspection.py` fails when a
+detail changes. On a Python newer than the tested ones, the engine's import fails if asyncio lacks a
+detail that suspension or the order of a replay depends on.
+
+Import each function from its module. The codecs use `decorators` and `warning_level`, and must not
+load asyncio through this file.
+
+| module | what it reads |
+| --- | --- |
+| `required` | whether asyncio has the details that the others need |
+| `tasks`, `futures` | what a task waits for, and what is around a future |
+| `owners`, `callers`, `tracebacks` | whose code a frame runs, and who has called or raised |
+| `blocks`, `cleanup_blocks`, `unwinding` | in bytecode: the `except`, `finally` and `with` blocks |
+| `decorators` | in bytecode: whether a plain decorator starts an event loop |
+| `warning_level` | how many frames lie between a warning and the application |
+| `receivers` | who has got the exception of a task |
+| `references`, `sharing`, `heap` | whether other workflows can reach a lock or a queue |
+| `uncancellable` | nothing: it passes for a future, by a private attribute of asyncio |
+"""
