@@ -20,6 +20,10 @@ async def without_oldest(old, self):
     return [replace(one, oldest=None) for one in await old(self)]
 
 
+async def running_counts_as_due(old, self):
+    return [replace(one, due=one.due + one.running, running=0) for one in await old(self)]
+
+
 def ignores(option):
     async def workflows_by_name(old, self, **options):
         options.pop(option, None)
@@ -47,6 +51,7 @@ def always_active(old, self):
 
 mutant("CAT-NAMES", "other queues are left out", Memory, _woken=only_its_own_queue)
 mutant("CAT-NAMES", "there is no oldest", Durable, counts_by_name=without_oldest)
+mutant("CAT-NAMES", "a claim is ignored", Durable, counts_by_name=running_counts_as_due)
 mutant("CAT-FAILURES", "they are taken for waiting", Memory, states=as_its_own_queue_sees_them)
 mutant("CAT-NAMED", "the name is ignored", Durable, workflows_by_name=ignores("name"))
 mutant("CAT-NAMED", "the queue is ignored", Durable, workflows_by_name=ignores("queue"))
