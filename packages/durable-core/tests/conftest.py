@@ -2,9 +2,12 @@
 
 import math
 from collections.abc import AsyncGenerator
+from datetime import timedelta
 
 import pytest
+from settling import caching_in_settle
 
+from durable_core import WorkflowCache
 from probe import Probe, probing
 
 
@@ -21,3 +24,14 @@ async def probe() -> AsyncGenerator[Probe]:
     """
     async with probing() as opened:
         yield opened
+
+
+@pytest.fixture(params=["replayed", "cached"])
+async def policy(request):
+    """The `cache` of a test's workers: none, and then one that also works in `settle`."""
+    if request.param == "replayed":
+        yield None
+    else:
+        cached = WorkflowCache(min_records=0, defer_cleanup=True, max_idle=timedelta(weeks=1))
+        async with caching_in_settle(cached):
+            yield cached

@@ -10,7 +10,6 @@ from durable_core import (
     Finished,
     Run,
     StepFailed,
-    WorkflowCache,
     answer,
     cancel,
     delete,
@@ -98,10 +97,9 @@ async def test_a_parent_whose_deletion_was_interrupted_says_so_and_can_be_cancel
     assert (await shop.result("order")).cancelled
 
 
-@pytest.mark.parametrize("cache", [None, WorkflowCache(min_records=0)], ids=["replayed", "cached"])
 @pytest.mark.parametrize("returns", [False, True])
 @pytest.mark.parametrize("is_at_once", [False, True])
-async def test_a_parent_that_is_started_again_gets_new_children(is_at_once, returns, cache):
+async def test_a_parent_that_is_started_again_gets_new_children(is_at_once, returns, policy):
     """RUN-CHILD-DELETED: also if the old ones have yet to clean up."""
     shop = Orders(returns=returns)
     await shop.begin()
@@ -109,9 +107,9 @@ async def test_a_parent_that_is_started_again_gets_new_children(is_at_once, retu
     if not is_at_once:
         await shop.run()
     await start(shop.store, "order")
-    await shop.run(cache=cache)
+    await shop.run(cache=policy)
     await answer(shop.store, "label/1", "text", "shipped")
-    await shop.run(cache=cache)
+    await shop.run(cache=policy)
     assert await shop.result("order") == Finished("shipped")
     assert shop.log == ["booking undone"]
     assert len(set(shop.keys)) == 2

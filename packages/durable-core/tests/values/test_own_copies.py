@@ -17,7 +17,6 @@ from durable_core import (
     Retry,
     Run,
     Worker,
-    WorkflowCache,
     answer,
     checkpoint,
     last_checkpoint,
@@ -63,8 +62,7 @@ async def test_a_changed_signal_is_delivered_once():
     assert shop.log == [100]
 
 
-@pytest.mark.parametrize("cache", [None, WorkflowCache(min_records=0)], ids=["replayed", "cached"])
-async def test_a_typed_message_is_read_again_as_it_was_sent(cache):
+async def test_a_typed_message_is_read_again_as_it_was_sent(policy):
     """RUN-OWN-COPY: with its time zone."""
     shop = Shop()
 
@@ -78,7 +76,7 @@ async def test_a_typed_message_is_read_again_as_it_was_sent(cache):
     await start(shop.store, "r")
     await send(shop.store, "r", Basket(MOMENT, ["book"]))
     await signal(shop.store, "r", "go", True)
-    await shop.settle(router, cache=cache)
+    await shop.settle(router, cache=policy)
     assert await shop.result("r") == Finished([["book"], "Europe/Berlin"])
 
 
@@ -166,8 +164,7 @@ async def test_children_get_their_items_as_they_were_at_the_call(count):
     assert await shop.result("parent") == Finished([[0], *([number] for number in range(count))])
 
 
-@pytest.mark.parametrize("cache", [None, WorkflowCache(min_records=0)], ids=["replayed", "cached"])
-async def test_a_default_counts_as_it_was_at_the_call(cache):
+async def test_a_default_counts_as_it_was_at_the_call(policy):
     """RUN-OWN-COPY: another branch changes it during the wait, or while a replay defers that."""
     shop = Shop()
 
@@ -179,7 +176,7 @@ async def test_a_default_counts_as_it_was_at_the_call(cache):
         await run.step("note", shop.note, "changed")
         return await waiting
 
-    worker = Worker(shop.store, cache=cache)
+    worker = Worker(shop.store, cache=policy)
     await start(shop.store, "w")
     await worker.settle(body)
     await answer(shop.store, "w", "go", True)

@@ -6,6 +6,7 @@ from datetime import datetime, timedelta
 from zoneinfo import ZoneInfo
 
 import pytest
+from settling import caching_in_settle
 from shop import HOUR, SECOND, Shop
 
 from durable_conformance.memory import MemoryDurable
@@ -62,7 +63,7 @@ ALL = [event, waiter]
 
 
 @pytest.fixture(params=["replayed", "cached"])
-def shop(request):
+async def shop(request):
     """A shop whose worker lasts, as its cache does."""
     shop = Shop()
     cache = WorkflowCache(min_records=0) if request.param == "cached" else None
@@ -74,7 +75,8 @@ def shop(request):
         await worker.settle(bodies)
 
     shop.settle = settle
-    return shop
+    async with caching_in_settle(cache):
+        yield shop
 
 
 async def begin(shop, seconds=None, bodies=ALL):

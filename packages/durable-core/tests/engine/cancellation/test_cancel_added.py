@@ -14,7 +14,6 @@ from durable_core import (
     Retry,
     Run,
     Worker,
-    WorkflowCache,
     cancel,
     keys,
     revive,
@@ -49,10 +48,9 @@ class Shop(Orders):
         return await self.work(new)
 
 
-@pytest.fixture(params=["replayed", "cached"])
-def shop(request):
-    cache = WorkflowCache(min_records=0, defer_cleanup=True)
-    return Shop(cache if request.param == "cached" else None)
+@pytest.fixture
+def shop(policy):
+    return Shop(policy)
 
 
 def saga(shop, *steps, later=()):

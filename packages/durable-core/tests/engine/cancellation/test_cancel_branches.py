@@ -17,7 +17,6 @@ from durable_core import (
     Finished,
     Run,
     Worker,
-    WorkflowCache,
     cancel,
     keys,
     result,
@@ -28,10 +27,9 @@ from probe import Effect
 CANCELLED = Failed("enough", cancelled=True)
 
 
-@pytest.fixture(params=["replayed", "cached"])
-def shop(request):
-    cache = WorkflowCache(min_records=0, defer_cleanup=True)
-    return Orders(cache if request.param == "cached" else None)
+@pytest.fixture
+def shop(policy):
+    return Orders(policy)
 
 
 async def cancelled(shop, body, hours=12):

@@ -17,7 +17,6 @@ from durable_core import (
     Retry,
     Run,
     StepFailed,
-    WorkflowCache,
     cancel,
     history,
     keys,
@@ -47,10 +46,9 @@ class Shop(Orders):
         return history.cancellation_warnings(await self.records())
 
 
-@pytest.fixture(params=["replayed", "cached"])
-def shop(request):
-    cache = WorkflowCache(min_records=0, defer_cleanup=True)
-    return Shop(cache if request.param == "cached" else None)
+@pytest.fixture
+def shop(policy):
+    return Shop(policy)
 
 
 def landings(caplog):

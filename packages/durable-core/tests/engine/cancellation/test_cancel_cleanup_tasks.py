@@ -14,7 +14,6 @@ from durable_core import (
     Finished,
     Retry,
     Run,
-    WorkflowCache,
     cancel,
     history,
     revive,
@@ -25,10 +24,9 @@ CANCELLED = Failed("enough", cancelled=True)
 SLOWLY = Retry(attempts=3, first=2 * HOUR, most=2 * HOUR)
 
 
-@pytest.fixture(params=["replayed", "cached"])
-def shop(request):
-    cache = WorkflowCache(min_records=0, defer_cleanup=True)
-    return Orders(cache if request.param == "cached" else None)
+@pytest.fixture
+def shop(policy):
+    return Orders(policy)
 
 
 async def cancelled(shop, body):

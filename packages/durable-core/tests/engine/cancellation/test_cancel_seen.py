@@ -13,7 +13,6 @@ from durable_core import (
     Finished,
     Run,
     StepFailed,
-    WorkflowCache,
     cancel,
     history,
     keys,
@@ -24,10 +23,9 @@ CANCELLED = Failed("enough", cancelled=True)
 FIRST = {"return_when": asyncio.FIRST_COMPLETED}
 
 
-@pytest.fixture(params=["replayed", "cached"])
-def shop(request):
-    cache = WorkflowCache(min_records=0, defer_cleanup=True)
-    return Orders(cache if request.param == "cached" else None)
+@pytest.fixture
+def shop(policy):
+    return Orders(policy)
 
 
 async def cancelled(shop, body):

@@ -13,7 +13,6 @@ from durable_core import (
     Run,
     StepFailed,
     Worker,
-    WorkflowCache,
     result,
     revive,
     signal,
@@ -23,10 +22,9 @@ from durable_flow import workflow
 from durable_flow.blocking import BlockingRun
 
 
-@pytest.fixture(params=["replayed", "cached"])
-def shop(request):
-    cache = WorkflowCache(min_records=0, defer_cleanup=True)
-    return Orders(cache if request.param == "cached" else None)
+@pytest.fixture
+def shop(policy):
+    return Orders(policy)
 
 
 async def deploy(shop, old, new, **outages):

@@ -13,7 +13,6 @@ from durable_core import (
     Retry,
     Run,
     Worker,
-    WorkflowCache,
     cancel,
     result,
     send,
@@ -27,10 +26,9 @@ from durable_flow.blocking import BlockingRun
 WEEK = timedelta(weeks=1)
 
 
-@pytest.fixture(params=["replayed", "cached"])
-def shop(request):
-    cache = WorkflowCache(min_records=0, defer_cleanup=True, max_idle=WEEK)
-    return Orders(cache if request.param == "cached" else None)
+@pytest.fixture
+def shop(policy):
+    return Orders(policy)
 
 
 async def plainly(shop, run):

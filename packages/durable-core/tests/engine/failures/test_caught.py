@@ -17,7 +17,6 @@ from durable_core import (
     Retry,
     Run,
     StepFailed,
-    WorkflowCache,
     cancel,
     revive,
     start,
@@ -25,10 +24,9 @@ from durable_core import (
 from durable_flow.fork import fork
 
 
-@pytest.fixture(params=["replayed", "cached"])
-def shop(request):
-    cache = WorkflowCache(min_records=0, defer_cleanup=True)
-    return Orders(cache if request.param == "cached" else None)
+@pytest.fixture
+def shop(policy):
+    return Orders(policy)
 
 
 # Nothing follows from the exception

@@ -3,15 +3,14 @@
 import pytest
 from orders import ORDER, Orders
 
-from durable_core import Failed, Finished, GiveUp, Run, WorkflowCache, start
+from durable_core import Failed, Finished, GiveUp, Run, start
 from durable_flow import workflow
 from durable_flow.blocking import BlockingRun
 
 
-@pytest.fixture(params=["replayed", "cached"])
-def shop(request):
-    cache = WorkflowCache(min_records=0, defer_cleanup=True)
-    return Orders(cache if request.param == "cached" else None)
+@pytest.fixture
+def shop(policy):
+    return Orders(policy)
 
 
 def async_order(shop, errors, *, reports=False):

@@ -12,7 +12,6 @@ from durable_core import (
     NotParsed,
     Retry,
     Run,
-    WorkflowCache,
     cancel,
     revive,
     signal,
@@ -66,9 +65,8 @@ async def test_a_cleanup_runs_at_a_cancellation():
     assert shop.log == ["released"]
 
 
-@pytest.mark.parametrize("cache", [None, WorkflowCache(min_records=0)], ids=["replayed", "cached"])
 @pytest.mark.parametrize("has_sibling", [False, True])
-async def test_a_corrected_signal_does_not_undo_a_rejection(has_sibling, cache):
+async def test_a_corrected_signal_does_not_undo_a_rejection(has_sibling, policy):
     """RUN-CAUGHT-SIGNAL: each replay raises the same error."""
 
     def body(shop):
@@ -88,7 +86,7 @@ async def test_a_corrected_signal_does_not_undo_a_rejection(has_sibling, cache):
 
         return order
 
-    shop = await begin(body, cache=cache)
+    shop = await begin(body, cache=policy)
     await correct(shop, body)
     assert await shop.result("w") == Finished(["paid", "'yes'"])
     assert shop.log == ["rejected"]

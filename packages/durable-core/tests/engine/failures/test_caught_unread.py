@@ -6,15 +6,14 @@ from contextlib import suppress
 import pytest
 from orders import HOUR, ORDER, Orders
 
-from durable_core import Failed, Finished, Run, WorkflowCache, start
+from durable_core import Failed, Finished, Run, start
 from durable_flow import workflow
 from durable_flow.blocking import BlockingRun
 
 
-@pytest.fixture(params=["replayed", "cached"])
-def shop(request):
-    cache = WorkflowCache(min_records=0, defer_cleanup=True)
-    return Orders(cache if request.param == "cached" else None)
+@pytest.fixture
+def shop(policy):
+    return Orders(policy)
 
 
 async def through_wait(shop, run):

@@ -148,3 +148,14 @@ async def test_a_kept_pass_is_replayed_if_its_lost_record_has_another_value_now(
         await store.arrive(ORDER, "accepted", True)
         await store.give_turn()
     assert await result(store, ORDER) == Finished(2)
+
+
+async def test_the_cached_variant_of_a_test_resumes_a_kept_pass(policy):
+    replays = []
+
+    async def order(run: Run):
+        replays.append(run.workflow)
+        await run.sleep("pack", HOUR)
+
+    assert await Orders(policy).run(order) == Finished(None)
+    assert len(replays) == (2 if policy is None else 1)
