@@ -4,7 +4,7 @@
     resumes it from there when it gets the workflow again. The cache is bounded by count, bytes and
     time. A workflow that leaves it, at the latest when the worker ends, gets its `Suspended` and
     writes nothing. `settle` and the tools for tests always replay.
-[RUN-CACHE-PACED] However many workflows leave the cache together, only a few do in one turn of the
+[RUN-CACHE-PACED] However many workflows leave the cache together, only a few do in one round of the
     event loop.
 """
 
@@ -22,7 +22,7 @@ from durable_core.run.caching import WorkflowCache
 from durable_core.worker._settings import WorkerSettings
 
 _PAUSING = 1.0  # seconds that a turn waits for the reply that ends the last turn of its workflow
-_EVICTIONS_PER_TURN = 8  # of the event loop
+_EVICTIONS_PER_ROUND = 8  # of the event loop
 
 
 @dataclass(frozen=True, slots=True)
@@ -100,11 +100,11 @@ class Cache(Generic[E]):
         self._trim()
 
     def _trim(self) -> None:
-        """Evicts some of the oldest passes, and more in the next turn of the loop if it has to."""
+        """Evicts some of the oldest passes, and more in the next round of the loop if needed."""
         if self._next_trim is not None:
             self._next_trim.cancel()
             self._next_trim = None
-        for _ in range(_EVICTIONS_PER_TURN):
+        for _ in range(_EVICTIONS_PER_ROUND):
             if not self._must_evict():
                 return
             self._evict_entry(next(iter(self._entries)))
@@ -121,7 +121,7 @@ class Cache(Generic[E]):
     async def clear(self) -> None:
         """Evicts all passes, and waits until they have ended."""
         while self._entries:
-            for workflow in list(islice(self._entries, _EVICTIONS_PER_TURN)):
+            for workflow in list(islice(self._entries, _EVICTIONS_PER_ROUND)):
                 self._evict_entry(workflow)
             await asyncio.sleep(0)
         if self._evictions:

@@ -30,7 +30,7 @@ _UNKNOWN_PASS = -1
 
 
 @dataclass(frozen=True, slots=True)
-class Position:
+class Reach:
     """How far a replay has got: how many calls it has made, and which of them are open."""
 
     calls: int
@@ -63,16 +63,16 @@ class HistoryAhead(Generic[E_contra]):
         self._order = order
         self._unreached: dict[str, str] | None = None  # the calls, by the keys of their records
         self._writers: Mapping[str, int | None] | None = None
-        self._position: Position | None = None
+        self._reach: Reach | None = None
 
-    def position(self, called: Collection[str]) -> Position | None:
+    def reach(self, called: Collection[str]) -> Reach | None:
         """Returns where the replay is, or `None` if nothing can lie ahead any more."""
         if not self._find_unreached(called):
             return None
         # a fan-out whose steps all fail shares one
-        if self._position is None or self._position.calls != len(called):
-            self._position = Position(len(called), frozenset(self._order.parking.by_key))
-        return self._position
+        if self._reach is None or self._reach.calls != len(called):
+            self._reach = Reach(len(called), frozenset(self._order.parking.by_key))
+        return self._reach
 
     def _find_unreached(self, called: Collection[str]) -> dict[str, str]:
         known = calls_in(self._records.loaded) if self._unreached is None else self._unreached
@@ -82,8 +82,8 @@ class HistoryAhead(Generic[E_contra]):
         }
         return self._unreached
 
-    async def find(self, position: Position, called: Collection[str]) -> list[Ahead]:
-        """Returns what lay ahead of a position and is still unreached, the oldest first."""
+    async def find(self, reach: Reach, called: Collection[str]) -> list[Ahead]:
+        """Returns what lay beyond a reach and is still unreached, the oldest first."""
         if self._writers is None and self._find_unreached(called):
             self._writers = await load_writers(self._records)
         writers = self._writers or {}
@@ -92,8 +92,8 @@ class HistoryAhead(Generic[E_contra]):
         }
         if not unreached:
             return []
-        made = islice(called, position.calls)
-        ended = dict.fromkeys(one for one in made if self._calls.whole_of(one) not in position.open)
+        made = islice(called, reach.calls)
+        ended = dict.fromkeys(one for one in made if self._calls.whole_of(one) not in reach.open)
         last_result = self._last_lone_result(ended)
         found: list[Ahead] = []
         later_passes: set[int | None] = set()

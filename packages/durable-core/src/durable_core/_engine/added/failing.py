@@ -24,7 +24,7 @@ from dataclasses import replace
 from typing import Generic
 
 from durable_core import keys
-from durable_core._engine.added.ahead import Ahead, HistoryAhead, Position
+from durable_core._engine.added.ahead import Ahead, HistoryAhead, Reach
 from durable_core._engine.branches import branch, scope
 from durable_core._engine.failure_report import MAX_REASON, reason_of
 from durable_core._engine.failures import Failures
@@ -54,20 +54,20 @@ class AddedFailures(Generic[E_contra]):
         self._records = records
         self._failures = failures
         self._ahead = ahead
-        self._positions: dict[str, Position] = {}  # where the workflow got each step's exception
+        self._reaches: dict[str, Reach] = {}  # where the workflow got each step's exception
 
     @property
     def watched(self) -> list[str]:
         """The steps whose exceptions may have to end the pass."""
-        return [step for step in self._positions if step in self._failures.errors]
+        return [step for step in self._reaches if step in self._failures.errors]
 
     def note_raised(self, steps: Iterable[str], called: Collection[str]) -> None:
         """Notes that the workflow gets the exceptions of some steps."""
         unrecorded = [step for step in steps if step in self._failures.errors]
         if not unrecorded or self._failures.will_retry is None:
             return
-        if (position := self._ahead.position(called)) is not None:
-            self._positions.update(dict.fromkeys(unrecorded, position))
+        if (reach := self._ahead.reach(called)) is not None:
+            self._reaches.update(dict.fromkeys(unrecorded, reach))
 
     def note_call(self, key: str, called: Collection[str]) -> None:
         """Notes a call that the workflow is about to make. A recorded one follows the history.
@@ -96,7 +96,7 @@ class AddedFailures(Generic[E_contra]):
         At "charge" the exception still lies in its task, so nothing has caught it.
         Test: `test_a_recorded_call_before_its_task_is_awaited_does_not_hide_the_history`.
         """
-        if not self._positions:
+        if not self._reaches:
             return
         follows_history = scope.get() is self._calls.mark and self._has_record(key)
         if not follows_history:
@@ -104,10 +104,10 @@ class AddedFailures(Generic[E_contra]):
         unrecorded = self._failures.unrecorded
         for step in filter(self._may_reach_caller, self.watched):
             if unrecorded.raised[step].privacy.is_kept:  # the caller may still get the exception
-                earlier = self._positions[step]
-                self._positions[step] = replace(earlier, calls=len(called) + 1)
+                earlier = self._reaches[step]
+                self._reaches[step] = replace(earlier, calls=len(called) + 1)
             elif not self._failures.is_passing_through_cleanup(step):  # so it was caught
-                del self._positions[step]
+                del self._reaches[step]
 
     def _has_record(self, key: str) -> bool:
         records = self._records
@@ -129,7 +129,7 @@ class AddedFailures(Generic[E_contra]):
 
     async def stop_if_ahead(self, called: Collection[str]) -> None:
         """Ends the pass if history lies ahead of an exception that is about to be recorded."""
-        if not self._positions:
+        if not self._reaches:
             return
         error = await self._find_error(self._failures.unrecorded.due, called)
         if error is not None and not self._calls.is_over:
@@ -148,7 +148,7 @@ class AddedFailures(Generic[E_contra]):
         No call begins after the exception, so `stop_if_ahead` would not stop this workflow.
         Test: `test_nothing_else_follows_from_it`.
         """
-        if not self._positions:
+        if not self._reaches:
             return
         failures = self._failures
         steps = dict(failures.unrecorded.due)
@@ -164,17 +164,17 @@ class AddedFailures(Generic[E_contra]):
         self, steps: Collection[str], called: Collection[str]
     ) -> Exception | None:
         """Returns what the pass fails with if history lies ahead of one of the steps."""
-        results: dict[Position, list[Ahead]] = {}
-        for step in [step for step in steps if step in self._positions]:
-            position = self._positions.get(step)  # another call may have checked it meanwhile
-            if position is None or keys.CANCELLED in self._records.loaded:
+        results: dict[Reach, list[Ahead]] = {}
+        for step in [step for step in steps if step in self._reaches]:
+            reach = self._reaches.get(step)  # another call may have checked it meanwhile
+            if reach is None or keys.CANCELLED in self._records.loaded:
                 continue
-            if position not in results:
-                found = await self._ahead.find(position, called)
-                results[position] = [one for one in found if one.is_result]
-            if results[position] and (error := self._error_for(step, results[position])):
+            if reach not in results:
+                found = await self._ahead.find(reach, called)
+                results[reach] = [one for one in found if one.is_result]
+            if results[reach] and (error := self._error_for(step, results[reach])):
                 return error
-            self._positions.pop(step, None)
+            self._reaches.pop(step, None)
         return None
 
     def _error_for(self, step: str, results: list[Ahead]) -> Exception | None:

@@ -153,8 +153,8 @@ class Skipping(Generic[E_contra]):
         return whole not in self._log.known or whole in self._log.added
 
     async def _begin_trial(self, called: Collection[str]) -> None:
-        position = self._ahead.position(called)
-        if position is not None and await self._ahead.find(position, called):
+        reach = self._ahead.reach(called)
+        if reach is not None and await self._ahead.find(reach, called):
             self.is_trial = True
             self._unreached = set(self._ahead.unreached(called))
 
@@ -256,9 +256,14 @@ class Skipping(Generic[E_contra]):
 
             await run.step("audit", audit)  # added, and skipped
             await run.step("charge", charge)  # recorded
-            await run.awaiting("shipped", bool)  # answered
+            try:
+                await run.awaiting("shipped", bool)  # answered
+            except Cancelled:
+                await run.step("refund", refund)
+                raise
 
-        Otherwise no call would be left to raise `Cancelled`, and no cleanup would run.
+        Every call has a result, so none would raise `Cancelled`, and the workflow would end as
+        cancelled without the refund. `end_trial` has therefore recorded the last wait as `stop`.
         Test: `test_a_workflow_does_not_finish_without_the_skipped_step`.
         """
         return key == self._plan.stop and history.is_cancellation_pending(self._records)
@@ -391,9 +396,9 @@ class Skipping(Generic[E_contra]):
         )
 
     async def _find_unseen(self, called: Collection[str]) -> list[str]:
-        if (position := self._ahead.position(called)) is None:
+        if (reach := self._ahead.reach(called)) is None:
             return []
-        ahead = {one.call for one in await self._ahead.find(position, called)}
+        ahead = {one.call for one in await self._ahead.find(reach, called)}
         ahead.update(self._log.skipped)  # other branches have got past these
         unreached = self._ahead.unreached(called)
         return [call for call in unreached if call in ahead and call not in self._skipped]

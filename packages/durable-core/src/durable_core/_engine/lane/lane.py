@@ -113,7 +113,7 @@ class Lane:
         """Leaves all that comes later to the event loop."""
         self.when_due = self.when_set = None  # `when_quiet` may yet have calls to release
         self.around_creation = None
-        self.timers.is_recorded = None
+        self.timers.is_expected = None
         self._tasks.clear()
         self._end_reservation()
         self.resume()

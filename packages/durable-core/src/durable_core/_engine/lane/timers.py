@@ -162,14 +162,14 @@ class Timers:
         pending: Those that have neither fired nor been cancelled, by name.
         due: Those of them whose time is over, in that order.
         count: How many were ever set.
-        is_recorded: Returns whether the order has yet to fire a timer of some name.
+        is_expected: Returns whether the order has yet to fire a timer of some name.
     """
 
     def __init__(self) -> None:
         self.pending: dict[str, Timer] = {}
         self.due: dict[Timer, None] = {}
         self.count: int = 0
-        self.is_recorded: Callable[[str], bool] | None = None
+        self.is_expected: Callable[[str], bool] | None = None
         self._by_task: dict[Task | None, list[Timer]] = {}
         self._waits: dict[str | None, Timer] = {}  # those of `asyncio.wait`, by branch
         self._counts: Counter[str] = Counter()
@@ -183,12 +183,13 @@ class Timers:
 
         Version 0.3 recorded the winner under the name of the tool's wrapper, which is `former`.
         Under any other name the replay would not find the winner, and would run the race again.
+        `pending` holds one timer for each name, so a name that is in use there is not taken.
         Test: `test_a_race_of_sleeps_that_0_3_named_after_a_wrapper_keeps_its_winner`.
         """
         is_former_free = former != origin and former not in self.pending
-        if not is_former_free or self.is_recorded is None:
+        if not is_former_free or self.is_expected is None:
             return origin
-        return former if self.is_recorded(former) else origin
+        return former if self.is_expected(former) else origin
 
     def add(self, timer: Timer) -> None:
         """Notes a timer that the calling branch has set."""

@@ -115,7 +115,7 @@ class Limits(Generic[E_contra]):
         return ended
 
     async def _wait_until_settled(self) -> None:
-        """Delays a step's request for a slot until parked calls and withdrawals have ended.
+        """Delays a request for a slot until parked calls are released, and withdrawals are done.
 
             async def try_when_told():
                 await run.awaiting("go", bool)
