@@ -48,6 +48,15 @@ def test_a_deploy_during_the_cleanup_keeps_a_step_that_ran_as_the_cancellation_c
     assert list(world.effects) == ["rent", "drain", "give_back"]
 
 
+def test_a_step_of_a_killed_worker_has_no_effect():
+    (application,) = [one for one in APPLICATIONS if one.function is fan_outs.rollout_by_a_pool]
+    cancellation = Fault(Kind.CANCEL, Moment(0, Phase.RUNNING, "drain a"))
+    crash = Fault(Kind.CRASH, Moment(6, Phase.RUNNING, "restore b"))
+    world = Sweep(application, 0).try_faults(Setting(), [cancellation, crash], has_cache=False)
+    assert crash.moment in world.moments
+    assert world.times["restore b"] == 1
+
+
 @pytest.mark.slow
 class TestCompensations:
     @each_of([*sagas.APPLICATIONS, *families.APPLICATIONS])

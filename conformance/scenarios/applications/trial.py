@@ -166,7 +166,8 @@ class Trial(logging.Handler):
         self._workers.append((store, task))
 
     def _kill_worker(self) -> None:
-        """Nothing that the worker does from now on reaches the store."""
+        """Nothing that the worker does from now on reaches the store or a service."""
+        self.world.kills += 1
         store, task = self._workers[-1]
         for part in (store, store.checkpointer, store.scheduler):
             for name in _methods_of(type(part)):

@@ -71,6 +71,7 @@ class World:
         begun: When each service was called, and for which effect.
         calls: The keys of all calls that workflows have made.
         added_before: The call in front of which the deployed code has a step.
+        kills: How many workers have been killed.
     """
 
     def __init__(
@@ -90,6 +91,7 @@ class World:
         self.begun: list[tuple[timedelta, str]] = []
         self.calls: dict[str, None] = {}
         self.added_before: str | None = None
+        self.kills = 0
 
     async def pass_moment(self, phase: Phase, effect: str) -> None:
         moment = Moment(len(self.moments), phase, effect)
@@ -101,9 +103,12 @@ class World:
     async def perform(self, effect: str, seconds: float = 0) -> None:
         """Takes longer than a pass needs to notice a cancellation. No two effects coincide."""
         self.begun.append((self._elapsed(), effect))
+        kills = self.kills
         await asyncio.sleep(0.1 + zlib.crc32(effect.encode()) % 997 / 10_000)
+        self._stop_if_killed_since(kills)
         await self.pass_moment(Phase.RUNNING, effect)
         await asyncio.sleep(NOTICE.total_seconds() + 0.2 + seconds)
+        self._stop_if_killed_since(kills)
         if effect in self._setting.down:
             raise ConnectionError(f"{effect} is down")
         if effect in self._setting.refused:
@@ -111,6 +116,11 @@ class World:
         self.effects.setdefault(effect, self._elapsed())
         self.times[effect] += 1
         await self.pass_moment(Phase.UNRECORDED, effect)
+
+    def _stop_if_killed_since(self, kills: int) -> None:
+        """A trial kills a worker by cancelling it, which a step may outlive for a while."""
+        if self.kills != kills:
+            raise ConnectionError("this process is dead")
 
 
 class _Services:
