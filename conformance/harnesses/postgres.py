@@ -31,7 +31,12 @@ SCHEMA = "of_a_case"
 _DATA_TABLES = [
     f"of_a_case.{name}" for name in ("counter", *made("table")) if name != "workflow_schema"
 ]
-_SIZES = ", ".join(f"pg_relation_size('{table}')" for table in _DATA_TABLES)
+# It covers each partition, because a partitioned table has no size of its own.
+_LARGE_OR_ANALYZED = """
+SELECT FROM pg_class
+WHERE relnamespace = 'of_a_case'::regnamespace AND relkind = 'r' AND relname <> 'workflow_schema'
+    AND (pg_relation_size(oid) > 65536 OR reltuples >= 0)
+"""
 EMPTY = f"""
 CREATE TABLE IF NOT EXISTS of_a_case.counter (name text PRIMARY KEY, times bigint NOT NULL);
 DO $$
@@ -39,7 +44,7 @@ BEGIN
     -- another case was here before
     IF NOT EXISTS (SELECT FROM of_a_case.counter WHERE name = '{{case}}') THEN
         -- TRUNCATE writes and flushes a new file for each table and index
-        IF greatest({_SIZES}) > 65536 THEN
+        IF EXISTS ({_LARGE_OR_ANALYZED}) THEN
             TRUNCATE {", ".join(_DATA_TABLES)};
             -- or the plans of this case would depend on which cases came before
             DELETE FROM pg_statistic WHERE starelid IN (
