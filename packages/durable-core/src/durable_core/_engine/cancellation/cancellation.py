@@ -136,7 +136,7 @@ class Cancellation(Generic[E_contra]):
             await run.step("confirm", confirm)
 
         Returns whether it has warned. `name` is the next call, or `""` if the workflow returns.
-        [RUN-CANCEL-WENT-ON] Test: `test_going_on_after_it_was_only_returned_is_reported_once`.
+        Test: `test_going_on_after_it_was_only_returned_is_reported_once`. [RUN-CANCEL-WENT-ON]
         """
         is_going_on = self.is_delivered and not self._calls.is_over
         if not is_going_on or self.reports.has_gone_on:

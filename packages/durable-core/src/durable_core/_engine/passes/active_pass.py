@@ -535,7 +535,7 @@ def _follows_hidden_suspension(error: BaseException) -> bool:
             raise GiveUp("expired")
 
     What a call raised does not count, nor what went wrong while a suspension was passing through.
-    [RUN-SUSPEND-NOTED] Test: `test_a_race_that_suspends_has_no_loser`.
+    Test: `test_a_race_that_suspends_has_no_loser`. [RUN-SUSPEND-NOTED]
     """
     is_foreign = isinstance(error, Exception) and not isinstance(error, DurableError)
     is_of_application = is_foreign or isinstance(error, GiveUp)

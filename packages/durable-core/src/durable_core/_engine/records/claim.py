@@ -97,7 +97,7 @@ class Claim:
 
         The same worker may have taken the workflow again, and not have the store's reply yet. So
         the write waits a moment for the later claim, or `export` would run again.
-        [RUN-WORK-OVERRUN] Test: `test_it_is_kept_if_it_comes_before_the_reply_with_the_later_turn`.
+        Test: `test_it_is_kept_if_it_comes_before_the_reply_with_the_later_turn`. [RUN-WORK-OVERRUN]
         """
         loop = asyncio.get_running_loop()
         may_follow = self.gate is not None and (self.spent or self.window_left <= 0)
