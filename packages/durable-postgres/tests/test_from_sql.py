@@ -136,6 +136,49 @@ async def test_a_commit_notifies_the_workers_of_the_queue_once(durable, operator
     assert [words[2:] for words in notices] == [hint] * 4 + [[]]
 
 
+async def test_a_transaction_can_leave_out_its_notifications(durable, operator, url):
+    channel = await durable.checkpointer.bell.channel()
+    with psycopg.connect(url, autocommit=True) as listener:
+        listener.execute(f"LISTEN {channel}".encode())
+        for expression in "start('a')", "signal('a', 'k', '1')", "send('a', '1')", "cancel('a')":
+            with operator.transaction():
+                operator.execute("SET LOCAL durable.notify = off")
+                call(operator, f"durable_{expression}")
+        call(operator, "durable_start('b', queue => 'mail')")
+        (first,) = listener.notifies(timeout=50, stop_after=1)
+    assert first.payload.split()[2:] == ["ready", f"due:{rotation_name('mail')}"]
+    assert len(await durable.checkpointer.load("a")) == 4
+
+
+async def test_an_idle_worker_polls_for_a_start_without_a_notification(
+    durable, operator, monkeypatch
+):
+    monkeypatch.setattr("durable_postgres._notifications.POLL_WITH_LISTEN", 0.05)
+    waiting = asyncio.create_task(durable.begin(HOUR, HOUR))
+    while not durable.checkpointer.bell.is_listening:  # noqa: ASYNC110
+        await asyncio.sleep(0.01)
+    operator.execute("SET durable.notify = false; SELECT durable_start('w')")
+    (turn,) = await waiting
+    assert turn.holder.workflow == "w"
+
+
+async def test_a_misspelt_setting_is_refused(durable, operator):
+    operator.execute("SET durable.notify = never")
+    error = "22023", "workflow 'w': the setting durable.notify must be on or off, and is 'never'"
+    assert refusal(operator, "durable_start('w')") == error
+    assert await durable.workflows() == []
+
+
+async def test_a_negative_delay_means_now_and_overtakes_nobody(durable, operator):
+    delays = ["0", "-1 microsecond", "1 day -25 hours", "-100000 years"]
+    for delay in delays:
+        assert call(operator, "durable_start(%s, delay => %s)", delay, delay)
+        assert stored(operator, delay) == stored(operator, "0")
+    for delay in delays:
+        (turn,) = await durable.begin(NOW, HOUR)
+        assert turn.holder.workflow == delay
+
+
 async def test_an_idle_worker_is_woken_and_does_not_wait_for_its_poll(
     durable, operator, monkeypatch
 ):
@@ -312,7 +355,6 @@ BAD_ARGUMENTS = {
     "start('n', queue => '')": "the queue of workflow 'n' must not be empty",
     f"start('n', queue => {LONG})": "the queue of workflow 'n' has 1002 bytes",
     "start('n', delay => NULL)": "the delay of workflow 'n' must be",
-    "start('n', delay => '-1 second')": "the delay of workflow 'n' must be",
     "start('n', delay => '365001 days')": "the delay of workflow 'n' must be",
     "start('n', tags => '[]')": "the tags of workflow 'n' must be a JSON object",
     "start('n', tags => 'null')": "the tags of workflow 'n' must be a JSON object",
@@ -423,3 +465,10 @@ async def test_a_transaction_with_a_call_cannot_be_prepared_and_leaves_nothing(d
     with pytest.raises(psycopg.errors.FeatureNotSupported, match="NOTIFY"):
         operator.execute("PREPARE TRANSACTION 'from sql'")
     assert await durable.workflows() == []
+
+
+async def test_a_transaction_without_notifications_can_be_prepared(durable, operator):
+    operator.execute("BEGIN; SET LOCAL durable.notify = off; SELECT durable_start('w')")
+    operator.execute("PREPARE TRANSACTION 'without notify'")
+    operator.execute("COMMIT PREPARED 'without notify'")
+    assert [listed.workflow for listed in await durable.workflows()] == ["w"]
