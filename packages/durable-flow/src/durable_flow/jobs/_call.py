@@ -4,14 +4,17 @@ A decorator below `@job` sees which arguments come by position, and which are le
 has the arguments by name. The names of those that came by position are in the note of the start,
 which workers of earlier releases ignore: they would refuse another key in the input.
 
-A job without that note gets its defaults, and every argument by position that can be.
+A job without that note, as from SQL, `start` or `run.child`, is called as `keywords=` says.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
 from typing import cast
 
 from durable_core import keys
+from durable_core.events import log
+from durable_core.execution.transactional import TransactionalStep
 from durable_core.history import History
 
 POSITIONAL = "positional"
@@ -33,3 +36,37 @@ def positional_in(records: History) -> list[str] | None:
     if not isinstance(note, dict):
         return None
     return cast("dict[str, list[str]]", note).get(POSITIONAL)  # as `delay` has written it
+
+
+class UnnotedCalls:
+    """Decides how a job is called whose start has not noted that."""
+
+    def __init__(
+        self, name: str, function: Callable[..., object], *, keywords: bool | None, may_omit: bool
+    ) -> None:
+        self._name = name
+        self._keywords = keywords
+        self._must_warn = keywords is None and may_omit and _has_foreign_decorator(function)
+
+    def positional(self, workflow: str) -> list[str] | None:
+        """Returns what stands for the note, and warns once if a decorator may miss an argument."""
+        if self._must_warn:
+            self._must_warn = False
+            log.warning(
+                "%s has no record of a delay() call, so the decorators of job %s get its arguments "
+                "by position, with defaults filled in: write @job(keywords=True) if one reads "
+                "`kwargs`, or keywords=False to keep this call",
+                workflow,
+                self._name,
+            )
+        return [] if self._keywords else None
+
+
+def _has_foreign_decorator(layer: object) -> bool:
+    """Returns whether there is one besides `@atomic` or `@transactional`."""
+    if isinstance(layer, partial):
+        return _has_foreign_decorator(cast("partial[object]", layer).func)  # whatever it returns
+    inner = getattr(layer, "__wrapped__", None)
+    if inner is None:
+        return False
+    return not isinstance(layer, TransactionalStep) or _has_foreign_decorator(inner)
