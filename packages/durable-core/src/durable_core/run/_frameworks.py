@@ -1,0 +1,30 @@
+"""For the adapter of a framework that makes steps: says which code is the framework's."""
+
+from types import ModuleType
+
+from durable_core._introspection.owners import note_framework
+
+
+def register_framework(*packages: ModuleType) -> None:
+    """Declares that the blocks and shields in some packages protect no step from a cancellation.
+
+    A framework may run ordinary work in `finally`, `except`, `__exit__` or `asyncio.shield`, where
+    it would go on after `cancel`. Its adapter calls this function once, when it is imported. The
+    application's own blocks and shields still protect, around the framework and in its callbacks.
+
+    Args:
+        packages: Imported packages or modules. A package includes its submodules.
+
+    Raises:
+        TypeError: An argument is not a module.
+
+    Example:
+        ```python
+        register_framework(pydantic_ai, pydantic_graph)
+        ```
+    """
+    for package in packages:
+        if not isinstance(package, ModuleType):  # pyright: ignore[reportUnnecessaryIsInstance]
+            raise TypeError(f"register_framework takes imported modules, and not {package!r}")
+    for package in packages:
+        note_framework(package.__name__)
