@@ -4,6 +4,7 @@
 
 import asyncio
 from collections.abc import AsyncIterator
+from contextlib import aclosing
 from datetime import timedelta
 
 import pytest
@@ -18,8 +19,8 @@ NOW = timedelta(0)
 
 @pytest.fixture
 async def stream(client: Redis, namespace: str) -> AsyncIterator[RedisStreamScheduler]:
-    """A stream scheduler by itself, and its keys."""
-    scheduler = RedisStreamScheduler(client, namespace=namespace, lease=SECOND / 5)
+    """A stream scheduler by itself, whose leases outlast the test however busy the machine is."""
+    scheduler = RedisStreamScheduler(client, namespace=namespace, lease=HOUR)
     yield scheduler
     await scheduler.aclose()
 
@@ -189,11 +190,13 @@ async def test_a_scheduler_by_itself_leaves_nothing(
     await scheduler.aclose()
 
 
-async def test_a_dead_taker_is_followed_by_its_lease(stream: RedisStreamScheduler) -> None:
+async def test_a_dead_taker_is_followed_by_its_lease(client: Redis, namespace: str) -> None:
     """What a taker that died had is given out again after its lease, counted. [SCH-NEXT-LAPSED]"""
-    await stream.make_due("w")
-    assert await stream.next_delivery(NOW) is not None
-    again = await stream.next_delivery(5 * SECOND)
+    stream = RedisStreamScheduler(client, namespace=namespace, lease=SECOND / 5)
+    async with aclosing(stream):
+        await stream.make_due("w")
+        assert await stream.next_delivery(NOW) is not None
+        again = await stream.next_delivery(30 * SECOND)
     assert again is not None
     assert (again.workflow, again.attempt, again.lapses) == ("w", 2, 1)
 
@@ -280,12 +283,10 @@ async def test_pending_entries_change_nothing_of_a_take(
 
             for number in range(size):
                 group.create_task(take(number))
-        patient = RedisStreamScheduler(client, namespace=stream._layout.namespace, lease=HOUR)
         for _ in range(size):
-            assert await patient.next_delivery(NOW) is not None
+            assert await stream.next_delivery(NOW) is not None
         # the first may load a script
         costs.append(min([await _cost_of_a_take(stream, client) for _ in range(3)]))
-        await patient.aclose()
     assert costs[1] <= costs[0] + 2
 
 
