@@ -12,6 +12,7 @@ from typing import TypeAlias, cast
 # released yet. Those of `add_arguments`, of Django and of the application count as older than all.
 _RELEASED = (
     ("--processes", "--budget", "--step-context", "--observer"),  # 0.3
+    ("--max-runs", "--max-memory", "--kill-after"),  # 0.4
 )
 
 # What else argparse puts behind the action and the flag depends on the version of Python.
