@@ -8,6 +8,7 @@ from durable_postgres._connection import ANSWER, Connections
 from durable_postgres._driver import fetched
 from durable_postgres._layout import Layout, fetching
 from durable_postgres._notifications import POLL_WITHOUT_LISTEN, is_pooled
+from durable_postgres._roles import check_roles
 from durable_postgres._snapshots import check_snapshots
 
 
@@ -23,6 +24,7 @@ async def diagnose(connections: Connections) -> list[Finding]:
         findings = [
             _check_writes(is_standby=bool(is_standby), is_read_only=bool(is_read_only)),
             _check_functions(await _schema.exposure(connection, name)),
+            *await check_roles(connection, name),
             _check_pooler(has_pooler=await is_pooled(connection)),
             _check_vacuum(vacuums=bool(vacuums)),
             *await check_snapshots(connection),

@@ -58,11 +58,18 @@ WHERE lease.ends > clock_timestamp() AND EXISTS (
         AND coalesce(a.backend_start <= lease.seen, true))
 ORDER BY lease.ends DESC
 """
+# A variable for `format1_privileges.sql`, which runs when the old functions are gone.
+_WERE_PUBLIC = """\
+    were_functions_public boolean :=
+        has_function_privilege('public', to_regproc('@literal@.workflow_record_v1'), 'EXECUTE');
+"""
 
 
 def around(migration: str, name: str, partitions: int) -> str:
     """Wraps `migration`, which makes the current schema, so that it moves format 1 data too."""
-    template = (resources.files("durable_postgres._compat") / "format1.sql").read_text("utf-8")
+    # format1.sql is a released migration, so what it lacks is inserted here.
+    template = _read("format1.sql").replace("DECLARE\n", f"DECLARE\n{_WERE_PUBLIC}", 1)
+    template = template.replace("@migration@", f"@migration@{_read('format1_privileges.sql')}")
     marks = {
         "@leases@": _LEASES,
         "@relations@": _listed(_migrations.made("table", "view")),
@@ -74,6 +81,10 @@ def around(migration: str, name: str, partitions: int) -> str:
     filled = re.sub("|".join(marks), lambda mark: marks[mark.group()], template)
     before, _, after = filled.partition("@migration@")
     return _migrations.rendered(before, name) + migration + _migrations.rendered(after, name)
+
+
+def _read(file: str) -> str:
+    return (resources.files("durable_postgres._compat") / file).read_text("utf-8")
 
 
 def _listed(names: Iterable[str]) -> str:

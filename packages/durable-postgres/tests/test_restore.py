@@ -1,0 +1,60 @@
+"""A backup of an older release, restored with Postgres's own programs."""
+
+import shutil
+import subprocess
+
+import psycopg
+import pytest
+
+import durable_postgres
+from durable_conformance import servers
+from durable_core.errors import SchemaMismatch
+from durable_postgres import _migrations
+from durable_postgres._schema import printed
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.fixture
+def run(server):
+    """Runs a program of the server's own version, and gives its exit code."""
+    ((folder,),) = server.query("SELECT setting FROM pg_config WHERE name = 'BINDIR'")
+    if not shutil.which("pg_restore", path=folder):
+        pytest.skip("needs pg_dump and pg_restore beside the server's program")
+
+    def run(program, *arguments):
+        command = [f"{folder}/{program}", *arguments]
+        return subprocess.run(command, capture_output=True, check=False).returncode
+
+    return run
+
+
+async def workflows_in(url):
+    async with durable_postgres.open(url, connections=1) as store:
+        return [listed.workflow for listed in await store.workflows()]
+
+
+async def test_a_restore_into_an_upgraded_database_is_named_and_the_remedy_works(
+    server, url, operator, monkeypatch, tmp_path, run
+):
+    backup = tmp_path / "0.3.dump"
+    released = _migrations.migrations()[:7]
+    with monkeypatch.context() as release:
+        release.setattr(_migrations, "migrations", lambda: released)
+        operator.execute(printed().encode())
+    operator.execute("SELECT workflow_add_v1('w', 'q', 'input', '1', NULL, false, '0', false)")
+    assert run("pg_dump", "--format=custom", "--file", backup, url) == 0
+    assert await workflows_in(url) == ["w"]
+
+    assert run("pg_restore", "--clean", "--dbname", url, backup) == 1
+    cause = "lists migrations up to 7, .* after pg_restore --clean of an older backup"
+    with pytest.raises(
+        SchemaMismatch, match=f"{cause}.* Restore the backup into an empty database"
+    ):
+        await workflows_in(url)
+    with pytest.raises(psycopg.Error, match=cause):
+        operator.execute(printed().encode())
+
+    with servers.fresh_database(server) as empty:
+        assert run("pg_restore", "--dbname", empty, backup) == 0
+        assert await workflows_in(empty) == ["w"]
