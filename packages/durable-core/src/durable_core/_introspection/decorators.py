@@ -23,6 +23,8 @@ from types import CodeType, FunctionType, MethodType, ModuleType
 from typing import NamedTuple
 from weakref import WeakKeyDictionary
 
+from durable_core._introspection.lazy_imports import resolved
+
 _DEEPEST_HELPER = 2
 _MOST_LAYERS = 50  # `__wrapped__` may form a cycle
 _RUNNERS = frozenset(
@@ -110,7 +112,7 @@ def _package_of(named: object) -> str:
 
 
 def _referred_by(function: FunctionType, uses: _Uses) -> Iterator[object]:
-    """Yields what the paths stand for, without running any code of a lazy object or module."""
+    """Yields what the paths stand for, without running any code of a proxy or a lazy loader."""
     cells: dict[str, object] = {}
     for name, cell in zip(function.__code__.co_freevars, function.__closure__ or (), strict=True):
         with suppress(ValueError):  # the variable has no value yet
@@ -118,9 +120,9 @@ def _referred_by(function: FunctionType, uses: _Uses) -> Iterator[object]:
     for first, *attributes in uses.paths:
         # the last is for an import inside the function
         scopes = (cells, function.__globals__, sys.modules)
-        found = next((scope[first] for scope in scopes if first in scope), None)
+        found = resolved(next((scope[first] for scope in scopes if first in scope), None))
         for attribute in attributes:
-            found = vars(found).get(attribute) if type(found) is ModuleType else None
+            found = resolved(vars(found).get(attribute)) if type(found) is ModuleType else None
         yield found
 
 

@@ -17,7 +17,7 @@ from durable_core.events import log
 from durable_flow.django._jobs import project
 from durable_flow.jobs._decorator import declared_jobs
 from durable_flow.jobs._workflow import JobWorkflow
-from durable_flow.worker._targets import workflows_in
+from durable_flow.worker._targets import perform_lazy_imports, workflows_in
 from durable_flow.workflows import Workflow
 
 AnyWorkflow: TypeAlias = Workflow[Never, object]
@@ -51,10 +51,11 @@ def __getattr__(name: str) -> object:
 
 def _project_jobs() -> list[JobWorkflow[object]]:
     """Returns the jobs that the apps' `tasks` and `jobs` modules and the URLconf import."""
-    _import_from_apps("tasks", "jobs")
+    for module in _import_from_apps("tasks", "jobs"):
+        perform_lazy_imports(module)
     urls = getattr(settings, "ROOT_URLCONF", None)
-    if isinstance(urls, str):
-        _import_once(urls)
+    if isinstance(urls, str) and (urlconf := _import_once(urls)):
+        perform_lazy_imports(urlconf)
     return [job for job in declared_jobs() if job.host is project]
 
 

@@ -3,15 +3,18 @@
 import importlib
 import inspect
 import os
+import sys
+import types
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, AbstractContextManager, AsyncExitStack
+from functools import cache
 from operator import attrgetter
 from types import ModuleType
 from typing import Never, TypeAlias, cast
 
 from durable_core import Durable, Run
 from durable_core.errors import Misconfigured, shortened
-from durable_core.events import Observer
+from durable_core.events import Observer, log
 from durable_flow.jobs._decorator import declared_jobs
 from durable_flow.jobs._job import Job
 from durable_flow.workflows import Workflow
@@ -81,6 +84,7 @@ def _named_in(target: str, found: object) -> list[tuple[str, WorkflowFunction]]:
 
 def workflows_in(module: ModuleType) -> list[Workflow[Never, object]]:
     """Returns the workflows and jobs that a module has, and the jobs of its imported submodules."""
+    perform_lazy_imports(module)
     members = [_unwrap_job(one) for one in vars(module).values()]
     # by `type`: `isinstance` would evaluate a lazy object, such as Django's settings
     found = [one for one in members if issubclass(type(one), Workflow)]
@@ -90,6 +94,44 @@ def workflows_in(module: ModuleType) -> list[Workflow[Never, object]]:
         if f"{getattr(job.function, '__module__', '')}.".startswith(f"{module.__name__}.")
     ]
     return cast("list[Workflow[Never, object]]", list(dict.fromkeys(found)))  # by those checks
+
+
+def perform_lazy_imports(module: ModuleType) -> None:
+    """Imports what a module and its submodules import lazily, as they can since Python 3.15."""
+    if not hasattr(types, "LazyImportType"):
+        return
+    prefix = f"{module.__name__}."
+    done: set[str] = set()
+    _resolve_names(module)
+    # `lazy import shop.mail` binds only `shop`, and the import of one submodule may name another
+    while names := {name for name in _named_modules() if name.startswith(prefix)} - done:
+        done |= names
+        for name in sorted(names):
+            try:
+                _resolve_names(importlib.import_module(name))
+            except Exception as error:
+                is_attribute = isinstance(error, ModuleNotFoundError) and error.name == name
+                if not is_attribute:
+                    _warn_of_lazy_import(name, repr(error))
+
+
+def _named_modules() -> set[str]:
+    """Returns the names in all import statements so far. Some are those of attributes."""
+    return {*getattr(sys, "lazy_modules", ()), *sys.modules}
+
+
+def _resolve_names(module: ModuleType) -> None:
+    for name, value in list(vars(module).items()):
+        if type(value) is getattr(types, "LazyImportType", None):
+            try:
+                getattr(module, name)
+            except Exception as error:  # an optional dependency, which no workflow may need
+                _warn_of_lazy_import(f"{module.__name__}.{name}", repr(error))
+
+
+@cache
+def _warn_of_lazy_import(name: str, error: str) -> None:
+    log.warning("%s is not searched for workflows, because its lazy import raises %s", name, error)
 
 
 def _unwrap_job(found: object) -> object:

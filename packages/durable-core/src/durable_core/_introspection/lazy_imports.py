@@ -1,0 +1,32 @@
+"""Sees through the lazy imports of Python 3.15, for code that reads a module's namespace."""
+
+import sys
+import types
+from contextlib import suppress
+from importlib import import_module
+
+_PLACEHOLDER: type | None = getattr(types, "LazyImportType", None)
+
+
+def resolved(found: object) -> object:
+    """Returns what a value of a namespace stands for, or `None` if its import fails."""
+    if type(found) is not _PLACEHOLDER:
+        return found
+    with suppress(Exception):  # the code that uses the name gets that error
+        return getattr(found, "resolve")()  # noqa: B009 - unknown to type checkers
+    return None
+
+
+def import_if_postponed(module: str) -> None:
+    """Performs the lazy imports of a module's package, until that module is loaded.
+
+    It imports only what the application has named, because `module` may come from a record.
+    """
+    if module in sys.modules:
+        return
+    postponed: set[str] = set(getattr(sys, "lazy_modules", ()))
+    package = module.partition(".")[0]
+    for name in [module] if module in postponed else sorted(postponed):
+        if name.partition(".")[0] == package and module not in sys.modules:
+            with suppress(Exception):  # it may be the name of an attribute
+                import_module(name)
