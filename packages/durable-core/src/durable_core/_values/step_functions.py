@@ -15,6 +15,7 @@ from types import BuiltinFunctionType, FunctionType, MethodType, NoneType
 from typing import TypeVar, cast, get_args, get_origin
 from weakref import ref
 
+from durable_core._introspection.compiled import is_compiled
 from durable_core._introspection.decorators import starts_event_loop
 from durable_core._values import hints
 from durable_core._values.mocks import is_mock
@@ -119,7 +120,7 @@ def _annotated_function(step_function: object) -> object:
             if returned not in (object, hints.ANY) and not isinstance(returned, TypeVar):
                 return call
         return _annotated_function(getattr(function, "__wrapped__", None))
-    return call
+    return function if is_compiled(function) else call
 
 
 def _read_return_type(decorated: object) -> Callable[[object], object]:

@@ -5,7 +5,9 @@ from inspect import iscoroutinefunction
 from typing import Never, TypeAlias, cast
 
 from durable_core import Run
+from durable_core.contract import KeptSlots, offers
 from durable_core.errors import Misconfigured, shortened
+from durable_core.events import log
 from durable_flow.limit._holds import DECLARED
 from durable_flow.limit._limit import Limit
 
@@ -62,6 +64,17 @@ def _refuse_repeated(owner: str, limits: Sequence[Limit]) -> None:
             raise Misconfigured(
                 f"{owner} has the limit {name!r} twice, and could wait for itself: remove one"
             )
+
+
+def warn_if_store_cannot_hold(store: object, declared: str) -> None:
+    """Logs that `hold_until_end` is going to fail. The worker's other workflows still run."""
+    if not offers(store, KeptSlots):
+        log.warning(
+            "%s, and will fail, because %s cannot hold a limit over several steps: upgrade the "
+            "store's package to one with durable_core.contract.KeptSlots",
+            declared,
+            type(store).__name__,
+        )
 
 
 async def hold_until_end(run: Run[Never], limits: Sequence[Limit]) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import inspect
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from functools import partial
+from functools import cache, partial
 from types import NoneType, SimpleNamespace, UnionType
 from typing import (
     Annotated,
@@ -20,6 +20,7 @@ from typing import (
 )
 
 from durable_core.errors import Misconfigured
+from durable_core.events import log
 from durable_core.parsing import annotation_of, signature_of
 from durable_core.run import Run
 from durable_flow.workflows._blocking_run import BlockingRun
@@ -128,3 +129,34 @@ def layers_of(function: Callable[..., object]) -> list[object]:
         return [function, *layers_of(function.func)]
     call = type(function).__call__
     return [function, *layers_of(call)] if inspect.isfunction(call) else [function]
+
+
+def warn_if_beartype_replaces(function: Callable[..., object]) -> None:
+    """Warns if beartype's import hook is going to wrap what a decorator makes of this function.
+
+    Its wrapper is a plain function. beartype has no way for a class to opt out of that.
+    """
+    written = inspect.unwrap(function)
+    namespace: dict[str, object] = getattr(written, "__globals__", {})
+    hook = namespace.get("__claw_state_beartype__")
+    if hook is None or hasattr(function, "__beartype_wrapper"):
+        return
+    module = str(namespace.get("__name__"))
+    settings: object = getattr(hook, "module_name_to_beartype_conf", {}).get(module)
+    place: object = getattr(settings, "claw_decor_place_func", None)
+    signature = signature_of(function)
+    annotations = [one.annotation for one in signature.parameters.values()]
+    annotations.append(signature.return_annotation)
+    is_annotated = any(one is not signature.empty for one in annotations)  # or the hook skips it
+    if is_annotated and getattr(place, "name", "FIRST") != "FIRST":
+        _warn_of_beartype_once(module)
+
+
+@cache
+def _warn_of_beartype_once(module: str) -> None:
+    log.warning(
+        "beartype's import hook replaces each @workflow and @job of %s with a plain function, "
+        "which has no `start` or `delay`, and which a worker does not find: give the hook "
+        "conf=BeartypeConf(claw_decor_place_func=BeartypeDecorPlace.FIRST)",
+        module,
+    )

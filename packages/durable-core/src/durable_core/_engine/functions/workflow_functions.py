@@ -2,12 +2,15 @@
 
 import inspect
 from collections.abc import Awaitable, Callable
+from functools import cache, partial
 from types import FunctionType
 from typing import TYPE_CHECKING, Protocol, TypeVar, cast, get_args, get_origin
 
 from durable_core._engine.again import Again
 from durable_core._engine.functions.unawaited import NotAwaited as NotAwaited
 from durable_core._engine.functions.unawaited import check_all_awaited as check_all_awaited
+from durable_core._introspection.compiled import compiled_function_in
+from durable_core._log import log
 from durable_core._values.classes import SCALARS
 from durable_core._values.hints import members_of, return_annotation, written_annotations
 from durable_core._values.step_functions import is_async_def
@@ -112,6 +115,7 @@ def result_as_declared(function: object, value: T) -> T:
 
 def check_workflow_function(function: object) -> None:
     """Refuses a function whose signature shows that it needs the decorator."""
+    _warn_if_compiled(function)
     if not isinstance(function, FunctionType):
         return
     code = function.__code__
@@ -124,6 +128,28 @@ def check_workflow_function(function: object) -> None:
             f"the workflow function {function.__qualname__} takes more than the run: {_DECORATE}, "
             "or read the input with `run.input`"
         )
+
+
+def _warn_if_compiled(function: object) -> None:
+    if isinstance(function, partial) and hasattr(
+        function, "workflow_name"
+    ):  # a job, whose function is a step
+        return
+    compiled = compiled_function_in(function)
+    module = getattr(compiled, "__module__", None) or ""
+    if compiled is not None and not module.startswith(("durable_core.", "durable_flow.")):
+        _log_compiled_once(f"{module}.{getattr(compiled, '__qualname__', '')}")
+
+
+@cache
+def _log_compiled_once(name: str) -> None:
+    log.warning(
+        "the workflow function %s is compiled, so its `finally`, `except` and `with` blocks cannot "
+        "be seen: a cancellation may skip their cleanup steps, and a step that fails once inside "
+        "`try` or `with` may fail the workflow without a retry. Leave the modules of workflow "
+        "functions uncompiled; steps and jobs may be compiled",
+        name,
+    )
 
 
 def call_workflow_function(
@@ -141,6 +167,8 @@ def call_workflow_function(
     returned: object = None
     if not is_async_def(function):
         check_workflow_function(function)
+    elif hasattr(function, "__wrapped__"):
+        _warn_if_compiled(function)
     try:
         returned = function(run)
     except Exception as error:

@@ -1,0 +1,143 @@
+"""What a worker says of compiled functions, beartype's import hook and an old store."""
+
+import functools
+import inspect
+import subprocess
+import sys
+
+import pytest
+
+from durable_conformance.memory import MemoryDurable
+from durable_core import Finished, Worker, result, start
+from durable_core._engine.functions import workflow_functions
+from durable_flow import workflow
+from durable_flow.blocking import BlockingClient
+from durable_flow.limit import Limit
+
+ONE, TWO = Limit("one", at_once=1), Limit("two", at_once=1)
+
+
+def compiled(function):
+    """Returns what Cython makes of a function: an object that has all its attributes."""
+
+    class CythonFunction:
+        __call__ = staticmethod(functools.partial(function))
+
+        def __get__(self, instance, owner):
+            return self
+
+    made = CythonFunction()
+    for name in ("name", "qualname", "module", "code", "globals", "annotations"):
+        setattr(made, f"__{name}__", getattr(function, f"__{name}__"))
+    made.__defaults__ = made.__kwdefaults__ = None
+    made.__signature__ = inspect.signature(function)
+    return made
+
+
+def traced(function):
+    @functools.wraps(function)
+    async def wrapper(run):
+        return await function(run)
+
+    return wrapper
+
+
+async def count() -> int:
+    return 1
+
+
+async def order(run):
+    return await run.step("count", compiled(count))
+
+
+def plain_order(run):
+    return run.step("count", compiled(count))
+
+
+@pytest.fixture
+def job():
+    with BlockingClient("sqlite:///:memory:") as client:
+        yield client.job
+
+
+@pytest.mark.parametrize(
+    "function",
+    [
+        compiled(order),
+        traced(compiled(order)),
+        functools.partial(compiled(order)),
+        workflow(compiled(order)),
+        workflow(compiled(plain_order), name="order"),
+    ],
+    ids=["bare", "decorated", "partial", "workflow", "plain"],
+)
+async def test_a_compiled_workflow_runs_with_one_warning(function, caplog):
+    workflow_functions._log_compiled_once.cache_clear()
+    store = MemoryDurable()
+    for key in "12":
+        await start(store, f"order/{key}")
+        await Worker(store).settle({"order": function})
+        assert await result(store, f"order/{key}") == Finished(1)
+    [warning] = caplog.messages
+    assert "order is compiled" in warning
+    assert "a cancellation may skip their cleanup steps" in warning
+
+
+async def test_compiled_steps_and_jobs_get_no_warning(job, caplog):
+    store = MemoryDurable()
+    await start(store, "order/1")
+    await start(store, "compiled_count/1", {})
+    await Worker(store).settle([workflow(order), job(name="compiled_count")(compiled(count))])
+    assert await result(store, "order/1") == await result(store, "compiled_count/1") == Finished(1)
+    assert not caplog.messages
+
+
+class OldStore(MemoryDurable):
+    kept = drop = None
+
+
+@pytest.mark.parametrize("kind", [OldStore, MemoryDurable])
+async def test_a_worker_names_the_limits_that_its_store_cannot_hold(kind, job, caplog):
+    store = kind()
+    functions = [
+        workflow(order),
+        workflow(order, name="held", limit=ONE),
+        workflow(order, name="computed", limit=lambda: ONE),
+        job(name="one_limit", limit=ONE)(count),
+        job(name="two_limits", limit=(ONE, TWO))(count),
+    ]
+    await start(store, "order/1")
+    await Worker(store).settle(functions)
+    assert await result(store, "order/1") == Finished(1)
+    named = [message.split("'")[1] for message in caplog.messages]
+    assert named == (["held", "computed", "two_limits"] if kind is OldStore else [])
+    assert all("upgrade the store's package" in message for message in caplog.messages)
+
+
+HOOK = """
+from beartype import BeartypeConf, BeartypeDecorPlace
+from beartype.claw import beartype_package
+
+beartype_package("shop", conf=BeartypeConf({}))
+from shop import order
+print(hasattr(order, "start"))
+"""
+SHOP = """
+from durable_flow import workflow
+
+@workflow
+async def order(run, number: int) -> int:
+    return number
+"""
+REMEDY = "claw_decor_place_func=BeartypeDecorPlace.FIRST"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("setting", ["", REMEDY])
+def test_a_workflow_that_beartype_replaces_gets_a_warning_with_the_remedy(tmp_path, setting):
+    pytest.importorskip("beartype")
+    (tmp_path / "shop.py").write_text(SHOP)
+    command = [sys.executable, "-c", HOOK.format(setting)]
+    ran = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=True)
+    assert ran.stdout == f"{bool(setting)}\n"
+    assert (REMEDY in ran.stderr) == (not setting)
