@@ -306,13 +306,18 @@ def children_of(pid):
     return [int(one) for one in Path(f"/proc/{pid}/task/{pid}/children").read_text().split()]
 
 
-@pytest.mark.slow
-def test_as_a_containers_first_process_it_reaps_orphans_and_stops(folder):
+@pytest.fixture
+def unshare():
     unshare = ["unshare", "--user", "--map-root-user", "--pid", "--fork", "--kill-child"]
     if not shutil.which("unshare") or subprocess.run([*unshare, "true"]).returncode:
         pytest.skip("this machine allows no PID namespace")
     if not Path("/proc/thread-self/children").exists():
         pytest.skip("this kernel does not list the children of a process")
+    return unshare
+
+
+@pytest.mark.slow
+def test_as_a_containers_first_process_it_reaps_orphans_and_stops(folder, unshare):
     with start(folder, program=(*unshare, sys.executable, "hasty.py"), count=1) as running:
         running.workers(1)
         assert "pid 1 supervises" in running.log
@@ -325,6 +330,70 @@ def test_as_a_containers_first_process_it_reaps_orphans_and_stops(folder):
         os.kill(supervisor, signal.SIGTERM)
         running.wait_for("stopping after SIGTERM")
         assert running.wait() == 0
+
+
+# A first process that reaps only its own child, as `uv run` does.
+UV = "import subprocess, sys; sys.exit(subprocess.call([sys.executable, *sys.argv[1:]]))"
+WITH_HELPER = """
+import subprocess, sys
+from durable_flow.worker import run
+
+helper = subprocess.Popen([sys.executable, "-c", "raise SystemExit(7)"])
+run(["flows"], store="sqlite:///shop.db", processes=1)
+sys.exit(helper.wait())
+"""
+
+
+@pytest.mark.slow
+def test_below_another_first_process_it_reaps_orphans_but_no_child_of_its_program(folder, unshare):
+    (folder / "program.py").write_text(WITH_HELPER)
+    with supervised(folder, [*unshare, sys.executable, "-c", UV, "program.py"]) as running:
+        running.workers(1)
+        [first] = children_of(running.process.pid)
+        [supervisor] = children_of(first)
+        [worker] = [one for one in children_of(supervisor) if os.getsid(one) == one]
+        [guard] = children_of(worker)
+        os.kill(worker, signal.SIGKILL)
+        wait_until(lambda: not Path(f"/proc/{guard}").exists(), "the orphan is reaped", PATIENCE)
+        os.kill(supervisor, signal.SIGTERM)
+        assert running.wait() == 7
+
+
+SLOW_IMPORT = """
+import atexit, os, time
+
+atexit.register(os.write, 2, b"exit handler")
+while True:
+    try:
+        os.write(2, b"importing")
+        time.sleep(600)
+    except BaseException:
+        pass
+"""
+MANAGE = """
+from django.conf import settings
+from django.core.management import execute_from_command_line
+
+settings.configure(INSTALLED_APPS=["durable_flow.django", "slow_import"])
+execute_from_command_line()
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("command", "name"),
+    [("hasty.py", "SIGTERM"), ("hasty.py", "SIGHUP"), ("manage.py durable_worker", "SIGTERM")],
+)
+def test_as_a_containers_first_process_it_ends_during_the_import(folder, unshare, command, name):
+    if "manage.py" in command:
+        pytest.importorskip("django")
+    (folder / "slow_import.py").write_text(SLOW_IMPORT)
+    (folder / "manage.py").write_text(MANAGE)
+    with supervised(folder, [*unshare, sys.executable, *command.split(), "slow_import"]) as running:
+        running.wait_for("importing")
+        os.kill(*children_of(running.process.pid), signal.Signals[name])
+        assert running.wait() == 128 + signal.Signals[name]
+    assert "exit handler" in running.log
 
 
 # Mistakes

@@ -1,5 +1,6 @@
 """Lets `migrate` create and upgrade the store's tables, and checks the settings."""
 
+import sys
 from contextlib import suppress
 
 from django.apps import AppConfig
@@ -18,6 +19,11 @@ from durable_flow.django._test_databases import (
 )
 
 __all__ = ["DurableConfig"]
+
+if sys.argv[1:2] == ["durable_worker"]:  # Django imports the whole project before the command
+    from durable_flow.worker._stop_signals import end_at_early_signal
+
+    end_at_early_signal()
 
 
 class DurableConfig(AppConfig):
