@@ -4,6 +4,18 @@ Both pin core's minor version, so a name here may change with each one. Nobody e
 module: a store, the conformance kit and `durable-ai` work with every later core below 1.0.
 """
 
+from typing import TYPE_CHECKING
+
 from durable_core.backend._wrappers import prefers
 
-__all__ = ["prefers"]
+if TYPE_CHECKING:  # a client must not load the worker
+    from durable_core.contract import E
+    from durable_core.worker import Worker
+    from durable_core.worker._left_threads import LeftThreads
+
+__all__ = ["left_threads_of", "prefers"]
+
+
+def left_threads_of(worker: "Worker[E]") -> "LeftThreads":
+    """Returns the threads that the steps of a worker's latest run have left behind."""
+    return worker._left_threads  # pyright: ignore[reportPrivateUsage]

@@ -1,5 +1,7 @@
 """Jobs that hang, leak and crash, for the tests of a worker's limits. Each notes its runs."""
 
+import asyncio
+import atexit
 import ctypes
 import os
 import signal
@@ -80,6 +82,29 @@ def leaks(name: str) -> str:
     note(name)
     _leaked.append(b"x" * 150_000_000)
     return name
+
+
+@client.job(name="grows")
+def grows(name: str) -> str:
+    _leaked.append(b"x" * 150_000_000)
+    note(name)
+    wait_for("go")
+    return name
+
+
+@client.job(name="leaves_thread", timeout=SHORT)
+async def leaves_thread(name: str) -> None:
+    note(name)
+    atexit.register(note, "exit")
+    await asyncio.to_thread(wait_for, "go on")
+
+
+@client.job(name="hangs_at_exit", timeout=SHORT)
+def hangs_at_exit(name: str) -> None:
+    atexit.register(wait_for, "nothing")
+    atexit.register(note, "exit")  # called first
+    note(name)
+    wait_for("nothing")
 
 
 @client.job(name="converts")

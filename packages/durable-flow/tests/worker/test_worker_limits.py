@@ -2,6 +2,7 @@
 
 import sys
 from collections import Counter
+from datetime import timedelta
 
 import pytest
 from supervised import is_alive, wait_for_end
@@ -61,6 +62,18 @@ def test_max_memory_replaces_a_process_that_has_leaked(project):
     assert "--max-memory is 150 MB" in running.log
 
 
+def test_max_memory_waits_for_a_free_slot(project):
+    project.enqueue("grows", "large")
+    project.enqueue("quick", "next")
+    with project.worker("--max-memory 150MB -c 1") as running:
+        old = project.wait_for_run("large")
+        running.wait_for("waits to replace a process")
+        assert project.client.result("quick/next", wait=timedelta(seconds=1)) is None
+        assert "replacing" not in running.log
+        project.release()
+        assert project.wait_for_run("next") != old
+
+
 def test_max_memory_below_that_of_an_idle_process_is_logged_and_work_goes_on(project):
     with project.worker("--max-memory 2MB") as running:
         running.wait_for("every run will cost a process")
@@ -118,6 +131,46 @@ def test_kill_after_gives_a_neighbour_the_grace_period_and_ends_a_cancelled_job(
         assert project.outcome("stuck/late").cancelled
         wait_for_end([old])
     assert len(project.runs) == 3
+
+
+def test_kill_after_runs_the_exit_handlers_and_does_not_wait_for_one_that_hangs(project):
+    project.enqueue("hangs_at_exit", "late")
+    with project.worker("--kill-after 0.1", time_to_exit=600) as running:
+        old = project.wait_for_run("late")
+        running.wait_for(f"(pid {old}) exited with status 0")
+    assert project.pids("exit") == [old]
+
+
+def test_kill_after_ends_a_thread_that_an_async_job_has_left_but_not_its_neighbour(project):
+    project.enqueue("slow", "neighbour")
+    project.enqueue("leaves_thread", "late")
+    with project.worker("--kill-after 0.1 --grace 600", time_to_exit=600) as running:
+        running.wait_for("leaves_thread/late: step 'run' is still running 0.1 s after its timeout")
+        old = project.wait_for_run("neighbour")
+        project.release()
+        assert project.outcome("slow/neighbour") == Finished("neighbour")
+        running.wait_for(f"(pid {old}) exited with status 0")
+    assert project.pids("neighbour") == project.pids("exit") == [old]
+    assert "TimeoutError" in project.outcome("leaves_thread/late").reason
+
+
+def test_a_process_that_left_threads_have_stalled_is_replaced_and_keeps_them(project):
+    project.enqueue("leaves_thread", "late")
+    with project.worker("--processes 1 -c 1 --grace 0", time_to_exit=0) as running:
+        running.workers(2)
+        old = project.wait_for_run("late")
+        assert is_alive(old)
+        (project.folder / "go on").touch()
+        wait_for_end([old])
+
+
+def test_a_hung_thread_of_an_async_job_does_not_outlast_the_grace_period(project):
+    project.enqueue("leaves_thread", "late")
+    with project.worker("--grace 0.1") as running:
+        project.outcome("leaves_thread/late")
+        assert running.stop() == 0
+    assert "ends with hung threads, left behind by leaves_thread/late" in running.log
+    assert project.pids("exit")
 
 
 def test_kill_after_ends_a_job_that_holds_the_gil(project):

@@ -26,14 +26,14 @@ class Grace:
 
     def __init__(self, length: timedelta) -> None:
         self._length = length.total_seconds()
-        self._ends = math.inf
+        self.ends: float = math.inf  # by `time.monotonic`
         self._last_begin = math.inf
         self.is_retiring = False  # then only the first steps of a pass begin [RUN-WORK-RETIRE]
 
     def start(self) -> None:
         """Starts the period: steps may begin in its early part."""
         now = time.monotonic()
-        self._ends = now + self._length
+        self.ends = now + self._length
         self._last_begin = min(self._last_begin, now + self._length * _EARLY_PART)
 
     def close(self) -> None:
@@ -43,7 +43,7 @@ class Grace:
     def covers(self, seconds: float) -> bool:
         """Returns whether a step that is expected to take so long may begin now."""
         now = time.monotonic()
-        return now < self._last_begin and now + seconds < self._ends
+        return now < self._last_begin and now + seconds < self.ends
 
 
 class StepGate(Generic[E]):

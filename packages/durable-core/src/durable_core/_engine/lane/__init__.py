@@ -5,7 +5,8 @@ border. But what is scheduled in the context of a pass goes to its lane: see `ho
 knows when the pass is quiet, which tasks and timers it has, and what has woken it.
 """
 
+from durable_core._engine.lane.host import around_executor
 from durable_core._engine.lane.lane import Lane, context_for_step
 from durable_core._engine.lane.timers import Timer
 
-__all__ = ["Lane", "Timer", "context_for_step"]
+__all__ = ["Lane", "Timer", "around_executor", "context_for_step"]

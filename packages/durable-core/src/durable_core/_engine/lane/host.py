@@ -1,4 +1,4 @@
-"""Wraps five methods of the application's event loop, for as long as a pass runs on it.
+"""Wraps six methods of the application's event loop, for as long as a pass runs on it.
 
 [RUN-LOOP] A workflow function runs on the application's event loop, and its tasks come from that
     loop's task factory. What the application or a step function schedules passes through unchanged.
@@ -41,6 +41,9 @@ class Guest(Protocol):
 guest: ContextVar[Guest | None] = ContextVar("durable_lane", default=None)
 """The lane that gets what is scheduled in this context."""
 
+around_executor: ContextVar[Function | None] = ContextVar("durable_around_executor", default=None)
+"""What a worker calls in place of `run_in_executor`: with that method, and then its arguments."""
+
 
 class Host:
     """The wrappers of one event loop. Each `enter` needs a `leave`."""
@@ -54,6 +57,7 @@ class Host:
             "call_at": self._call_at,
             "call_later": self._call_later,
             "create_task": self._create_task,
+            "run_in_executor": self._run_in_executor,
             "time": self._time,
         }
         # what other tools have put on the loop before
@@ -118,6 +122,11 @@ class Host:
         if guest.get() is None or (lane := self._lane_of_branch()) is None:
             return now
         return now + lane.ahead
+
+    def _run_in_executor(self, executor: object, func: Function, *args: object) -> object:
+        own = cast("Function", partial(self._own.run_in_executor, self._loop))  # for any executor
+        around = around_executor.get()
+        return own(executor, func, *args) if around is None else around(own, executor, func, *args)
 
     def _call_soon(
         self, callback: Function, *args: object, context: Context | None = None

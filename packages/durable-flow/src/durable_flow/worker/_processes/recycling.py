@@ -24,10 +24,11 @@ class Recycling:
         self._limits = limits
         self._concurrency = concurrency
         self._has_run = False
+        self._excess: str | None = None  # of memory, from when it was first seen
         self._has_asked = False
         self._resume_at = math.inf
         self._is_retired = False
-        self._has_stalled = False
+        self.has_stalled = False
         if limits.max_runs is not None:
             control.allow(limits.max_runs)
         if excess := self._describe_excess():
@@ -44,6 +45,10 @@ class Recycling:
             self._control.allow(math.inf)
         if self._has_asked or self._is_retired:
             return
+        if self._has_run and self._excess is None:
+            self._excess = self._describe_excess()
+            if self._excess is not None:
+                self._control.allow(0)
         if reason := self._find_reason():
             self._has_asked = True
             self._resume_at = time.monotonic() + _PATIENCE
@@ -55,9 +60,9 @@ class Recycling:
             return "steps past their timeout or budget hold all its slots"
         # While it is full, a replacement would run more than `--concurrency` allows.
         has_free_slot = len(self._control.workflows) < self._concurrency
-        if self._control.allowance <= 0 and has_free_slot:
-            return f"it has reached --max-runs {self._limits.max_runs}"
-        return self._describe_excess() if self._has_run else None
+        if self._control.allowance > 0 or not has_free_slot:
+            return None
+        return self._excess or f"it has reached --max-runs {self._limits.max_runs}"
 
     def _describe_excess(self) -> str | None:
         most = self._limits.max_memory
@@ -68,7 +73,7 @@ class Recycling:
     def retire(self) -> None:
         """Leaves new work to the replacement."""
         self._is_retired = True
-        self._has_stalled = self._control.is_stalled
+        self.has_stalled = self._control.is_stalled
         self._control.retire()
 
     @property
@@ -77,7 +82,7 @@ class Recycling:
 
         A stalled process waits for its threads however long they take.
         """
-        if not self._is_retired or self._has_stalled:
+        if not self._is_retired or self.has_stalled:
             return False
         late = {step.workflow for step in self._control.steps if step.is_past_budget}
         return bool(late) and late.issuperset(self._control.workflows)

@@ -4,6 +4,8 @@ A process normally enforces the limit itself: it retires, gives its other steps 
 records the failure, and exits. It cannot while the step holds the GIL, the event loop or the write
 lock of SQLite. So the supervisor always knows the `Deadline`. It kills the process then, and tells
 the others which step was `Overdue`. The one that resumes the workflow fails the attempt.
+
+A thread that an async step has left behind has the same limit, but no attempt that could fail.
 """
 
 import math
@@ -12,8 +14,11 @@ from contextlib import AbstractContextManager, nullcontext
 from contextvars import ContextVar
 from typing import Never
 
+from durable_core import Worker
+from durable_core._flow import left_threads_of
 from durable_core.events import PassBegan, StepBegan, log
 from durable_core.worker.supervision import Control, RunningStep
+from durable_flow.worker._hung_threads import hung_at
 from durable_flow.worker._processes.messages import Channel, Deadline, Overdue, Resumed, Retire
 
 # in the task of a step whose last attempt was killed
@@ -23,13 +28,12 @@ _killed: ContextVar[Overdue | None] = ContextVar("durable_killed_step", default=
 class TimeLimit:
     """Watches the running steps for one that is `kill_after` seconds late."""
 
-    def __init__(
-        self, control: Control[Never], channel: Channel, kill_after: float, grace: float
-    ) -> None:
-        self._control = control
+    def __init__(self, worker: Worker[Never], channel: Channel, kill_after: float) -> None:
+        self._control = Control(worker)
+        self._left_threads = left_threads_of(worker)
         self._channel = channel
         self._kill_after = kill_after
-        self._grace = grace
+        self._grace = worker.grace.total_seconds()
         self._grace_ends = math.inf
         self._published: tuple[Deadline, *tuple[Overdue, ...]] = (Deadline(math.inf),)
 
@@ -39,14 +43,20 @@ class TimeLimit:
         now = time.monotonic()
         return [step for step in self._control.steps if self._limit_of(step) <= now]
 
+    @property
+    def overdue_threads(self) -> list[RunningStep]:
+        """The steps that have ended, and whose threads have reached the limit."""
+        now = time.monotonic()
+        return [step for step in self._left_threads.steps if self._limit_of(step) <= now]
+
     def _limit_of(self, step: RunningStep) -> float:
-        return min(step.timeout_at, step.cancelled_at) + self._kill_after
+        return hung_at(step) + self._kill_after
 
     def check(self) -> bool:
         """Retires the worker if a step has reached the limit, and returns whether to exit now."""
         overdue = self.overdue
-        if overdue and self._grace_ends == math.inf:
-            self._retire(overdue)
+        if self._grace_ends == math.inf and (late := overdue + self.overdue_threads):
+            self._retire(late)
         self.publish()
         if time.monotonic() >= self._grace_ends:
             return True
@@ -84,8 +94,10 @@ class TimeLimit:
             return Deadline(self._grace_ends), *map(self._as_message, self.overdue)
         limited = [step for step in self._control.steps if self._limit_of(step) < math.inf]
         first = min(map(self._limit_of, limited), default=math.inf)
-        if len(limited) != 1:  # a step that blocks the process makes the others late too
-            return (Deadline(first + self._grace),)
+        first_thread = min(map(self._limit_of, self._left_threads.steps), default=math.inf)
+        # what blocks the process makes the others late too
+        if len(limited) != 1 or first_thread < first:
+            return (Deadline(min(first, first_thread) + self._grace),)
         grace = self._grace if self._has_neighbours(limited) else 0
         return Deadline(first + grace), self._as_message(limited[0])
 

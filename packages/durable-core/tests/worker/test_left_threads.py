@@ -1,0 +1,168 @@
+"""Work that would outlast its step or the worker: a thread of an async step, and a cleanup."""
+
+import asyncio
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from datetime import timedelta
+
+import pytest
+
+from durable_conformance.clock import ManualClock
+from durable_conformance.memory import MemoryDurable
+from durable_core import Finished, Worker, result, start
+from durable_core._flow import left_threads_of
+from durable_core.events import Stalled, Unstalled
+from durable_core.worker import _left_threads, _running
+
+BRIEF = timedelta(seconds=0.02)
+PATIENCE = timedelta(seconds=60)
+
+
+class Outage(ThreadPoolExecutor):
+    """A pool of one thread, and a call that hangs in it."""
+
+    def __init__(self):
+        super().__init__(1)
+        self.has_begun, self.is_over = threading.Event(), threading.Event()
+        self.is_expected = False
+
+    def call(self):
+        self.has_begun.set()
+        self.is_over.wait()
+
+    def submit(self, fn, /, *args):
+        future = super().submit(fn, *args)
+        if self.is_expected:  # on a busy machine it might otherwise time out before it begins
+            self.has_begun.wait()
+        return future
+
+
+@pytest.fixture
+async def outage():
+    """As asyncio's pool, after a backlog: that upsets its count of idle threads on Python 3.11."""
+    pool = Outage()
+    asyncio.get_running_loop().set_default_executor(pool)
+    await asyncio.gather(*(asyncio.to_thread(time.sleep, 0.001) for _ in range(10)))
+    pool.is_expected = True
+    yield pool
+    pool.is_over.set()
+
+
+async def until(condition):
+    async with asyncio.timeout(PATIENCE.total_seconds()):
+        while not condition():  # noqa: ASYNC110 - it has no event
+            await asyncio.sleep(0.005)
+
+
+async def in_thread(call):
+    await asyncio.to_thread(call)
+
+
+async def shielded(call):
+    await asyncio.shield(asyncio.to_thread(call))
+
+
+async def in_executor(call):
+    await asyncio.get_running_loop().run_in_executor(None, call)
+
+
+async def with_own_timeout(call):
+    await asyncio.wait_for(asyncio.to_thread(call), BRIEF.total_seconds() / 2)
+
+
+@pytest.mark.parametrize("hang", [in_thread, shielded, in_executor, with_own_timeout])
+async def test_a_hung_thread_is_reported_once_and_delays_no_other_step(
+    hang, outage, caplog, monkeypatch
+):
+    monkeypatch.setattr(_left_threads, "_STOPPING", 0)
+    monkeypatch.setattr(_running, "_STOPPING", 0)
+    store, events, served = MemoryDurable(clock=ManualClock()), [], []
+
+    async def hangs(run):
+        with suppress(TimeoutError):
+            await run.step("get", hang, outage.call, timeout=BRIEF, returns=type(None))
+
+    async def healthy(run):
+        served.append(await run.step("get", asyncio.to_thread, int, returns=int))
+
+    worker = Worker(store, limit=1, observer=events.append)
+    await start(store, "hangs/1")
+    async with worker.running([hangs, healthy]):
+        await until(lambda: Stalled(("hangs/1",)) in events)
+        await start(store, "healthy/1")
+        await until(lambda: served)
+        outage.is_over.set()
+        await until(lambda: Unstalled() in events)
+    assert caplog.text.count("has left a thread behind that still runs after its timeout") == 1
+
+
+async def test_a_call_that_a_step_leaves_on_purpose_is_not_hung(outage):
+    store = MemoryDurable()
+
+    async def subscribe() -> None:
+        asyncio.get_running_loop().run_in_executor(None, outage.call)
+
+    async def subscribes(run):
+        await run.step("subscribe", subscribe, timeout=PATIENCE)
+
+    worker = Worker(store)
+    await start(store, "subscribes/1")
+    await worker.settle([subscribes])
+    assert outage.has_begun.is_set()
+    assert left_threads_of(worker).steps == []
+
+
+async def test_a_shutdown_does_not_wait_for_a_cleanup_in_an_aborting_group():
+    """RUN-WORK-DRAIN: the next worker runs the cleanup."""
+    store, attempts = MemoryDurable(), []
+
+    async def release() -> None:
+        attempts.append("release")
+        if len(attempts) == 1:
+            await asyncio.sleep(PATIENCE.total_seconds())
+            attempts.append("outlasted the grace period")
+
+    async def with_cleanup(run):
+        try:
+            await run.awaiting("never", bool)
+        finally:
+            await run.step("release", release)
+
+    async def order(run):
+        with suppress(ExceptionGroup):
+            async with asyncio.TaskGroup() as group:
+                group.create_task(with_cleanup(run))
+                await run.step("check", int, returns=int)
+                raise ValueError("out of stock")
+        return "released"
+
+    await start(store, "order/1")
+    async with Worker(store, grace=timedelta(0)).running([order]):
+        await until(lambda: attempts)
+    assert attempts == ["release"]
+    await Worker(store).settle([order])
+    assert attempts == ["release", "release"]
+    assert await result(store, "order/1") == Finished("released")
+
+
+async def test_a_shutdown_cancels_a_step_in_a_group_only_once():
+    store, seen = MemoryDurable(), []
+
+    async def upload() -> None:
+        seen.append("began")
+        try:
+            await asyncio.Event().wait()
+        finally:
+            await asyncio.sleep(0.05)
+            seen.append("closed")
+
+    async def order(run):
+        async with asyncio.TaskGroup() as group:
+            group.create_task(run.step("upload", upload))
+
+    await start(store, "order/1")
+    async with Worker(store, grace=timedelta(0)).running([order]):
+        await until(lambda: seen)
+    assert seen == ["began", "closed"]
