@@ -82,3 +82,30 @@ async def test_the_last_waiter_is_woken_when_the_slot_is_free(durable, fate, cac
         await until_waiting(["job/last"])
         may_end.set()
         assert await result(durable, "job/last", wait=timedelta(seconds=50)) == Finished(None)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("waiter", ["step", "hold"])
+async def test_a_free_slot_passes_over_waiters_that_no_worker_runs(durable, monkeypatch, waiter):
+    """RUN-STEP-ABSENT: with the store's own timers alone, the last one would sleep for minutes."""
+    monkeypatch.setattr("durable_flow.limit._slots._PATIENCE", timedelta(seconds=0.1))
+    monkeypatch.setattr("durable_core._operations.holds._PATIENCE", timedelta(seconds=0.1))
+
+    async def holder(run: Run) -> None:
+        async with run.hold("gpu", GPU):
+            await run.awaiting("go", bool)
+
+    async def job(run: Run) -> None:
+        if waiter == "step":
+            return await run.step("render", nothing, limit=GPU)
+        async with run.hold("gpu", GPU):
+            return None
+
+    line = [*(f"gone/{number}" for number in range(AHEAD)), "job/last"]
+    for name in "holder/1", *line:
+        await start(durable, name)
+        await Worker(durable).settle({"holder": holder, "gone": job, "job": job})
+    assert await waiters(durable) == line
+    await signal(durable, "holder/1", "go", True)
+    async with Worker(durable).running([holder, job]):
+        assert await result(durable, "job/last", wait=timedelta(seconds=50)) == Finished(None)

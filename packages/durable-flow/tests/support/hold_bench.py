@@ -6,7 +6,7 @@ from datetime import timedelta
 import pytest
 
 from durable_conformance.clock import ManualClock
-from durable_conformance.memory import MemoryDurable
+from durable_conformance.memory import Memory, MemoryDurable
 from durable_core import Run, Worker, result, signal, start
 from durable_flow.limit import Limit
 
@@ -21,7 +21,8 @@ class Shop:
 
     def __init__(self, store=None, clock=None):
         self.clock = clock or ManualClock()
-        self.store = store or MemoryDurable(clock=self.clock)
+        self.memory = Memory(self.clock)
+        self.store = store or MemoryDurable(memory=self.memory)
         self.functions = {"other": self._other}
         self.options = {}
         self.done = []

@@ -88,3 +88,12 @@ def _(_real, *_arguments):
 @breaks("RUN-HOLD-CHANGED", f"{HOLDS}._has_any_slot", "a holder waits for an added outer limit")
 async def _(_real, *_arguments):
     return False
+
+
+@breaks(
+    "RUN-STEP-ABSENT",
+    "durable_flow.limit._slots:InOrder._pass_over_absent",
+    "a waiter does not notice that a slot stands idle",
+)
+async def _(_real, *_arguments):
+    return False
