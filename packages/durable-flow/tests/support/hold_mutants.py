@@ -97,3 +97,8 @@ async def _(_real, *_arguments):
 )
 async def _(_real, *_arguments):
     return False
+
+
+@breaks("RUN-JOB-LIMITS", "durable_flow.limit._of_job:_limit_of_step", "only the last rate counts")
+def _(_real, _outer, last):
+    return last

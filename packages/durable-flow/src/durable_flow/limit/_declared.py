@@ -1,6 +1,6 @@
 """The `limit=` of a `@workflow` or a `@job`."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from inspect import iscoroutinefunction
 from typing import Never, TypeAlias, cast
 
@@ -78,13 +78,15 @@ def warn_if_store_cannot_hold(store: object, declared: str) -> None:
 
 
 async def hold_until_end(run: Run[Never], limits: Sequence[Limit]) -> None:
-    """Takes a slot of each limit, in their order, for the rest of the workflow.
+    """Takes a slot of each limit, in their order, for the rest of the workflow."""
+    for key, limit in zip(block_keys(limits), limits, strict=True):
+        await limit._block(run, key).hold_until_end()  # pyright: ignore[reportPrivateUsage]
 
-    A block is named after its limit, whose position a deploy may change. [RUN-HOLD-CHANGED]
-    """
+
+def block_keys(limits: Sequence[Limit]) -> Iterator[str]:
+    """Names each block after its limit, whose position a deploy may change. [RUN-HOLD-CHANGED]"""
     names: list[str] = []
     for limit in limits:
         repeats = names.count(limit.name)  # rates may share a name
         names.append(limit.name)
-        key = f"{DECLARED}{repeats or ''} {limit.name}"
-        await limit._block(run, key).hold_until_end()  # pyright: ignore[reportPrivateUsage]
+        yield f"{DECLARED}{repeats or ''} {limit.name}"
