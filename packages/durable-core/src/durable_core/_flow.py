@@ -12,8 +12,9 @@ if TYPE_CHECKING:  # a client must not load the worker
     from durable_core.contract import E
     from durable_core.worker import Worker
     from durable_core.worker._left_threads import LeftThreads
+from durable_core.history._give_up import GIVE_UP, HoldUp, open_hold_up
 
-__all__ = ["left_threads_of", "prefers"]
+__all__ = ["GIVE_UP", "HoldUp", "left_threads_of", "open_hold_up", "prefers"]
 
 
 def left_threads_of(worker: "Worker[E]") -> "LeftThreads":
