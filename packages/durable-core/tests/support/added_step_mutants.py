@@ -69,3 +69,25 @@ async def _(real, skipping, called):
 @breaks("RUN-ADDED-UNSEEN", f"{SKIPPING}.before_end", "a deploy ends a cleanup in silence")
 async def _(real, skipping, called):
     return None
+
+
+TELLING = "durable_core._engine.added.telling:Telling"
+
+
+@breaks("RUN-ADDED-TELL", f"{TELLING}._find_newer", "an added tell replaces a newer state")
+async def _(real, telling):
+    return frozenset()
+
+
+@breaks("RUN-ADDED-TELL", f"{TELLING}.end_turn", "a removed tell hides the later ones")
+def _(real, telling, waits):
+    return None
+
+
+@breaks(
+    "RUN-REPLAY-WAIT",
+    "durable_core.execution.replay_check:_waits_left",
+    "a renamed wait is no problem",
+)
+def _(real, waiting, new, active):
+    return ()

@@ -45,6 +45,7 @@ def assemble_replay(
         order=order,
         cancellation=cancellation,
         failures=failures,
+        ahead=ahead,
         added_failures=AddedFailures(calls, records, failures, ahead),
         skipping=Skipping(calls, records, cancellation, order, ahead),
     )
