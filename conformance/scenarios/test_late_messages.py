@@ -2,7 +2,18 @@
 
 import pytest
 
-from durable_core import Finished, Run, Worker, cancel, result, send, start, status
+from durable_core import (
+    Again,
+    Cancelled,
+    Finished,
+    Run,
+    Worker,
+    cancel,
+    result,
+    send,
+    start,
+    status,
+)
 
 
 async def actor(run: Run):
@@ -58,3 +69,53 @@ async def test_a_steady_sender_does_not_keep_a_workflow_from_ending(durable, mon
     await Worker(durable).settle(actor)
     assert (await status(durable, "actor")).state == "finished"
     assert len(sent) < 20
+
+
+async def reader(run: Run):
+    return [entry.value for entry in await run.receive("read", str, after=None)]
+
+
+@pytest.mark.parametrize("is_last", [False, True])
+@pytest.mark.parametrize("when", ["before", "restart"])
+async def test_each_cancel_covers_the_messages_before_it(durable, monkeypatch, when, is_last):
+    """RUN-SEND-CANCEL: the second comes before a worker has looked, or as it begins a run."""
+    restart = durable.restart
+    is_done = False
+
+    async def cancel_again():
+        nonlocal is_done
+        if not is_done:
+            is_done = True
+            await cancel(durable, "reader", "twice")
+            if not is_last:
+                await send(durable, "reader", "third", start=None)
+
+    async def late_restart(*args, **options):
+        await cancel_again()
+        return await restart(*args, **options)
+
+    monkeypatch.setattr(durable, "restart", late_restart)
+    await send(durable, "reader", "first", start=None)
+    await cancel(durable, "reader", "once")
+    await send(durable, "reader", "second", start=None)
+    if when == "before":
+        await cancel_again()
+    await Worker(durable).settle(reader)
+    ended = await result(durable, "reader")
+    assert ended.cancelled if is_last else ended == Finished(["third"])
+
+
+async def test_a_workflow_that_outlives_its_cancellations_gets_them_once(durable):
+    async def stubborn(run: Run):
+        survived = await run.input(int)
+        try:
+            await run.now("work")
+        except Cancelled:
+            return Again(survived + 1)
+        return [survived, await reader(run)]
+
+    for message in "ab":
+        await send(durable, "stubborn", message, start=0)
+        await cancel(durable, "stubborn")
+    await Worker(durable).settle(stubborn)
+    assert await result(durable, "stubborn") == Finished([1, ["a", "b"]])

@@ -7,14 +7,39 @@ module: a store, the conformance kit and `durable-ai` work with every later core
 from typing import TYPE_CHECKING
 
 from durable_core.backend._wrappers import prefers
+from durable_core.client._result import end_of_call, unparsed
+from durable_core.history._calls import (
+    JOINED,
+    WAITING_PREFIX,
+    calls_in,
+    has_waiting_key,
+    last_cancelled,
+    waiting_calls,
+)
+from durable_core.history._give_up import GIVE_UP, HoldUp, open_hold_up
+from durable_core.history.signals import FOR_ENGINE
 
 if TYPE_CHECKING:  # a client must not load the worker
     from durable_core.contract import E
     from durable_core.worker import Worker
     from durable_core.worker._left_threads import LeftThreads
-from durable_core.history._give_up import GIVE_UP, HoldUp, open_hold_up
 
-__all__ = ["GIVE_UP", "HoldUp", "left_threads_of", "open_hold_up", "prefers"]
+__all__ = [
+    "FOR_ENGINE",
+    "GIVE_UP",
+    "JOINED",
+    "WAITING_PREFIX",
+    "HoldUp",
+    "calls_in",
+    "end_of_call",
+    "has_waiting_key",
+    "last_cancelled",
+    "left_threads_of",
+    "open_hold_up",
+    "prefers",
+    "unparsed",
+    "waiting_calls",
+]
 
 
 def left_threads_of(worker: "Worker[E]") -> "LeftThreads":

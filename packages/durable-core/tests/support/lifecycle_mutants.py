@@ -47,7 +47,7 @@ async def _(_real, _claim, _checkpointer):
     "durable_core._engine.waits.early_answers:EarlyAnswers.carry_over",
     "Again treats signals as messages",
 )
-async def _(_real, _early, seen):
+async def _(_real, _early, seen, **_):
     return seen
 
 

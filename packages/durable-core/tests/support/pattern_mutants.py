@@ -44,6 +44,11 @@ def _(real, patterns, name, key):
     return f"{name}/{key}"
 
 
+@breaks("RUN-SEND-CANCEL", "durable_core.client._cancel:_mark_later_calls", "one record covers all")
+async def _(*_):
+    return False
+
+
 @breaks("RUN-SEND-UNREAD", "durable_core.worker._next_run:next_run", "a late message is lost")
 async def _(real, records, seen):
     return None

@@ -13,6 +13,7 @@ from typing import Literal, TypeAlias
 from durable_console._service import activity
 from durable_console._service.formatting import error_line, is_declared_limit
 from durable_core import keys
+from durable_core._flow import FOR_ENGINE
 from durable_core.codec import is_same_value
 from durable_core.contract import Failed, Failure, Listed, Wait, Written
 from durable_core.history import (
@@ -416,7 +417,7 @@ def _signals_as_answers(history: Mapping[str, Written]) -> Mapping[str, Written]
         return shown
     values = {key: written.value for key, written in history.items()}
     for signal in reversed(signals_in(values)):
-        if signal.key == keys.WAITER:  # it is for the worker
+        if signal.key in FOR_ENGINE:
             continue
         answer = history.get(signal.key)
         if answer is None:

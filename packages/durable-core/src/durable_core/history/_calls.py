@@ -1,0 +1,97 @@
+"""Which run a *call* belongs to: a message with `start=`, which may begin one.
+
+The keys of the inbox rise through all runs of an id, so the key of a call says which came first.
+
+A workflow has one record `cancel:`, and its position says which messages it covers. A further
+`cancel` leaves a *mark*: a signal, which outlasts a restart as the messages before it do.
+
+A job with a `waiting_key` records under `read:joined` the last call that shares its run. If another
+run follows, a signal keeps the end of this one. Its origin is the last call that has that end.
+"""
+
+from itertools import takewhile
+
+from durable_core import keys
+from durable_core.contract import Failed, Finished
+from durable_core.errors import NotParsed
+from durable_core.history._records import History
+from durable_core.history.messages import NO_START, open_envelope
+from durable_core.history.signals import (
+    CANCEL_MARK,
+    LAST_END,
+    Signal,
+    holds_signals,
+    signals_at,
+    signals_in,
+)
+from durable_core.history.waiters import end_record, read_end
+
+WAITING_PREFIX = "waiting:"  # so that it is not the job of an equal `key=`
+JOINED = "joined"
+
+
+def start_of(records: History, entry: str) -> object:
+    """Returns the input that an entry of the inbox would start a run with, or `NO_START`."""
+    try:
+        return open_envelope(records[entry]).start
+    except NotParsed:  # whoever reads it as a message gets this error
+        return NO_START
+
+
+def calls_in(records: History, after: str = "") -> list[str]:
+    """Returns the keys of the calls after an entry, in order."""
+    entries = (key for key in records if key.startswith(keys.INBOX) and key > after)
+    return sorted(entry for entry in entries if start_of(records, entry) is not NO_START)
+
+
+def _messages_in(records: History) -> list[str]:
+    entries = (key for key in records if key.startswith(keys.INBOX))
+    return [entry for entry in entries if not holds_signals(records, entry)]
+
+
+def cancel_marks(records: History) -> list[Signal]:
+    """Returns the marks that still cover a message, oldest first."""
+    marks = [signal for signal in signals_in(records) if signal.key == CANCEL_MARK]
+    messages = _messages_in(records) if marks else []
+    return [mark for mark in marks if messages and min(messages) < mark.origin]
+
+
+def last_cancelled(records: History) -> str | None:
+    """Returns the last message that a cancellation covers: "" for none, `None` without one."""
+    if marks := cancel_marks(records):
+        return max(entry for entry in _messages_in(records) if entry < marks[-1].origin)
+    if keys.CANCEL not in records:
+        return None
+    earlier = set(takewhile(keys.CANCEL.__ne__, records))
+    return max(earlier.intersection(_messages_in(records)), default="")
+
+
+def has_waiting_key(workflow: str) -> bool:
+    """Returns whether an id is of the kind that `waiting_key=` makes."""
+    return workflow.partition("/")[2].startswith(WAITING_PREFIX)
+
+
+def last_joined(records: History) -> str:
+    """Returns the last call that shares the run. Until that begins it has only its first call."""
+    if keys.READ + JOINED in records:
+        return str(records[keys.READ + JOINED])
+    return min(calls_in(records), default="")
+
+
+def waiting_calls(records: History) -> list[str]:
+    """Returns the calls that do not share the run, in order."""
+    return calls_in(records, last_joined(records))
+
+
+def keep_end(ended: Finished[object] | Failed, last_call: str) -> Signal:
+    """Returns the signal that keeps the end of a run during the next one."""
+    return Signal(LAST_END, end_record(ended), has_id=True, origin=last_call)
+
+
+def kept_end(records: History, call: str) -> Finished[object] | Failed | None:
+    """Returns the end of the last run, if it is kept, and is that of this call or a later one."""
+    for entry in sorted((key for key in records if key.startswith(keys.INBOX)), reverse=True):
+        for signal in signals_at(records, entry):
+            if signal.key == LAST_END and signal.origin >= call:
+                return read_end(signal.value)
+    return None
