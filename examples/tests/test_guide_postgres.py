@@ -10,6 +10,7 @@ import pytest
 import durable_core
 from durable_core import Finished, Run, Worker
 from durable_flow import workflow
+from durable_flow.blocking import BlockingClient
 from examples.tests.pages import GUIDE
 
 pytestmark = pytest.mark.slow  # it migrates a database of its own
@@ -53,3 +54,25 @@ async def test_the_trigger_starts_a_workflow_that_reads_each_column_exactly(post
         ended = shop.execute("SELECT state, reason FROM workflows.durable_status('order/42')")
         assert ended.fetchone() == ("cancelled", "withdrawn")
     assert seen == [ROW]
+
+
+async def test_the_other_trigger_reindexes_a_row_after_each_burst_of_updates(postgres_database):
+    (trigger,) = [block for block in BLOCKS if "CREATE TRIGGER reindex_product" in block]
+    indexed = []
+
+    with psycopg.connect(postgres_database, autocommit=True) as shop:
+
+        @BlockingClient(postgres_database).job(name="reindex")
+        async def reindex(product_id: int) -> None:
+            name = "SELECT name FROM products WHERE id = %s"
+            indexed.extend(shop.execute(name, (product_id,)).fetchone())
+
+        async with durable_core.open(postgres_database, schema="workflows") as store:
+            shop.execute("CREATE TABLE products (id bigint PRIMARY KEY, name text)")
+            shop.execute(trigger.encode())
+            shop.execute("INSERT INTO products VALUES (7, 'new')")
+            for burst in [], ["a", "b"], ["c"]:
+                for name in burst:
+                    shop.execute("UPDATE products SET name = %s", (name,))
+                await Worker(store).settle([reindex])
+    assert indexed == ["new", "b", "c"]

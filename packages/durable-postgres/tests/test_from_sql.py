@@ -25,6 +25,7 @@ from durable_core.contract import Failed, Finished
 from durable_core.errors import NotAsked
 from durable_flow import workflow
 from durable_flow.blocking import BlockingClient
+from durable_flow.jobs._waiting_key import enqueue_or_join
 from durable_postgres import PostgresDurable
 from durable_postgres._idle_workers import rotation_name
 
@@ -472,3 +473,83 @@ async def test_a_transaction_without_notifications_can_be_prepared(durable, oper
     operator.execute("PREPARE TRANSACTION 'without notify'")
     operator.execute("COMMIT PREPARED 'without notify'")
     assert [listed.workflow for listed in await durable.workflows()] == ["w"]
+
+
+@pytest.mark.parametrize(
+    "state", ["due", "running", "sleeping", "waiting", "failed", "finished", None]
+)
+async def test_a_waiting_key_and_its_cancellations_store_what_python_does(durable, operator, state):
+    def without_token(workflow):
+        records, *rest = stored(operator, workflow)
+        return [(key, key == keys.LIFE or value) for key, value, _ in records], rest
+
+    by_python, by_sql = "job/waiting:python", "job/waiting:sql"
+    if state is not None:
+        await in_state(durable, by_python, state)
+        await in_state(durable, by_sql, state)
+    for number in range(3):
+        options = {"queue": "default", "tags": {"a": number}}
+        await enqueue_or_join(durable, by_python, {"n": number}, None, options)
+        enqueue = "durable_enqueue('job', 'sql', %s, tags => %s)"
+        assert call(operator, enqueue, f'{{"n": {number}}}', f'{{"a": {number}}}') == by_sql
+        assert without_token(by_sql) == without_token(by_python)
+        await cancel(durable, by_python, "why")
+        call(operator, "durable_cancel(%s, 'why')", by_sql)
+        assert without_token(by_sql) == without_token(by_python)
+
+
+async def test_a_trigger_reindexes_after_each_update(durable, operator):
+    indexed = []
+
+    @BlockingClient("sqlite:///never-opened.db").job(name="reindex")
+    async def reindex(product_id: int) -> None:
+        indexed.append(call(operator, "name FROM products WHERE id = %s", product_id))
+        if indexed[-1] == "broken":
+            raise OSError
+
+    operator.execute("""
+        CREATE TABLE products AS SELECT 1 AS id, '' AS name;
+        CREATE FUNCTION changed() RETURNS trigger LANGUAGE plpgsql AS $$
+        BEGIN
+            PERFORM durable_enqueue('reindex', NEW.id::text, jsonb_build_object('product_id', NEW.id),
+                delay => CASE WHEN NEW.name = 'later' THEN interval '1 hour' ELSE '-1 hour' END);
+            RETURN NULL;
+        END $$;
+        CREATE TRIGGER changed AFTER UPDATE ON products FOR EACH ROW EXECUTE FUNCTION changed()
+    """)  # noqa: E501
+    for names in ["a", "b"], ["broken"], ["c"], ["later", "d"]:
+        for name in names:
+            operator.execute("UPDATE products SET name = %s", (name,))
+        await Worker(durable).settle([reindex])
+    assert indexed == ["b", "broken", "c"]
+    assert (await status(durable, "reindex/waiting:1")).state == "sleeping"
+
+
+async def test_a_waiting_key_takes_no_lock_in_the_servers_memory(durable, operator):
+    """So one statement may enqueue for every row of a table."""
+    states = ["due", "waiting", "failed", "finished"]
+    for state in states:
+        await in_state(durable, f"job/waiting:{state}", state)
+    with operator.transaction():
+        for key in *states, "new":
+            call(operator, "durable_enqueue('job', %s)", key)
+        own = "count(*) FROM pg_locks WHERE locktype = 'advisory' AND pid = pg_backend_pid()"
+        assert call(operator, own) == 0
+
+
+@pytest.mark.parametrize(
+    "arguments",
+    [
+        "NULL, '1'",
+        "'job', NULL",
+        "'job', ''",
+        "'job/1', '1'",
+        "'job', repeat('k', 1000)",
+        "'job', '1', '[1]'",
+        "'job', '1', delay => NULL",
+        "'job', '1', queue => ''",
+        "'job', '1', tags => '[]'",
+    ],
+)
+async def test_a_bad_waiting_key_call_is_refused(durable, operator, arguments):
+    assert refusal(operator, f"durable_enqueue({arguments})")[0] == "22023"

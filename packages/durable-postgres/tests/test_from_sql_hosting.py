@@ -23,6 +23,7 @@ pytestmark = pytest.mark.slow
 PATIENCE = timedelta(seconds=50)
 CALLS = {
     "durable_start": "('new', '1', tags => '{\"a\": 1}')",
+    "durable_enqueue": "('job', '1')",
     "durable_signal": "('w', 'paid', 'true', 'e')",
     "durable_send": "('w', '1')",
     "durable_cancel": "('w')",
@@ -44,7 +45,7 @@ def role(durable, operator):
 
 
 async def test_public_may_execute_no_function_of_the_migration(durable, operator):
-    (body,) = [body for _, name, body in migrations() if name.endswith("_sql_interface.sql")]
+    body = "".join(body for number, _, body in migrations() if number >= 10)
     executable = (
         "SELECT proname FROM pg_proc WHERE has_function_privilege('public', oid, 'EXECUTE')"
     )

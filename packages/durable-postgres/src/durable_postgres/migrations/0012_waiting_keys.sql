@@ -1,0 +1,120 @@
+-- `durable_enqueue` enqueues a job with a `waiting_key`, and each `durable_cancel` covers the calls before it.
+--
+-- The first is a function of its own, because another argument of `durable_start` would break grants, or objects that depend on it.
+
+-- Remove the records of a workflow if it has finished, as `workflow_deliver_or_start_v1` does, but with row locks only. [STA-AGAIN]
+CREATE FUNCTION @schema@.workflow_reopen_v1(w text) RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $durable$
+DECLARE
+    t bigint;
+BEGIN
+    -- Concurrent callers take turns here. All but the first then find no outcome, and lock no record that a caller with the wakeup needs.
+    SELECT c.token + 1 INTO t FROM @schema@.workflow_claim c WHERE c.workflow = w FOR UPDATE;
+    IF NOT EXISTS (SELECT FROM @schema@.workflow_checkpoint p WHERE p.workflow = w AND p.key = 'outcome:') THEN
+        RETURN;
+    END IF;
+    PERFORM 1 FROM @schema@.workflow_checkpoint p WHERE p.workflow = w AND p.position = 1 FOR UPDATE;  -- waits for joined transactions
+    IF NOT FOUND THEN  -- it was deleted meanwhile
+        RETURN;
+    END IF;
+    t := greatest(t, (extract(epoch FROM clock_timestamp()) * 1000000)::bigint);
+    DELETE FROM @schema@.workflow_queue r WHERE r.workflow = w;
+    UPDATE @schema@.workflow_claim c SET token = t, held = false, wanted = false, waiting = NULL, queue = NULL, reason = NULL, trace = NULL,
+        failed = NULL
+    WHERE c.workflow = w;
+    PERFORM @schema@.workflow_clear_v1(w, 'inbox;', false);
+    DELETE FROM @schema@.workflow_tag x WHERE x.workflow = w;
+    DELETE FROM @schema@.workflow_priority x WHERE x.workflow = w;
+    INSERT INTO @schema@.workflow_checkpoint (workflow, key, value, position, at) VALUES (w, 'life:', t::text, 1, clock_timestamp());
+END $durable$;
+
+-- As `job.options(waiting_key=...).delay(...)`. Gives the id of the job. [RUN-JOB-WAITING-KEY] [STA-DELIVER] [STA-ENDING]
+-- One UPDATE may call it for every row of a table, and the server has memory for only some thousand advisory locks. So it does not take the
+-- lock of the workflow. It locks the wakeup, which whoever ends, restarts or deletes the workflow needs first.
+CREATE FUNCTION @schema@.durable_enqueue(
+    job text, waiting_key text, arguments jsonb DEFAULT NULL, queue text DEFAULT 'default', delay interval DEFAULT '0', tags jsonb DEFAULT NULL
+) RETURNS text @owner@ AS $durable$
+DECLARE
+    w text := job || '/waiting:' || waiting_key;
+    q text := queue;
+    input jsonb := coalesce(arguments, '{}');
+    seconds numeric := extract(epoch FROM delay);
+    called text;
+    encoded text;
+    begins text;
+    message text;
+    is_new boolean;
+    has_wakeup boolean;
+    added record;
+BEGIN
+    PERFORM @schema@.workflow_check_name_v1(job, 'the name of a job', 1000);
+    PERFORM @schema@.workflow_check_name_v1(waiting_key, 'the waiting_key of job ' || quote_literal(left(job, 80)), 1000);
+    called := @schema@.workflow_check_write_v1(w);
+    PERFORM @schema@.workflow_check_name_v1(q, 'the queue of ' || called, 1000);
+    PERFORM @schema@.workflow_check_tags_v1(tags, called);
+    IF strpos(job, '/') > 0 THEN
+        RAISE EXCEPTION '%: the name of a job has no slash, and its key is the second argument', called USING ERRCODE = '22023';
+    ELSIF jsonb_typeof(input) <> 'object' THEN
+        RAISE EXCEPTION 'the arguments of % must be a JSON object, such as {"user_id": 42}', called USING ERRCODE = '22023';
+    ELSIF (seconds <= 365000 * 86400::bigint) IS NOT TRUE THEN
+        RAISE EXCEPTION 'the delay of % must be at most 365000 days, and is %', called, coalesce(delay::text, 'NULL') USING ERRCODE = '22023';
+    END IF;
+    delay := make_interval(secs => greatest(seconds, 0));
+    IF seconds > 0 THEN
+        begins := to_char((clock_timestamp() + delay) AT TIME ZONE 'UTC', 'YYYY-MM-DD"T"HH24:MI:SS.US"+00:00"');
+    END IF;
+    encoded := @schema@.workflow_encode_v1(input, 'the arguments of ' || called);
+    message := @schema@.workflow_encode_v1(
+        jsonb_build_object('durable:message', jsonb_build_object('positional', NULL, 'begins', begins), 'start', input),
+        'the call of ' || called);
+    LOOP
+        is_new := @schema@.workflow_start_v1(w, q, encoded, '{"by_message": true}', delay, interval '0', tags, false) IS NULL;
+        EXIT WHEN is_new;
+        PERFORM 1 FROM @schema@.workflow_queue r WHERE r.workflow = w FOR UPDATE;
+        has_wakeup := FOUND;
+        IF EXISTS (SELECT FROM @schema@.workflow_checkpoint p WHERE p.workflow = w AND p.key = 'outcome:') THEN
+            PERFORM @schema@.workflow_reopen_v1(w);
+        ELSIF EXISTS (SELECT FROM @schema@.workflow_checkpoint p WHERE p.workflow = w AND p.key = 'input') THEN
+            EXIT WHEN has_wakeup;
+            PERFORM @schema@.workflow_wake_v1(w, coalesce((SELECT c.queue FROM @schema@.workflow_claim c WHERE c.workflow = w),
+                (SELECT r.queue FROM @schema@.workflow_queue r WHERE r.workflow = w LIMIT 1), q), clock_timestamp());
+        END IF;
+    END LOOP;
+    added := @schema@.workflow_add_v1(w, CASE WHEN NOT is_new THEN q END, NULL, message, NULL, false, interval '0', false);
+    IF added.key IS NULL THEN
+        RAISE EXCEPTION 'the inbox of % is full', called USING ERRCODE = '54000';
+    ELSIF NOT is_new THEN
+        -- After the message, which has waited for a pass that was just writing this marker.
+        UPDATE @schema@.workflow_claim c SET held = false, moved = clock_timestamp()
+        WHERE c.workflow = w AND c.held
+            AND EXISTS (SELECT FROM @schema@.workflow_checkpoint p WHERE p.workflow = w AND p.key = 'life:ending:' || c.token);
+        PERFORM @schema@.workflow_revive_v1(w, false);
+    END IF;
+    PERFORM @schema@.workflow_notify_v1(w);
+    RETURN w;
+END $durable$;
+COMMENT ON FUNCTION @schema@.durable_enqueue(text, text, jsonb, text, interval, jsonb) IS 'Enqueues a job, or joins the run of that waiting_key which has not begun. Gives its id.';
+
+-- The record `cancel:` covers the messages before it. If it was there already, a mark covers those with `start=` that have come since.
+-- See `durable_core.history._calls`. The texts are searched, because jsonb refuses some values that Python writes. [RUN-SEND-CANCEL]
+CREATE OR REPLACE FUNCTION @schema@.durable_cancel(workflow text, reason text DEFAULT '') RETURNS void @owner@ AS $durable$
+DECLARE
+    w text := workflow;
+    called text := @schema@.workflow_check_write_v1(w);
+    why jsonb := to_jsonb(coalesce(reason, ''));
+    first_cancel integer;
+BEGIN
+    PERFORM @schema@.workflow_deliver_v1(w, 'cancel:', @schema@.workflow_encode_v1(why, 'the reason to cancel ' || called), NULL, false, called);
+    SELECT p.position INTO first_cancel FROM @schema@.workflow_checkpoint p WHERE p.workflow = w AND p.key = 'cancel:';
+    IF NOT EXISTS (SELECT FROM @schema@.workflow_checkpoint p WHERE p.workflow = w AND p.key = 'outcome:') AND EXISTS (
+        SELECT FROM @schema@.workflow_checkpoint p WHERE p.workflow = w AND p.key >= 'inbox:' AND p.key < 'inbox;' AND (
+            (p.position > first_cancel AND strpos(p.value, '"durable:message"') > 0 AND strpos(p.value, '"start"') > 0)
+            OR (strpos(p.value, '"durable:signal"') > 0 AND strpos(p.value, '"durable:cancel"') > 0))
+    ) THEN
+        PERFORM @schema@.workflow_deliver_v1(
+            w, NULL, jsonb_build_object('durable:signal', 'durable:cancel', 'value', why, 'has_id', true)::text, NULL, true, called);
+    END IF;
+    PERFORM @schema@.workflow_revive_v1(w, false);
+    PERFORM @schema@.workflow_notify_v1(w);
+END $durable$;
+
+REVOKE ALL ON FUNCTION @schema@.durable_enqueue(text, text, jsonb, text, interval, jsonb), @schema@.workflow_reopen_v1 FROM PUBLIC;
