@@ -55,7 +55,7 @@ jobs:
       - uses: astral-sh/setup-uv@v8.2.0
         with:
           python-version: ${{ matrix.python }}
-      - run: uv run --no-default-groups --group test --group servers pytest -n 6
+      - run: uv run --no-default-groups --group test --group servers pytest -n 4 packages conformance examples docs
 
   slow:
     runs-on: ubuntu-latest
