@@ -63,16 +63,21 @@ async def test_nested_scopes_and_an_outer_cancellation_at_once(probe: Probe) -> 
     """A scope of the body and the worker's cancellation at one moment never make a finished
     pass."""
     effect = Held("done")
+    scopes: list[asyncio.Timeout] = []
 
     async def body(run: Run) -> str:
-        async with asyncio.timeout(0.02):
+        async with asyncio.timeout(None) as scope:
+            scopes.append(scope)
             async with asyncio.TaskGroup() as group:
                 group.create_task(run.step("slow", effect, returns=str))
         return "done"
 
     task = asyncio.create_task(probe.advance(body))
     await effect.began.wait()
-    asyncio.get_running_loop().call_later(0.02, task.cancel)
+    loop = asyncio.get_running_loop()
+    moment = loop.time() + 0.02
+    scopes[0].reschedule(moment)
+    loop.call_at(moment, task.cancel)
     with pytest.raises((TimeoutError, asyncio.CancelledError)):
         await task
     assert await probe.keys() == []
