@@ -302,6 +302,16 @@ def test_a_slow_step_its_slot_and_who_waits_for_it(durable):
     assert "1 taken, 1 waiting\n  holds  video/1, in step render\n  waits  video/2, for" in limits
 
 
+def test_a_deleted_holder_names_the_child_that_keeps_its_slot(empty):
+    empty.do(busy_shop.delete_a_holder)
+    assert empty("limits").output.splitlines()[1:] == [
+        "  holds  deploy/1, in step lock",
+        "         has ended, and the slot waits for its child region/1",
+    ]
+    (limit,) = empty.json("limits")
+    assert limit["holders"] == [{"workflow": "deploy/1", "step": "lock", "waits_for": ["region/1"]}]
+
+
 def test_a_value_cannot_forge_a_line_or_control_the_terminal(empty):
     hostile = "tea\nresult  refunded\x9b31m"
 

@@ -4,7 +4,7 @@ import asyncio
 from contextlib import asynccontextmanager
 from datetime import timedelta
 
-from durable_core import GiveUp, Run, Worker, start, status
+from durable_core import Cancelled, GiveUp, Run, Worker, delete, start, status
 from durable_flow.limit import Limit
 from durable_flow.schedule import schedule, trigger
 
@@ -75,3 +75,21 @@ async def rendering(store, advance=lambda _: None):
             yield
         finally:
             may_end.set()
+
+
+async def delete_a_holder(store):
+    """Deletes `deploy/1`, whose slot stays taken while `region/1` rolls back."""
+
+    async def region(run: Run) -> None:
+        try:
+            await run.awaiting("go", bool)
+        except Cancelled:
+            await run.awaiting("rolled back", bool)
+
+    async def deploy(run: Run) -> None:
+        async with run.hold("lock", Limit("production", at_once=1)):
+            await run.child("eu", "region/1", returns=object)
+
+    await start(store, "deploy/1")
+    await Worker(store).settle([deploy, region])
+    await delete(store, "deploy/1")

@@ -146,6 +146,11 @@ async def test_a_slow_step_and_its_limit(store, site, clock):
         assert "1 slot taken video/1step render 1 waiting video/2" in await text_of(site, "/limits")
 
 
+async def test_a_deleted_holder_names_the_child_that_keeps_its_slot(store, site):
+    await busy_shop.delete_a_holder(store)
+    assert re.search("the slot waits for its child ?region/1", await text_of(site, "/limits"))
+
+
 async def test_a_rate_limit_names_its_holders_and_no_step(store, site):
     async def call() -> None:
         pass

@@ -55,7 +55,7 @@ def _(_real, *_arguments):
 
 @breaks(
     "RUN-HOLD-ABANDONED",
-    "durable_core._operations.holds:_has_ended",
+    "durable_core._operations.ended_holders:_has_ended",
     "a waiter takes a holder that has finished for a living one",
 )
 def _(_real, *_arguments):
@@ -64,7 +64,7 @@ def _(_real, *_arguments):
 
 @breaks(
     "RUN-HOLD-ABANDONED",
-    "durable_core._operations.holds:_has_failed",
+    "durable_core._operations.held_children:has_failed",
     "a waiter takes a living holder for a failed one",
 )
 async def _(_real, *_arguments):
@@ -102,3 +102,21 @@ async def _(_real, *_arguments):
 @breaks("RUN-JOB-LIMITS", "durable_flow.limit._of_job:_limit_of_step", "only the last rate counts")
 def _(_real, _outer, last):
     return last
+
+
+CHILDREN = "durable_core._operations.held_children"
+
+
+@breaks("RUN-HOLD-CHILDREN", f"{CHILDREN}:bequeath", "a deletion forgets the children")
+async def _(_real, *_arguments):
+    return None
+
+
+@breaks("RUN-HOLD-CHILDREN", f"{CHILDREN}:is_kept_after_failure", "a waiter does not see them")
+async def _(_real, *_arguments):
+    return False
+
+
+@breaks("RUN-HOLD-CHILDREN", f"{CHILDREN}:waits_for", "a child that wants the slot keeps it taken")
+async def _(_real, *_arguments):
+    return False

@@ -3,6 +3,7 @@
 from typing import Protocol
 
 from durable_core._engine.suspension import Call
+from durable_core._operations.holds import Held
 from durable_core.contract import Wait
 
 
@@ -31,3 +32,15 @@ class Guard(Protocol):
 
         With `is_repeated` the next pass may take another path than the exceptions of this one.
         """
+
+
+class Enclosing(Protocol):
+    """What a guard says about its blocks, for the children inside them. [RUN-HOLD-CHILDREN]"""
+
+    def holds_around(self) -> list[Held]:
+        """Returns the holds of the blocks around the caller."""
+        ...
+
+    def has_left(self, held: Held, /) -> bool:
+        """Returns whether the workflow has left the block of a hold without an exception."""
+        ...

@@ -6,5 +6,7 @@
 | `family` | cancels the children of a workflow |
 | `waiters` | finds and notifies the workflows that wait for the end of another |
 | `holds` | frees the slots of `run.hold` |
+| `held_children` | finds the children for which a failed or deleted holder keeps its slot |
+| `ended_holders` | frees the slots that holders have left behind |
 | `size_limits` | finds and sets the limits of a store, and counts what an inbox holds |
 """

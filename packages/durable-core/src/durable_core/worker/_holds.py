@@ -7,12 +7,16 @@ a revived workflow could be relying on them.
 import asyncio
 from contextlib import suppress
 
+from durable_core._engine.guard import Enclosing
 from durable_core._engine.records import Claim, Records
-from durable_core._operations.holds import free_if_deleted, open_holds
-from durable_core.contract import Durable, E
+from durable_core._operations.ended_holders import free_above, free_if_ended
+from durable_core._operations.held_children import is_kept, open_children
+from durable_core._operations.holds import Held, open_holds, slots_of
+from durable_core.contract import Durable, E, offers
 from durable_core.errors import DurableError, Unread
 from durable_core.execution import ActivePass
 from durable_core.execution._holds import free_all, free_ended
+from durable_core.keys import PARENT, STARTED, WAIT_LISTS
 from durable_core.run import Again
 from durable_core.worker._decisions import Decision, Fail, Finish, HandBack
 
@@ -29,8 +33,7 @@ async def free_before(
     Raises:
         Unread: A message came that the workflow has to see before it finishes.
     """
-    is_end = isinstance(decision, Finish) or (isinstance(decision, Fail) and decision.is_permanent)
-    if not is_end:
+    if not (isinstance(decision, Finish) or _is_final_failure(decision)):
         if active is not None and not isinstance(decision, HandBack):
             await free_ended(active, has_failed=isinstance(decision, Fail))
         return
@@ -40,8 +43,31 @@ async def free_before(
         with suppress(DurableError):  # a history that cannot be read is left to the next waiter
             loaded = await store.checkpointer.load(claim.holder.workflow)
             records = Records(store.checkpointer, claim, loaded, None)
-    if records is not None:
-        await free_all(store, records)
+    if records is None:
+        return
+    kept = await _kept_for_children(store, records, active) if isinstance(decision, Fail) else []
+    await free_all(store, records, kept)
+
+
+def _is_final_failure(decision: Decision | None) -> bool:
+    return isinstance(decision, Fail) and decision.is_permanent
+
+
+async def _kept_for_children(
+    store: Durable[E], records: Records[E], active: ActivePass[E] | None
+) -> list[Held]:
+    """Returns the holds that outlast a workflow's failure. [RUN-HOLD-CHILDREN]"""
+    if not records.hold_markers or not (children := open_children(records)):
+        return []
+    guard = None if active is None else active.replay.guard
+    kept: list[Held] = []
+    for held in open_holds(records, records.hold_markers):
+        if offers(guard, Enclosing) and guard.has_left(held):
+            continue
+        for slot in await slots_of(store, records.claim.holder.workflow, held):
+            if await is_kept(store, held.limit, slot, children):
+                kept.append(held)
+    return kept
 
 
 async def _refuse_if_unread(finish: Finish, active: ActivePass[E]) -> None:
@@ -60,13 +86,28 @@ async def _refuse_if_unread(finish: Finish, active: ActivePass[E]) -> None:
             raise Unread(active.replay.workflow)
 
 
-async def free_after_loss(store: Durable[E], records: Records[E]) -> None:
-    """Frees a slot that a pass has taken while `delete` was at work, which has not seen it.
+async def free_after(accepted: Decision | None, store: Durable[E], records: Records[E]) -> None:
+    """Frees the slots that only the store's answer to a decision shows to be unneeded.
 
-    Test: `test_a_slot_that_is_taken_during_a_deletion_is_freed`.
+    A pass may have taken a slot while `delete` was at work, which has not seen it. The last child
+    may have ended while its parent was failing. And this workflow may be such a child. Tests:
+    `test_a_slot_that_is_taken_during_a_deletion_is_freed`,
+    `test_a_child_that_ends_while_its_parent_fails_frees_the_slot`.
     """
+    has_failed = _is_final_failure(accepted)
+    is_lost = accepted is None or accepted.ending == "lost"
+    has_holds = bool(records.hold_markers)
+    may_hold = has_holds and (is_lost or (has_failed and records.may_have_children))
+    has_finished = isinstance(accepted, Finish) and not isinstance(accepted.value, Again)
+    has_ended = has_finished or has_failed
+    may_wait = has_holds or f"{WAIT_LISTS}1" in records
+    may_free_above = (has_ended or may_wait) and STARTED in records and PARENT in records
+    if not (may_hold or may_free_above):
+        return
     claim = records.claim
-    with suppress(Exception):  # the next waiter frees it otherwise
+    workflow = claim.holder.workflow
+    with suppress(Exception):  # the next waiter frees them otherwise
         async with asyncio.timeout(claim.alive.total_seconds() / 10):
-            holds = open_holds(records, records.hold_markers)
-            await free_if_deleted(store, claim.holder.workflow, holds)
+            if may_hold:
+                await free_if_ended(store, workflow, open_holds(records, records.hold_markers))
+            await free_above(store, workflow, records, has_ended=has_ended)
