@@ -91,6 +91,7 @@ async def test_a_hung_thread_is_reported_once_and_delays_no_other_step(
     await start(store, "hangs/1")
     async with worker.running([hangs, healthy]):
         await until(lambda: Stalled(("hangs/1",)) in events)
+        await until(lambda: "has left a thread behind" in caplog.text)
         await start(store, "healthy/1")
         await until(lambda: served)
         outage.is_over.set()
