@@ -104,6 +104,7 @@ async def test_a_worker_names_the_limits_that_its_store_cannot_hold(kind, job, c
         workflow(order, name="held", limit=ONE),
         workflow(order, name="computed", limit=lambda: ONE),
         job(name="one_limit", limit=ONE)(count),
+        job(name="with_rate", limit=(Limit("rate", per_second=1), ONE))(count),
         job(name="two_limits", limit=(ONE, TWO))(count),
     ]
     await start(store, "order/1")
