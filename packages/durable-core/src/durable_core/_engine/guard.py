@@ -4,7 +4,7 @@ from typing import Protocol
 
 from durable_core._engine.suspension import Call
 from durable_core._operations.holds import Held
-from durable_core.contract import Wait
+from durable_core.contract import Wait, offers
 
 
 class Guard(Protocol):
@@ -44,3 +44,8 @@ class Enclosing(Protocol):
     def has_left(self, held: Held, /) -> bool:
         """Returns whether the workflow has left the block of a hold without an exception."""
         ...
+
+
+def as_enclosing(guard: object) -> Enclosing | None:
+    """Returns the guard of a pass, if there is one that knows its blocks."""
+    return guard if offers(guard, Enclosing) else None

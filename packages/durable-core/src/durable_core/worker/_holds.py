@@ -7,12 +7,12 @@ a revived workflow could be relying on them.
 import asyncio
 from contextlib import suppress
 
-from durable_core._engine.guard import Enclosing
+from durable_core._engine.guard import as_enclosing
 from durable_core._engine.records import Claim, Records
 from durable_core._operations.ended_holders import free_above, free_if_ended
 from durable_core._operations.held_children import is_kept, open_children
 from durable_core._operations.holds import Held, open_holds, slots_of
-from durable_core.contract import Durable, E, offers
+from durable_core.contract import Durable, E
 from durable_core.errors import DurableError, Unread
 from durable_core.execution import ActivePass
 from durable_core.execution._holds import free_all, free_ended
@@ -59,10 +59,10 @@ async def _kept_for_children(
     """Returns the holds that outlast a workflow's failure. [RUN-HOLD-CHILDREN]"""
     if not records.hold_markers or not (children := open_children(records)):
         return []
-    guard = None if active is None else active.replay.guard
+    guard = None if active is None else as_enclosing(active.replay.guard)
     kept: list[Held] = []
     for held in open_holds(records, records.hold_markers):
-        if offers(guard, Enclosing) and guard.has_left(held):
+        if guard is not None and guard.has_left(held):
             continue
         for slot in await slots_of(store, records.claim.holder.workflow, held):
             if await is_kept(store, held.limit, slot, children):
