@@ -1,18 +1,21 @@
 """Stores that are broken on purpose, by name: each of them must turn the count red.
 
 Two more are settings, made in `worker.py`: "impatient" gives up what fails once, "flushes late"
-answers before the disk has it.
+answers before the disk has it. "writes late" is no defect, and must leave the count green.
 """
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import asdict, replace
 from datetime import datetime, timedelta
 from itertools import count
 from typing import Final, TypeVar
 
-from conformance.faults.workload import Ended
+from conformance.faults.workload import Ended, Transfer, transfer_of
+from durable_core import keys
 from durable_core.contract import Durable, Pass, Recorded, Turn, Wait
 from durable_core.errors import Fenced
 from durable_core.parsing import parsed
@@ -21,6 +24,9 @@ T = TypeVar("T")
 
 TOKENS: Final = 300
 """So many later tokens a pass tries that has lost its workflow."""
+
+LATE: Final = "late"
+"""The key of a late write, and the id under which the workers note that they have made one."""
 
 
 def _forgets_effects(durable: Durable[object]) -> None:
@@ -48,30 +54,74 @@ def _two_commits(durable: Durable[object]) -> None:
     _replace(checkpointer, transact)
 
 
+def _writes_late(durable: Durable[object]) -> None:
+    """A pass of a life that will be deleted makes one more write when the next life has begun.
+
+    A frozen worker does that only if it is stopped just before a write, which most runs never
+    see. The next life waits for that write, so the run cannot end without it.
+    """
+    checkpointer = durable.checkpointer
+    applied, writing = checkpointer.transact, set[asyncio.Task[None]]()
+
+    async def write_late(holder: Pass, transfer: Transfer, effect: object) -> None:
+        def has_next_life(records: Mapping[str, object]) -> bool:
+            return "hold" in records and transfer_of(records[keys.INPUT]).life > transfer.life
+
+        await _until(durable, holder.workflow, has_next_life)
+        try:
+            await applied(holder, LATE, effect)
+        except Fenced:
+            print("LateWriteFenced", flush=True)
+        await checkpointer.supply(LATE, holder.workflow, None)
+
+    async def transact(holder: Pass, key: str, effect: object, /) -> object:
+        records = await checkpointer.load(holder.workflow)
+        if key != "hold" or keys.INPUT not in records:
+            return await applied(holder, key, effect)
+        transfer = transfer_of(records[keys.INPUT])
+        if not transfer.last:
+            writing.add(asyncio.create_task(write_late(holder, transfer, effect)))
+        value = await applied(holder, key, effect)
+        if transfer.life > 1:
+            await _until(durable, LATE, lambda noted: holder.workflow in noted)
+        return value
+
+    _replace(checkpointer, transact)
+
+
+async def _until(
+    durable: Durable[object], workflow: str, holds: Callable[[Mapping[str, object]], bool]
+) -> None:
+    while not holds(await durable.checkpointer.load(workflow)):  # noqa: ASYNC110 - other processes
+        await asyncio.sleep(0.05)
+
+
 def _does_not_fence(durable: Durable[object]) -> None:
     """A pass that has lost its workflow goes on writing, as if it were the one that has it now."""
     checkpointer = durable.checkpointer
     recorded, applied = checkpointer.record, checkpointer.transact
 
+    async def as_anybody(holder: Pass, call: Callable[[Pass], Awaitable[T]]) -> T:
+        with suppress(Fenced):
+            return await call(holder)
+        history = await checkpointer.history(holder.workflow)
+        newest = max([holder.token, *(written.token or 0 for written in history.values())])
+        for token in range(newest, newest + TOKENS):
+            with suppress(Fenced):
+                return await call(replace(holder, token=token))
+        return await call(holder)
+
     async def record(
         holder: Pass, key: str, value: object, /, *, took: timedelta | None = None
     ) -> Recorded:
-        return await _as_anybody(holder, lambda other: recorded(other, key, value, took=took))
+        return await as_anybody(holder, lambda other: recorded(other, key, value, took=took))
 
     async def transact(holder: Pass, key: str, effect: object, /) -> object:
-        return await _as_anybody(holder, lambda other: applied(other, key, effect))
+        return await as_anybody(holder, lambda other: applied(other, key, effect))
 
     _replace(checkpointer, record)
     _replace(checkpointer, transact)
-
-
-async def _as_anybody(holder: Pass, call: Callable[[Pass], Awaitable[T]]) -> T:
-    for later in range(TOKENS):
-        try:
-            return await call(replace(holder, token=holder.token + later))
-        except Fenced:
-            continue
-    return await call(holder)
+    _writes_late(durable)
 
 
 def _sleeps_for_ever(durable: Durable[object]) -> None:
@@ -110,6 +160,7 @@ def _replace(store: object, method: Callable[..., Awaitable[object]]) -> None:
 BROKEN: Final[Mapping[str, Callable[[Durable[object]], None]]] = {
     "forgets effects": _forgets_effects,
     "two commits": _two_commits,
+    "writes late": _writes_late,
     "does not fence": _does_not_fence,
     "sleeps for ever": _sleeps_for_ever,
     "reads twice": _ends_differently,

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import math
 import time
 from collections import Counter
 from collections.abc import Sequence
@@ -29,7 +30,10 @@ from examples.payments.ledger import Ledger
 WORKERS: Final = 3
 LOOK: Final = timedelta(seconds=2)
 LONGEST: Final = 10.0
-"""Seconds that a customer waits for a workflow to get under way before it is deleted."""
+"""Seconds that a customer waits for a workflow to get under way before it is deleted.
+
+That holds only under faults. Without any, a customer waits as long as a busy machine takes.
+"""
 
 RIGHT: Final = 240.0
 """Seconds within which everything must be right again after a fault, or the run is given up.
@@ -106,10 +110,11 @@ class Diary:
 class Customers:
     """They make one transfer after the other, and note what they are told."""
 
-    def __init__(self, door: Door, seed: int) -> None:
+    def __init__(self, door: Door, seed: int, longest: float) -> None:
         self.seen = list[Seen]()
         self.closed = False
         self._door, self._seed, self._numbers = door, seed, count(1)
+        self._longest = longest
 
     async def one(self) -> None:
         """Make transfers until the shop closes, and see the last one through."""
@@ -151,7 +156,7 @@ class Customers:
 
     async def _under_way(self, workflow: str) -> None:
         """Wait until a pass has recorded something, so that a deletion meets a writer."""
-        until = time.monotonic() + LONGEST
+        until = time.monotonic() + self._longest
         while time.monotonic() < until:
             if "hold" in await self._door.call(lambda durable: durable.checkpointer.load(workflow)):
                 return
@@ -196,7 +201,7 @@ async def ran(plan: Plan, room: Path) -> Report:
             scene = Scene(
                 place, Fleet(WORKERS, order, room / "workers.log"), Door(place, plan.broken)
             )
-            customers = Customers(scene.door, plan.seed)
+            customers = Customers(scene.door, plan.seed, LONGEST if plan.only else math.inf)
             diary = Diary(room / "faults.log")
             changed = await _lived(plan, scene, customers, diary)
         with closing(Ledger(room / "gateway.db")) as ledger:

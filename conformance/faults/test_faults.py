@@ -111,7 +111,7 @@ async def test_a_replica_takes_over_only_when_it_has_everything(tmp_path: Path) 
         ("forgets effects", (), "lost"),
         ("two commits", (), "doubled"),
         ("reads twice", (), "doubled"),
-        ("does not fence", ("freeze",), "faults"),
+        ("does not fence", (), "doubled"),
         ("sleeps for ever", (), "stuck"),
         ("impatient", (), "failed"),
         ("flushes late", ("power",), "faults"),
@@ -120,10 +120,18 @@ async def test_a_replica_takes_over_only_when_it_has_everything(tmp_path: Path) 
 async def test_a_broken_store_is_found(
     tmp_path: Path, broken: str, only: tuple[str, ...], colour: str
 ) -> None:
+    patience = 10 if colour == "stuck" else 60  # a busy machine takes longer for the first end
     report = await ran(
-        Plan("sqlite", seed=1, seconds=10, only=only, patience=10, broken=broken), tmp_path
+        Plan("sqlite", seed=1, seconds=10, only=only, patience=patience, broken=broken), tmp_path
     )
     assert getattr(report.verdict, colour), report
+
+
+@pytest.mark.nightly  # with the case "does not fence", from which it differs only in the fence
+async def test_a_store_that_fences_refuses_the_late_writes(tmp_path: Path) -> None:
+    report = await ran(Plan("sqlite", seed=1, seconds=10, only=(), broken="writes late"), tmp_path)
+    assert report.said["LateWriteFenced"]
+    assert not report.faults, report
 
 
 def skip_without_citus() -> None:
