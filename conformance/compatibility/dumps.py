@@ -100,7 +100,7 @@ def _redis_lines(url: str) -> Iterator[str]:
     with servers.Resp(url) as server:
         for key in sorted(_words(server.call("KEYS", "*"))):
             commands = list(_redis_commands(server, key))
-            if (left := server.call("PTTL", key)) != -1:
+            if (left := server.call("PTTL", key)) not in (-1, -2):
                 commands.append([b"PEXPIRE", key, _word(left)])
             for command in commands:
                 yield json.dumps([word.decode("latin-1") for word in command])
@@ -124,6 +124,8 @@ def _redis_commands(server: servers.Resp, key: bytes) -> Iterator[Command]:
             yield from ([b"ZADD", key, _word(score), member] for member, score in scores.items())
         case b"stream":
             yield from _stream_commands(server, key)
+        case b"none":  # it has expired since it was listed
+            return
         case other:
             raise NotImplementedError(f"{key!r} is of type {other!r}")
 

@@ -34,8 +34,11 @@ def cases_of(writer):
 
 
 @asynccontextmanager
-async def restored(fixture):
-    """Gives the open store and its URL. It checks the release's records before and afterwards."""
+async def restored(fixture, rerun="schedule:"):
+    """Gives the open store and its URL. It checks the release's records before and afterwards.
+
+    Workflows whose ids begin with `rerun` continue as new, and so lose their records.
+    """
     seen = json.loads(fixture.seen.read_text())["workflows"]
     with dumps.empty(fixture.layout.store) as url:
         fixture.restore(url)
@@ -45,7 +48,7 @@ async def restored(fixture):
                 await check_unchanged(durable, fixture.release, workflow, before)
             yield durable, url
             for workflow, before in seen.items():
-                if not workflow.startswith("schedule:"):  # which continues as new
+                if not workflow.startswith(rerun):
                     records = (await observe(durable, workflow))["records"]
                     assert records[: len(before["records"])] == before["records"], workflow
 
