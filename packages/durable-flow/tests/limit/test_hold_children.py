@@ -318,3 +318,24 @@ async def test_an_id_that_is_started_again_waits_for_the_old_children(shop):
     assert shop.done == []
     await shop.go("region/1", "undo")
     assert shop.done == ["other/1 in"]
+
+
+@pytest.mark.parametrize("is_broken", [False, True], ids=["cleans up", "fails again"])
+async def test_a_failed_holder_that_is_cancelled_keeps_it_for_the_cleanup(shop, is_broken):
+    """RUN-HOLD-CHILDREN"""
+    add_deploy(shop)
+    await shop.start("deploy/1", "other/1")
+    await end_deploy(shop, "fail")
+
+    async def broken(run: Run) -> None:
+        raise GiveUp("a bug")
+
+    if is_broken:
+        shop.functions["deploy"] = broken
+    await cancel(shop.store, "deploy/1")
+    for _ in range(2):
+        await shop.settle(HOUR)
+    assert shop.done == []
+    await shop.go("region/1", "undo")
+    assert shop.done == ["other/1 in"]
+    assert [name for name in await ids(shop) if name.startswith("durable:")] == []

@@ -8,8 +8,9 @@
     started inside the block have ended, and those that a failed child has left running. A child
     that waits for that very limit, itself or through its own children, does not keep it taken.
 
-The start of a child names the holds above it. A failed holder names its children in its history. A
-deleted one leaves a *bequest*: that list, under an id of its own, until the slot is freed.
+The start of a child names the holds above it. A failed holder names its children in its history.
+One that is deleted, or ends as cancelled, leaves a *bequest*: that list, under an id of its own,
+until the slot is freed.
 """
 
 from collections.abc import Iterable, Sequence
@@ -122,7 +123,7 @@ async def has_failed(store: Durable[E], workflow: str) -> bool:
 async def bequeath(
     store: Durable[E], workflow: str, holds: Sequence[Held], *parts: History
 ) -> None:
-    """Notes the children of a holder, before its history is deleted."""
+    """Notes the children of a holder, before it is deleted or gets its outcome."""
     if holds and (children := [child for part in parts for child in open_children(part)]):
         for held in holds:
             for slot in await slots_of(store, workflow, held):

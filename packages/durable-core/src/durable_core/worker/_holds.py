@@ -10,7 +10,7 @@ from contextlib import suppress
 from durable_core._engine.guard import as_enclosing
 from durable_core._engine.records import Claim, Records
 from durable_core._operations.ended_holders import free_above, free_if_ended
-from durable_core._operations.held_children import is_kept, open_children
+from durable_core._operations.held_children import bequeath, is_kept, open_children
 from durable_core._operations.holds import Held, open_holds, slots_of
 from durable_core.contract import Durable, E
 from durable_core.errors import DurableError, Unread
@@ -45,7 +45,9 @@ async def free_before(
             records = Records(store.checkpointer, claim, loaded, None)
     if records is None:
         return
-    kept = await _kept_for_children(store, records, active) if isinstance(decision, Fail) else []
+    kept = await _kept_for_children(store, records, active) if _is_bad_end(decision) else []
+    if isinstance(decision, Finish):
+        await bequeath(store, claim.holder.workflow, kept, records)
     await free_all(store, records, kept)
 
 
@@ -53,10 +55,16 @@ def _is_final_failure(decision: Decision | None) -> bool:
     return isinstance(decision, Fail) and decision.is_permanent
 
 
+def _is_bad_end(decision: Decision | None) -> bool:
+    """A failed workflow that is cancelled may end before the cleanups of its children."""
+    is_cancelled = isinstance(decision, Finish) and decision.ending == "cancelled"
+    return is_cancelled or _is_final_failure(decision)
+
+
 async def _kept_for_children(
     store: Durable[E], records: Records[E], active: ActivePass[E] | None
 ) -> list[Held]:
-    """Returns the holds that outlast a workflow's failure. [RUN-HOLD-CHILDREN]"""
+    """Returns the holds that outlast a workflow's bad end. [RUN-HOLD-CHILDREN]"""
     if not records.hold_markers or not (children := open_children(records)):
         return []
     guard = None if active is None else as_enclosing(active.replay.guard)
@@ -94,12 +102,11 @@ async def free_after(accepted: Decision | None, store: Durable[E], records: Reco
     `test_a_slot_that_is_taken_during_a_deletion_is_freed`,
     `test_a_child_that_ends_while_its_parent_fails_frees_the_slot`.
     """
-    has_failed = _is_final_failure(accepted)
     is_lost = accepted is None or accepted.ending == "lost"
     has_holds = bool(records.hold_markers)
-    may_hold = has_holds and (is_lost or (has_failed and records.may_have_children))
+    may_hold = has_holds and (is_lost or (_is_bad_end(accepted) and records.may_have_children))
     has_finished = isinstance(accepted, Finish) and not isinstance(accepted.value, Again)
-    has_ended = has_finished or has_failed
+    has_ended = has_finished or _is_final_failure(accepted)
     may_wait = has_holds or f"{WAIT_LISTS}1" in records
     may_free_above = (has_ended or may_wait) and STARTED in records and PARENT in records
     if not (may_hold or may_free_above):
