@@ -267,3 +267,19 @@ def test_a_key_that_the_same_transaction_has_cancelled_is_noticed(client, sessio
     with sessions.begin() as session:
         client.joined(session).cancel(handle.id)
         assert not job.options(connection=session).delay().enqueued
+
+
+@pytest.mark.parametrize("url", ["psycopg"], indirect=True)
+def test_a_run_follows_each_commit_of_a_call_from_sql_or_python(url, client, sessions):
+    runs = Runs(lambda: ids_in(sessions))
+    job = client.job(runs.run, name="index")
+
+    def change(number):
+        with sessions.begin() as session:
+            if number % 3:
+                session.execute(sa.text("SELECT durable_enqueue('index', '1')"))
+            else:
+                job.options(waiting_key=1, connection=session).delay()
+            session.add(Row(id=number))
+
+    runs.check(url, job, change)
