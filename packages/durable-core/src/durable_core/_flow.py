@@ -17,7 +17,7 @@ from durable_core.history._calls import (
     last_cancelled,
     waiting_calls,
 )
-from durable_core.history._give_up import GIVE_UP, HoldUp, open_hold_up
+from durable_core.history._cancellation import GIVE_UP, HoldUp, open_hold_up
 from durable_core.history.signals import FOR_ENGINE
 
 if TYPE_CHECKING:  # a client must not load the worker

@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Mapping
 
 from durable_core._engine.failure_report import is_exception_group, leaves, step_of
-from durable_core.errors import DurableError, GiveUp
+from durable_core.errors import DurableError, GiveUp, StepFailed
 
 
 def steps_behind(error: BaseException, among: Mapping[str, Exception]) -> list[str]:
@@ -14,6 +14,13 @@ def steps_behind(error: BaseException, among: Mapping[str, Exception]) -> list[s
         for step, raised in among.items()
         if any(id(leaf) in origins for leaf in leaves(raised))
     ]
+
+
+def failed_steps_in(error: BaseException) -> list[str]:
+    """Returns the calls whose failures an error is, holds, or was raised because of."""
+    origins = _origins_of(error, set())
+    steps = (one.key if isinstance(one, StepFailed) else step_of(one) for one in origins)
+    return list(dict.fromkeys(filter(None, steps)))
 
 
 def _origins_of(error: BaseException, seen: set[int]) -> Iterator[BaseException]:

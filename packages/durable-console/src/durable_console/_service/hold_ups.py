@@ -1,0 +1,16 @@
+"""What keeps a cancelled workflow from ending: a cleanup step, to retry or to give up."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from durable_core import keys
+from durable_core._flow import HoldUp, open_hold_up
+from durable_core.contract import Written
+
+
+def hold_up_in(history: Mapping[str, Written]) -> HoldUp | None:
+    """Returns what holds up the cancellation of a workflow, if anything."""
+    if keys.CANCEL not in history:
+        return None
+    return open_hold_up({key: written.value for key, written in history.items()})
