@@ -79,9 +79,13 @@ class Names:
         A repeat of a completed step gets a number; a failed step keeps its key. So a fallback
         model's response is replayed as the first model's on the next pass.
         """
-        count = self._done[name]
-        yield name if count == 0 else f"{name}.{count + 1}"
+        yield self.next_key(name)
         self._done[name] += 1
+
+    def next_key(self, name: str) -> str:
+        """Returns the key that the next step of this name gets."""
+        count = self._done[name]
+        return name if count == 0 else f"{name}.{count + 1}"
 
 
 _of_pass: WeakKeyDictionary[Run[Never], Names] = WeakKeyDictionary()

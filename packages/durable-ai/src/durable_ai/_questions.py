@@ -16,7 +16,7 @@ from durable_core.run import Run
 
 # nobody refuses a tool for the reason "yes"
 _WORDS = {"yes": True, "true": True, "no": False, "false": False}
-_ASKED = "/asked"  # under the key of the answer, what an agent asks
+ASKED = "/asked"  # under the key of the answer, what an agent asks
 ANSWER = "/answer"  # behind the name of a graph's step, its answer
 
 
@@ -62,7 +62,7 @@ async def ask(
                 tell({"question": {"key": key, **asked}})
             return asked
 
-        await run.step(key + _ASKED, question, returns=object)
+        await run.step(key + ASKED, question, returns=object)
         union = cast("Parser[object]", bool | str)  # type checkers take no union for a type
         wanted = union if kind == "approval" else object
         if waits is True:
@@ -75,6 +75,11 @@ async def ask(
         if kind == "approval" and isinstance(answer, str):
             return _WORDS.get(answer.strip().lower(), answer)
         return answer
+
+
+def is_denial(answer: object) -> bool:
+    """Returns whether an answer plainly says no."""
+    return (_WORDS.get(answer.strip().lower()) if isinstance(answer, str) else answer) is False
 
 
 async def together(answers: Iterable[Coroutine[Any, Any, object]]) -> list[object]:
@@ -113,7 +118,7 @@ async def questions(
 
 def _question(key: str, records: Mapping[str, Any]) -> Question | None:
     """Returns what is asked under a key, or `None` for a wait of the workflow function itself."""
-    if (asked := records.get(key + _ASKED)) is not None:
+    if (asked := records.get(key + ASKED)) is not None:
         return Question(key, **asked)
     step = key.removesuffix(ANSWER)
     match records.get(step) if step != key else None:

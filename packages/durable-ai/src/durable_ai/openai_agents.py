@@ -9,6 +9,7 @@ from functools import partial
 from typing import Any, cast  # noqa: TID251 # their signatures have `Any`
 
 try:
+    import agents
     from agents import (
         Agent,
         InputGuardrailTripwireTriggered,
@@ -27,12 +28,14 @@ except ModuleNotFoundError as _missing:
     _missing.add_note("Install durable-ai with the extra openai-agents.")
     raise
 
+import durable_ai
 from durable_ai._names import StepOptions, key_of_call
 from durable_ai._openai.config import Durability
 from durable_ai._openai.run import AgentRun, begin, call_of, keep_outer_answer
 from durable_ai._openai.stand_ins import restore_agents, with_original_agent
 from durable_ai._provider_errors import classified
 from durable_ai._questions import Question, questions
+from durable_core.run import register_framework
 from durable_core.run.current import current_run
 
 __all__ = [
@@ -44,6 +47,9 @@ __all__ = [
     "idempotency_key",
     "questions",
 ]
+
+# The SDK shields its tools, but a cancellation has to stop them.
+register_framework(durable_ai, agents)
 
 NON_RETRYABLE_ERRORS = (
     InputGuardrailTripwireTriggered,
@@ -71,11 +77,11 @@ class _Runner(AgentRunner):
             with classified():  # it may be inside a step
                 return await self._sdk.run(starting_agent, input, **options)
         given = options.get("run_config")
-        begun = begin(run, starting_agent, input, options)
+        begun = begin(run, starting_agent, input, options, can_wait=True)
         with begun.current(), begun.failing():
             try:
                 result = await self._sdk.run(begun.agent(starting_agent), input, **options)
-                while result.interruptions and begun.config.waits is not False:
+                while result.interruptions and begun.waits:
                     options = {
                         name: value for name, value in options.items() if name in _OF_EACH_PART
                     }
@@ -98,7 +104,7 @@ class _Runner(AgentRunner):
         if (run := current_run()) is None:
             keep_outer_answer()
             return self._sdk.run_streamed(starting_agent, input, **options)
-        begun = begin(run, starting_agent, input, options)
+        begun = begin(run, starting_agent, input, options, can_wait=False)
         with begun.current():
             result = self._sdk.run_streamed(begun.agent(starting_agent), input, **options)
         cast("asyncio.Task[object]", result.run_loop_task).add_done_callback(begun.end)

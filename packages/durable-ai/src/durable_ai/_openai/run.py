@@ -7,7 +7,7 @@ from __future__ import annotations
 import copy
 import json
 from collections import Counter
-from collections.abc import AsyncIterator, Awaitable, Callable, Generator
+from collections.abc import AsyncIterator, Awaitable, Callable, Generator, Iterable
 from contextlib import contextmanager
 from contextvars import ContextVar
 from dataclasses import fields, replace
@@ -37,9 +37,10 @@ from agents import (
     RunState,
     ShellTool,
     Tool,
+    ToolApprovalItem,
     ToolOriginType,
 )
-from agents.items import TResponseStreamEvent
+from agents.items import TResponseOutputItem, TResponseStreamEvent
 from agents.mcp import MCPServer
 from agents.memory import Session, is_openai_responses_compaction_aware_session
 from agents.tool import (
@@ -66,18 +67,21 @@ from durable_ai._names import calls_tool, names_of
 from durable_ai._openai import records, responses
 from durable_ai._openai.config import Durability
 from durable_ai._openai.stand_ins import like, original_of, replace_agents_in
+from durable_ai._past import Note, has_note, has_run, make_note, was_asked
 from durable_ai._provider_errors import classified
 from durable_ai._questions import ask, together
 from durable_core import tell
 from durable_core.errors import Misconfigured
 from durable_core.run import Run
-from durable_core.run.current import current_run, is_recorded
+from durable_core.run.current import current_run
 
 T = TypeVar("T")
 GuardrailT = TypeVar("GuardrailT", InputGuardrail[Any], OutputGuardrail[Any])
 
 
-def begin(run: Run[Never], agent: Agent[Any], input: Any, options: dict[str, Any]) -> AgentRun:
+def begin(
+    run: Run[Never], agent: Agent[Any], input: Any, options: dict[str, Any], *, can_wait: bool
+) -> AgentRun:
     """Returns the run that begins, and has its options record what they do."""
     given: Any = options.get("run_config") or {}
     if isinstance(given, RunConfig) and not isinstance(given, Durability):
@@ -104,7 +108,7 @@ def begin(run: Run[Never], agent: Agent[Any], input: Any, options: dict[str, Any
         name = names_of(run).of_run(
             agent.name, asked, "Runner.run(..., run_config=Durability(name=...))"
         )
-    begun = AgentRun(run, name, config, outer)
+    begun = AgentRun(run, name, config, outer, waits=can_wait and config.waits is not False)
     if isinstance(input, RunState):
         begun.resume(cast("RunState[Any]", input))
     options["run_config"] = begun.recording_config()
@@ -130,15 +134,17 @@ class AgentRun:
     """
 
     def __init__(
-        self, run: Run[Never], name: str, config: Durability, outer: AgentRun | None
+        self, run: Run[Never], name: str, config: Durability, outer: AgentRun | None, *, waits: bool
     ) -> None:
         self.run, self.name, self.config = run, name, config
+        self.waits = waits  # for approvals; otherwise the application gets them as interruptions
         self.place = name  # and the turn or the call of a tool, in which another agent may run
         self.answers = Answers(run)
         self._context: Watch | None = None
         self._turn = 0
         self._guardrails: Counter[str] = Counter()
         self._agents: dict[int, Agent[Any]] = {}
+        self._without_policy: dict[str, FunctionTool] = {}  # the latest copies, by name
         self._outer_trace: Trace | None = outer.trace if outer else get_current_trace()
         self.trace: Trace = self._outer_trace or get_trace_provider().create_trace(
             config.workflow_name,
@@ -320,7 +326,9 @@ class AgentRun:
                     )
                 return responses.write_response(await model.get_response(**request_of(args, named)))
 
-            return responses.read_response(await self._model_step(step_function))
+            response = responses.read_response(await self._model_step(step_function))
+            self._restore_approvals(response.output)
+            return response
 
         async def stream_response(*args: Any, **named: Any) -> AsyncIterator[TResponseStreamEvent]:
             async def step_function() -> object:
@@ -328,6 +336,10 @@ class AgentRun:
 
             # The workflow may act on an event, so it gets none before the response is recorded.
             for event in responses.read_events(await self._model_step(step_function)):
+                if event.type == "response.output_item.done":
+                    self._restore_approvals([event.item])
+                elif event.type == "response.completed":
+                    self._restore_approvals(event.response.output)
                 yield event
 
         return like(model, get_response=get_response, stream_response=stream_response)
@@ -343,35 +355,15 @@ class AgentRun:
         made = copy.copy(tool)
         made.timeout_seconds = None  # it is for the step function, not for the record
         made.on_invoke_tool = partial(self._call, tool)
-        if callable(tool.needs_approval):
+        if tool.needs_approval is False:
+            # With a function here, the SDK would ask a person about arguments that are no JSON.
+            self._without_policy[tool.qualified_name] = made
+        elif tool.needs_approval is True or callable(tool.needs_approval):
             made.needs_approval = partial(self._needs_approval, tool)
         return made
 
     def _name_of_call(self, tool: str | None, call_id: str | None) -> str:
         return f"{self._turn}/{tool}/{call_id}{self.answers.suffix}"
-
-    async def _needs_approval(
-        self, tool: FunctionTool, context: Any, arguments: dict[str, Any], call_id: str
-    ) -> bool:
-        """Asks the tool's policy, unless validation changes the arguments: then the SDK wants a
-        person to approve.
-
-        The SDK makes that check only for its own `on_invoke_tool`. A call that has run without a
-        question gets none on replay.
-        """
-        key = f"{self.name}/{self._name_of_call(tool.name, call_id)}"
-        was_asked = is_recorded(self.run, f"{key}/approval/asked")
-        has_run_unasked = is_recorded(self.run, key) and not was_asked
-        prepare = getattr(tool.on_invoke_tool, "prepare_arguments", None)
-        prepared = (
-            None
-            if prepare is None or has_run_unasked
-            else prepare(json.dumps(arguments), tool.name)
-        )
-        if prepared is not None and not prepared.unchanged:
-            return True
-        verdict = cast(Any, tool.needs_approval)(context, arguments, call_id)
-        return bool(await verdict if isawaitable(verdict) else verdict)
 
     async def _call(self, tool: FunctionTool, context: ToolContext[Any], arguments: str) -> object:
         name = self._name_of_call(tool.name, context.tool_call_id)
@@ -498,27 +490,79 @@ class AgentRun:
 
     # Approvals
 
+    def _restore_approvals(self, output: Iterable[TResponseOutputItem]) -> None:
+        """Gives a policy to each tool of a response whose approval a deploy has removed."""
+        for item in output:
+            if item.type != "function_call":
+                continue
+            call = f"{self.name}/{self._name_of_call(item.name, item.call_id)}"
+            if was_asked(self.run, call) or has_note(self.run, call, "needed"):
+                for made in self._without_policy.values():
+                    if made.name == item.name and made.needs_approval is False:
+                        made.needs_approval = partial(self._needs_approval, copy.copy(made))
+
+    async def _needs_approval(
+        self, tool: FunctionTool, context: Any, arguments: dict[str, Any], call_id: str
+    ) -> bool:
+        """Returns what the history says about a call, or else the tool's policy."""
+        run, call = self.run, f"{self.name}/{self._name_of_call(tool.name, call_id)}"
+        has_run_unasked = has_run(run, names_of(run).next_key(call)) and not was_asked(run, call)
+        verdict = await _ask_policy(tool, context, arguments, call_id, is_past=has_run_unasked)
+        if was_asked(run, call):
+            return True
+        if has_note(run, call, "needed"):
+            verdict = True
+        elif has_note(run, call, "waived"):
+            verdict = False
+        elif self.waits:
+            return verdict and not has_run_unasked
+        elif has_run_unasked:
+            return verdict  # 0.4 made no notes, so the application may have approved it
+        if current_run() is not None:
+            note: Note = "needed" if verdict else "waived"
+            await make_note(run, call, note)
+        return verdict
+
     async def answered(self, result: RunResult) -> RunState[Any]:
         """Returns the state to resume from, once every pending approval is answered."""
         state, items = result.to_state(), result.interruptions
-        waits = [
-            ask(
-                self.run,
-                f"{self.name}/{self._name_of_call(item.name, item.call_id)}",
-                "approval",
-                item.name or "",
-                _arguments(item.arguments),
-                tells=self.config.tells,
-                waits=self.config.waits,
-            )
-            for item in items
-        ]
-        for item, answer in zip(items, await together(waits), strict=True):
+        for item, answer in zip(items, await together(map(self._answer, items)), strict=True):
             if answer is True:
                 state.approve(item)
             else:
                 state.reject(item, rejection_message=answer if isinstance(answer, str) else None)
         return state
+
+    async def _answer(self, item: ToolApprovalItem) -> object:
+        call = f"{self.name}/{self._name_of_call(item.name, item.call_id)}"
+        step = names_of(self.run).next_key(call)
+        if has_run(self.run, step) and not was_asked(self.run, call):
+            return True  # the SDK asks no policy about arguments that are no JSON
+        return await ask(
+            self.run,
+            call,
+            "approval",
+            item.name or "",
+            _arguments(item.arguments),
+            tells=self.config.tells,
+            waits=self.config.waits,
+        )
+
+
+async def _ask_policy(
+    tool: FunctionTool, context: Any, arguments: dict[str, Any], call_id: str, *, is_past: bool
+) -> bool:
+    """Asks a tool's policy, unless validation changes the arguments: then the SDK wants a person to
+    approve. It makes that check only for its own `on_invoke_tool`.
+    """
+    if not callable(tool.needs_approval):
+        return tool.needs_approval
+    prepare = None if is_past else getattr(tool.on_invoke_tool, "prepare_arguments", None)
+    prepared = None if prepare is None else prepare(json.dumps(arguments), tool.name)
+    if prepared is not None and not prepared.unchanged:
+        return True
+    verdict = cast(Any, tool.needs_approval)(context, arguments, call_id)
+    return bool(await verdict if isawaitable(verdict) else verdict)
 
 
 def call_of(context: ToolContext[Any]) -> object:

@@ -7,6 +7,7 @@ from __future__ import annotations
 import copy
 import dataclasses
 from collections.abc import Awaitable, Callable
+from contextvars import ContextVar
 from dataclasses import replace
 from functools import partial
 from typing import Any, Generic, Literal, Never, TypeVar, cast  # noqa: TID251 # their signatures have `Any`
@@ -27,6 +28,7 @@ from pydantic_ai.durable_exec import (
     ToolsetValidateToolArgumentsId,
     record_durable_unit,
 )
+from pydantic_ai.messages import ToolCallPart
 from pydantic_ai.usage import RunUsage
 
 from durable_ai._answers import Answers
@@ -34,7 +36,9 @@ from durable_ai._classes import UnknownClass
 from durable_ai._context import AllChanges, watch_of, watched_step
 from durable_ai._exact import METADATA, NoExactForm, form_of, is_same_form, value_of
 from durable_ai._names import StepOptions, calls_tool, names_of
+from durable_ai._past import record_of
 from durable_ai._provider_errors import classified
+from durable_ai._pydantic.approvals import UNASKED, Approvals, is_deferral
 from durable_ai._pydantic.streams import with_events
 from durable_core import tell
 from durable_core.events import log
@@ -51,6 +55,7 @@ class AgentRun:
 
     def __init__(self, run: Run[Never], ctx: RunContext[Any]) -> None:
         self.answers = Answers(run)
+        self.approvals = Approvals(run, name_of_run(run, ctx), self.answers)
         self.deps = watch_of(run, ctx.deps)
 
     def tool_returned(self, ctx: RunContext[Any], record: dict[str, Any]) -> None:
@@ -61,6 +66,8 @@ class AgentRun:
             ctx.usage.incr(value_of(used))
 
 
+# The call that the framework executes, as the model made it. A step has only the tool's own name.
+executing: ContextVar[ToolCallPart | None] = ContextVar("durable_executing", default=None)
 _agent_runs: WeakValueDictionary[tuple[int, str | None], AgentRun] = WeakValueDictionary()
 
 
@@ -146,7 +153,10 @@ class Steps(JournalCallableOperationBackend[StepOptions]):
             ran = True
             with classified(from_model=is_model):
                 if isinstance(operation_id, ToolsetCallToolId):
-                    return await self._call_tool(params, body, run.idempotency_key(key))
+                    payload = await self._call_tool(params, body, run.idempotency_key(key))
+                    if agent_run.approvals.has_handlers and not ctx.tool_call_approved:
+                        return _with_metadata(payload, **{UNASKED: True})
+                    return payload
                 return await body()
 
         what = _what(operation_id, name, params, ctx, agent_run.answers.suffix)
@@ -154,6 +164,8 @@ class Steps(JournalCallableOperationBackend[StepOptions]):
         with names_of(run).step(f"{name_of_run(run, ctx)}/{ctx.run_step}/{what}") as key:
             if is_model:
                 key = await agent_run.answers.key_for(key)
+            elif isinstance(operation_id, ToolsetCallToolId):
+                _defer_again(run, ctx, key)
             record = await watched_step(
                 run, key, step_function, watches, write=_with_changes, read=_changes_in, **config
             )
@@ -247,6 +259,13 @@ class _ExactCodec(Generic[ResultT]):
                     "the %s of an agent's step is replayed as plain JSON: %s", name, unknown
                 )
         return cast("ResultT", value)
+
+
+def _defer_again(run: Run[Never], ctx: RunContext[Any], key: str) -> None:
+    """Defers a call whose policy no longer does, unless the record of its step will."""
+    call = executing.get()
+    if call is not None and not is_deferral(record_of(run, key)):
+        agent_run_of(run, ctx).approvals.defer_again(ctx, call)
 
 
 def _metadata_in(record: object) -> dict[str, Any]:
