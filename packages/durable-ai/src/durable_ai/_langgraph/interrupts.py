@@ -1,0 +1,257 @@
+"""Gives an answer only to the `interrupt` that asks the question which was shown.
+
+    if interrupt({"pay": await price()}):  # 5 is approved, and then the price is 500
+
+LangGraph hands out the answers of a node in the order in which it calls `interrupt`. Here each call
+is compared with the recorded questions, and one that has no answer is asked.
+Tests: `test_approvals_of_graphs.py`.
+"""
+
+# What LangGraph exports is typed in part.
+# pyright: reportMissingTypeStubs=false, reportTypedDictNotRequiredAccess=false, reportUnknownMemberType=false
+
+from __future__ import annotations
+
+import inspect
+import threading
+import time
+from collections.abc import Awaitable, Callable, Generator, Sequence
+from contextlib import contextmanager
+from contextvars import ContextVar
+from dataclasses import dataclass, field, replace
+from types import FrameType
+from typing import Any, TypeAlias, TypeVar  # noqa: TID251 # a record is what a step put there
+
+from langchain_core.runnables import RunnableConfig
+from langchain_core.runnables.config import patch_config
+from langgraph._internal._constants import CONFIG_KEY_SCRATCHPAD
+from langgraph.checkpoint.serde.base import SerializerProtocol
+from langgraph.errors import GraphInterrupt
+from langgraph.types import Interrupt
+
+from durable_ai._exact import is_plain
+from durable_ai._langgraph.sameness import Comparison, Shape, shape_of
+from durable_ai._packed import packed, unpacked
+
+T = TypeVar("T")
+
+_LIBRARIES = ("langchain", "langgraph", "durable_ai", "functools", "contextlib")
+_RUNNERS = ("asyncio", "concurrent", "threading", "durable_core")
+
+# What was asked without an answer, and in which branch, by the number of answers taken until then.
+Observed: TypeAlias = dict[int, tuple[Shape, Shape]]
+
+
+@dataclass(frozen=True, slots=True)
+class Answered:
+    """The key and the record of a step that ended at an `interrupt`, and the answer to that."""
+
+    key: str
+    record: dict[str, Any]
+    answer: object
+
+
+class Unanswered(GraphInterrupt):
+    """What `interrupt` raises for a question without an answer.
+
+    Attributes:
+        call: The call of a `ToolNode` that asks, if any.
+        is_changed: It stands in the place of the question that was answered last.
+        needs_another_run: That run may show that it differs from an answered one only by chance.
+    """
+
+    def __init__(self, question: object, call: str | None) -> None:
+        super().__init__((Interrupt(question),))
+        self.call = call
+        self.is_changed = False
+        self.needs_another_run = False
+
+
+@dataclass(slots=True)
+class _Asker:
+    """One run of a node, or of a call of a `ToolNode`. `taken` are the numbers of its answers."""
+
+    interrupts: Interrupts
+    call: str | None
+    observed: Observed
+    taken: list[int] = field(default_factory=list[int])
+    is_over: bool = False
+
+
+_asker: ContextVar[_Asker | None] = ContextVar("durable_asker", default=None)
+
+
+class Interrupts:
+    """The calls of `interrupt` in one step.
+
+    Args:
+        answered: The node's earlier questions, oldest first.
+        given: The node's input.
+        serde: The graph's serializer.
+        settled: How many of the answers are given in their order, whatever is asked.
+
+    Attributes:
+        finished: The calls of a `ToolNode` that have ended: the `output` of each, as it is
+            recorded, and the answers that it has `taken`.
+    """
+
+    def __init__(
+        self,
+        answered: Sequence[Answered],
+        given: object,
+        serde: SerializerProtocol,
+        settled: int = 0,
+    ) -> None:
+        self._answered, self._given, self._settled = answered, given, settled
+        self.serde = serde
+        self.finished: dict[str, dict[str, Any]] = {}
+        for one in answered:
+            self.finished |= one.record.get("finished", {})
+        self._recorded = set(self.finished)
+        self._taken = {number for call in self.finished.values() for number in call["taken"]}
+        self._node: _Asker | None = None
+        self._lock = threading.Lock()  # synchronous tools ask from threads
+
+    def config_for(self, config: RunnableConfig) -> RunnableConfig:
+        """Returns the configuration under which `interrupt` comes here for its answer."""
+        scratchpad = replace(
+            config["configurable"][CONFIG_KEY_SCRATCHPAD],
+            interrupt_counter=self._number_of_answer,
+            resume=[one.answer for one in self._answered],
+        )
+        return patch_config(config, configurable={CONFIG_KEY_SCRATCHPAD: scratchpad})
+
+    async def run(
+        self, work: Callable[[], Awaitable[T]], call: str | None = None
+    ) -> tuple[T, list[int]]:
+        """Runs a node or a call, and returns its result with the answers that it has taken.
+
+        If it asks something else than was shown, it runs again, to show what differs each time.
+        """
+        observed: Observed = {}
+        while True:
+            with self.running(observed, call) as taken:
+                try:
+                    return await work(), taken
+                except Unanswered as asked:
+                    if not asked.needs_another_run:
+                        raise
+            self._taken.difference_update(taken)
+
+    @contextmanager
+    def running(self, observed: Observed, call: str | None = None) -> Generator[list[int]]:
+        """Gives answers for as long as one run lasts, and yields their numbers."""
+        asker = _Asker(self, call, observed)
+        if call is None:
+            self._node = asker
+        outer = _asker.set(asker)
+        try:
+            yield asker.taken
+        finally:
+            _asker.reset(outer)
+            asker.is_over = True  # `gather` lets the other branches go on
+
+    def unread(self) -> list[Answered]:
+        """Returns the answers that no `interrupt` has taken, and no changed question replaces."""
+        unread: list[Answered] = []
+        for number, one in enumerate(self._answered):
+            if one.record.get("changed"):
+                unread.clear()
+            if number not in self._taken:
+                unread.append(one)
+        return unread
+
+    def record_of(self, asked: Unanswered) -> dict[str, object]:
+        """Returns the record of a step that has ended at a question."""
+        record = record_of_question(asked.args[0][0].value, self.serde) | {"at": _now()}
+        if asked.is_changed:
+            record["changed"] = True
+        if asked.call is not None:
+            new = self.finished.keys() - self._recorded
+            record["call"] = asked.call
+            record["finished"] = {call: self.finished[call] for call in sorted(new)}
+        return record
+
+    def _number_of_answer(self) -> int:
+        """Is called by `interrupt`, which returns that answer.
+
+        LangGraph passes the question to nothing that can be replaced, so it is read from the frame.
+        """
+        frame = inspect.currentframe()
+        asking = frame.f_back if frame is not None else None
+        asker = _asker.get()
+        if asker is None or asker.interrupts is not self:
+            asker = self._node  # a thread that was given only the configuration
+        assert asking is not None
+        assert asker is not None
+        with self._lock:
+            number = len(asker.taken)
+            if number >= self._settled:
+                number = self._find_answer(asker, asking.f_locals["value"], asking)
+            self._taken.add(number)
+            asker.taken.append(number)
+        return number
+
+    def _find_answer(self, asker: _Asker, question: object, frame: FrameType) -> int:
+        """Returns the number of the question's answer. Raises: `Unanswered`."""
+        unanswered = Unanswered(question, asker.call)
+        free = [
+            number
+            for number, one in enumerate(self._answered)
+            if number not in self._taken and one.record.get("call", asker.call) == asker.call
+        ]
+        if asker.is_over or not free:
+            raise unanswered
+        asked = shape_of(unpacked(packed(question, self.serde), self.serde))
+        if (number := self._first_answer(free, asked, asked)) is not None:
+            return number
+        place, branch = len(asker.taken), self._branch_of(frame)
+        if place not in asker.observed:
+            asker.observed[place] = asked, branch
+            unanswered.needs_another_run = True
+            raise unanswered
+        before, its_branch = asker.observed[place]
+        if branch == its_branch and (number := self._first_answer(free, asked, before)) is not None:
+            return number
+        unanswered.is_changed = len(self._answered) - 1 in free
+        raise unanswered
+
+    def _first_answer(self, numbers: list[int], asked: Shape, before: Shape) -> int | None:
+        for number in numbers:
+            record = self._answered[number].record
+            shown = shape_of(unpacked(record["interrupt"], self.serde))
+            if Comparison(record.get("at"), _now()).is_same(shown, asked, before):
+                return number
+        return None
+
+    def _branch_of(self, frame: FrameType | None) -> Shape:
+        """Returns the arguments with which the task or thread that asks has begun.
+
+            await asyncio.gather(pay(5), pay(500), pay(700))  # each calls `interrupt`
+
+        If 500 asks first in one run and 700 in the next, the amount must not pass for a random id.
+        Test: `test_branches_that_race_do_not_look_like_a_random_id`.
+        """
+        arguments: list[object] = []
+        while frame is not None:
+            module = str(frame.f_globals.get("__name__"))
+            if module.partition(".")[0] in _RUNNERS:
+                break
+            if not module.startswith(_LIBRARIES):
+                code = frame.f_code
+                names = code.co_varnames[: code.co_argcount + code.co_kwonlyargcount]
+                arguments = [frame.f_locals.get(name) for name in names]
+            frame = frame.f_back
+        if any(one is self._given for one in arguments):
+            return []  # the node itself, which may have changed its state
+        return shape_of([one for one in arguments if is_plain(one)])
+
+
+def record_of_question(question: object, serde: SerializerProtocol) -> dict[str, object]:
+    """Returns how a question is recorded: also as a text, if JSON has no such value."""
+    parts = packed(question, serde)
+    return {"interrupt": parts} if len(parts) == 1 else {"interrupt": parts, "text": str(question)}
+
+
+def _now() -> float:
+    return time.time()  # noqa: TID251 # the clock that a node reads for its question

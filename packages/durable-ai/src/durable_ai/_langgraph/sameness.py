@@ -1,0 +1,132 @@
+"""Whether a node asks the question that it asked before, apart from times and random ids.
+
+    interrupt({"pay": 5, "id": uuid4(), "text": f"Asked at {datetime.now():%H:%M}"})
+
+Two kinds of parts are left out: those that differ between two runs that follow each other
+immediately, and times that have moved as far as the clock. The second rule is for a time that is
+too coarse for the first. In a text each word is a part. Tests: `test_approvals_of_graphs.py`.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from contextlib import suppress
+from dataclasses import dataclass
+from datetime import UTC, date, datetime, time
+from typing import TypeAlias, cast
+
+from durable_ai._classes import attributes_of, is_data
+
+# A question as it is compared: each leaf is its text.
+Shape: TypeAlias = "str | list[Shape] | dict[str, Shape]"
+
+_DATE = r"\d{4}-\d\d-\d\d"
+_TIME = r"\d\d:\d\d(?::\d\d(?:\.\d+)?)?(?:Z|[+-]\d\d:?\d\d)?"
+_WORD = re.compile(rf"{_DATE}[T ]{_TIME}|{_TIME}|{_DATE}|[\w-]+(?:\.\d+)?|\S")
+_SLACK = 120  # seconds: a time may have none, and be taken a while before `interrupt`
+_DAY = 86_400
+_YEAR = 365 * _DAY
+_DEEPEST = 30
+
+
+def shape_of(value: object, depth: int = 0) -> Shape:
+    """Returns what is compared of a question."""
+    if depth > _DEEPEST:  # it refers to itself
+        return ""
+    if isinstance(value, Mapping):
+        fields = cast("Mapping[object, object]", value)
+        return {str(name): shape_of(part, depth + 1) for name, part in fields.items()}
+    if isinstance(value, list | tuple):
+        return [shape_of(part, depth + 1) for part in cast("list[object]", value)]
+    if isinstance(value, set | frozenset):
+        return sorted((shape_of(part, depth + 1) for part in cast("set[object]", value)), key=str)
+    if is_data(type(value)):
+        return {type(value).__name__: shape_of(attributes_of(value), depth + 1)}
+    return str(value)
+
+
+@dataclass(frozen=True, slots=True)
+class Comparison:
+    """Compares a question with one that was shown.
+
+    Attributes:
+        shown_at: When that one was asked, in seconds since the epoch. 0.4 did not record it.
+        now: The same for this one.
+    """
+
+    shown_at: float | None
+    now: float
+
+    def is_same(self, shown: Shape, asked: Shape, before: Shape) -> bool:
+        """Returns whether `asked` is what was `shown`.
+
+        `before` is what the node asked a moment ago. Without such a run, pass `asked` again.
+        """
+        if shown == asked:
+            return True
+        match asked, before:
+            case dict(), dict():
+                return isinstance(shown, dict) and self._has_same_fields(shown, asked, before)
+            case list(), list() if len(asked) == len(before):
+                is_as_long = isinstance(shown, list) and len(shown) == len(asked)
+                return is_as_long and all(map(self.is_same, shown, asked, before))
+            case str(), str():
+                return isinstance(shown, str) and self._is_same_text(shown, asked, before)
+            case _:
+                return True
+
+    def _has_same_fields(
+        self, shown: dict[str, Shape], asked: dict[str, Shape], before: dict[str, Shape]
+    ) -> bool:
+        if shown.keys() == asked.keys() == before.keys():
+            return all(self.is_same(shown[name], asked[name], before[name]) for name in asked)
+        return self.is_same(_pairs(shown), _pairs(asked), _pairs(before))  # a key may be an id
+
+    def _is_same_text(self, shown: str, asked: str, before: str) -> bool:
+        old, new, other = (_WORD.findall(text) for text in (shown, asked, before))
+        if len(new) != len(other):  # the wording differs at each run, as when a model writes it
+            return {word for word in new if word in other and word[0].isalnum()} <= set(old)
+        return len(old) == len(new) and all(map(self._is_same_word, old, new, other))
+
+    def _is_same_word(self, shown: str, asked: str, before: str) -> bool:
+        if shown == asked or asked != before:
+            return True
+        with suppress(ValueError, TypeError):  # it is no time, or only one has a time zone
+            return self._has_moved_with_clock(shown, asked)
+        return False
+
+    def _has_moved_with_clock(self, shown: str, asked: str) -> bool:
+        if re.fullmatch(_DATE, asked):
+            days = (date.fromisoformat(asked) - date.fromisoformat(shown)).days
+            return days > 0 if self.shown_at is None else days in self._midnights(self.shown_at)
+        if re.fullmatch(_TIME, asked):
+            old, new = (datetime.combine(date.min, time.fromisoformat(t)) for t in (shown, asked))
+            if self.shown_at is None:
+                return True
+            late = self.now - self.shown_at - (new - old).total_seconds()
+            return (late + _SLACK) % _DAY <= 2 * _SLACK
+        if re.match(_DATE, asked):
+            moved = datetime.fromisoformat(asked) - datetime.fromisoformat(shown)
+            return self._is_elapsed(moved.total_seconds())
+        for per_second in (1, 1000):
+            if abs(float(asked) / per_second - self.now) < _YEAR:
+                return self._is_elapsed((float(asked) - float(shown)) / per_second)
+        return False
+
+    def _is_elapsed(self, seconds: float) -> bool:
+        if self.shown_at is None:
+            return seconds > 0
+        return abs(self.now - self.shown_at - seconds) <= _SLACK
+
+    def _midnights(self, since: float) -> set[int]:
+        """Returns how many have passed, in UTC and in the worker's time zone."""
+        then, now = (datetime.fromtimestamp(moment, UTC) for moment in (since, self.now))
+        return {
+            (now.astimezone(zone).date() - then.astimezone(zone).date()).days
+            for zone in (UTC, None)
+        }
+
+
+def _pairs(fields: dict[str, Shape]) -> Shape:
+    return [[name, part] for name, part in fields.items()]

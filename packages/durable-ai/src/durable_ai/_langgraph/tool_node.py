@@ -1,0 +1,51 @@
+"""Keeps the calls of a `ToolNode` apart, although they are one step.
+
+LangGraph runs the whole node again for each answer, so three approved payments would be made three
+times, twice and once. Here each call has its own answers, and the record of a question holds the
+outputs of the calls that have ended. Test: `test_each_approved_tool_runs_once`.
+"""
+
+# pyright: reportMissingTypeStubs=false, reportUnknownMemberType=false, reportPrivateUsage=false
+
+from __future__ import annotations
+
+import copy
+from collections.abc import Awaitable, Callable
+from functools import partial
+from itertools import count
+from typing import Any  # noqa: TID251 # their signatures have `Any`
+
+from langgraph.prebuilt import ToolNode
+
+from durable_ai._langgraph.interrupts import Interrupts, Unanswered
+from durable_ai._packed import packed, unpacked
+
+
+def with_separate_calls(node: ToolNode, interrupts: Interrupts) -> ToolNode:
+    """Returns a copy of the node that lets all calls end, and then raises the first question."""
+    made, positions = copy.copy(node), count()
+    ended: dict[str, tuple[object, list[int]]] = {}
+
+    def start(*args: Any) -> Awaitable[object]:
+        # the position, because some providers give the calls of a response one id
+        return run_call(str(next(positions)), partial(type(node)._arun_one, made, *args))
+
+    async def run_call(call: str, work: Callable[[], Awaitable[object]]) -> object:
+        if call in interrupts.finished:
+            return unpacked(interrupts.finished[call]["output"], interrupts.serde)
+        try:
+            output, _ = ended[call] = await interrupts.run(work, call)
+        except Unanswered as asked:
+            return asked
+        return output
+
+    def combine(outputs: list[Any], *args: Any) -> Any:
+        asked = next((one for one in outputs if isinstance(one, Unanswered)), None)
+        if asked is None:
+            return type(node)._combine_tool_outputs(made, outputs, *args)
+        for call, (output, taken) in ended.items():
+            interrupts.finished[call] = {"output": packed(output, interrupts.serde), "taken": taken}
+        raise asked
+
+    vars(made).update(afunc=made._afunc, _arun_one=start, _combine_tool_outputs=combine)
+    return made

@@ -1,0 +1,354 @@
+"""An answer counts only for the question that was shown, and one answer is enough for it."""
+
+import asyncio
+import itertools
+import operator
+import secrets
+import time
+import uuid
+from dataclasses import dataclass
+from datetime import UTC, datetime, timedelta
+from typing import Annotated, TypedDict
+
+import pytest
+from langchain_core.messages import AIMessage, ToolMessage
+from langchain_core.tools import tool
+from langgraph.func import entrypoint, task
+from langgraph.graph import START, MessagesState, StateGraph
+from langgraph.prebuilt import ToolNode
+from langgraph.types import Command, Send, interrupt
+
+from durable_ai.langgraph import questions, run_graph
+from durable_conformance.memory import MemoryDurable
+from durable_conformance.testing import crash_everywhere
+from durable_core import Finished, Run, Worker, answer, result, revive, start, status
+
+DESK = "desk/1"
+
+
+async def converse(graph, reply, given=None, *, store=None):
+    """Returns the questions, and the result of the graph after one more replay."""
+
+    async def desk(run: Run) -> object:
+        ended = await run_graph(graph, given or {"done": []}, name="desk")
+        await run.awaiting("replay", bool)
+        return ended["done"] if "done" in ended else [one.text for one in ended["messages"][2:]]
+
+    store, asked = store or MemoryDurable(), []
+    await start(store, DESK)
+    for _ in range(8):
+        await Worker(store, cache=None).settle({"desk": desk})
+        if (ended := await result(store, DESK)) is not None:
+            return asked, ended.value if isinstance(ended, Finished) else ended
+        assert not (await status(store, DESK)).reason
+        pending = await questions(store, DESK)
+        for question in sorted(pending, key=lambda one: one.key):
+            asked.append(question.arguments)
+            await answer(store, DESK, question.key, reply(question.arguments))
+        if not pending:
+            await answer(store, DESK, "replay", True)
+    raise AssertionError(f"it keeps asking: {asked}")
+
+
+class State(TypedDict):
+    done: Annotated[list[object], operator.add]
+
+
+def graph_of(node):
+    return StateGraph(State).add_node("ask", node).add_edge(START, "ask").compile()
+
+
+def in_node(work):
+    async def ask(state: State) -> State:
+        return {"done": work()}
+
+    return graph_of(ask)
+
+
+def in_thread(work):
+    return graph_of(lambda state: {"done": work()})
+
+
+def in_subgraph(work):
+    return graph_of(in_node(work))
+
+
+def in_task(work):
+    @task
+    def ask() -> list[object]:
+        return work()
+
+    @entrypoint()
+    async def desk(state: State) -> State:
+        return {"done": await ask()}
+
+    return desk
+
+
+def in_entrypoint(work):
+    looked_up = []
+
+    @task
+    async def look_up() -> None:
+        looked_up.append(1)
+
+    @task
+    async def keep(done: list[object]) -> list[object]:
+        return done
+
+    @entrypoint()
+    async def desk(state: State) -> State:
+        await look_up()
+        assert looked_up == [1]
+        return {"done": await keep(work())}
+
+    return desk
+
+
+PLACES = [in_node, in_thread, in_subgraph, in_task, in_entrypoint]
+
+
+@dataclass
+class Payment:
+    amount: int
+    id: uuid.UUID
+
+
+numbers = itertools.count()
+WORDINGS = itertools.cycle(["May I pay {}?", "Is it all right to pay {}?", "Pay {} now, or not?"])
+QUESTIONS = {
+    "plain": lambda amount: amount,
+    "id": lambda amount: {"amount": amount, "id": str(uuid.uuid4())},
+    "counter": lambda amount: [amount, next(numbers)],
+    "time": lambda amount: {"amount": amount, "at": [datetime.now(UTC), time.time()]},
+    "text": lambda amount: f"Pay {amount} (id={secrets.token_urlsafe()}, {datetime.now(UTC)})?",
+    "class": lambda amount: Payment(amount, uuid.uuid4()),
+    "key": lambda amount: {secrets.token_hex(): amount},
+    "wording": lambda amount: next(WORDINGS).format(amount),
+}
+CASES = [(in_node, name) for name in QUESTIONS] + [(place, "id") for place in PLACES[1:]]
+
+
+@pytest.mark.parametrize(("place", "question"), CASES)
+async def test_one_answer_is_enough_for_a_question_that_differs_at_each_run(place, question):
+    """A twin."""
+    graph = place(lambda: [interrupt(QUESTIONS[question](amount)) for amount in (5, 6)])
+    replies = iter(["first", "second"])
+
+    asked, done = await converse(graph, lambda _: next(replies))
+
+    assert (len(asked), done) == (2, ["first", "second"])
+
+
+@pytest.mark.parametrize(("place", "question"), CASES)
+async def test_a_changed_question_is_asked_again(place, question, caplog):
+    prices = [5]
+
+    def pay():
+        return [prices[-1], interrupt(QUESTIONS[question](prices[-1]))]
+
+    def reply(_):
+        prices.append(500)
+        return f"answer {len(prices) - 1}"
+
+    asked, done = await converse(place(pay), reply)
+
+    assert (len(asked), done) == (2, [500, "answer 2"])
+    assert caplog.text.count("now asks something else") == 1
+
+
+@pytest.mark.parametrize("place", PLACES)
+async def test_the_same_question_twice_gets_two_answers(place):
+    """A twin."""
+    replies = iter([-1, 30])
+
+    asked, done = await converse(
+        place(lambda: [interrupt("age?"), interrupt("age?")]), lambda _: next(replies)
+    )
+
+    assert (asked, done) == (["age?", "age?"], [-1, 30])
+
+
+async def test_a_question_that_stays_costs_no_extra_run():
+    """A twin."""
+    runs = []
+    await converse(in_node(lambda: [runs.append(1), interrupt("pay?")]), lambda _: True)
+    assert len(runs) == 2
+
+
+@pytest.mark.parametrize(
+    "shown",
+    [
+        lambda now: now.date(),
+        lambda now: f"It is {now:%H:%M}.",
+        lambda now: (now + timedelta(hours=1)).isoformat(timespec="minutes"),
+        lambda now: int(now.timestamp()),
+    ],
+    ids=["date", "hour", "expiry", "epoch"],
+)
+@pytest.mark.parametrize("has_passed", [True, False])
+async def test_a_coarse_time_may_move_only_with_the_clock(shown, has_passed, monkeypatch):
+    clock = [datetime(2030, 5, 1, 12, tzinfo=UTC)]
+    in_question = clock.copy()
+    monkeypatch.setattr("durable_ai._langgraph.interrupts._now", lambda: clock[0].timestamp())
+
+    def reply(_):
+        in_question[0] = datetime(2030, 5, 4, 15, 30, tzinfo=UTC)
+        if has_passed:
+            clock[0] = in_question[0]
+        return True
+
+    asked, _ = await converse(in_node(lambda: [interrupt(shown(in_question[0]))]), reply)
+
+    assert len(asked) == (1 if has_passed else 2)
+
+
+async def test_a_question_that_a_deploy_puts_in_front_does_not_take_the_answer():
+    subjects = ["pay?"]
+
+    def reply(question):
+        subjects[:] = ["delete?", "pay?"]
+        return question == "pay?"
+
+    asked, done = await converse(in_node(lambda: [interrupt(one) for one in subjects]), reply)
+
+    assert (asked, done) == (["pay?", "delete?"], [False, True])
+
+
+@pytest.mark.parametrize("is_approved", [False, True])
+async def test_a_graph_stops_behind_a_node_that_ignores_a_denial(is_approved, caplog):
+    threshold, ran, store = [100], [], MemoryDurable()
+
+    async def check(state: State) -> Command:
+        ran.append("check")
+        return Command(goto="pay" if threshold[0] > 500 or interrupt(500) else [])
+
+    async def pay(state: State) -> State:
+        ran.append("pay")
+        return {"done": ["paid"]}
+
+    def reply(_):
+        threshold[0] = 1000
+        return is_approved
+
+    graph = StateGraph(State).add_node(check).add_node(pay).add_edge(START, "check").compile()
+    _, ended = await converse(graph, reply, store=store)
+    if is_approved:
+        assert "'desk/1/check/answer' is not used" in caplog.text
+    else:
+        assert "a person has denied under 'desk/1/check/answer'" in ended.reason
+        assert ran == ["check", "check"]
+        await revive(store, DESK)
+        _, ended = await converse(graph, reply, store=store)
+    assert (ended, ran) == (["paid"], ["check", "check", "pay"])
+
+
+async def test_branches_that_race_do_not_look_like_a_random_id():
+    winners, paid = itertools.cycle([5, 500, 700]), set()
+
+    async def pay(amount: int, has_won: bool) -> None:
+        for _ in range(0 if has_won else 3):
+            await asyncio.sleep(0)
+        if interrupt({"amount": amount}):
+            paid.add(amount)
+
+    async def ask(state: State) -> State:
+        winner = next(winners)
+        await asyncio.gather(*(pay(amount, amount == winner) for amount in (5, 500, 700)))
+        return {"done": []}
+
+    await converse(graph_of(ask), lambda question: question["amount"] == 5)
+
+    assert paid == {5}
+
+
+def payments(pay, amounts, *, sends=False):
+    def model(state: MessagesState) -> MessagesState:
+        calls = [{"name": "pay", "args": {"amount": one}, "id": str(one)} for one in amounts]
+        return {"messages": [AIMessage("", tool_calls=calls)]}
+
+    def each_call(state: MessagesState):
+        calls = state["messages"][-1].tool_calls
+        return [Send("tools", [call]) for call in calls] if sends else "tools"
+
+    builder = StateGraph(MessagesState).add_node(model).add_node("tools", ToolNode([pay]))
+    return builder.add_edge(START, "model").add_conditional_edges("model", each_call).compile()
+
+
+@pytest.mark.parametrize("question", ["plain", "id", "the same for all"])
+@pytest.mark.parametrize("kind", ["async", "thread", "sends"])
+async def test_each_approved_tool_runs_once(question, kind):
+    paid, replies = [], iter([True, False, True])
+
+    def pay(amount: int) -> str:
+        """Pays an amount."""
+        if amount > 1 and not interrupt(QUESTIONS.get(question, lambda _: "pay?")(amount)):
+            return "refused"
+        paid.append(amount)
+        return "paid"
+
+    @tool("pay")
+    async def pay_later(amount: int) -> str:
+        """Pays an amount, after a while that differs from run to run."""
+        for _ in range(next(numbers) % 5 * 10):
+            await asyncio.sleep(0)
+        return pay(amount)
+
+    one = tool(pay) if kind == "thread" else pay_later
+    graph = payments(one, [1, 5, 500, 700], sends=kind == "sends")
+    asked, heard = await converse(graph, lambda _: next(replies), {"messages": ["pay"]})
+
+    assert (len(asked), sorted(paid)) == (3, [1, 5, 700])
+    assert heard == ["paid", "paid", "refused", "paid"]
+
+
+async def test_the_command_of_a_tool_outlasts_the_question_of_its_neighbour():
+    """A twin."""
+
+    @tool
+    async def pay(amount: int) -> Command:
+        """Pays an amount."""
+        said = f"{amount}: {amount < 100 or interrupt(amount)}"
+        return Command(update={"messages": [ToolMessage(said, tool_call_id=str(amount))]})
+
+    _, heard = await converse(payments(pay, [5, 500]), lambda _: False, {"messages": ["pay"]})
+
+    assert heard == ["5: True", "500: False"]
+
+
+async def test_the_calls_of_a_tool_node_survive_every_crash():
+    @tool
+    async def pay(amount: int) -> str:
+        """Pays an amount."""
+        return f"{amount}: {interrupt(QUESTIONS['id'](amount))}"
+
+    async def desk(run: Run) -> list[str]:
+        ended = await run_graph(payments(pay, [5, 500]), {"messages": ["pay"]}, name="desk")
+        return [one.text for one in ended["messages"][2:]]
+
+    answers = {"desk/2/tools/answer": True, "desk/2/tools.2/answer": False}
+    assert (await crash_everywhere(desk, answers)).value == ["5: True", "500: False"]
+
+
+async def test_questions_that_0_4_recorded_keep_their_answers():
+    """Their records name neither the call nor the time."""
+    paid = []
+
+    @tool
+    async def pay(amount: int) -> str:
+        """Pays an amount."""
+        question = {"amount": amount, "on": "2030-05-04", "id": str(uuid.uuid4())}
+        if interrupt(question):
+            paid.append(amount)
+        return "done"
+
+    store = MemoryDurable()
+    await start(store, DESK)
+    for step, amount in (("desk/2/tools", 500), ("desk/2/tools.2", 5)):
+        shown = {"amount": amount, "on": "2030-05-01", "id": str(uuid.uuid4())}
+        await store.arrive(DESK, step, {"interrupt": [shown]})
+        await store.arrive(DESK, f"{step}/answer", amount == 5)
+
+    asked, _ = await converse(payments(pay, [5, 500]), None, {"messages": ["pay"]}, store=store)
+
+    assert (asked, paid) == ([], [5])
