@@ -10,6 +10,7 @@ from durable_core._operations.held_children import kept_for
 from durable_core.backend._wrappers import prefers
 from durable_core.client._result import end_of_call, unparsed
 from durable_core.history._calls import (
+    FOR_ENGINE,
     JOINED,
     WAITING_PREFIX,
     calls_in,
@@ -18,7 +19,6 @@ from durable_core.history._calls import (
     waiting_calls,
 )
 from durable_core.history._cancellation import GIVE_UP, HoldUp, open_hold_up
-from durable_core.history.signals import FOR_ENGINE
 
 if TYPE_CHECKING:  # a client must not load the worker
     from durable_core.contract import E

@@ -17,8 +17,9 @@ from durable_core.errors import NotParsed
 from durable_core.history._records import History
 from durable_core.history.messages import NO_START, open_envelope
 from durable_core.history.signals import (
-    CANCEL_MARK,
-    LAST_END,
+    _CANCEL_MARK,  # pyright: ignore[reportPrivateUsage]
+    _FOR_ENGINE,  # pyright: ignore[reportPrivateUsage]
+    _LAST_END,  # pyright: ignore[reportPrivateUsage]
     Signal,
     holds_signals,
     signals_at,
@@ -28,6 +29,9 @@ from durable_core.history.waiters import end_record, read_end
 
 WAITING_PREFIX = "waiting:"  # so that it is not the job of an equal `key=`
 JOINED = "joined"
+CANCEL_MARK = _CANCEL_MARK
+LAST_END = _LAST_END
+FOR_ENGINE = _FOR_ENGINE
 
 
 def start_of(records: History, entry: str) -> object:
