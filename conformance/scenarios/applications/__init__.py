@@ -4,12 +4,14 @@ The random programs check that runs agree. These check that a run is right, what
 
 | Module | Contents |
 | --- | --- |
-| `sagas`, `resources`, `approvals`, `fan_outs`, `families` | the workflows and their rules |
+| `sagas`, `resources`, `approvals`, `fan_outs` | the workflows and their rules |
+| `families`, `fallbacks`, `agents` | more of them |
 | `application` | how one is declared, and the story that its rule judges |
 | `world` | the services that steps call, and the faults that can strike |
 | `deployed` | the `run` of a version with an added step |
 | `trial` | one run under a worker, in virtual time |
 | `sweep` | a run for each fault, and for pairs of faults |
+| `comparison` | the same runs under a release |
 
 `python -m conformance.scenarios.applications [name ...]` runs all pairs, and prints what breaks.
 """

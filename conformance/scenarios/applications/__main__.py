@@ -3,21 +3,24 @@
 import argparse
 import sys
 
-from conformance.scenarios.applications.sweep import APPLICATIONS, Sweep
+from conformance.scenarios.applications.sweep import AGENTS, APPLICATIONS, Sweep, application_named
 
 parser = argparse.ArgumentParser(description=__doc__)
 parser.add_argument("names", nargs="*")
 parser.add_argument("--pairs", type=int, help="draw only so many in each setting")
 options = parser.parse_args()
-if unknown := set(options.names) - {application.name for application in APPLICATIONS}:
+names = [*(application.name for application in APPLICATIONS), *AGENTS]
+if unknown := set(options.names) - set(names):
     parser.error(f"there is no application {', '.join(sorted(unknown))}")
 
 is_broken = False
-for application in APPLICATIONS:
-    if application.name in options.names or not options.names:
-        sweep = Sweep(application, options.pairs).run()
-        print(f"{application.name}: {len(sweep.broken)} of {sweep.trials} break a rule", flush=True)
-        for description in sweep.broken:
-            print(f"  {description}")
-        is_broken = is_broken or bool(sweep.broken)
+for application in map(application_named, options.names or names):
+    sweep = Sweep(application, options.pairs).run()
+    print(f"{application.name}: {len(sweep.breaks)} of {sweep.trials} break a rule", flush=True)
+    if application.known_break:
+        print(f"  which is known: {application.known_break}")
+        continue
+    for one in sweep.breaks:
+        print(f"  {one}")
+    is_broken = is_broken or bool(sweep.breaks)
 sys.exit(is_broken)

@@ -54,6 +54,8 @@ class Setting:
         down: The effects whose service always raises `ConnectionError`.
         deadline: That of the start.
         may_fail: The workflow may end as failed.
+        is_mended: Two days after the workflow has failed, all services are up, and it is revived.
+        given_up: The step that an operator gives up if the workflow fails after `cancel`.
     """
 
     name: str = "as usual"
@@ -62,6 +64,8 @@ class Setting:
     down: Sequence[str] = ()
     deadline: timedelta | None = None
     may_fail: bool = False
+    is_mended: bool = False
+    given_up: str = ""
 
 
 @dataclass(frozen=True)
@@ -74,6 +78,7 @@ class Application:
         children: The functions of its children.
         raced: The calls that are a task of a race, in front of which no step can be added.
         is_revived: A brief outage can make it fail, and an operator then revives it.
+        known_break: Why some runs break the rule. Only the comparison with a release runs it.
     """
 
     function: Callable
@@ -83,6 +88,7 @@ class Application:
     children: Sequence[Callable] = ()
     raced: Sequence[str] = ()
     is_revived: bool = False
+    known_break: str = ""
 
     @property
     def name(self) -> str:

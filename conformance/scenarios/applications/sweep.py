@@ -8,7 +8,14 @@ from dataclasses import dataclass, field
 
 import pytest
 
-from conformance.scenarios.applications import approvals, families, fan_outs, resources, sagas
+from conformance.scenarios.applications import (
+    approvals,
+    fallbacks,
+    families,
+    fan_outs,
+    resources,
+    sagas,
+)
 from conformance.scenarios.applications.application import Application, Setting
 from conformance.scenarios.applications.trial import Trial
 from conformance.scenarios.applications.world import Fault, Kind, Phase, World
@@ -16,9 +23,10 @@ from conformance.scenarios.programs.virtual_time import virtual_time
 
 APPLICATIONS = [
     application
-    for module in (sagas, resources, approvals, fan_outs, families)
+    for module in (sagas, resources, approvals, fan_outs, families, fallbacks)
     for application in module.APPLICATIONS
 ]
+AGENTS = ["pydantic_ai_agent", "openai_agent", "langgraph_agent"]  # for `application_named`
 
 _KINDS = {
     Phase.RUNNING: (Kind.CANCEL, Kind.OUTAGE, Kind.CRASH),
@@ -27,19 +35,48 @@ _KINDS = {
 }
 
 
+def application_named(name: str) -> Application:
+    """Returns an application, and imports the frameworks only if it is an agent."""
+    applications = APPLICATIONS
+    if name in AGENTS:
+        from conformance.scenarios.applications import agents
+
+        applications = agents.APPLICATIONS
+    (application,) = [one for one in applications if one.name == name]
+    return application
+
+
+@dataclass(frozen=True)
+class Break:
+    """A trial that has broken a rule. `details` says which rule, and what has happened."""
+
+    application: str
+    setting: Setting
+    faults: Sequence[Fault]
+    has_cache: bool
+    details: str
+
+    def __str__(self) -> str:
+        cache = "with cache" if self.has_cache else "no cache"
+        faults = ", then ".join(map(str, self.faults)) or "no fault"
+        return f"{self.application}, {self.setting.name}, {cache}: {faults}: {self.details}"
+
+
 @dataclass
 class Sweep:
     """The trials of one application.
 
     Attributes:
         pairs: How many pairs of faults to draw in each setting. `None` tries all.
-        broken: A description of each trial that breaks a rule.
+        half: Which half of the faults comes first with the cache, 0 or 1. The rest do without.
+        breaks: The trials that break a rule.
     """
 
     application: Application
     pairs: int | None
+    half: int = 0
     trials: int = 0
-    broken: list[str] = field(default_factory=list)
+    breaks: list[Break] = field(default_factory=list)
 
     def run(self) -> "Sweep":
         for setting in self.application.settings:
@@ -52,7 +89,7 @@ class Sweep:
         for has_cache in (False, True):
             usual = self.try_faults(setting, (), has_cache)
             faults = list(self._faults_in(usual, usual))
-            for first in faults if self.pairs is None else faults[has_cache::2]:
+            for first in faults if self.pairs is None else faults[has_cache ^ self.half :: 2]:
                 world = self.try_faults(setting, (first,), has_cache)
                 later = self._faults_in(world, usual)
                 pairs += [
@@ -94,12 +131,9 @@ class Sweep:
             trial.check()
         except AssertionError as error:
             reason = str(error) or traceback.extract_tb(error.__traceback__)[-1].line
-            what = ", then ".join(map(str, faults)) or "no fault"
             ended = None if trial.story is None else trial.story.result
-            self.broken.append(
-                f"{self.application.name}, {setting.name}, {'with' if has_cache else 'no'} cache: "
-                f"{what}: {reason}: {list(trial.world.effects)}, {ended}"
-            )
+            details = f"{reason}: {list(trial.world.effects)}, {ended}"
+            self.breaks.append(Break(self.application.name, setting, faults, has_cache, details))
         return trial.world
 
 

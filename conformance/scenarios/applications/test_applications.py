@@ -7,9 +7,16 @@ from operator import attrgetter
 
 import pytest
 
-from conformance.scenarios.applications import approvals, families, fan_outs, resources, sagas
+from conformance.scenarios.applications import (
+    approvals,
+    fallbacks,
+    families,
+    fan_outs,
+    resources,
+    sagas,
+)
 from conformance.scenarios.applications.application import HOUR, Application, Setting
-from conformance.scenarios.applications.sweep import APPLICATIONS, Sweep
+from conformance.scenarios.applications.sweep import AGENTS, APPLICATIONS, Sweep, application_named
 from conformance.scenarios.applications.world import Fault, Kind, Moment, Phase, service
 
 PAIRS = 20  # in each setting; the nightly run tries all
@@ -19,13 +26,15 @@ pytestmark = pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptio
 
 
 def each_of(applications):
-    return pytest.mark.parametrize("application", applications, ids=attrgetter("name"))
+    """Those with a known break are left to `conformance/compatibility/test_business_rules.py`."""
+    sound = [one for one in applications if not one.known_break]
+    return pytest.mark.parametrize("application", sound, ids=attrgetter("name"))
 
 
 def check(application, pairs):
     sweep = Sweep(application, pairs).run()
-    shown = "\n".join(sweep.broken[:10])
-    assert not sweep.broken, f"{len(sweep.broken)} of {sweep.trials} runs break a rule:\n{shown}"
+    shown = "\n".join(map(str, sweep.breaks[:10]))
+    assert not sweep.breaks, f"{len(sweep.breaks)} of {sweep.trials} runs break a rule:\n{shown}"
 
 
 def test_a_workflow_that_forgets_its_refund_is_found():
@@ -35,8 +44,8 @@ def test_a_workflow_that_forgets_its_refund_is_found():
         await run.step("ship", service.ship)
 
     sweep = Sweep(Application(careless, sagas.refunded_unless_shipped, [Setting()]), 0).run()
-    assert sweep.broken
-    assert all("a cancellation" in description for description in sweep.broken)
+    assert sweep.breaks
+    assert all("a cancellation" in str(one) for one in sweep.breaks)
 
 
 def test_a_deploy_during_the_cleanup_keeps_a_step_that_ran_as_the_cancellation_came():
@@ -76,6 +85,27 @@ class TestFanOuts:
     @each_of(fan_outs.APPLICATIONS)
     def test_it_keeps_its_rule(self, application):
         check(application, PAIRS)
+
+
+@pytest.mark.slow
+class TestFallbacks:
+    @each_of(fallbacks.APPLICATIONS)
+    def test_it_keeps_its_rule(self, application):
+        check(application, PAIRS // 2)
+
+
+@pytest.mark.slow
+class TestAgents:
+    @pytest.mark.parametrize("name", AGENTS)
+    def test_it_keeps_its_rule(self, name):
+        check(application_named(name), PAIRS // 4)
+
+
+@pytest.mark.nightly
+@pytest.mark.timeout(1200)
+@pytest.mark.parametrize("name", AGENTS)
+def test_an_agent_keeps_its_rule_under_all_pairs_of_faults(name):
+    check(application_named(name), None)
 
 
 @pytest.mark.nightly

@@ -40,6 +40,7 @@ _RETRY = Retry(first=timedelta(seconds=10), attempts=4)
 _CACHE = WorkflowCache(min_records=0, max_idle=1000 * DAY)
 _LOOK = 0.7  # seconds between two looks at whether all workflows wait
 _MOST_LOOKS = 2_000
+_CAN_GIVE_UP = "give_up" in inspect.signature(cancel).parameters  # not in a release before 0.5
 
 
 class Trial(logging.Handler):
@@ -58,6 +59,7 @@ class Trial(logging.Handler):
         self._functions = {function.__name__: deployable(function) for function in functions}
         self._signals = list(setting.signals)
         self._revivals = 0
+        self._to_give_up = setting.given_up
         self._warnings: list[str] = []
         self._workers: list[tuple[MemoryDurable, asyncio.Task]] = []
         self._noticed_by: timedelta | None = None  # a cancellation, at the latest
@@ -100,9 +102,7 @@ class Trial(logging.Handler):
             if self._is_busy():
                 continue
             ended = await result(self._client, self._id)
-            if self._needs_operator(ended):
-                self._revivals += 1
-                await revive(self._client, self._id)
+            if isinstance(ended, Failed) and await self._operate(ended):
                 continue
             if ended is None:
                 await self.world.pass_moment(Phase.WAITING, next(reversed(self.world.effects), ""))
@@ -113,9 +113,28 @@ class Trial(logging.Handler):
             if not await self._skip_to_next_event():
                 return
 
-    def _needs_operator(self, ended: object) -> bool:
+    async def _operate(self, failure: Failed) -> bool:
+        """Does what an operator would about a failure, and returns whether that is anything."""
+        if self._is_brief(failure):
+            self._revivals += 1
+            await revive(self._client, self._id)
+        elif failure.cancelled:
+            return False
+        elif self._setting.is_mended and self.world.down:
+            self._clock.advance(2 * DAY)
+            self.world.down.clear()
+            await revive(self._client, self._id)
+        elif self._to_give_up and self._noticed_by is not None:
+            options = {"give_up": self._to_give_up} if _CAN_GIVE_UP else {}
+            self._to_give_up = ""
+            await cancel(self._client, self._id, **options)
+        else:
+            return False
+        return True
+
+    def _is_brief(self, failure: Failed) -> bool:
         outages = sum(fault.kind is Kind.OUTAGE for fault in self._faults)
-        is_outage = isinstance(ended, Failed) and "a brief outage" in ended.reason
+        is_outage = "a brief outage" in failure.reason
         return self._application.is_revived and is_outage and self._revivals < outages
 
     def _wakeups(self) -> list:

@@ -1,8 +1,9 @@
 """The services that the steps of a trial call, and the faults that strike it.
 
 A *moment* is a point at which a fault can strike: while a step runs, just after its effect, or
-while all workflows wait. Moments are numbered. A trial does the same every time, so a number means
-the same moment in every trial that has had the same faults until then.
+while all workflows wait. A trial does the same every time, so it has the same moments as any other
+that has had the same faults until then. Another version of the engine may number them differently,
+so a fault finds its moment by what happens there.
 """
 
 import asyncio
@@ -10,7 +11,7 @@ import zlib
 from collections import Counter
 from collections.abc import Awaitable, Callable, Sequence
 from contextvars import ContextVar
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import timedelta
 from enum import Enum
 
@@ -41,9 +42,12 @@ class Phase(Enum):
 
 @dataclass(frozen=True)
 class Moment:
-    number: int
+    """`repeats` counts the earlier moments with this phase and effect."""
+
+    number: int = field(compare=False)
     phase: Phase
     effect: str
+    repeats: int = 0
 
     def __str__(self) -> str:
         return f"{self.phase.value} {self.effect!r} (moment {self.number})"
@@ -72,6 +76,8 @@ class World:
         calls: The keys of all calls that workflows have made.
         added_before: The call in front of which the deployed code has a step.
         kills: How many workers have been killed.
+        struck: How many of the faults have struck.
+        down: The effects whose services are down.
     """
 
     def __init__(
@@ -92,12 +98,16 @@ class World:
         self.calls: dict[str, None] = {}
         self.added_before: str | None = None
         self.kills = 0
+        self.struck = 0
+        self.down = set(setting.down)
 
     async def pass_moment(self, phase: Phase, effect: str) -> None:
-        moment = Moment(len(self.moments), phase, effect)
+        repeats = sum(one.phase is phase and one.effect == effect for one in self.moments)
+        moment = Moment(len(self.moments), phase, effect, repeats)
         self.moments.append(moment)
         for fault in self._faults:
-            if fault.moment.number == moment.number:
+            if fault.moment == moment:
+                self.struck += 1
                 await self._strike(fault)
 
     async def perform(self, effect: str, seconds: float = 0) -> None:
@@ -109,7 +119,7 @@ class World:
         await self.pass_moment(Phase.RUNNING, effect)
         await asyncio.sleep(NOTICE.total_seconds() + 0.2 + seconds)
         self._stop_if_killed_since(kills)
-        if effect in self._setting.down:
+        if effect in self.down:
             raise ConnectionError(f"{effect} is down")
         if effect in self._setting.refused:
             raise Refused(effect)
