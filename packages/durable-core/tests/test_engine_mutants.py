@@ -33,4 +33,4 @@ def test_a_test_of_its_clause_notices(
     mutant: Mutant, tests: Mapping[str, Sequence[pytest.Item]], tmp_path: Path
 ) -> None:
     """One fails on the wrong engine, and passes on the right one."""
-    check_noticed(mutant, tests[mutant.clause], tmp_path / "log")
+    check_noticed(mutant, tests[mutant.clause], tmp_path / "log", Path(__file__).parent)

@@ -29,4 +29,4 @@ def test_a_test_of_its_clause_notices(
     mutant: Mutant, tests: Mapping[str, Sequence[pytest.Item]], tmp_path: Path
 ) -> None:
     """One fails with the mutant, and passes without it."""
-    check_noticed(mutant, tests[mutant.clause], tmp_path / "log")
+    check_noticed(mutant, tests[mutant.clause], tmp_path / "log", Path(__file__).parent)

@@ -1,6 +1,8 @@
 """Whether the tests of a clause notice a mutant of `replacing`.
 
-Each mutant lives in a process of its own.
+Each mutant lives in a process of its own. `noticed_by.txt`, beside the module that asks, names the
+test that notices each mutant, so that this test runs first. A missing or outdated line costs only
+time. With `DURABLE_TEST_NAME_NOTICERS=1`, a run without `-n` updates the lines of its mutants.
 """
 
 import os
@@ -82,9 +84,20 @@ def passes(tests: Sequence[pytest.Item], mutant: Mutant | None, log: Path, secon
         os._exit(code)
 
 
-def check_noticed(mutant: Mutant, tests: Sequence[pytest.Item], log: Path) -> None:
+def check_noticed(mutant: Mutant, tests: Sequence[pytest.Item], log: Path, folder: Path) -> None:
     """See that a test of the clause fails with the mutant, and passes without it."""
     assert tests, "no test names this clause"
+    file = folder / "noticed_by.txt"
+    noticers = dict(line.split("\t") for line in file.read_text().splitlines())
+    named = noticers.get(str(mutant))
+    named_first = sorted(tests, key=lambda item: item.name != named)
+    noticers[str(mutant)] = _find_noticer(mutant, named_first, log)
+    if os.environ.get("DURABLE_TEST_NAME_NOTICERS"):
+        file.write_text("".join(f"{one}\t{noticers[one]}\n" for one in sorted(noticers)))
+
+
+def _find_noticer(mutant: Mutant, tests: Sequence[pytest.Item], log: Path) -> str:
+    """Return the name of the first test that fails with the mutant, and passes without it."""
     seconds = HANGS
     while True:
         assert not passes(tests, mutant, log, seconds), "no test of the clause noticed"
@@ -94,5 +107,5 @@ def check_noticed(mutant: Mutant, tests: Sequence[pytest.Item], log: Path) -> No
         assert passes(noticed, None, log, PATIENCE), f"{log.read_text()} fails without the mutant"
         needed = MARGIN * (time.monotonic() - began)
         if failure or needed <= seconds:
-            return
+            return name
         seconds = 2 * needed  # the machine was busy, and the test may only have been slow
