@@ -5,8 +5,8 @@
     message is read twice.
 """
 
-from durable_core._engine.waits.early_answers import log_discarded
+from durable_core._engine.waits.early_answers import EarlyAnswers, log_discarded
 from durable_core._engine.waits.requests import reply_key
 from durable_core._engine.waits.waits import Waits
 
-__all__ = ["Waits", "log_discarded", "reply_key"]
+__all__ = ["EarlyAnswers", "Waits", "log_discarded", "reply_key"]
