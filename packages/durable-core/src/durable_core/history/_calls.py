@@ -29,6 +29,9 @@ from durable_core.history.waiters import end_record, read_end
 
 WAITING_PREFIX = "waiting:"  # so that it is not the job of an equal `key=`
 JOINED = "joined"
+# `durable-flow` 0.4, which installs beside this core, reads the calls that came while the job
+# waited for its limit under a second key.
+_JOINED_LATER = "joined at the limit"
 CANCEL_MARK = _CANCEL_MARK
 LAST_END = _LAST_END
 FOR_ENGINE = _FOR_ENGINE
@@ -77,8 +80,9 @@ def has_waiting_key(workflow: str) -> bool:
 
 def last_joined(records: History) -> str:
     """Returns the last call that shares the run. Until that begins it has only its first call."""
-    if keys.READ + JOINED in records:
-        return str(records[keys.READ + JOINED])
+    for read in (keys.READ + _JOINED_LATER, keys.READ + JOINED):
+        if read in records:
+            return str(records[read])
     return min(calls_in(records), default="")
 
 
