@@ -77,11 +77,6 @@ async def ask(
         return answer
 
 
-def is_denial(answer: object) -> bool:
-    """Returns whether an answer plainly says no."""
-    return (_WORDS.get(answer.strip().lower()) if isinstance(answer, str) else answer) is False
-
-
 async def together(answers: Iterable[Coroutine[Any, Any, object]]) -> list[object]:
     """Returns the answers to several questions that are asked concurrently."""
     try:

@@ -21,7 +21,7 @@ from langgraph.types import Command, Send, interrupt
 from durable_ai.langgraph import questions, run_graph
 from durable_conformance.memory import MemoryDurable
 from durable_conformance.testing import crash_everywhere
-from durable_core import Finished, Run, Worker, answer, result, revive, start, status
+from durable_core import Finished, Run, Worker, answer, result, start, status
 
 DESK = "desk/1"
 
@@ -216,31 +216,38 @@ async def test_a_question_that_a_deploy_puts_in_front_does_not_take_the_answer()
 
 
 @pytest.mark.parametrize("is_approved", [False, True])
-async def test_a_graph_stops_behind_a_node_that_ignores_a_denial(is_approved, caplog):
-    threshold, ran, store = [100], [], MemoryDurable()
+async def test_a_node_may_skip_a_question_that_is_settled(is_approved, caplog):
+    """A twin."""
+    open_orders = {"A-7"}
 
     async def check(state: State) -> Command:
-        ran.append("check")
-        return Command(goto="pay" if threshold[0] > 500 or interrupt(500) else [])
+        return Command(goto="pay" if "A-7" in open_orders and interrupt("refund?") else "close")
 
-    async def pay(state: State) -> State:
-        ran.append("pay")
-        return {"done": ["paid"]}
+    def reply(_):
+        open_orders.clear()
+        return is_approved
+
+    builder = StateGraph(State).add_node(check).add_edge(START, "check")
+    builder.add_node("pay", lambda _: {"done": ["paid"]})
+    builder.add_node("close", lambda _: {"done": ["closed"]})
+
+    assert await converse(builder.compile(), reply) == (["refund?"], ["closed"])
+    assert caplog.text.count(f"{is_approved} under 'desk/1/check/answer' is not used") == 1
+
+
+async def test_a_denial_outlasts_a_threshold_that_an_edge_reads():
+    threshold = [100]
 
     def reply(_):
         threshold[0] = 1000
-        return is_approved
+        return False
 
-    graph = StateGraph(State).add_node(check).add_node(pay).add_edge(START, "check").compile()
-    _, ended = await converse(graph, reply, store=store)
-    if is_approved:
-        assert "'desk/1/check/answer' is not used" in caplog.text
-    else:
-        assert "a person has denied under 'desk/1/check/answer'" in ended.reason
-        assert ran == ["check", "check"]
-        await revive(store, DESK)
-        _, ended = await converse(graph, reply, store=store)
-    assert (ended, ran) == (["paid"], ["check", "check", "pay"])
+    builder = StateGraph(State)
+    builder.add_conditional_edges(START, lambda _: "ask" if threshold[0] < 500 else "pay")
+    builder.add_node("ask", lambda _: Command(goto="pay" if interrupt(500) else []))
+    builder.add_node("pay", lambda _: {"done": ["paid"]})
+
+    assert await converse(builder.compile(), reply) == ([500], [])
 
 
 async def test_branches_that_race_do_not_look_like_a_random_id():
