@@ -169,6 +169,16 @@ async def test_the_same_question_twice_gets_two_answers(place):
     assert (asked, done) == (["age?", "age?"], [-1, 30])
 
 
+async def test_one_answer_is_enough_for_a_text_that_a_model_writes():
+    """A twin. Two wordings share a word that the shown one lacks, or only their length."""
+    texts = ["Is 5 all right?", "May I pay the 5 now?", "Shall we send the 5 today?"]
+    wordings = iter(texts)
+
+    asked, done = await converse(in_node(lambda: [interrupt(next(wordings))]), lambda _: True)
+
+    assert (asked, done) == (texts[:1], [True])
+
+
 async def test_a_question_that_stays_costs_no_extra_run():
     """A twin."""
     runs = []

@@ -85,7 +85,10 @@ class Comparison:
 
     def _is_same_text(self, shown: str, asked: str, before: str) -> bool:
         old, new, other = (_WORD.findall(text) for text in (shown, asked, before))
-        if len(new) != len(other):  # the wording differs at each run, as when a model writes it
+        if _is_reworded(new, other):
+            numbers = {word for word in new if word in other and re.search(r"\d", word)}
+            return all(any(self._is_same_word(one, word, word) for one in old) for word in numbers)
+        if len(new) != len(other):  # an id may consist of several words
             return {word for word in new if word in other and word[0].isalnum()} <= set(old)
         return len(old) == len(new) and all(map(self._is_same_word, old, new, other))
 
@@ -126,6 +129,15 @@ class Comparison:
             (now.astimezone(zone).date() - then.astimezone(zone).date()).days
             for zone in (UTC, None)
         }
+
+
+def _is_reworded(words: list[str], others: list[str]) -> bool:
+    """Returns whether two texts differ in their wording, as when a model writes them.
+
+    Then they share words by chance, which a third text need not have. One word may be an id.
+    """
+    first, second = ({word for word in text if word.isalpha()} for text in (words, others))
+    return max(len(first - second), len(second - first)) > 1
 
 
 def _pairs(fields: dict[str, Shape]) -> Shape:
