@@ -193,8 +193,11 @@ async def test_a_question_that_stays_costs_no_extra_run():
         lambda now: f"It is {now:%H:%M}.",
         lambda now: (now + timedelta(hours=1)).isoformat(timespec="minutes"),
         lambda now: int(now.timestamp()),
+        lambda now: f"REQ-{now:%Y%m%d-%H%M%S} {now:%Y%m%d%H%M%S}",
+        lambda now: f"{now:%m/%d/%Y}, {now.hour % 12 or 12}:{now:%M %p}",
+        lambda now: now.ctime(),
     ],
-    ids=["date", "hour", "expiry", "epoch"],
+    ids=["date", "hour", "expiry", "epoch", "compact", "american", "ctime"],
 )
 @pytest.mark.parametrize("has_passed", [True, False])
 async def test_a_coarse_time_may_move_only_with_the_clock(shown, has_passed, monkeypatch):

@@ -14,6 +14,7 @@ from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from datetime import UTC, date, datetime, time
+from functools import partial
 from typing import TypeAlias, cast
 
 from durable_ai._classes import attributes_of, is_data
@@ -24,6 +25,15 @@ Shape: TypeAlias = "str | list[Shape] | dict[str, Shape]"
 _DATE = r"\d{4}-\d\d-\d\d"
 _TIME = r"\d\d:\d\d(?::\d\d(?:\.\d+)?)?(?:Z|[+-]\d\d:?\d\d)?"
 _WORD = re.compile(rf"{_DATE}[T ]{_TIME}|{_TIME}|{_DATE}|[\w-]+(?:\.\d+)?|\S")
+# How people write the present time, as regular expressions for `str.format`.
+_CLOCK_FORMATS = (
+    r"{t:%Y}[./_]?{t:%m}[./_]?{t:%d}",
+    r"(?:0?{t.day}[./-]0?{t.month}|0?{t.month}[./-]0?{t.day})[./-](?:{t:%Y}|{t:%y})",
+    r"(?:{t:%B}|{t:%b}) +0?{t.day}|0?{t.day} (?:{t:%B}|{t:%b})",
+    r"{t:%A}|{t:%a}",
+    r"(?:{t:%H}|{t:%I})[:_-]?{t:%M}(?:[:_-]?\d\d)?(?: ?{t:%p})?",
+    r"(?:{t.hour}|{hour}):{t:%M}(?::\d\d)?(?: ?{t:%p})?",
+)
 _SLACK = 120  # seconds: a time may have none, and be taken a while before `interrupt`
 _DAY = 86_400
 _YEAR = 365 * _DAY
@@ -84,6 +94,14 @@ class Comparison:
         return self.is_same(_pairs(shown), _pairs(asked), _pairs(before))  # a key may be an id
 
     def _is_same_text(self, shown: str, asked: str, before: str) -> bool:
+        if self._has_same_words(shown, asked, before):
+            return True
+        if self.shown_at is None:
+            return False
+        now = partial(_without_clock, moment=self.now)
+        return self._has_same_words(_without_clock(shown, self.shown_at), now(asked), now(before))
+
+    def _has_same_words(self, shown: str, asked: str, before: str) -> bool:
         old, new, other = (_WORD.findall(text) for text in (shown, asked, before))
         if _is_reworded(new, other):
             numbers = {word for word in new if word in other and re.search(r"\d", word)}
@@ -129,6 +147,17 @@ class Comparison:
             (now.astimezone(zone).date() - then.astimezone(zone).date()).days
             for zone in (UTC, None)
         }
+
+
+def _without_clock(text: str, moment: float) -> str:
+    """Returns a text with one word for whatever shows that moment, in UTC or the worker's zone."""
+    moments = [
+        datetime.fromtimestamp(moment - earlier, zone)
+        for earlier in range(0, _SLACK + 1, 60)
+        for zone in (UTC, None)
+    ]
+    forms = {form.format(t=t, hour=t.hour % 12 or 12) for t in moments for form in _CLOCK_FORMATS}
+    return re.sub(rf"(?<!\d)(?:{'|'.join(sorted(forms))})+(?!\d)", "clock", text)
 
 
 def _is_reworded(words: list[str], others: list[str]) -> bool:
