@@ -263,23 +263,53 @@ async def test_a_denial_outlasts_a_threshold_that_an_edge_reads():
     assert await converse(builder.compile(), reply) == ([500], [])
 
 
-async def test_branches_that_race_do_not_look_like_a_random_id():
-    winners, paid = itertools.cycle([5, 500, 700]), set()
-
-    async def pay(amount: int, has_won: bool) -> None:
-        for _ in range(0 if has_won else 3):
-            await asyncio.sleep(0)
-        if interrupt({"amount": amount}):
-            paid.add(amount)
+@pytest.mark.parametrize("orders", [[5, 500, 700], [str(uuid.UUID(int=one)) for one in range(3)]])
+async def test_branches_that_race_do_not_look_like_a_random_id(orders):
+    winners, paid = itertools.cycle(orders), set()
 
     async def ask(state: State) -> State:
         winner = next(winners)
-        await asyncio.gather(*(pay(amount, amount == winner) for amount in (5, 500, 700)))
+
+        async def pay(order: object) -> None:
+            for _ in range(0 if order == winner else 3):
+                await asyncio.sleep(0)
+            if interrupt({"order": order}):
+                paid.add(order)
+
+        await asyncio.gather(*map(pay, state["done"]))
         return {"done": []}
 
-    await converse(graph_of(ask), lambda question: question["amount"] == 5)
+    await converse(graph_of(ask), lambda question: question["order"] == orders[0], {"done": orders})
 
-    assert paid == {5}
+    assert paid == {orders[0]}
+
+
+async def test_a_branch_may_get_a_random_id_as_its_argument():
+    """A twin."""
+
+    def confirm(request: str) -> object:
+        return interrupt({"request": request})
+
+    async def ask(state: State) -> State:
+        return {"done": [await asyncio.to_thread(confirm, str(uuid.uuid4()))]}
+
+    asked, done = await converse(graph_of(ask), lambda _: True)
+
+    assert (len(asked), done) == (1, [True])
+
+
+async def test_a_tool_may_fill_in_a_parameter_that_differs_at_each_run():
+    """A twin."""
+
+    @tool
+    async def pay(amount: int, reference: int | None = None) -> str:
+        """Pays an amount."""
+        reference = reference or next(numbers)
+        return str(interrupt({"amount": amount, "reference": reference}))
+
+    asked, heard = await converse(payments(pay, [5]), lambda _: True, {"messages": ["pay"]})
+
+    assert (len(asked), heard) == (1, ["True"])
 
 
 def payments(pay, amounts, *, sends=False):

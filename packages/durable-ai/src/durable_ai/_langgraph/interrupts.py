@@ -13,6 +13,7 @@ Tests: `test_approvals_of_graphs.py`.
 from __future__ import annotations
 
 import inspect
+import re
 import threading
 import time
 from collections.abc import Awaitable, Callable, Generator, Sequence
@@ -37,6 +38,7 @@ T = TypeVar("T")
 
 _LIBRARIES = ("langchain", "langgraph", "durable_ai", "functools", "contextlib")
 _RUNNERS = ("asyncio", "concurrent", "threading", "durable_core")
+_RANDOM_ID = re.compile(r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}|[0-9a-f]{16}")
 
 # What was asked without an answer, and in which branch, by the number of answers taken until then.
 Observed: TypeAlias = dict[int, tuple[Shape, Shape]]
@@ -205,7 +207,7 @@ class Interrupts:
         asked = shape_of(unpacked(packed(question, self.serde), self.serde))
         if (number := self._first_answer(free, asked, asked)) is not None:
             return number
-        place, branch = len(asker.taken), self._branch_of(frame)
+        place, branch = len(asker.taken), self._branch_of(frame, asker)
         if place not in asker.observed:
             asker.observed[place] = asked, branch
             unanswered.needs_another_run = True
@@ -224,27 +226,38 @@ class Interrupts:
                 return number
         return None
 
-    def _branch_of(self, frame: FrameType | None) -> Shape:
+    def _branch_of(self, frame: FrameType | None, asker: _Asker) -> Shape:
         """Returns the arguments with which the task or thread that asks has begun.
 
             await asyncio.gather(pay(5), pay(500), pay(700))  # each calls `interrupt`
 
         If 500 asks first in one run and 700 in the next, the amount must not pass for a random id.
-        Test: `test_branches_that_race_do_not_look_like_a_random_id`.
+        Tests: `test_branches_that_race_do_not_look_like_a_random_id`, and its twin after it.
         """
         arguments: list[object] = []
+        is_called_by_tool = False
         while frame is not None:
             module = str(frame.f_globals.get("__name__"))
             if module.partition(".")[0] in _RUNNERS:
                 break
-            if not module.startswith(_LIBRARIES):
+            if module.startswith("langchain_core.tools"):
+                is_called_by_tool = True
+            elif not module.startswith(_LIBRARIES):
                 code = frame.f_code
                 names = code.co_varnames[: code.co_argcount + code.co_kwonlyargcount]
                 arguments = [frame.f_locals.get(name) for name in names]
             frame = frame.f_back
         if any(one is self._given for one in arguments):
             return []  # the node itself, which may have changed its state
-        return shape_of([one for one in arguments if is_plain(one)])
+        if is_called_by_tool and asker.call is not None:
+            return []  # the call itself, which may have assigned to a parameter
+        return shape_of([one for one in arguments if is_plain(one) and not self._is_new_id(one)])
+
+    def _is_new_id(self, argument: object) -> bool:
+        """Returns whether it looks like a random id, and is not from the node's input."""
+        if not isinstance(argument, str) or not _RANDOM_ID.search(argument):
+            return False
+        return argument not in str(shape_of(self._given))
 
 
 def record_of_question(question: object, serde: SerializerProtocol) -> dict[str, object]:
