@@ -78,6 +78,7 @@ async def test_a_hung_thread_is_reported_once_and_delays_no_other_step(
 ):
     monkeypatch.setattr(_left_threads, "_STOPPING", 0)
     monkeypatch.setattr(_running, "_STOPPING", 0)
+    monkeypatch.setattr(_left_threads, "_default_size", lambda: 1)
     store, events, served = MemoryDurable(clock=ManualClock()), [], []
 
     async def hangs(run):
@@ -97,6 +98,33 @@ async def test_a_hung_thread_is_reported_once_and_delays_no_other_step(
         outage.is_over.set()
         await until(lambda: Unstalled() in events)
     assert caplog.text.count("has left a thread behind that still runs after its timeout") == 1
+
+
+@pytest.mark.parametrize(("size", "added"), [(None, 2), (2, 0)], ids=["default", "chosen"])
+async def test_a_default_executor_grows_unless_the_application_has_chosen_its_size(size, added):
+    loop, pool, is_over = asyncio.get_running_loop(), ThreadPoolExecutor(size), threading.Event()
+    loop.set_default_executor(pool)
+    store, before, begun = MemoryDurable(), pool._max_workers, []
+
+    async def give_up() -> int:
+        calls = [
+            loop.run_in_executor(None, lambda: begun.append(1) or is_over.wait()) for _ in "ab"
+        ]
+        await until(lambda: len(begun) == 2)
+        for call in calls:
+            call.cancel()
+        await asyncio.wait(calls)
+        return pool._max_workers - before
+
+    async def impatient(run):
+        return await run.step("get", give_up)
+
+    await start(store, "impatient/1")
+    try:
+        await Worker(store).settle([impatient])
+    finally:
+        is_over.set()
+    assert await result(store, "impatient/1") == Finished(added)
 
 
 async def test_a_call_that_a_step_leaves_on_purpose_is_not_hung(outage):
