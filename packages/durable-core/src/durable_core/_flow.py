@@ -7,6 +7,7 @@ module: a store, the conformance kit and `durable-ai` work with every later core
 from typing import TYPE_CHECKING
 
 from durable_core._operations.held_children import kept_for
+from durable_core._operations.holds import noted_lists
 from durable_core.backend._wrappers import prefers
 from durable_core.client._result import end_of_call, unparsed
 from durable_core.history._calls import (
@@ -37,6 +38,7 @@ __all__ = [
     "kept_for",
     "last_cancelled",
     "left_threads_of",
+    "noted_lists",
     "open_hold_up",
     "prefers",
     "unparsed",

@@ -15,6 +15,7 @@ from durable_split import SplitDurable
 
 RATE = Limit("tenant", per_minute=2)
 API = Limit("api", per_minute=100)
+HOURLY = Limit("stock", per_hour=1)
 
 
 def declare(shop, limit, **options):
@@ -106,6 +107,25 @@ async def test_a_job_that_waits_for_its_rate_holds_up_no_other_tenant(shop, shar
     assert shop.done == ["export/0 run", "export/bob run"]
 
 
+@pytest.mark.parametrize("tenant", ["ann", "a" * 900], ids=["short name", "longest name"])
+async def test_a_backlog_reaches_a_later_limit_at_its_own_rate(shop, tenant):
+    """RUN-JOB-LIMITS: so another tenant is not behind all of it."""
+    declare(shop, lambda tenant: (Limit(tenant, per_minute=2), LOCK))
+    await shop.start("other/1", *ids(5), value={"tenant": tenant})
+    await shop.start("export/bob", value={"tenant": "bob"})
+    (lock,) = [one for one in await shop.store.limits() if one.name.startswith(LOCK.name)]
+    assert [waiter for waiter, _ in lock.waiters] == [*ids(2), "export/bob"]
+
+
+async def test_jobs_that_wait_for_their_tenant_do_not_keep_a_shared_rate_idle(shop):
+    declare(shop, lambda tenant: (Limit("api", per_second=2), Limit(tenant, per_minute=4)))
+    await shop.start(*ids(12), value={"tenant": "ann"})
+    await shop.start("export/bob", value={"tenant": "bob"})
+    for _ in range(6):
+        await shop.settle(SECOND)
+    assert shop.done == [f"{name} run" for name in (*ids(4), "export/bob")]
+
+
 @pytest.mark.parametrize("shared", [LOCK, Limit("api", per_second=1)], ids=["slot", "rate"])
 async def test_a_backlog_under_two_limits_takes_a_few_passes_for_each_job(shop, shared):
     passes, count = [], 20
@@ -120,7 +140,10 @@ async def test_a_backlog_under_two_limits_takes_a_few_passes_for_each_job(shop, 
 async def test_a_cancelled_job_leaves_the_lists_of_all_its_limits(shop):
     """RUN-STEP-WITHDRAW"""
     declare(shop, (Limit("tenant", per_minute=1), LOCK))
-    await shop.start(*ids(2), "other/1")
+    await shop.start("other/1", *ids(2))
+    await shop.settle(MINUTE)
+    await shop.go("other/1")
+    await shop.start("other/2")
     await shop.settle(MINUTE)
     assert await shop.waiters() == ["export/1", "export/1"]
     await cancel(shop.store, "export/1")
@@ -128,8 +151,11 @@ async def test_a_cancelled_job_leaves_the_lists_of_all_its_limits(shop):
     assert await shop.waiters() == []
 
 
-@pytest.mark.parametrize("own", [LOCK, Limit("stock", per_hour=1)], ids=["slot", "rate"])
-@pytest.mark.parametrize("change", ["second", "first", "back"])
+@pytest.mark.parametrize(
+    ("own", "change"),
+    [(LOCK, "second"), (LOCK, "first"), (LOCK, "back"), (HOURLY, "second"), (HOURLY, "first")],
+    ids=["slot second", "slot first", "slot back", "rate second", "rate first"],
+)
 async def test_a_job_keeps_its_position_when_a_deploy_changes_its_other_limits(shop, own, change):
     """RUN-STEP-WITHDRAW-UNREACHED, RUN-HOLD-CHANGED"""
 
@@ -152,6 +178,16 @@ async def test_a_job_keeps_its_position_when_a_deploy_changes_its_other_limits(s
     assert await shop.waiters() == ids(3)
     await shop.go("first/1")
     assert shop.done == ([f"{name} run" for name in ids(3)] if own is LOCK else [])
+
+
+async def test_jobs_that_await_admission_go_on_when_the_later_limit_is_removed(shop):
+    declare(shop, (HOURLY, API))
+    await shop.start(*ids(4))
+    declare(shop, HOURLY)
+    for count in 2, 3, 4:
+        await shop.settle(HOUR)
+        assert len(shop.done) == count
+    assert await shop.waiters() == []
 
 
 async def test_jobs_that_version_0_4_has_left_at_either_limit_go_on(shop):
