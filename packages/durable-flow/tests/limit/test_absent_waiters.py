@@ -73,6 +73,15 @@ async def test_that_holds_for_a_rate_too(shop, limit):
     assert MINUTE <= await time_until(shop, "present/1 in") <= MINUTE + (12 * 12 + 35) * SECOND
 
 
+async def test_a_waiter_that_has_moved_up_from_far_back_looks_within_a_minute(shop, enter):
+    """RUN-STEP-ABSENT: nothing tells it that the list has moved."""
+    await shop.start("other/1", *(f"present/{number}" for number in range(25)))
+    await join_from_other_queue(shop, enter, 2)
+    await shop.start("present/last")
+    await shop.go("other/1")
+    assert await time_until(shop, "present/last in") <= MINUTE + 3 * TICK
+
+
 async def test_waiters_behind_a_holder_keep_their_order_and_ask_rarely(shop, enter, monkeypatch):
     """RUN-STEP-ABSENT, RUN-STEP-FIFO: to look for a free slot takes none from the holder."""
     line = [f"present/{number}" for number in range(15)]
