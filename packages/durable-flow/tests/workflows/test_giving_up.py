@@ -6,6 +6,7 @@ from datetime import timedelta
 import pytest
 
 import durable_core
+from durable_conformance.testing import ManualClock, MemoryDurable
 from durable_core import Cancelled, Retry, Worker
 from durable_flow import workflow
 from durable_flow.blocking import BlockingClient, BlockingRun
@@ -74,3 +75,46 @@ async def test_a_fork_has_given_up_nothing(tmp_path):
         await order.cancel(store, 2)
         await Worker(store).settle([order])
         assert await order.result(store, 2) is None
+
+
+@pytest.mark.parametrize("is_compensation", [False, True])
+async def test_a_plain_workflow_is_revived_after_its_deadline(is_compensation):
+    """Its failed step runs again, unless the `finally` has depended on that failure."""
+    clock = ManualClock()
+    store = MemoryDurable(clock=clock)
+    outages = [ConnectionError()]
+    done = []
+
+    def do(what: str) -> None:
+        if outages:
+            raise outages.pop()
+        done.append(what)
+
+    def fall_back(run: BlockingRun) -> None:
+        try:
+            raise KeyError
+        except KeyError:
+            run.step("ship", do, "ship", retry=Retry(attempts=1))
+
+    def refunding(run: BlockingRun) -> None:
+        is_shipped = False
+        try:
+            fall_back(run)
+            is_shipped = True
+        finally:
+            if not is_shipped:
+                run.step("refund", do, "refund")
+
+    def unlocking(run: BlockingRun) -> None:
+        try:
+            fall_back(run)
+        finally:
+            run.step("unlock", do, "unlock")
+
+    saga = workflow(name="saga")(refunding if is_compensation else unlocking)
+    await saga.start(store, 1, deadline=timedelta(hours=1))
+    await Worker(store).settle([saga])
+    clock.advance(timedelta(hours=2))
+    assert await durable_core.revive(store, saga.id(1))
+    await Worker(store).settle([saga])
+    assert done == (["refund"] if is_compensation else ["unlock", "ship"])
