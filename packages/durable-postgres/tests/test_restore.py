@@ -58,3 +58,23 @@ async def test_a_restore_into_an_upgraded_database_is_named_and_the_remedy_works
     with servers.fresh_database(server) as empty:
         assert run("pg_restore", "--dbname", empty, backup) == 0
         assert await workflows_in(empty) == ["w"]
+
+
+async def test_a_restore_that_leaves_only_later_functions_is_upgraded_again(
+    url, operator, monkeypatch, tmp_path, run
+):
+    backup = tmp_path / "0.4.dump"
+    released = _migrations.migrations()[:10]
+    with monkeypatch.context() as release:
+        release.setattr(_migrations, "migrations", lambda: released)
+        operator.execute(printed().encode())
+    operator.execute("SELECT workflow_add_v1('w', 'q', 'input', '1', NULL, false, '0', false)")
+    assert run("pg_dump", "--format=custom", "--file", backup, url) == 0
+    assert await workflows_in(url) == ["w"]
+    operator.execute("SELECT workflow_add_v1('later', 'q', 'input', '1', NULL, false, '0', false)")
+    operator.execute("GRANT EXECUTE ON FUNCTION durable_enqueue TO PUBLIC")
+
+    assert run("pg_restore", "--clean", "--dbname", url, backup) == 0
+    assert await workflows_in(url) == ["w"]
+    may_call = "SELECT has_function_privilege('public', 'durable_enqueue'::regproc, 'EXECUTE')"
+    assert operator.execute(may_call).fetchone() == (False,)
