@@ -98,6 +98,21 @@ async def test_the_last_child_frees_the_slot(shop, how, signal_):
     assert [name for name in await ids(shop) if name.startswith("durable:")] == []
 
 
+async def test_a_bequest_that_is_cancelled_with_other_workflows_keeps_the_slot(shop, caplog):
+    """RUN-HOLD-CHILDREN: it is listed as waiting, so a filter of `durable cancel` can match it."""
+    add_deploy(shop)
+    await shop.start("deploy/1", "other/1")
+    await end_deploy(shop, "delete")
+    (bequest,) = [name for name in await ids(shop) if name.startswith("durable:")]
+    await cancel(shop.store, bequest)
+    await shop.settle()
+    await shop.settle(HOUR)
+    assert (shop.done, caplog.messages) == ([], [])
+    await shop.go("region/1", "undo")
+    assert shop.done == ["other/1 in"]
+    assert bequest not in await ids(shop)
+
+
 @each_end
 async def test_a_store_without_wait_lists_keeps_it_too(how, signal_):
     """RUN-HOLD-CHILDREN"""

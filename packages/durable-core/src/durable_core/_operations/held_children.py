@@ -25,7 +25,7 @@ from durable_core.errors import NotParsed
 from durable_core.history import History
 
 _BEQUEST = f"{keys.GROUP}/bequest/"  # how its id begins, which is among `OWN_WORKFLOWS`
-_CHILDREN = "children"  # the record of a bequest
+_CHILDREN = "life:bequest"  # its record; reserved, so that a pass does not take it for a step
 
 
 class _Child(Enum):
