@@ -34,6 +34,11 @@ def _(_real, _holds, _call, wait):
     return wait
 
 
+@breaks("RUN-HOLD-CANCEL", f"{HOLDS}._has_sibling_inside", "it lands on any hold in a cleanup")
+def _(_real, _holds, _block):
+    return True
+
+
 @breaks("RUN-HOLD-NESTED", "durable_flow.limit._holds:_blocks_around", "no block is around a call")
 def _(_real, _claim):
     return []
