@@ -6,6 +6,8 @@ module: a store, the conformance kit and `durable-ai` work with every later core
 
 from typing import TYPE_CHECKING
 
+# The package comes before its modules, or two threads that import them can deadlock.
+from durable_core import client as client
 from durable_core._operations.held_children import kept_for
 from durable_core._operations.holds import noted_lists
 from durable_core.backend._wrappers import prefers
