@@ -57,7 +57,7 @@ class Waiters(Workflows):
         async def whole(run: Run) -> list[object]:
             return await self._count_and_book(run)
 
-        return {function.__name__: function for function in functions} | {"whole": whole}
+        return {"whole": whole, **{function.__name__: function for function in functions}}
 
     # Holds
 
