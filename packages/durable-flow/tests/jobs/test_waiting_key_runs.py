@@ -7,7 +7,7 @@ from zoneinfo import ZoneInfo
 import pytest
 
 from durable_conformance.memory import MemoryDurable
-from durable_core import Failed, Finished, Run, Worker, cancel, result, tell, told
+from durable_core import Failed, Finished, GiveUp, Run, Worker, cancel, result, send, tell, told
 from durable_flow.jobs._waiting_key import enqueue_or_join
 from durable_flow.limit import Limit
 from durable_flow.waiting import result_of
@@ -211,6 +211,36 @@ def test_a_failure_just_after_a_call_is_no_end_for_that_call(bench, site, monkey
     assert [site.heard_by(2), site.heard_by(3)] == [None, None]
     site.settle(after=HOUR)
     assert [site.heard_by(name) for name in (1, 2, 3)] == ["a", "b", "b"]
+
+
+def test_the_failure_of_a_plain_workflow_with_such_an_id_is_its_end(bench, site):
+    async def index(run: Run) -> None:
+        raise GiveUp("closed")
+
+    async def fail():
+        store = bench.store()
+        for text in "ab":
+            await send(store, ID, text, start=None)
+        await Worker(store).settle({"index": index})
+        await site.wait(1)()
+        return await result(store, ID, object)
+
+    assert (asyncio.run(fail()), site.heard_by(1)) == (Failed("closed"), "closed")
+
+
+def test_a_job_that_start_has_given_such_an_id_stays_failed(bench, site):
+    """Its calls cannot replace the failed run, so they must not revive it again and again."""
+    asyncio.run(site.job.start(bench.store(), "waiting:7", {"text": "bad a"}))
+    site.delay("b")
+    handle = site.delay("c")
+
+    async def cancel_a_repetition():
+        site.plan["bad a"] = [lambda: cancel(bench.store(), ID)]
+
+    site.plan["bad a"] = [cancel_a_repetition]
+    site.settle()
+    site.settle(after=HOUR)
+    assert (site.runs, handle.result().cancelled) == (["bad a"], False)
 
 
 def test_a_waiter_whose_notice_is_lost_waits_for_the_next_run(bench, site, monkeypatch):

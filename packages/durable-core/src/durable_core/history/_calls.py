@@ -15,6 +15,7 @@ from durable_core import keys
 from durable_core.contract import Failed, Finished
 from durable_core.errors import NotParsed
 from durable_core.history._records import History
+from durable_core.history.bad_ends import open_bad_end
 from durable_core.history.messages import NO_START, open_envelope
 from durable_core.history.signals import (
     _CANCEL_MARK,  # pyright: ignore[reportPrivateUsage]
@@ -25,6 +26,7 @@ from durable_core.history.signals import (
     signals_at,
     signals_in,
 )
+from durable_core.history.starts import start_note
 from durable_core.history.waiters import end_record, read_end
 
 WAITING_PREFIX = "waiting:"  # so that it is not the job of an equal `key=`
@@ -87,7 +89,13 @@ def last_joined(records: History) -> str:
 
 
 def waiting_calls(records: History) -> list[str]:
-    """Returns the calls that do not share the run, in order."""
+    """Returns the calls for which a failed job with a `waiting_key` runs again, in order.
+
+    The id does not prove that it is one: only a job records its bad end, and only if a call has
+    started it can another one replace its run.
+    """
+    if open_bad_end(records) is None or not start_note(records).by_message:
+        return []
     return calls_in(records, last_joined(records))
 
 
