@@ -12,7 +12,7 @@ import sqlalchemy as sa
 from sqlalchemy.orm import sessionmaker
 
 import durable_core
-from durable_core import Failed, Finished, Worker
+from durable_core import Failed, Finished, Retry, Worker
 from durable_flow.blocking import BlockingClient
 from durable_flow.jobs import current_job, eager
 from durable_flow.sqlalchemy import transactional
@@ -226,6 +226,22 @@ def test_a_rollback_changes_nothing(client, sessions, earlier):
         session.rollback()
     settle(client, invert)
     assert (client.workflows(), runs) == before
+
+
+@in_sql
+@pytest.mark.parametrize("earlier", [0, 1])
+def test_a_handle_has_no_end_of_the_run_before_its_open_transaction(client, sessions, earlier):
+    """RUN-JOB-WAITING-KEY-RESULT"""
+    job = client.job(lambda number: 1 / number, name="invert", retry=Retry(attempts=1))
+    job.options(waiting_key=1).delay(earlier)
+    settle(client, job)
+    with ThreadPoolExecutor(1) as pool:
+        with sessions.begin() as session:
+            handle = job.options(waiting_key=1, connection=session).delay(2)
+            waiting = pool.submit(handle.result, wait=timedelta(seconds=PATIENCE))
+            early = [handle.result(), handle.result(wait=timedelta(seconds=0.05))]
+        settle(client, job)
+    assert (early, waiting.result()) == ([None, None], Finished(0.5))
 
 
 @in_sql
