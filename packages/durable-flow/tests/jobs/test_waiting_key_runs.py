@@ -133,6 +133,27 @@ def test_a_run_that_fails_before_it_begins_uses_up_only_its_own_call(bench, site
     assert (site.runs, handle.result()) == (["b"], Finished("b"))
 
 
+@pytest.mark.parametrize("is_followed", [False, True])
+def test_equal_calls_share_a_run_that_fails_before_it_begins(bench, site, is_followed):
+    """RUN-JOB-WAITING-KEY-FAILED: else each would take all retries, and hold up a corrected one."""
+
+    def count_failures():
+        for _ in range(30):
+            site.settle(after=HOUR)
+        return len(asyncio.run(bench.store().workflows(prefix="index:on_failure/")))
+
+    def call_wrongly():
+        asyncio.run(enqueue_or_join(bench.store(), ID, {"unknown": 1}, [], {}))
+
+    for _ in range(3):
+        call_wrongly()
+    if is_followed:
+        site.delay("b")
+    assert (count_failures(), site.runs) == (1, ["b"] if is_followed else [])
+    call_wrongly()
+    assert count_failures() == 2
+
+
 def test_each_cancel_covers_the_calls_before_it(site, caplog):
     for text in "abc":
         assert site.delay(text, delay=HOUR).cancel(text)
