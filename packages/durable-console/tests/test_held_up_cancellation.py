@@ -95,6 +95,8 @@ def test_the_retry_runs_the_step_now(shop):
 
 @pytest.mark.parametrize("which", [["order/1"], ["--prefix", "order/"]], ids=["one", "filter"])
 def test_the_cli_gives_it_up(shop, which):
+    planned = shop.command("cancel", *which, "--give-up", "<ship>", "--dry-run")
+    assert "and give up the step '<ship>'" in planned.output
     assert shop.command("cancel", *which, "--give-up", "<ship>", "--yes").exit_code == 0
     assert shop.settle().cancelled
     assert shop.done == ["refund"]
