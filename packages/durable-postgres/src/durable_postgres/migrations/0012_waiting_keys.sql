@@ -45,6 +45,7 @@ DECLARE
     is_new boolean;
     has_wakeup boolean;
     added record;
+    moment timestamptz;
 BEGIN
     PERFORM @schema@.workflow_check_name_v1(job, 'the name of a job', 1000);
     PERFORM @schema@.workflow_check_name_v1(waiting_key, 'the waiting_key of job ' || quote_literal(left(job, 80)), 1000);
@@ -84,7 +85,8 @@ BEGIN
         RAISE EXCEPTION 'the inbox of % is full', called USING ERRCODE = '54000';
     ELSIF NOT is_new THEN
         -- After the message, which has waited for a pass that was just writing this marker.
-        UPDATE @schema@.workflow_claim c SET held = false, moved = clock_timestamp()
+        moment := clock_timestamp();
+        UPDATE @schema@.workflow_claim c SET held = false, moved = moment
         WHERE c.workflow = w AND c.held
             AND EXISTS (SELECT FROM @schema@.workflow_checkpoint p WHERE p.workflow = w AND p.key = 'life:ending:' || c.token);
         PERFORM @schema@.workflow_revive_v1(w, false);
