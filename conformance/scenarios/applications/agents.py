@@ -68,7 +68,7 @@ class OpenAIModel(agents.Model):
         return agents.ModelResponse(output=[output], usage=agents.Usage(), response_id=None)
 
     def stream_response(self, *_, **__):
-        raise NotImplementedError
+        raise NotImplementedError  # the base class demands it, and no workflow here streams
 
 
 OPENAI_CLERK = agents.Agent(

@@ -35,7 +35,7 @@ def record_of(run: Run[Never], step: str) -> object:
 
 
 def has_run(run: Run[Never], step: str) -> bool:
-    """Returns whether a tool's step has a result, has failed for good, or must not run again."""
+    """Returns whether a tool's step has a result or a permanent failure, or must not run again."""
     records = history_of(run)
     return (
         step in records

@@ -82,7 +82,7 @@ async def _judge(store: Durable[E], limit: str, slot: KeptSlot, child: str) -> _
         if not is_alive or not _is_under(records, limit, slot):
             return _Child.NEEDS_NOTHING
         is_waiting = await waits_for(store, child, records, limit)
-    except NotParsed:  # which must not keep a slot taken for ever
+    except NotParsed:  # which must not keep a slot taken indefinitely
         return _Child.NEEDS_NOTHING
     for grandchild in open_children(records):
         below = await _judge(store, limit, slot, grandchild)
