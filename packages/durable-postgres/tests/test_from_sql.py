@@ -537,6 +537,24 @@ async def test_a_waiting_key_takes_no_lock_in_the_servers_memory(durable, operat
         assert call(operator, own) == 0
 
 
+@pytest.mark.parametrize("queue", ["default", "other"])
+async def test_a_call_that_waited_for_sql_to_reopen_a_job_joins_its_run(durable, operator, queue):
+    job = "job/waiting:1"
+    await in_state(durable, job, "finished")
+    is_awaited = (
+        "EXISTS (SELECT FROM pg_locks WHERE pg_backend_pid() = ANY (pg_blocking_pids(pid)))"
+    )
+    with operator.transaction():
+        call(operator, "durable_enqueue('job', '1', queue => %s)", queue)
+        reopened, _, _ = stored(operator, job)
+        joining = asyncio.create_task(enqueue_or_join(durable, job, {}, None, {"queue": "default"}))
+        while not call(operator, is_awaited):  # noqa: ASYNC110
+            await asyncio.sleep(0)
+    await joining
+    (*before_its_call, _), _, wakeups = stored(operator, job)
+    assert (before_its_call, wakeups) == (reopened, [(queue, None, False)])
+
+
 @pytest.mark.parametrize(
     "arguments",
     [

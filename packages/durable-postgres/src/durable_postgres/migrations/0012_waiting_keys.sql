@@ -2,16 +2,73 @@
 --
 -- The first is a function of its own, because another argument of `durable_start` would break grants, or objects that depend on it.
 
--- Remove the records of a workflow if it has finished, as `workflow_deliver_or_start_v1` does, but with row locks only. [STA-AGAIN]
+-- Lock the wakeup of a workflow, and give whether it has one. Callers that find none take turns, so that no two begin a finished workflow anew
+-- at once: an INSERT waits for the transaction that has inserted the same key, even if that has deleted the row again. [STA-AGAIN]
+CREATE FUNCTION @schema@.workflow_lock_wakeup_v1(w text) RETURNS boolean LANGUAGE plpgsql AS $durable$
+BEGIN
+    PERFORM 1 FROM @schema@.workflow_queue r WHERE r.workflow = w FOR UPDATE;
+    IF NOT FOUND THEN
+        INSERT INTO @schema@.workflow_queue (workflow, queue, due, attempt, lapses, newer) VALUES (w, '', 'infinity', 1, 0, false);
+        DELETE FROM @schema@.workflow_queue r WHERE r.workflow = w AND r.queue = '';
+        PERFORM 1 FROM @schema@.workflow_queue r WHERE r.workflow = w FOR UPDATE;
+    END IF;
+    RETURN FOUND;
+END $durable$;
+
+-- Add a message, and start the workflow unless it is running; the results are those of `workflow_add_v1`. A finished workflow begins anew with
+-- the token `t`, which the caller has encoded as `life`. Without one that is high enough nothing changes, and `token` is one to call again with.
+-- [STA-DELIVER] [STA-AGAIN] [STA-REPEAT] [STA-ENDING]
+CREATE OR REPLACE FUNCTION @schema@.workflow_deliver_or_start_v1(
+    w text, q text, val text, note text, delay interval, ahead_ interval, tags jsonb, alone boolean, message text, sender text, t bigint, life text,
+    OUT key text, OUT stored text, OUT state text, OUT waits jsonb, OUT token bigint
+) @owner@ AS $durable$
+DECLARE
+    is_repeat boolean;
+    is_anew boolean;
+    is_running boolean := false;
+    last_token bigint;
+    moment timestamptz;
+BEGIN
+    PERFORM @schema@.workflow_check_v1(alone);
+    PERFORM @schema@.workflow_lock_wakeup_v1(w);
+    PERFORM @schema@.workflow_lock_v1(w);
+    is_repeat := EXISTS (SELECT FROM @schema@.workflow_checkpoint p WHERE p.workflow = w AND p.once = sender)
+        OR EXISTS (SELECT FROM @schema@.workflow_sent s WHERE s.workflow = w AND s.once = sender);
+    is_anew := NOT is_repeat AND EXISTS (SELECT FROM @schema@.workflow_checkpoint p WHERE p.workflow = w AND p.key = 'outcome:');
+    IF is_anew THEN
+        SELECT c.token INTO last_token FROM @schema@.workflow_claim c WHERE c.workflow = w;
+        IF t IS NULL OR t <= last_token THEN
+            token := greatest(last_token + 1, (extract(epoch FROM clock_timestamp()) * 1000000)::bigint);
+            RETURN;
+        END IF;
+        DELETE FROM @schema@.workflow_queue r WHERE r.workflow = w;
+        UPDATE @schema@.workflow_claim c SET token = t, held = false, wanted = false, waiting = NULL, queue = NULL, reason = NULL, trace = NULL,
+            failed = NULL
+        WHERE c.workflow = w;
+        PERFORM 1 FROM @schema@.workflow_checkpoint p WHERE p.workflow = w AND p.position = 1 FOR UPDATE;  -- waits for joined transactions
+        PERFORM @schema@.workflow_clear_v1(w, 'inbox;', false);
+        DELETE FROM @schema@.workflow_tag x WHERE x.workflow = w;
+        DELETE FROM @schema@.workflow_priority x WHERE x.workflow = w;
+        INSERT INTO @schema@.workflow_checkpoint (workflow, key, value, position, at) VALUES (w, 'life:', life, 1, clock_timestamp());
+    END IF;
+    IF NOT is_repeat THEN
+        is_running := @schema@.workflow_start_v1(w, q, val, note, delay, ahead_, tags, alone) IS NOT NULL;
+        moment := clock_timestamp();
+        UPDATE @schema@.workflow_claim c SET held = false, moved = moment
+        WHERE c.workflow = w AND c.held
+            AND EXISTS (SELECT FROM @schema@.workflow_checkpoint p WHERE p.workflow = w AND p.key = 'life:ending:' || c.token);
+    END IF;
+    SELECT * INTO key, stored, state, waits
+    FROM @schema@.workflow_add_v1(w, CASE WHEN is_running THEN q END, NULL, message, sender, is_running, interval '0', alone);
+END $durable$;
+
+-- Remove the records of a finished workflow, as `workflow_deliver_or_start_v1` does, but with row locks only. The caller has locked the wakeup.
+-- [STA-AGAIN]
 CREATE FUNCTION @schema@.workflow_reopen_v1(w text) RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $durable$
 DECLARE
     t bigint;
 BEGIN
-    -- Concurrent callers take turns here. All but the first then find no outcome, and lock no record that a caller with the wakeup needs.
     SELECT c.token + 1 INTO t FROM @schema@.workflow_claim c WHERE c.workflow = w FOR UPDATE;
-    IF NOT EXISTS (SELECT FROM @schema@.workflow_checkpoint p WHERE p.workflow = w AND p.key = 'outcome:') THEN
-        RETURN;
-    END IF;
     PERFORM 1 FROM @schema@.workflow_checkpoint p WHERE p.workflow = w AND p.position = 1 FOR UPDATE;  -- waits for joined transactions
     IF NOT FOUND THEN  -- it was deleted meanwhile
         RETURN;
@@ -70,8 +127,7 @@ BEGIN
     LOOP
         is_new := @schema@.workflow_start_v1(w, q, encoded, '{"by_message": true}', delay, interval '0', tags, false) IS NULL;
         EXIT WHEN is_new;
-        PERFORM 1 FROM @schema@.workflow_queue r WHERE r.workflow = w FOR UPDATE;
-        has_wakeup := FOUND;
+        has_wakeup := @schema@.workflow_lock_wakeup_v1(w);
         IF EXISTS (SELECT FROM @schema@.workflow_checkpoint p WHERE p.workflow = w AND p.key = 'outcome:') THEN
             PERFORM @schema@.workflow_reopen_v1(w);
         ELSIF EXISTS (SELECT FROM @schema@.workflow_checkpoint p WHERE p.workflow = w AND p.key = 'input') THEN
