@@ -130,3 +130,26 @@ async def test_a_round_with_a_policy_survives_every_crash(overlap):
     answers = {"change": Messages(Change(trigger=shop.zero))}
     await crash_everywhere(turn, answers, value=state, workflow="schedule:job", ignore=[shop])
     assert len(await workflows(shop.store, prefix="job/")) == 1
+
+
+async def test_skipped_runs_are_counted_until_a_run_starts():
+    shop = Hourly()
+    await schedule(shop.store, "job", "0 * * * *", overlap="skip")
+    await shop.pass_by(2.5)
+    (listed,) = await schedules(shop.store)
+    assert (listed.skipped, listed.skipped_since) == (2, shop.zero + HOUR)
+    await shop.pass_by(1)
+    (listed,) = await schedules(shop.store)
+    assert (listed.skipped, listed.skipped_since) == (0, None)
+
+
+async def test_the_runs_of_a_pause_do_not_count_as_skipped_in_a_row():
+    shop = Hourly()
+    await schedule(shop.store, "job", "0 * * * *", overlap="skip")
+    await pause(shop.store, "job")
+    await shop.pass_by(2.5)
+    await resume(shop.store, "job")
+    await shop.pass_by(0.25)
+    (listed,) = await schedules(shop.store)
+    assert "skipped 3 runs" in listed.notice
+    assert listed.skipped == 0
