@@ -4,6 +4,7 @@ import asyncio
 from contextlib import suppress
 from datetime import datetime, timedelta
 from pathlib import Path
+from uuid import RFC_4122, UUID
 from zoneinfo import ZoneInfo
 
 import pytest
@@ -12,6 +13,7 @@ from durable_conformance.memory import MemoryDurable
 from durable_core import Failed, Finished, Retry, Worker
 from durable_core.errors import Misconfigured
 from durable_flow.jobs import current_job
+from durable_flow.jobs._long_step import new_key
 from durable_flow.limit import Limit
 
 MINUTE = timedelta(minutes=1)
@@ -298,3 +300,15 @@ def test_a_run_follows_however_the_last_one_has_ended(bench, indexer, end, is_pu
     index.delay("b")
     bench.settle(index.job)
     assert (index.runs[-2:], handle.result()) == (["b", "c"], Finished("c"))
+
+
+def test_generated_keys_are_distinct_uuids_that_sort_by_time(monkeypatch):
+    keys = []
+    for nanoseconds in 0, 0, 500, 999_999, 10**6, 10**15:
+        with monkeypatch.context() as patch:
+            patch.setattr("time.time_ns", lambda later=nanoseconds: 1_800 * 10**15 + later)
+            keys.append(new_key())
+    assert len(set(keys)) == 6
+    assert keys[1:] == sorted(keys[1:])
+    assert {(UUID(key).version, UUID(key).variant) for key in keys} == {(7, RFC_4122)}
+    assert UUID(keys[0]).int >> 80 == 1_800 * 10**9
