@@ -1,4 +1,4 @@
-"""The wrong crash tests, for `crash_everywhere(..., check=)`."""
+"""The wrong crash tests, for `check=` and `during_steps=` of `crash_everywhere`."""
 
 from replacing import Mutants
 
@@ -31,3 +31,12 @@ async def _(real, driver):
 )
 async def _(real, driver):
     return False
+
+
+@breaks(
+    "RUN-SETTLE-DURING",
+    "durable_conformance.testing._interceptor:EffectsInterceptor.poll",
+    "the step ends before the answer is heard",
+)
+def _(real, interceptor):
+    return None

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import inspect
 from collections.abc import Callable, Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Generic, TypeVar
 
 from durable_conformance.passes import Completed
@@ -26,10 +26,15 @@ class Ended(Generic[T_co]):
             before or after the crash. A child counts once it has finished.
         result: How the workflow ended, as `result` returns it: `Finished(value)`, or `Failed`,
             whose `cancelled` is true for a cancelled workflow.
+        arrived_during: With `during_steps`, the step that was running when an answer arrived, by
+            the key of that answer, such as `{"stop": "mail 2"}`. Otherwise it is empty.
     """
 
     steps: tuple[str, ...]
     result: Finished[T_co] | Failed
+    arrived_during: Mapping[str, str] = field(
+        default_factory=dict[str, str], repr=False, hash=False
+    )
 
 
 class Runs(Generic[T]):
@@ -42,10 +47,15 @@ class Runs(Generic[T]):
     def __init__(self, parse: Callable[[T], T]) -> None:
         self._parse = parse
         self._steps: set[str] = set()  # of all runs: a run begins with the records of another
-        self._runs: list[tuple[str, tuple[str, ...], Ending[T]]] = []
+        self._runs: list[tuple[str, tuple[str, ...], Ending[T], Mapping[str, str]]] = []
 
     def add(
-        self, what: str, ending: Ending[T], records: Mapping[str, object], returned: Iterable[str]
+        self,
+        what: str,
+        ending: Ending[T],
+        records: Mapping[str, object],
+        returned: Iterable[str],
+        arrived_during: Mapping[str, str],
     ) -> None:
         """Notes a run. `what` happened in it, and `returned` are the steps that it has run."""
         returned = [key for key in returned if keys.CHILD + key not in records]
@@ -54,13 +64,15 @@ class Runs(Generic[T]):
             return
         names = {key: key for key in self._steps} | _finished_children(records)
         recorded = [names[key] for key in records if key in names]
-        self._runs.append((what, tuple(dict.fromkeys([*recorded, *returned])), ending))
+        self._runs.append(
+            (what, tuple(dict.fromkeys([*recorded, *returned])), ending, arrived_during)
+        )
 
     async def violations_of(self, check: Callable[[Ended[T]], object]) -> list[str]:
         """Calls `check` for each run, and describes the first run of each kind that it refuses."""
         found: dict[str, str] = {}
-        for what, steps, ending in self._runs:
-            ended = Ended(steps, self._result_of(ending))
+        for what, steps, ending, arrived_during in self._runs:
+            ended = Ended(steps, self._result_of(ending), arrived_during)
             try:
                 objection = await _objection_to(ended, check)
             except BaseException as error:

@@ -22,6 +22,7 @@ class Variation(Enum):
     OUTAGE = "with a step that raises once"
     CANCEL_IN_STEP = "cancelled while a step runs"
     CANCEL_BEFORE_RETRY = "cancelled while a step waits for its retry"
+    ARRIVAL = "with an answer that arrives while a step runs"
 
 
 class VariedEffects(KnownEffects):

@@ -60,6 +60,13 @@ class StepInterceptor(Generic[E]):
             keys: The key of the call; for an `each`, also the keys of its steps.
         """
 
+    def on_listen(self, poll: Callable[[], None]) -> None:
+        """Is called when the pass begins to listen for signals, messages and the like.
+
+        Args:
+            poll: A method that has the pass look at the store now, and not in half a second.
+        """
+
     def may_run(self, key: str) -> bool:
         """Returns whether a step or a transaction without a record may run.
 
