@@ -187,6 +187,7 @@ def test_a_wait_for_a_connection_is_logged_and_has_a_limit(project, admin):
 def test_the_worker_applies_the_schedules(project):
     """`migrate` does not, and neither does the worker of another queue."""
     schedules = {"tick": "* * * * * *", "query": {"cron": "0 3 1 1 *", "zone": "UTC"}}
+    schedules["query/2"] = {"cron": "@yearly", "input": "plain"}
     project.configure({"SCHEDULES": schedules})
     assert project.spawn("migrate").wait() == 0, project.log
     with project.worker("--queue", "other"):
@@ -194,9 +195,10 @@ def test_the_worker_applies_the_schedules(project):
         assert project.client.schedules() == []
     with project.worker():
         wait_until(lambda: project.client.workflows(prefix="tick/", state="finished"), "a run", 90)
-    assert {(one.name, one.zone) for one in project.client.schedules()} == {
-        ("query", "UTC"),
-        ("tick", "Europe/Berlin"),
+    assert {(one.name, one.zone, one.input) for one in project.client.schedules()} == {
+        ("query", "UTC", None),
+        ("query/2", "Europe/Berlin", '"plain"'),
+        ("tick", "Europe/Berlin", None),
     }
 
 
@@ -207,6 +209,7 @@ def test_the_worker_applies_the_schedules(project):
         (["tick"], "is a dict"),
         ({"tick": "61 * * * *"}, "['tick']: schedule:tick is refused"),
         ({"tick": {"cron": "@daily", "timezone": "UTC"}}, "it needs 'cron', and takes"),
+        ({"tick": {"every": 90}}, "write every=timedelta(seconds=90)"),
     ],
 )
 def test_the_checks_refuse_a_wrong_schedule(project, schedules, message):

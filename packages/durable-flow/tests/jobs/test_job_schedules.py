@@ -97,3 +97,42 @@ def test_what_a_schedule_could_not_start_is_refused(bench):
     with pytest.raises(Misconfigured, match="needs the argument 'number'"):
         bench.schedule(bench.job(lambda number: None, name="job"), "@daily")
     assert bench.schedules() == []
+
+
+def double(number: int):
+    return 2 * number
+
+
+def test_a_job_declares_an_interval_and_its_arguments(bench):
+    job = bench.declare(double, every=HOUR, input={"number": 4})
+    bench.start_worker(job)
+    pass_hours(bench, 2, job)
+    assert [bench.result(one.workflow).value for one in bench.workflows(prefix="double/")] == [8, 8]
+    bench.start_worker(bench.declare(double))
+    assert bench.schedules() == []
+
+
+def test_a_job_has_a_schedule_for_each_key(bench):
+    job = bench.declare(double)
+    for number in (1, 2):
+        bench.schedule(job, every=HOUR, key=number, input={"number": number})
+    bench.start_worker(job)
+    pass_hours(bench, 1, job)
+    assert [bench.result(one.last_run).value for one in bench.schedules()] == [2, 4]
+    with pytest.raises(Misconfigured, match="cannot be enqueued with these arguments"):
+        bench.schedule(job, every=HOUR, input={"number": "one"})
+
+
+@pytest.mark.parametrize(
+    ("options", "error", "message"),
+    [
+        ({"every": HOUR}, Misconfigured, "give 'number' a default, or a value in input="),
+        ({"every": HOUR, "input": {"numbr": 1}}, Misconfigured, "give 'number' a default"),
+        ({"every": HOUR, "input": 1}, TypeError, "a dict of its arguments"),
+        ({"every": HOUR, "cron": "@daily"}, TypeError, "either a cron expression"),
+        ({"input": {"number": 1}}, TypeError, "needs cron= or every="),
+    ],
+)
+def test_a_wrong_interval_or_input_is_refused_at_the_declaration(bench, options, error, message):
+    with pytest.raises(error, match=message):
+        bench.declare(double, **options)

@@ -6,7 +6,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import replace
-from datetime import datetime
+from datetime import datetime, timedelta
 
 import blocking_mutants
 import hold_mutants
@@ -57,6 +57,25 @@ def _(_real: object, _store: object, _value: object, recorded: Recorded) -> Reco
 )
 def _(real: Callable[..., object], cron: str, _zone: str, after: datetime) -> object:
     return real(cron, "Europe/London", after)
+
+
+@breaks(
+    "RUN-SCHEDULE-EVERY",
+    "durable_flow.schedule._plan:multiples_after",
+    "an interval counts from the call",
+)
+def _(_real: object, every: timedelta, _zone: str, after: datetime) -> object:
+    return (after + number * every for number in range(1, 1000))
+
+
+@breaks("RUN-SCHEDULE-INPUT", "durable_flow.schedule._plan:Plan.input_or", "runs get no input")
+def _(_real: object, _plan: object, default: object) -> object:
+    return default
+
+
+@breaks("RUN-SCHEDULE-OLDER", "durable_flow.schedule._round:sealed", "any worker reads the plan")
+def _(_real: object, state: object, _due: datetime, **_options: object) -> object:
+    return state
 
 
 @breaks(

@@ -1,9 +1,10 @@
-"""Cron expressions as people type them, and the times at which they are due in a time zone."""
+"""Cron expressions as people type them, intervals, and when they are due in a time zone."""
 
 import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta, timezone
+from itertools import count
 from zoneinfo import ZoneInfo
 
 from cronsim import CronSim, CronSimError
@@ -18,6 +19,7 @@ _ALIASES = {
     "@hourly": "0 * * * *",
     "@minutely": "* * * * *",
 }
+_EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _MONTHS = "january february march april may june july august september october november december"
 _WEEKDAYS = "sunday monday tuesday wednesday thursday friday saturday"
 _RANGE = re.compile(r"(?P<first>\d+)-(?P<last>\d+)(/(?P<step>[1-9]\d*))?", re.ASCII)
@@ -118,10 +120,7 @@ def times_after(cron: str, zone: str, after: datetime) -> Iterator[datetime]:
 
     Raises: `ValueError` for an invalid expression or zone.
     """
-    try:
-        clocks = ZoneInfo(zone)
-    except (LookupError, ValueError, OSError):
-        raise ValueError("unknown time zone: write an IANA name, such as 'Europe/Berlin'") from None
+    clocks = _clocks_of(zone)
     expression = normalize(cron)
     local = after.astimezone(clocks)
     try:
@@ -133,6 +132,23 @@ def times_after(cron: str, zone: str, after: datetime) -> Iterator[datetime]:
     except CronSimError as refused:
         raise ValueError(str(refused)) from refused
     return _strictly_increasing((_first_shown(reading, clocks) for reading in readings), after)
+
+
+def multiples_after(every: timedelta, zone: str, after: datetime) -> Iterator[datetime]:
+    """As `times_after`, for an interval. [RUN-SCHEDULE-EVERY]
+
+    It counts from 1970, so neither a restart nor a slow run moves the times.
+    """
+    clocks = _clocks_of(zone)
+    numbers = count((after - _EPOCH) // every + 1)
+    return _strictly_increasing(((_EPOCH + n * every).astimezone(clocks) for n in numbers), after)
+
+
+def _clocks_of(zone: str) -> ZoneInfo:
+    try:
+        return ZoneInfo(zone)
+    except (LookupError, ValueError, OSError):
+        raise ValueError("unknown time zone: write an IANA name, such as 'Europe/Berlin'") from None
 
 
 def _first_shown(reading: datetime, clocks: ZoneInfo) -> datetime:

@@ -1,0 +1,43 @@
+"""Keeps workers of 0.4 and earlier from a schedule that has an input or an interval.
+
+Clauses: [RUN-SCHEDULE-OLDER]
+
+Such a worker drops the fields of a plan that it does not know. It would start runs without their
+input, and write the next round without it. It takes a plan that it cannot read for a broken one,
+and overwrites that too. So its pass has to fail: the round then stays as it is, and is retried.
+"""
+
+from datetime import UTC, datetime
+from typing import cast
+
+from durable_core._flow import with_metadata
+
+_STATE = "state"
+_REASON = "this schedule has an input or an interval, and needs a worker of 0.5 or later"
+_EARLIEST = datetime.min.replace(tzinfo=UTC)
+
+NO_PERIOD = (_EARLIEST, _EARLIEST)
+"""The `backfill` of a message with such a plan.
+
+An older worker discards a message that it cannot read. At this period it raises `OverflowError`.
+"""
+
+
+def sealed(state: object, due: datetime, *, paused: bool) -> object:
+    """Returns an input at which `run.input(object)` raises `NotParsed`. [RUN-VALUE-STEP]
+
+    If a codec drops the metadata, an older worker finds no plan. It then starts nothing, and keeps
+    `due` and `paused` for the next call of `schedule`.
+    """
+    envelope = {_STATE: state, "due": due.isoformat(), "paused": paused}
+    return with_metadata(
+        envelope, {"refusal": {"reason": _REASON, "parser": "object", "is_lost": True}}
+    )
+
+
+def unsealed(stored: object) -> object:
+    """Returns the state in the input of a round, whether or not that is sealed."""
+    if not isinstance(stored, dict):
+        return stored
+    fields = cast("dict[str, object]", stored)  # as every stored dict is
+    return fields.get(_STATE, fields)
