@@ -1,5 +1,6 @@
 """Wrong engines for shutdown, signals, cancellation and readers."""
 
+from durable_core import Recorded
 from replacing import Mutants
 
 MUTANTS = Mutants()
@@ -104,3 +105,42 @@ async def _(_real, _durable, _workflow):
 )
 def _(_real, _running, _steps, _now):
     return ()
+
+
+@breaks(
+    "RUN-AWAIT-AGAIN",
+    "durable_core._engine.waits.later_waits:LaterWaits.name_for",
+    "a second wait is a duplicate",
+)
+def _(_real, _waits, key, _returns, _timeout):
+    return key
+
+
+@breaks(
+    "RUN-AWAIT-AGAIN",
+    "durable_core.client._signal:_keep_late",
+    "a signal between two waits is dropped",
+)
+async def _(_real, _durable, _workflow, key, _value, records, _awaited):
+    return Recorded(records[key], False)
+
+
+@breaks(
+    "RUN-AWAIT-AGAIN", "durable_core.history.signals:_count_taken", "one signal answers each wait"
+)
+def _(*_arguments):
+    return 0
+
+
+@breaks("RUN-SIGNAL-LATE", "durable_core.history.signals:_life_of", "it outlasts its iteration")
+def _(_real, _records):
+    return None
+
+
+@breaks(
+    "RUN-SIGNAL-LATE",
+    "durable_core._engine.waits.early_answers:EarlyAnswers.log_late_signals",
+    "Again discards it in silence",
+)
+def _(_real, _early):
+    return None
