@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 # The package comes before its modules, or two threads that import them can deadlock.
 from durable_core import client as client
 from durable_core._operations.held_children import kept_for
-from durable_core._operations.holds import noted_lists
+from durable_core._operations.holds import noted_lists, open_holds
 from durable_core._values.notes import with_metadata
 from durable_core.backend._wrappers import prefers
 from durable_core.client._result import end_of_call, unparsed
@@ -43,6 +43,7 @@ __all__ = [
     "left_threads_of",
     "noted_lists",
     "open_hold_up",
+    "open_holds",
     "prefers",
     "unparsed",
     "waiting_calls",
