@@ -1,4 +1,4 @@
-"""What the console shows of the runs that a schedule skipped."""
+"""What the console shows of a schedule: its plan, and the runs that it skipped."""
 
 from datetime import timedelta
 
@@ -22,3 +22,16 @@ async def test_the_page_of_a_schedule_shows_skipped_runs_of_earlier_rounds():
     page = (await ask(console(store), "/workflow?id=schedule:report")).text
     assert "skipped 2 runs" in page
     assert "skipped 4 runs" in page
+
+
+async def test_the_page_of_schedules_shows_an_interval_and_an_input():
+    store = MemoryDurable(clock=(clock := ManualClock()))
+    await schedule(store, "report", every=timedelta(seconds=90), key="acme", input={"to": "<b>"})
+    await schedule(store, "report", every=timedelta(hours=36))
+    clock.advance(timedelta(seconds=90))
+    await Worker(store).settle({"report": report})
+    page = (await ask(console(store), "/schedules")).text
+    assert "every 90 s" in page
+    assert "every 36 h" in page
+    assert "&lt;b&gt;" in page
+    assert "workflow?id=report/acme/" in page.replace("%2F", "/")

@@ -22,6 +22,7 @@ _RUNS = 5  # that are listed for a schedule
 _MOST_WITH_RUNS = 50  # schedules; the others show only the run that was started last
 _AT_ONCE = 10  # schedules whose runs are read concurrently
 _PAGE = 1_000
+_UNITS = ((86_400, "d"), (3_600, "h"), (60, "min"), (1, "s"))
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,6 +66,15 @@ class ScheduleReport:
         if self.schedule.state == "failed":
             return "failed"
         return "paused" if self.schedule.paused else "active"
+
+    @property
+    def times(self) -> str:
+        """Its cron expression, or its exact interval, as in "every 90 s"."""
+        if self.schedule.every is None:
+            return self.schedule.cron
+        seconds = round(self.schedule.every.total_seconds())
+        size, unit = next((size, unit) for size, unit in _UNITS if seconds % size == 0)
+        return f"every {seconds // size} {unit}"
 
     @property
     def last_state(self) -> str:
