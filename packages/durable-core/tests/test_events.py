@@ -53,3 +53,11 @@ def test_what_comes_from_outside_cannot_write_lines_of_the_log(
         "job/1\\nCRITICAL root: hello: attempt 2 failed: \\x1b[2J",
         'Zoë\'s job: it said "no"',
     ]
+
+
+def test_a_traceback_has_no_raw_control_characters(caplog: pytest.LogCaptureFixture) -> None:
+    error = RuntimeError("wrapped")
+    error.__cause__ = ValueError("\x1b[2J\r\x9b\u202eZoë")
+    log.warning("failed", exc_info=error)
+    assert "ValueError: \\x1b[2J\\r\\x9b\\u202eZoë\n" in caplog.text
+    assert caplog.records[0].exc_info == (RuntimeError, error, None)

@@ -1,6 +1,8 @@
 """The library's logger, whose records reach the application's handlers and error trackers."""
 
 import logging
+import traceback
+from contextlib import suppress
 
 LIBRARY_PACKAGES = tuple(
     f"durable_{name}"
@@ -60,5 +62,21 @@ def _escape_arguments(record: logging.LogRecord) -> bool:
     return True
 
 
+def _escape_traceback(record: logging.LogRecord) -> bool:
+    """Escapes control characters in a traceback, except line breaks and tabs.
+
+    A terminal would obey them. Without any, the handler's formatter writes the traceback its way.
+    """
+    if record.exc_info and record.exc_info[1] is not None and not record.exc_text:
+        with suppress(Exception):  # of the exception's own code; `logging` reports that
+            text = "".join(traceback.format_exception(record.exc_info[1])).removesuffix("\n")
+            if not text.replace("\n", "").replace("\t", "").isprintable():
+                record.exc_text = "".join(
+                    one if one.isprintable() or one in "\n\t" else repr(one)[1:-1] for one in text
+                )
+    return True
+
+
 log.addFilter(_escape_arguments)
 log.addFilter(_omit_repeated_traceback)
+log.addFilter(_escape_traceback)
