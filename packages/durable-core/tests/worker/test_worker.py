@@ -370,7 +370,7 @@ def test_work_refuses_nonsensical_timings_at_construction(
 
 def test_retry_refuses_nonsense() -> None:
     """RUN-WORK-RETRY: a first delay above the longest one, no attempts."""
-    with pytest.raises(ValueError, match=r"0:00:02.*0:00:01"):
+    with pytest.raises(ValueError, match=r"0:00:02.*0:00:01.*most="):
         Retry(first=2 * SECOND, most=SECOND)
     with pytest.raises(ValueError):
         Retry(first=timedelta(0))
