@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 from durable_core import client as client
 from durable_core._operations.held_children import kept_for
 from durable_core._operations.holds import noted_lists, open_holds
+from durable_core._values.constructors import runs_own_code
 from durable_core._values.notes import with_metadata
 from durable_core.backend._wrappers import prefers
 from durable_core.client._result import end_of_call, unparsed
@@ -45,6 +46,7 @@ __all__ = [
     "open_hold_up",
     "open_holds",
     "prefers",
+    "runs_own_code",
     "unparsed",
     "waiting_calls",
     "with_metadata",

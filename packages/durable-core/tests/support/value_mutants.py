@@ -70,6 +70,15 @@ def _(_real, *_arguments):
 
 
 @breaks(
+    "RUN-VALUE-CONSTRUCTOR",
+    "durable_core._values.constructors:warn_of_changed_fields",
+    "a constructor changes a field in silence",
+)
+def _(_real, *_arguments):
+    return None
+
+
+@breaks(
     "RUN-VALUE-AMBIGUOUS",
     "durable_core._values.ambiguity:warn_of_subclass",
     "the fields of a subclass are dropped in silence",
