@@ -10,6 +10,8 @@ from types import FunctionType, ModuleType
 import anyio
 import pytest
 from orders import HOUR, ORDER, Orders
+from timed_orders import TimedOrders
+from timed_world import in_virtual_time
 
 from durable_core import Cancelled, Run, cancel
 from durable_core.run import register_framework
@@ -159,6 +161,25 @@ async def test_the_application_protects_in_a_callback(shop, own):
     """RUN-CANCEL-FRAMEWORK"""
     done = await cancel_before(shop, of_framework(in_shield), own, is_beside_a_wait=True)
     assert done == ["pay", "refund"]
+
+
+@pytest.mark.parametrize("is_own", [False, True])
+@in_virtual_time
+async def test_a_shield_of_a_framework_does_not_run_beside_a_step(is_own):
+    """RUN-CANCEL-FRAMEWORK: in a pass that has not seen who created the task."""
+    shop = TimedOrders()
+
+    async def order(run: Run):
+        async def tool():
+            await shop.step(run, "look", 4)
+            await shop.step(run, "pay")
+
+        shield = in_shield if is_own else of_framework(in_shield)
+        await asyncio.gather(shop.step(run, "think", 8), shield(tool))
+        await run.awaiting("approved", bool)
+
+    assert (await shop.run(order)).cancelled
+    assert shop.done == (["look", "pay", "think"] if is_own else ["look", "think"])
 
 
 async def test_the_end_of_a_with_is_no_cleanup_if_its_exit_is_a_frameworks(shop):

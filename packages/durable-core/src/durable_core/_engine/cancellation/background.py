@@ -30,7 +30,7 @@ from durable_core.errors import Cancelled
 
 def calls_in_background(calls: Calls, cancelled: Cancelled) -> Collection[str]:
     """Returns the calls of an idle workflow that are chosen only if no other call waits."""
-    foreground = _tasks_awaited_by(calls.main_task)
+    foreground = tasks_awaited_by(calls.main_task)
     waiting = calls.all_waits()
     background = {*calls.lane.branches(), *(call.task for call in waiting)} - foreground
     if any(may_run_code(frame, cancelled) for task in background for frame in waiting_frames(task)):
@@ -38,7 +38,7 @@ def calls_in_background(calls: Calls, cancelled: Cancelled) -> Collection[str]:
     return {call.key for call in waiting if call.task in background}
 
 
-def _tasks_awaited_by(main_task: Task | None) -> set[Task]:
+def tasks_awaited_by(main_task: Task | None) -> set[Task]:
     """Returns a task, and all that it waits for."""
     found: set[Task] = set()
     pending: list[object] = [main_task]
