@@ -144,3 +144,21 @@ def _(_real, _records):
 )
 def _(_real, _early):
     return None
+
+
+SIDE_WAITS = "durable_core._engine.waits.side_waits:SideWaits"
+
+
+@breaks("RUN-SIGNAL-UNSEEN", f"{SIDE_WAITS}.unseen", "a task that is done has taken its signal")
+def _(_real, _waits):
+    return []
+
+
+@breaks("RUN-SIGNAL-UNSEEN", f"{SIDE_WAITS}.unseen", "what a task has returned counts twice")
+def _(_real, waits):
+    return list(waits._looks)
+
+
+@breaks("RUN-SIGNAL-UNSEEN", f"{SIDE_WAITS}.log_doubtful", "a listener takes it in silence")
+def _(_real, _waits, _timed_out):
+    return None

@@ -24,6 +24,15 @@ def is_called_by_asyncio() -> bool:
     return frame_at is not None and is_of_asyncio(frame_at(2))
 
 
+def owner_of_caller() -> Owner:
+    """Returns whose code has called the function that asks; the application's if unknown."""
+    frame_at: Callable[[int], FrameType] | None = getattr(sys, "_getframe", None)
+    try:
+        return Owner.APPLICATION if frame_at is None else owner_of(frame_at(2))
+    except ValueError:  # an event loop in C has called it, and no Python code runs that loop
+        return Owner.APPLICATION
+
+
 def is_called_for_awaiter() -> bool:
     """Returns whether the caller of the function that asks acts for an awaiter of a future.
 

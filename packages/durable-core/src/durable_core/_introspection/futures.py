@@ -59,6 +59,19 @@ def callback_names(future: object) -> list[str]:
     ]
 
 
+def is_awaited(future: object) -> bool:
+    """Returns whether a branch waits for a future. A task group does once its block has ended."""
+    callbacks: list[tuple[object, Context]] = getattr(future, "_callbacks", None) or []
+    for callback, _ in callbacks:
+        owner = getattr(callback, "__self__", None)
+        if isinstance(owner, asyncio.TaskGroup):
+            if getattr(owner, "_exiting", True):
+                return True
+        elif not str(getattr(callback, "__module__", "")).startswith("durable_core."):
+            return True
+    return False
+
+
 def pending_in(future: object) -> list[object]:
     """Returns the pending futures that a `gather` or `shield` stands for, or the future itself.
 

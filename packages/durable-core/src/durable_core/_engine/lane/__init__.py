@@ -8,5 +8,6 @@ knows when the pass is quiet, which tasks and timers it has, and what has woken 
 from durable_core._engine.lane.host import around_executor
 from durable_core._engine.lane.lane import Lane, context_for_step
 from durable_core._engine.lane.timers import Timer
+from durable_core._engine.lane.wait_tasks import Looks, WaitTask
 
-__all__ = ["Lane", "Timer", "around_executor", "context_for_step"]
+__all__ = ["Lane", "Looks", "Timer", "WaitTask", "around_executor", "context_for_step"]
