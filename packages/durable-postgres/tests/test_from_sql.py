@@ -9,6 +9,7 @@ import psycopg
 import pytest
 
 from durable_core import (
+    Again,
     Run,
     SizeLimits,
     Worker,
@@ -263,11 +264,57 @@ async def test_a_signal_without_once_counts_once_in_each_iteration(durable, oper
     assert signals() == 2
     (turn,) = await durable.begin(NOW, HOUR)
     await durable.checkpointer.record(turn.holder, "paid", 1)
-    call(operator, "durable_signal('w', 'paid', '3')")
-    assert signals() == 2
-    await durable.restart(turn, None, after=keys.inbox_key(2))
+    for value in "1", "3", "3":  # only another value is kept, for a later wait
+        call(operator, "durable_signal('w', 'paid', %s)", value)
+    assert signals() == 3
+    for number in range(20):
+        call(operator, "durable_signal('w', 'paid', %s)", str(number))
+    assert signals() == 12
+    await durable.restart(turn, None, after=keys.inbox_key(12))
     call(operator, "durable_signal('w', 'paid', '1')")
     assert signals() == 1
+
+
+async def reminding(run: Run):
+    """Two waits time out in each iteration, and the second iteration has a third one."""
+    is_second = await run.input(bool | None)
+    for _ in range(2):
+        await run.awaiting("ok", bool, timeout=NOW, default=False)
+    await run.awaiting("reminded", bool)
+    return await run.awaiting("ok", bool) if is_second else Again(True)
+
+
+@pytest.mark.parametrize(
+    ("key", "value", "state"),
+    [
+        ("ok", True, "between"),
+        ("ok", False, "between"),
+        ("ok", True, "failed"),
+        ("ok", True, "waiting"),
+        ("ok (durable:wait 3)", True, "waiting"),
+    ],
+)
+async def test_a_signal_reaches_a_later_wait_of_its_iteration(durable, operator, key, value, state):
+    """RUN-AWAIT-AGAIN, RUN-SIGNAL-LATE"""
+    await start(durable, "w")
+    await Worker(durable).settle(reminding)
+    call(operator, "durable_signal('w', 'ok', %s)", json.dumps(not value))
+    call(operator, "durable_signal('w', 'reminded', 'true')")
+    await Worker(durable).settle(reminding)
+    if state != "between":
+        call(operator, "durable_signal('w', 'reminded', 'true')")
+    if state == "waiting":
+        await Worker(durable).settle(reminding)
+    elif state == "failed":
+        (turn,) = await durable.begin(NOW, HOUR)
+        await durable.fail(turn, "broken", None)
+    call(operator, "durable_signal('w', %s, %s)", key, json.dumps(value))
+    call(operator, "durable_signal('w', 'reminded', 'true')")
+    assert await revive(durable, "w") is (state == "failed")
+    await Worker(durable).settle(reminding)
+    assert await result(durable, "w") == Finished(value)
+    call(operator, "durable_signal('w', 'ok', '\"after the end\"')")
+    assert await result(durable, "w") == Finished(value)
 
 
 async def test_a_workflow_keeps_its_priority(durable, operator):
