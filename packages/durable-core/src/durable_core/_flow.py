@@ -24,6 +24,9 @@ from durable_core.history._calls import (
     waiting_calls,
 )
 from durable_core.history._cancellation import GIVE_UP, HoldUp, open_hold_up
+from durable_core.history._later_waits import ended_waits, signal_of
+from durable_core.history.signals import _LateSignal as LateSignal  # pyright: ignore[reportPrivateUsage]
+from durable_core.history.signals import _untaken_signals as untaken_signals  # pyright: ignore[reportPrivateUsage]
 
 if TYPE_CHECKING:  # a client must not load the worker
     from durable_core.contract import E
@@ -36,8 +39,10 @@ __all__ = [
     "JOINED",
     "WAITING_PREFIX",
     "HoldUp",
+    "LateSignal",
     "calls_in",
     "end_of_call",
+    "ended_waits",
     "has_waiting_key",
     "kept_for",
     "last_cancelled",
@@ -47,7 +52,9 @@ __all__ = [
     "open_holds",
     "prefers",
     "runs_own_code",
+    "signal_of",
     "unparsed",
+    "untaken_signals",
     "waiting_calls",
     "with_metadata",
 ]

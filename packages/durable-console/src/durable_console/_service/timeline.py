@@ -13,7 +13,7 @@ from typing import Literal, TypeAlias
 from durable_console._service import activity
 from durable_console._service.formatting import error_line, is_declared_limit
 from durable_core import keys
-from durable_core._flow import FOR_ENGINE
+from durable_core._flow import FOR_ENGINE, ended_waits, untaken_signals
 from durable_core.codec import is_same_value
 from durable_core.contract import Failed, Failure, Listed, Wait, Written
 from durable_core.history import (
@@ -407,7 +407,10 @@ def _passes(history: Mapping[str, Written], wakeups: Sequence[datetime]) -> tupl
 
 
 def _signals_as_answers(history: Mapping[str, Written]) -> Mapping[str, Written]:
-    """Returns a history in which the first signal for each wait looks like a client's answer."""
+    """Returns a history in which the first signal for each wait looks like a client's answer.
+
+    One that has come after its wait, and that no later wait has taken, gets a row of its own.
+    """
     shown = {
         key: _unwrapped(written) if key.startswith(keys.INBOX) else written
         for key, written in history.items()
@@ -416,14 +419,22 @@ def _signals_as_answers(history: Mapping[str, Written]) -> Mapping[str, Written]
     if len(shown) == len(history):
         return shown
     values = {key: written.value for key, written in history.items()}
+    positions = {key: position for position, key in enumerate(history)}
     for signal in reversed(signals_in(values)):
         if signal.key in FOR_ENGINE:
             continue
-        answer = history.get(signal.key)
-        if answer is None:
+        if signal.key not in history:
             shown[signal.key] = Written(signal.value, history[signal.entry].at)
-        elif is_same_value(answer.value, signal.value):
-            shown[signal.key] = replace(answer, token=None, worker="")
+        for name in ended_waits(history, signal.key):
+            came_in_time = positions[signal.entry] < positions[name]
+            if came_in_time and is_same_value(values[name], signal.value):
+                shown[name] = replace(history[name], token=None, worker="")
+                break
+    _, late = untaken_signals(values, values)
+    for signal in reversed(late):
+        answers = [values[name] for name in ended_waits(values, signal.key)]
+        if not any(is_same_value(answer, signal.value) for answer in answers):
+            shown[f"{signal.key} (late signal)"] = Written(signal.value, history[signal.entry].at)
     return shown
 
 
