@@ -10,7 +10,7 @@ from typing import Literal
 
 import pytest
 
-from durable_core import joined
+from durable_core import Finished, Worker, answer, joined, signal, start
 from durable_core.contract import Recorded
 from durable_core.errors import Misconfigured, NotEncodable, ReservedKey
 from durable_core.keys import inbox_key
@@ -238,3 +238,24 @@ async def test_joined_holds_the_writer_until_the_commit(path: Path) -> None:
         connection.close()
         assert (await durable.arrive("v", "k", 1)).first
         assert len(await durable.workflows()) == 2
+
+
+@pytest.mark.parametrize("deliver", [answer, signal])
+@pytest.mark.parametrize("value", [False, True])
+async def test_joined_reaches_a_later_wait(durable, connection, deliver, value):
+    """[RUN-AWAIT-AGAIN] It cannot list the open waits, and the value may equal the default."""
+
+    async def expense(run):
+        for _ in range(2):
+            await run.awaiting("approved", bool, timeout=timedelta(0), default=False)
+        return await run.awaiting("approved", bool)
+
+    await start(durable, "w")
+    await Worker(durable).settle(expense)
+    connection.execute("BEGIN IMMEDIATE")
+    assert await deliver(durable.joined(connection), "w", "approved", value) == Recorded(
+        value, True
+    )
+    connection.execute("COMMIT")
+    await Worker(durable).settle(expense)
+    assert await durable.result("w") == Finished(value)
