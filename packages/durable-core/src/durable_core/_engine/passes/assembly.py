@@ -31,6 +31,7 @@ def assemble_replay(
     calls.stall = Stall(calls, records, order)
 
     cleanups = Cleanups(calls, records)
+    order.deadlines.protected = cleanups.protected
     bar_old_workers = order_log.bar_old_workers if interceptor is None else None
     unrecorded = Unrecorded(calls, records, cleanups.protected, bar_old_workers)
     cancellation = Cancellation(calls, records, durable, cleanups, unrecorded.record_due)
