@@ -16,6 +16,7 @@ ROOT = Path(__file__).parents[2]
 CLAUSES = {
     **clauses(),
     **stated_in(
+        "durable_flow.context",
         "durable_flow.debounce",
         "durable_flow.schedule",
         "durable_flow.graph",

@@ -4,10 +4,18 @@ Both pin core's minor version, so a name here may change with each one. Nobody e
 module: a store, the conformance kit and `durable-ai` work with every later core below 1.0.
 """
 
+from contextlib import AbstractContextManager
 from typing import TYPE_CHECKING
 
 # The package comes before its modules, or two threads that import them can deadlock.
 from durable_core import client as client
+from durable_core._operations.carrying import (
+    Attempting,
+    attempting,
+    context_for,
+    current_capture,
+    starts_carry,
+)
 from durable_core._operations.held_children import kept_for
 from durable_core._operations.holds import noted_lists, open_holds
 from durable_core._values.constructors import runs_own_code
@@ -24,26 +32,39 @@ from durable_core.history._calls import (
     waiting_calls,
 )
 from durable_core.history._cancellation import GIVE_UP, HoldUp, open_hold_up
+from durable_core.history._context import CONTEXT, context_of, with_context
 from durable_core.history._later_waits import ended_waits, signal_of
 from durable_core.history.signals import _LateSignal as LateSignal  # pyright: ignore[reportPrivateUsage]
 from durable_core.history.signals import _untaken_signals as untaken_signals  # pyright: ignore[reportPrivateUsage]
 
 if TYPE_CHECKING:  # a client must not load the worker
+    from durable_core._engine.functions.step_contexts import Factory
     from durable_core.contract import E
+    from durable_core.run import Run
     from durable_core.worker import Worker
     from durable_core.worker._left_threads import LeftThreads
 
 __all__ = [
+    "CONTEXT",
     "FOR_ENGINE",
     "GIVE_UP",
     "JOINED",
     "WAITING_PREFIX",
+    "Attempting",
     "HoldUp",
     "LateSignal",
+    "add_step_context",
+    "attempting",
     "calls_in",
+    "check_factory",
+    "context_for",
+    "context_of",
+    "current_capture",
     "end_of_call",
     "ended_waits",
+    "entered",
     "has_waiting_key",
+    "keep_bound",
     "kept_for",
     "last_cancelled",
     "left_threads_of",
@@ -53,11 +74,45 @@ __all__ = [
     "prefers",
     "runs_own_code",
     "signal_of",
+    "starts_carry",
     "unparsed",
     "untaken_signals",
     "waiting_calls",
+    "with_context",
     "with_metadata",
 ]
+
+
+# These four import the engine at their first call: the CLI starts faster without it.
+
+
+def check_factory(given: object) -> "Factory":
+    """Returns a function that can be a step context. Raises: `Misconfigured`."""
+    from durable_core._engine.functions import step_contexts
+
+    return step_contexts.check_factory(given)
+
+
+def add_step_context(factory: "Factory") -> None:
+    """Gives the later steps of the calling workflow a step context, unless they have it."""
+    from durable_core._engine.functions import step_contexts
+
+    step_contexts.add_step_context(factory)
+
+
+def entered(factories: "tuple[Factory, ...]") -> AbstractContextManager[None]:
+    """Returns a block inside step contexts, which cannot suppress its exception."""
+    from durable_core._engine.functions import step_contexts
+
+    return step_contexts.entered(factories)
+
+
+def keep_bound(run: "Run[E]", error: BaseException) -> None:
+    """In a step that has caught an error: the worker will log it with what the step has bound."""
+    from durable_core._engine.functions import step_contexts
+
+    if (on_raised := run._records.on_raised) is not None:  # pyright: ignore[reportPrivateUsage]
+        on_raised(error, step_contexts.bound_at(error))
 
 
 def left_threads_of(worker: "Worker[E]") -> "LeftThreads":

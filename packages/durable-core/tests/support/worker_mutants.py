@@ -41,3 +41,17 @@ def _(real, *arguments, **options):
 @breaks("RUN-WORK-TRACKER", "durable_core.worker._settings:may_log_messages", "all records have")
 def _(real, settings):
     return True
+
+
+FAILURE_LOG = "durable_core.worker._failure_log:FailureLog"
+
+
+@breaks("RUN-WORK-BOUND", f"{FAILURE_LOG}.keep_bound", "a failure is logged outside its attempt")
+def _(*_):
+    pass
+
+
+@breaks("RUN-WORK-ONE-REPORT", f"{FAILURE_LOG}.log_attempt", "the last attempt is logged twice")
+def _(real, failures, *arguments):
+    real(failures, *arguments)
+    failures._log_last_attempts()

@@ -1,11 +1,13 @@
 """Failures reach the application's logging configuration and its error tracker."""
 
+import asyncio
 import logging
 import logging.config
 import pickle
 import zlib
 from base64 import b64decode, b64encode
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext, suppress
+from contextvars import ContextVar
 from datetime import timedelta
 
 import pytest
@@ -17,6 +19,8 @@ from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable
 from durable_core import Failed, Retry, Run, Worker, result, start
 from durable_core.codec import JsonCodec
+from durable_core.errors import StepFailed
+from durable_core.execution import step_context
 
 HOUR = timedelta(hours=1)
 
@@ -90,15 +94,110 @@ async def test_each_failed_workflow_has_its_traceback(caplog):
     ("body", "attempts", "levels"),
     [
         (payment, 3, ["warning", "warning", "error"]),
-        (patient_payment, 1, ["warning", "warning", "warning", "error"]),
+        (patient_payment, 1, ["warning", "warning", "error"]),
     ],
 )
 async def test_every_failed_attempt_can_be_reported(body, attempts, levels):
-    """RUN-WORK-TRACKER: of a workflow, and of a step with `retry`."""
+    """RUN-WORK-TRACKER, RUN-WORK-ONE-REPORT: of a workflow, and of a step with `retry`."""
     with sentry(event_level=logging.WARNING) as events:
         await fail(body, attempts=attempts)
     assert [event["level"] for event in events] == levels
     assert all("decline" in functions_in(event) for event in events[:3])
+
+
+request = ContextVar("request", default=None)
+
+
+def bind_and_fail(user: str) -> None:
+    if user != "anonymous":
+        sentry_sdk.set_user({"id": user})
+        sentry_sdk.add_breadcrumb(message=user)
+        request.set(user)
+    if user != "succeeds":
+        raise TimeoutError  # which asyncio copies on its way out of a thread
+
+
+async def bind_and_fail_async(user: str) -> None:
+    await asyncio.sleep(0)
+    bind_and_fail(user)
+
+
+@contextmanager
+def resetting():
+    token = request.set(None)
+    try:
+        with sentry_sdk.isolation_scope():
+            yield
+    finally:
+        request.reset(token)
+
+
+@pytest.mark.parametrize("function", [bind_and_fail, bind_and_fail_async])
+@pytest.mark.parametrize("retry", [None, Retry(attempts=2)], ids=["by the worker", "by itself"])
+@pytest.mark.parametrize("around", [nullcontext, resetting])
+@pytest.mark.parametrize("log_messages", [True, False])
+async def test_a_failure_has_only_what_its_own_attempt_has_bound(
+    function, retry, around, log_messages
+):
+    """RUN-WORK-BOUND, RUN-STEP-FLASK"""
+    clock = ManualClock()
+    store = MemoryDurable(clock=clock)
+
+    async def body(run: Run) -> None:
+        await run.step("bind", function, await run.input(str), retry=retry)
+
+    def add_request(event, _hint):
+        return event | {"transaction": request.get()}
+
+    for user in ("succeeds", "ada", "anonymous", "bob"):
+        await start(store, f"body/{user}", user)
+    with sentry(event_level=logging.WARNING) as events, step_context(around):
+        sentry_sdk.get_current_scope().add_event_processor(add_request)
+        worker = Worker(store, retry=Retry(attempts=2), log_messages=log_messages)
+        for _ in range(2):
+            await worker.settle({"body": body})
+            clock.advance(HOUR)
+    assert len(events) == 6
+    for event in events:
+        user = event["extra"]["durable_workflow"].removeprefix("body/").replace("anonymous", "")
+        crumbs = [one["message"] for one in event["breadcrumbs"]["values"] if "level" not in one]
+        assert event.get("user", {}).get("id", "") == (event["transaction"] or "") == user
+        assert "".join(crumbs) == user
+
+
+async def test_a_last_attempt_that_the_workflow_survives_is_reported_by_itself():
+    """RUN-WORK-ONE-REPORT, RUN-WORK-BOUND: and a later failure has nothing of it."""
+
+    async def body(run: Run) -> None:
+        with suppress(StepFailed):
+            await run.step("bind", bind_and_fail, "ada", retry=Retry(attempts=1))
+        raise LookupError
+
+    with sentry(event_level=logging.WARNING) as events:
+        await fail(body)
+    assert [(event["level"], event.get("user")) for event in events] == [
+        ("warning", {"id": "ada"}),
+        ("error", None),
+    ]
+
+
+async def test_a_last_attempt_is_logged_while_its_pass_goes_on(caplog, monkeypatch):
+    """RUN-WORK-ONE-REPORT"""
+    monkeypatch.setattr("durable_core.worker._failure_log._PATIENCE", 0)
+
+    async def wait_for_log() -> None:
+        async with asyncio.timeout(20):
+            while not caplog.messages:  # noqa: ASYNC110
+                await asyncio.sleep(0)
+
+    async def body(run: Run) -> None:
+        try:
+            await run.step("charge", decline, "card", retry=Retry(attempts=1))
+        finally:
+            await run.step("cleanup", wait_for_log)
+
+    await fail(body)
+    assert [record.levelname for record in caplog.records] == ["WARNING", "ERROR"]
 
 
 class Scrambling:

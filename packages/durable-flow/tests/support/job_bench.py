@@ -15,8 +15,8 @@ from durable_flow.jobs._cron import apply_crons
 
 
 class Bench(BlockingClient):
-    def __init__(self):
-        super().__init__("memory://")
+    def __init__(self, **options):
+        super().__init__("memory://", **options)
         self.clock = ManualClock()
         self._memory = Memory(self.clock)
         self._thread = _InMemory(self)

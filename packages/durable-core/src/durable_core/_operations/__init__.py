@@ -3,6 +3,7 @@
 | module | job |
 | --- | --- |
 | `store_calls` | revives a workflow, sends a record to its engine, checks a value as a write does |
+| `carrying` | knows the running attempt, and the context that a start takes along |
 | `family` | cancels the children of a workflow |
 | `waiters` | finds and notifies the workflows that wait for the end of another |
 | `holds` | frees the slots of `run.hold` |

@@ -18,11 +18,12 @@ from datetime import datetime
 from typing import Generic
 
 from durable_core import keys
-from durable_core._engine.failure_report import log_failure, reason_of, trace_of
-from durable_core.contract import Delivery, E
+from durable_core._engine.failure_report import reason_of, trace_of
+from durable_core.contract import E
 from durable_core.execution import ActivePass
 from durable_core.worker._decisions import Pause, is_final
-from durable_core.worker._settings import WorkerSettings, may_log_messages
+from durable_core.worker._failure_log import FailureLog
+from durable_core.worker._settings import WorkerSettings
 
 
 class BackgroundRetries(Generic[E]):
@@ -33,10 +34,10 @@ class BackgroundRetries(Generic[E]):
     """
 
     def __init__(
-        self, settings: WorkerSettings[E], delivery: Delivery, active: ActivePass[E]
+        self, settings: WorkerSettings[E], failures: FailureLog[E], active: ActivePass[E]
     ) -> None:
         self._settings = settings
-        self._delivery = delivery
+        self._failures = failures
         self._records = active.records
         self._errors = active.replay.failures.take_left_in_background()
 
@@ -80,15 +81,9 @@ class BackgroundRetries(Generic[E]):
         return now + again_in
 
     def _log(self, step: str, error: Exception, due: datetime | None, otherwise: str) -> None:
-        log_failure(
-            self._delivery,
-            reason_of(error),
-            error,
-            None if due is None else due - self._records.claim.now(),
-            messages=may_log_messages(self._settings),
-            step=f"step {step!r} in a background task",
-            without_retry=otherwise,
-        )
+        again_in = None if due is None else due - self._records.claim.now()
+        label = f"step {step!r} in a background task"
+        self._failures.log_background(label, error, again_in, otherwise)
 
 
 def _marker(step: str, retry: int) -> str:

@@ -1,6 +1,7 @@
 """Reads the store's address and options from `DATABASES` and `DURABLE`."""
 
 import os
+import pkgutil
 from collections.abc import Mapping
 from dataclasses import dataclass
 from datetime import timedelta
@@ -11,10 +12,21 @@ from urllib.parse import quote, urlencode
 from django.conf import settings
 from django.db import DEFAULT_DB_ALIAS, connections
 
+from durable_core._flow import check_factory
 from durable_core.backend.urls import StoreUrl, normalize
 from durable_core.errors import Misconfigured
+from durable_flow._carry import Carry, StepContext, check_carry
 
-_KEYS = ("CALL_TIMEOUT", "DATABASE", "EAGER", "OPTIONS", "SCHEDULES", "URL")
+_KEYS = (
+    "CALL_TIMEOUT",
+    "CARRY",
+    "DATABASE",
+    "EAGER",
+    "OPTIONS",
+    "SCHEDULES",
+    "STEP_CONTEXT",
+    "URL",
+)
 # options of a Postgres database that Django or psycopg reads, and libpq does not know
 _NOT_FOR_LIBPQ = (
     "assume_role",
@@ -57,6 +69,32 @@ def configuration() -> Configuration:
         raise Misconfigured(f"DURABLE['EAGER'] is {is_eager!r}: write True or False")
     options = cast("Mapping[str, object]", values.get("OPTIONS", {}))
     return Configuration(alias, url, options, is_eager, _timeout_of(values.get("CALL_TIMEOUT")))
+
+
+def configured_carry() -> Carry | None:
+    """Returns the function of `DURABLE["CARRY"]`. Raises: `Misconfigured`."""
+    found = _function_in("CARRY")
+    return None if found is None else check_carry(found, "DURABLE['CARRY']")
+
+
+def configured_step_context() -> StepContext | None:
+    """Returns the function of `DURABLE["STEP_CONTEXT"]`. Raises: `Misconfigured`."""
+    found = _function_in("STEP_CONTEXT")
+    return None if found is None else check_factory(found)
+
+
+def _function_in(key: str) -> object:
+    """Imports it at use, and not with the other settings: its module may need the models."""
+    given: object = getattr(settings, "DURABLE", {})
+    named = cast("Mapping[str, object]", given).get(key) if isinstance(given, Mapping) else None
+    if not isinstance(named, str):
+        return named
+    try:
+        return pkgutil.resolve_name(named)
+    except (ImportError, AttributeError, ValueError) as error:
+        raise Misconfigured(
+            f"DURABLE[{key!r}] is {named!r}, which cannot be imported: {error}"
+        ) from error
 
 
 def _timeout_of(given: object) -> timedelta | None:

@@ -12,7 +12,14 @@ from durable_core.errors import Misconfigured
 from durable_flow.blocking import BlockingClient
 from durable_flow.django._client import client
 from durable_flow.django._schedules import declared_schedules
-from durable_flow.django._settings import configuration, is_in_memory, store_options, store_url
+from durable_flow.django._settings import (
+    configuration,
+    configured_carry,
+    configured_step_context,
+    is_in_memory,
+    store_options,
+    store_url,
+)
 from durable_flow.django._test_databases import (
     close_before_copy_or_drop,
     keep_parallel_copy_on_disk,
@@ -58,6 +65,8 @@ def _migrate_store(using: str, **_: object) -> None:
 def _check_settings(**_: object) -> list[checks.CheckMessage]:
     try:
         configured = configuration()
+        configured_carry()
+        configured_step_context()
         if configured.url or is_in_memory(configured.alias):
             return []
         store_url()

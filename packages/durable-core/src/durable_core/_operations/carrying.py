@@ -1,0 +1,65 @@
+"""The attempt that is running, and the context that a start takes along.
+
+`durable_flow.context` has the public names, and `durable_core.history._context` the stored form.
+"""
+
+from collections.abc import Callable, Generator
+from contextlib import contextmanager
+from contextvars import Context, ContextVar
+from typing import TypeAlias
+
+from durable_core.history._context import Carried
+
+Capture: TypeAlias = Callable[[str], Carried]
+"""Returns the context for the workflow with an id, or raises if that cannot be stored."""
+
+
+class Attempting:
+    """One attempt of a step. It refers to no pass: a task that the step leaves behind keeps it.
+
+    Attributes:
+        raised: What the step function is raising, and the context variables that it had bound.
+    """
+
+    __slots__ = ("context", "number", "raised", "step", "workflow")
+
+    def __init__(self, workflow: str, step: str, number: int, context: Carried) -> None:
+        self.workflow = workflow
+        self.step = step
+        self.number = number
+        self.context = context
+        self.raised: tuple[BaseException, Context] | None = None
+
+
+attempting: ContextVar[Attempting | None] = ContextVar("durable_attempting", default=None)
+
+# with the attempt in which the block was entered
+_block: ContextVar[tuple[Capture, Attempting | None] | None] = ContextVar(
+    "durable_carrying", default=None
+)
+
+
+@contextmanager
+def starts_carry(capture: Capture) -> Generator[None]:
+    """Gives the starts in the block a context, but not those of the steps that begin in it."""
+    token = _block.set((capture, attempting.get()))
+    try:
+        yield
+    finally:
+        _block.reset(token)
+
+
+def current_capture() -> Capture | None:
+    """Returns the source of a start's context: the block around it, or else the running step."""
+    attempt = attempting.get()
+    if (block := _block.get()) is not None and block[1] is attempt:
+        return block[0]
+    if attempt is not None and attempt.context:
+        return lambda _workflow: attempt.context
+    return None
+
+
+def context_for(workflow: str) -> Carried:
+    """Returns the context of a workflow that is started here and now."""
+    capture = current_capture()
+    return {} if capture is None else capture(workflow)

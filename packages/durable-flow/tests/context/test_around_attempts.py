@@ -1,0 +1,184 @@
+"""Code around an attempt knows what it surrounds, and `on_failure` what was raised."""
+
+import asyncio
+import dataclasses
+import functools
+import pickle
+from contextlib import contextmanager, nullcontext, suppress
+from datetime import timedelta
+
+import pytest
+from job_bench import Bench
+
+from durable_core import Failed, Finished, GiveUp, Retry, Run
+from durable_core.errors import Misconfigured
+from durable_core.execution import step_context
+from durable_flow import workflow
+from durable_flow.blocking import BlockingClient
+from durable_flow.context import current_step
+from durable_flow.jobs import current_job, own_job
+
+HOUR = timedelta(hours=1)
+
+
+class Around(list):
+    @contextmanager
+    def context(self):
+        step, job, own = current_step(), current_job(), own_job()
+        self.append((step.name, step.attempt, job and (job.id, job.attempt), own and own.id))
+        with suppress(OSError):
+            yield
+        assert (current_step(), current_job()) == (step, job)
+
+
+@pytest.fixture
+def around():
+    return Around()
+
+
+@pytest.fixture
+def bench(around):
+    return Bench(step_context=around.context)
+
+
+def broken() -> None:
+    raise OSError("no space")
+
+
+async def async_broken() -> None:
+    broken()
+
+
+def run_to_end(either, job, *others):
+    with suppress(Exception) if either.is_eager else nullcontext():
+        job.options(key=1).delay()
+    for _ in range(3):
+        either.settle(job, *others, after=HOUR)
+
+
+@pytest.mark.parametrize("function", [broken, async_broken])
+def test_the_step_context_of_a_client_sees_each_attempt_of_its_jobs(either, around, function):
+    job = either.declare(function, name="job", retry=Retry(attempts=2), on_failure=lambda: None)
+    run_to_end(either, job)
+    assert around == [
+        ("run", 1, ("job/1", 1), "job/1"),
+        ("run", 2, ("job/1", 2), "job/1"),
+        ("on_failure", 1, ("job/1", 2), None),
+    ]
+    assert current_step() is None
+
+
+def test_a_step_context_that_the_worker_has_too_is_entered_once(bench, around):
+    with step_context(around.context):
+        run_to_end(bench, bench.declare(lambda: None, name="job"))
+    assert len(around) == 1
+
+
+def test_any_step_knows_its_attempt_and_is_no_job(bench, around):
+    def flaky() -> str:
+        if current_step().attempt < 3:
+            broken()
+        return current_step().workflow
+
+    @workflow
+    async def order(run: Run) -> str:
+        assert current_step() is None
+        await run.step("by the worker", flaky)
+        return await run.step("by itself", flaky, retry=Retry())
+
+    bench.start(order, 1)
+    with step_context(around.context):
+        for _ in range(5):
+            bench.settle(order, after=HOUR)
+    names = "by the worker", "by itself"
+    assert around == [(name, number, None, None) for name in names for number in (1, 2, 3)]
+    assert bench.result(order, 1) == Finished("order/1")
+
+
+def test_a_decorator_tells_a_direct_call_from_its_own_job(either):
+    seen = []
+
+    def tracked(function):
+        @functools.wraps(function)
+        def wrapper(*args):
+            seen.append((own_job() is not None, current_job().id))
+            function(*args)
+            seen.append((own_job() is not None, current_job().id))
+
+        return wrapper
+
+    @either.declare(keywords=False)
+    @tracked
+    def walk(depth: int = 1):
+        if depth:
+            walk(depth - 1)
+
+    run_to_end(either, walk)
+    assert seen == [(is_own, "walk/1") for is_own in (True, False, False, True)]
+
+
+def test_so_does_async_code_also_in_a_task(either):
+    @either.declare
+    async def inner() -> bool:
+        await asyncio.sleep(0)
+        return own_job() is not None
+
+    @either.declare
+    async def outer() -> list[bool]:
+        asyncio.create_task(inner()).cancel()
+        task = asyncio.create_task(inner())
+        return [await inner(), await task, own_job() is not None]
+
+    run_to_end(either, outer)
+    assert outer.handle(1).result() == Finished([False, False, True])
+
+
+def give_up() -> None:
+    raise GiveUp("no space")
+
+
+@pytest.mark.parametrize(
+    ("function", "kind"), [(broken, "OSError"), (async_broken, "OSError"), (give_up, "GiveUp")]
+)
+def test_on_failure_reads_the_type_and_the_traceback(either, function, kind):
+    seen = []
+    run_to_end(either, either.declare(function, on_failure=lambda failed: seen.append(failed)))
+    (failed,) = seen
+    assert failed.error_type == kind
+    assert f"in {function.__name__}\n" in failed.trace
+    assert f"{kind}: no space" in failed.trace
+    assert "StepFailed" not in failed.trace
+
+
+def test_what_on_failure_receives_is_still_a_failed(either):
+    seen = []
+
+    @either.declare
+    def alert(failed: Failed):
+        seen.append(failed)
+
+    def on_failure(failed):
+        seen.append(failed)
+        alert.delay(failed)
+
+    run_to_end(either, either.declare(broken, on_failure=on_failure), alert)
+    failed, passed_on = seen
+    plain = Failed("OSError: no space")
+    assert isinstance(failed, Failed)
+    assert plain == failed == passed_on == dataclasses.replace(failed)
+    assert (hash(failed), repr(failed)) == (hash(plain), repr(plain))
+    assert dataclasses.asdict(failed) == dataclasses.asdict(plain)
+    assert pickle.loads(pickle.dumps(failed)).error_type == "OSError"
+
+
+def test_a_cancelled_job_has_no_exception(bench):
+    seen = []
+    job = bench.declare(broken, on_failure=lambda failed: seen.append(failed))
+    bench.cancel(job.delay().id)
+    bench.settle(job)
+    assert [(one.cancelled, one.error_type, one.trace) for one in seen] == [(True, "", "")]
+
+
+def test_a_step_context_must_be_a_function():
+    with pytest.raises(Misconfigured, match="without parentheses"):
+        BlockingClient("sqlite:///shop.db", step_context=nullcontext())
