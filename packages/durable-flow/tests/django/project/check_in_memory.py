@@ -3,13 +3,15 @@
 from datetime import timedelta
 
 import pytest
+from django.core import checks
 from django.db import transaction
+from django.utils import translation
 from ledger.models import Entry
 from ledger.workflows import book, write
 
 from durable_core import Finished
 from durable_flow import workflow
-from durable_flow.django import client
+from durable_flow.django import client, job
 from durable_flow.django.testing import InMemoryWorker, crash_everywhere
 
 pytestmark = pytest.mark.django_db
@@ -54,3 +56,41 @@ def test_a_direct_call_in_a_workflow_is_refused():
         worker.settle()
         assert "write run.step('name', write" in client.result(careless, 1).reason
     assert not Entry.objects.exists()
+
+
+WITH_CONTEXT = {"CARRY": "ledger.context.capture", "STEP_CONTEXT": "ledger.context.around"}
+
+
+@job
+def language() -> str:
+    return translation.get_language()
+
+
+def test_the_settings_carry_a_context_into_jobs_and_workflows(settings):
+    @workflow
+    def greet(run) -> str:
+        return run.step("language", language)
+
+    settings.DURABLE = WITH_CONTEXT
+    with InMemoryWorker(language, greet) as worker:
+        with translation.override("de"), transaction.atomic():
+            handle = language.delay()
+            client.start(greet, 1)
+            client.joined(transaction.get_connection()).start(greet, 2)
+        worker.settle()
+        results = [handle.result(), client.result(greet, 1), client.result(greet, 2)]
+    assert results == [Finished("de")] * 3
+
+
+def test_eager_mode_has_both_settings(settings):
+    settings.DURABLE = WITH_CONTEXT | {"EAGER": True}
+    with transaction.atomic(), translation.override("de"):  # it runs after the language is reset
+        handle = language.delay()
+    assert handle.result() == Finished("de")
+
+
+@pytest.mark.parametrize("key", WITH_CONTEXT)
+def test_a_path_that_leads_nowhere_fails_the_checks(settings, key):
+    settings.DURABLE = {key: "ledger.context.missing"}
+    (error,) = [one for one in checks.run_checks() if one.id == "durable.E001"]
+    assert f"DURABLE[{key!r}] is 'ledger.context.missing'" in error.msg

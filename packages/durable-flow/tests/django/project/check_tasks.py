@@ -1,6 +1,7 @@
 """The backend for `django.tasks`."""
 
 import asyncio
+import logging
 from dataclasses import replace
 from datetime import timedelta
 
@@ -8,7 +9,7 @@ import pytest
 from django.db import transaction
 from django.tasks import TaskResultStatus, signals
 from django.tasks.exceptions import TaskResultDoesNotExist
-from django.utils import timezone
+from django.utils import timezone, translation
 from ledger import tasks
 from ledger.models import Entry
 
@@ -16,6 +17,7 @@ import durable_core
 from durable_conformance.memory import MemoryCheckpointer
 from durable_core import SizeLimits
 from durable_core.errors import Cancelled, Misconfigured
+from durable_flow.context import current_step
 from durable_flow.django import client, store_options, store_url
 from durable_flow.django.tasks import DurableBackend, _Request, run_task
 from durable_flow.django.testing import InMemoryWorker
@@ -203,3 +205,20 @@ def test_a_task_holds_its_workflow_for_hours(settings, monkeypatch, options, hou
 def test_a_wrong_setting_is_refused(within):
     with pytest.raises(Misconfigured, match=r"TASKS\['mail'\]\['OPTIONS'\]\['WITHIN'\]"):
         DurableBackend("mail", {"OPTIONS": {"WITHIN": within}})
+
+
+def test_a_task_has_its_context_and_so_has_the_log_of_its_failure(settle, settings, caplog):
+    settings.DURABLE = {"CARRY": "ledger.context.capture", "STEP_CONTEXT": "ledger.context.around"}
+    contexts = []
+
+    def note(record):
+        if record.name == "durable_core" and record.levelno == logging.ERROR:
+            contexts.append(current_step().context)
+        return True
+
+    caplog.handler.addFilter(note)
+    with translation.override("de"):
+        tasks.fails_once.enqueue()
+    settle(run_task)
+    caplog.handler.removeFilter(note)
+    assert contexts == [{"language": "de"}]
