@@ -33,7 +33,7 @@ def assemble_replay(
     cleanups = Cleanups(calls, records)
     order.deadlines.protected = cleanups.protected
     bar_old_workers = order_log.bar_old_workers if interceptor is None else None
-    unrecorded = Unrecorded(calls, records, cleanups.protected, bar_old_workers)
+    unrecorded = Unrecorded(calls, records, cleanups.protected, cleanups.admitted, bar_old_workers)
     cancellation = Cancellation(calls, records, durable, cleanups, unrecorded.record_due)
     will_retry = None if interceptor is None else interceptor.will_retry
     failures = Failures(calls, records, unrecorded, will_retry, is_enabled=records_caught)

@@ -1,0 +1,42 @@
+"""The shields of the guide to cancellation, with a cancellation in their first step."""
+
+from datetime import timedelta
+
+import durable_core
+from durable_conformance.testing import ManualClock, MemoryDurable, crash_everywhere
+from durable_core import Worker
+from examples.tests.pages import Page
+
+
+async def test_a_transfer_survives_crashes_and_cancellations():
+    assert "credit" in (await crash_everywhere(Page("cancellation")["transfer"])).keys
+
+
+async def test_a_transfer_that_is_cancelled_halfway_books_both_sides():
+    page, store, booked = Page("cancellation"), MemoryDurable(clock=(clock := ManualClock())), []
+    transfer = page["transfer"]
+
+    async def book_side(side: str) -> None:
+        booked.append(side)
+        await transfer.cancel(store, 1)
+        clock.advance(timedelta(seconds=10))  # so the next call looks for that
+
+    page["do"] = book_side
+    await transfer.start(store, 1)
+    await Worker(store).settle(transfer)
+    assert booked == ["debit", "credit"]
+
+
+async def test_a_cancelled_conversion_removes_its_file_on_the_other_queue(tmp_path, capsys):
+    page = Page("cancellation")
+    conversion, url = page["conversion"], f"sqlite:///{tmp_path}/store.db"
+    async with durable_core.open(url) as store, durable_core.open(url, queue="host") as host:
+        await conversion.start(store, 1)
+        await Worker(store).settle(conversion)
+        await Worker(host).settle(page["on_host"])
+        await conversion.cancel(store, 1)
+        for _ in range(2):
+            await Worker(store).settle(conversion)
+            await Worker(host).settle(page["on_host"])
+        assert await conversion.result(store, 1) is not None
+    assert capsys.readouterr().out == "convert\nremove\n"
