@@ -43,15 +43,6 @@ def scan(run) -> None:
 BOTH = {"convert/1", "scan/1"}
 
 
-@pytest.fixture(params=["sqlite", "postgres", "redis"])
-def url(request, tmp_path):
-    if request.param == "sqlite":
-        return f"sqlite:///{tmp_path}/shop.db"
-    if request.param == "postgres":
-        return request.getfixturevalue("postgres_database")
-    return request.getfixturevalue("own_redis").url
-
-
 def command(url, *arguments):
     return CliRunner().invoke(main, arguments, env={"DURABLE_URL": url}).output
 

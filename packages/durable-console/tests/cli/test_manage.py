@@ -297,9 +297,10 @@ def test_a_slow_step_its_slot_and_who_waits_for_it(durable):
 
     listed, shown, limits = durable.do(look)
     assert re.search(r"video/1 .* on web-2, in step render for [\d.]+ s", listed)
-    assert re.search(r"video/2 .* for a concurrency or rate limit in step render", listed)
+    assert re.search(r"video/2 .* in step render; the limit renderer is taken", listed)
     assert re.search(r"^render +[\d.]+ s so far", shown, re.M)
-    assert "1 taken, 1 waiting\n  holds  video/1, in step render\n  waits  video/2, for" in limits
+    holder = r"  holds  video/1, in step render, for [\d.]+ m?s"
+    assert re.search(rf"1 taken, 1 waiting\n{holder}\n  waits  video/2, for", limits)
 
 
 def test_a_deleted_holder_names_the_child_that_keeps_its_slot(empty):

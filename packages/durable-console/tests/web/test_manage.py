@@ -143,7 +143,10 @@ async def test_a_slow_step_and_its_limit(store, site, clock):
         assert "waits for a concurrency or rate limit" in await text_of(
             site, "/workflow?id=video/2"
         )
-        assert "1 slot taken video/1step render 1 waiting video/2" in await text_of(site, "/limits")
+        assert re.search(
+            r"1 slot taken video/1step render, for \d+ s 1 waiting video/2",
+            await text_of(site, "/limits"),
+        )
 
 
 async def test_a_deleted_holder_names_the_child_that_keeps_its_slot(store, site):

@@ -436,8 +436,8 @@ async def test_what_broke_since_a_time_is_one_link_and_only_that_runs_again() ->
     answer = (await ask(site, "/failed?since=0.4s")).text
     assert re.findall(r"<b>(\d+)</b>\n<div>\n<h2>([^<]+)", answer) == [
         ("2", "mailbox customer-…@post.example does not exist"),
-        ("1", "ConnectionError: smtp.shop.example:… refused the connection"),
-        ("1", "ConnectionError: smtp.shop.example:… refused the connection"),
+        ("1", "ConnectionError: smtp.shop.example:587 refused the connection"),
+        ("1", "ConnectionError: smtp.shop.example:587 refused the connection"),
     ]
     assert answer.count(">new</b>") == 1, "the one of sync had failed before, and only failed again"
     assert (

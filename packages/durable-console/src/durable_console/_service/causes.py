@@ -9,8 +9,17 @@ from http import HTTPStatus
 from typing import NamedTuple
 
 _BLANK = "…"
+_EXIT_STATUS = (
+    r"(?i:\b(?:exit(?:ed)?(?: with)?(?:[ _]?(?:exit )?(?:status|code|value))?"
+    r"|(?:return|result)[ _]?code|rc|signal|errno|winerror)"
+    r"""[\s:='"(]+-?\d+\b)"""
+    r"|<Signals\.\w+: \d+>"
+    r"|(?i:\b(?:with|returned) (?:non-?zero )?(?:status|code):? -?\d{1,3}\b)"
+)
+_ENDS_IN_EXIT_STATUS = re.compile(rf"(?:{_EXIT_STATUS})\Z")
 _STATUS_OR_NUMBER = re.compile(
-    r"(?P<status>(?i:\b(?:http(?:/[\d.]+)?|status(?:[ _]code)?|code|error|returned|got|with))"
+    rf"(?P<status>{_EXIT_STATUS}"
+    r"|(?i:\b(?:http(?:/[\d.]+)?|status(?:[ _]code)?|code|error|returned|got|with))"
     r"""[\s:='"]+[45]\d\d\b"""
     rf"|\b[45]\d\d,? (?:{'|'.join(status.phrase for status in HTTPStatus if status >= 400)})"
     r"|^:? ?[45]\d\d\b)"
@@ -35,7 +44,7 @@ class _Template(NamedTuple):
 def pattern(reason: str) -> str:
     """Returns the first line of a reason without its numbers and ids.
 
-    The name of the error and an HTTP status stay.
+    The name of the error, an HTTP status, an exit status, a signal and an errno stay.
     """
     error, message = _split(reason.strip().partition("\n")[0])
     return error + _STATUS_OR_NUMBER.sub(lambda found: found["status"] or _BLANK, message)
@@ -54,6 +63,83 @@ def causes(reasons: Iterable[str]) -> dict[str, str]:
         if len(members) >= template.quorum:
             merged.update(dict.fromkeys(members, template.text))
     return {reason: merged.get(found, found) for reason, found in patterns.items()}
+
+
+def with_shared_parts(cause: str, reasons: Iterable[str]) -> str:
+    """Returns a cause in which each blank is filled that is the same in all its reasons."""
+    lines = {reason.strip().partition("\n")[0] for reason in reasons}
+    first, *texts = cause.split(_BLANK)
+    seen = [set[str]() for _ in texts]
+    for line in lines:
+        fills = _fills(cause, line)
+        if fills is None:
+            return cause
+        for values, fill in zip(seen, fills, strict=True):
+            values.add(fill)
+    blanks = [values.pop() if len(values) == 1 else _BLANK for values in seen]
+    return first + "".join(blank + text for blank, text in zip(blanks, texts, strict=True))
+
+
+def contains(reason: str, text: str) -> bool:
+    """Returns whether a reason contains a text. "exit code 1" is no part of "exit code 137"."""
+    if text not in reason:
+        return False
+    if _ENDS_IN_EXIT_STATUS.search(text) is None:
+        return True
+    return re.search(rf"{re.escape(text)}(?!\d)", reason) is not None
+
+
+def describes(cause: str, line: str) -> bool:
+    """Returns whether a whole line has a cause, which may lack the name of the error."""
+    if _BLANK not in cause:
+        return cause.split() == line.split()
+    return any(_fills(cause, whole) is not None for whole in (line, _split(line)[1]))
+
+
+def _fills(cause: str, line: str) -> list[str] | None:
+    """Returns what a line has for each blank of a cause, or `None` if it has another cause.
+
+    A blank stands for a word, a part of one, or a name of a few words. This is no regular
+    expression, because one with many blanks could backtrack for hours.
+    """
+    words = line.split()
+    reached: dict[int, list[str]] = {0: []}  # by how many words are used up
+    for wanted in cause.split():
+        following: dict[int, list[str]] = {}
+        for used, fills in reached.items():
+            for size, more in _ways_to_match(wanted, words[used : used + _MAX_NAME_WORDS]):
+                following.setdefault(used + size, fills + more)
+        if not following:
+            return None
+        reached = following
+    return reached.get(len(words))
+
+
+def _ways_to_match(wanted: str, words: list[str]) -> Iterator[tuple[int, list[str]]]:
+    """Yields how many of the first words one word of a cause may stand for, with its fills."""
+    if words and (fills := _fills_of_word(wanted, words[0])) is not None:
+        yield 1, fills
+    if wanted == _BLANK:
+        for size in range(2, len(words) + 1):
+            if all(map(_looks_like_name, words[:size])):
+                yield size, [" ".join(words[:size])]
+
+
+def _fills_of_word(wanted: str, word: str) -> list[str] | None:
+    if _BLANK not in wanted:
+        return [] if wanted == word else None
+    first, *inner, last = wanted.split(_BLANK)
+    if not word.startswith(first) or not word.endswith(last):
+        return None
+    rest = word[len(first) : len(word) - len(last)]
+    fills: list[str] = []
+    for text in inner:
+        end = rest.find(text, 1)
+        if end < 0:
+            return None
+        fills.append(rest[:end])
+        rest = rest[end + len(text) :]
+    return [*fills, rest] if rest else None
 
 
 def _split(line: str) -> tuple[str, str]:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Sequence, Set
 from dataclasses import dataclass, replace
 from datetime import datetime
 from typing import TYPE_CHECKING
@@ -10,7 +10,9 @@ from typing import TYPE_CHECKING
 from durable_console._service import other_queues, queries
 from durable_console._service.concurrency import together
 from durable_console._service.encoded import check_codec
+from durable_console._service.formatting import count
 from durable_console._service.obstacles import Conditions, Obstacle
+from durable_console._service.run_details import ended_at
 from durable_console._service.schedule_runs import last_runs
 from durable_core import Store, keys, status
 from durable_core.contract import Listed
@@ -23,6 +25,7 @@ _MOST_WITH_RUNS = 50  # schedules; the others show only the run that was started
 _AT_ONCE = 10  # schedules whose runs are read concurrently
 _PAGE = 1_000
 _UNITS = ((86_400, "d"), (3_600, "h"), (60, "min"), (1, "s"))
+_MANY_SKIPS = 3  # in a row
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,9 +39,7 @@ class RunReport:
     @property
     def ended(self) -> datetime | None:
         """When it finished, was cancelled, or failed permanently."""
-        if self.listed.state == "finished":
-            return self.listed.last or self.listed.moved
-        return self.listed.failed_at if self.listed.state == "failed" else None
+        return ended_at(self.listed)
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,6 +51,7 @@ class ScheduleReport:
         is_overdue: Whether a run should have started over a minute ago, and has not.
         obstacle: Why an overdue schedule does not run, if that is known.
         runs: Its last runs, the latest first.
+        keeps_skipping: Whether it has skipped several runs in a row, and its last has not ended.
     """
 
     schedule: Scheduled
@@ -57,6 +59,19 @@ class ScheduleReport:
     is_overdue: bool
     obstacle: Obstacle | None = None
     runs: Sequence[RunReport] = ()
+    keeps_skipping: bool = False
+
+    @property
+    def trouble(self) -> str:
+        """One of "overdue" and "skipping" if it needs attention, and otherwise ""."""
+        if self.is_overdue:
+            return "overdue"
+        return "skipping" if self.keeps_skipping else ""
+
+    @property
+    def skips(self) -> str:
+        """How many runs it has skipped in a row, as a predicate."""
+        return f"has skipped {count(self.schedule.skipped, 'run')} in a row"
 
     @property
     def status(self) -> str:
@@ -86,7 +101,7 @@ class ScheduleReport:
 
 
 async def reports(store: Store) -> list[ScheduleReport]:
-    """Returns all schedules with their last runs: the overdue first, then the failed."""
+    """Returns all schedules with their last runs: the overdue, skipping and failed first."""
     found = await _read_schedules(store, None)
     now = await store.scheduler.now()
     sizes = [_RUNS if rank < _MOST_WITH_RUNS else 1 for rank in range(len(found))]
@@ -98,17 +113,24 @@ async def reports(store: Store) -> list[ScheduleReport]:
     return complete
 
 
-async def overdue(store: Store, conditions: Conditions) -> list[ScheduleReport]:
-    """Returns the overdue schedules, the longest first, without their runs."""
-    if not await _may_be_overdue(store):
+async def in_trouble(
+    store: Store, conditions: Conditions, unended: Set[str] | None = None
+) -> list[ScheduleReport]:
+    """Returns the schedules that are overdue or keep skipping, without their runs.
+
+    `unended` are the names of all workflows that have not ended, if the caller knows them.
+    """
+    if unended is not None and not await _may_be_in_trouble(store, unended):
         return []
-    return [one for one in await _read_schedules(store, conditions) if one.is_overdue]
+    return [one for one in await _read_schedules(store, conditions) if one.trouble]
 
 
-async def _may_be_overdue(store: Store) -> bool:
-    """Returns whether any schedule is awake. To read their plans costs a call for each."""
+async def _may_be_in_trouble(store: Store, unended: Set[str]) -> bool:
+    """Returns whether any schedule is awake or has a run. Their plans cost a call for each."""
     after: str | None = None
     while page := await store.workflows(prefix=keys.SCHEDULE, after=after, limit=_PAGE):
+        if any(queries.body_of(one.workflow[len(keys.SCHEDULE) :]) in unended for one in page):
+            return True
         located = await other_queues.locate_backlog(store, await other_queues.locate(store, page))
         if any(one.state in ("due", "retrying", "running") for one in located):
             return True
@@ -134,13 +156,21 @@ async def _read_schedules(store: Store, conditions: Conditions | None) -> list[S
         if is_overdue:
             conditions = conditions or await Conditions.read(store)
             obstacle = conditions.find(own)
-        found.append(ScheduleReport(schedule, own.other_queue, is_overdue, obstacle))
+        report = ScheduleReport(schedule, own.other_queue, is_overdue, obstacle)
+        found.append(replace(report, keeps_skipping=await _keeps_skipping(store, schedule)))
     return sorted(found, key=lambda one: _rank(one, now))
 
 
-def _rank(one: ScheduleReport, now: datetime) -> tuple[datetime, bool]:
+async def _keeps_skipping(store: Store, schedule: Scheduled) -> bool:
+    if schedule.skipped < _MANY_SKIPS or schedule.next_run is None or schedule.last_run is None:
+        return False
+    last = await status(store, schedule.last_run)
+    return last is not None and ended_at(last) is None
+
+
+def _rank(one: ScheduleReport, now: datetime) -> tuple[datetime, bool, bool]:
     missed = one.schedule.next_run if one.is_overdue else None
-    return missed or now, one.status != "failed"
+    return missed or now, not one.keeps_skipping, one.status != "failed"
 
 
 async def _with_runs(
