@@ -38,6 +38,8 @@ from durable_core.history.signals import _LateSignal as LateSignal  # pyright: i
 from durable_core.history.signals import _untaken_signals as untaken_signals  # pyright: ignore[reportPrivateUsage]
 
 if TYPE_CHECKING:  # a client must not load the worker
+    from asyncio import AbstractEventLoop
+
     from durable_core._engine.functions.step_contexts import Factory
     from durable_core.contract import E
     from durable_core.run import Run
@@ -75,6 +77,7 @@ __all__ = [
     "runs_own_code",
     "signal_of",
     "starts_carry",
+    "store_of_step",
     "unparsed",
     "untaken_signals",
     "waiting_calls",
@@ -83,7 +86,7 @@ __all__ = [
 ]
 
 
-# These four import the engine at their first call: the CLI starts faster without it.
+# These import the engine at their first call: the CLI starts faster without it.
 
 
 def check_factory(given: object) -> "Factory":
@@ -113,6 +116,19 @@ def keep_bound(run: "Run[E]", error: BaseException) -> None:
 
     if (on_raised := run._records.on_raised) is not None:  # pyright: ignore[reportPrivateUsage]
         on_raised(error, step_contexts.bound_at(error))
+
+
+def store_of_step(call: str) -> "tuple[object, AbstractEventLoop] | None":
+    """Returns the store, if any, and the event loop of the calling step; `None` outside a workflow.
+
+    Raises: `Misconfigured` in a workflow function, with the name of the `call`.
+    """
+    from durable_core.run._progress import _running_step  # pyright: ignore[reportPrivateUsage]
+
+    if (found := _running_step(call)) is None:
+        return None
+    active, _ = found
+    return active.records.claim.store, active.steps.loop
 
 
 def left_threads_of(worker: "Worker[E]") -> "LeftThreads":

@@ -1,0 +1,126 @@
+"""`current_store`: the store of the worker that runs a step."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from collections.abc import Awaitable, Callable
+from concurrent.futures import CancelledError
+from typing import TYPE_CHECKING, TypeVar, cast
+
+from durable_core import Store
+from durable_core._flow import store_of_step
+from durable_core.errors import DurableError, Misconfigured
+from durable_flow._bridge.other_loop import InOtherLoop
+from durable_flow._bridge.store_thread import StoreThread, is_in_event_loop, refuse_event_loop
+from durable_flow.blocking import BlockingClient
+from durable_flow.jobs._current import eager_client
+from durable_flow.joining import Joiner
+
+__all__ = ["current_store"]
+
+_T = TypeVar("_T")
+
+if TYPE_CHECKING:
+
+    class _StoreOrClient(BlockingClient, Store):  # type: ignore[misc] # pyright: ignore[reportIncompatibleMethodOverride]
+        """Fits both uses: no type can say whether its caller is async."""
+
+
+def current_store() -> _StoreOrClient:
+    """Returns the worker's store in a step or a job, to signal, send to or start other workflows.
+
+    A step may run again, so give each signal and message `once=`, and each start a fixed key. Every
+    call is a commit of its own, also in a transactional step. A start goes to the worker's queue
+    unless it has `queue=`, and inherits the step's context.
+
+    In eager mode there is no worker, and it is the store of the job's client.
+
+    Returns:
+        A `Store` in async code, and a `BlockingClient` on that store in a plain function. Do not
+        close it, or keep it beyond the step.
+
+    Raises:
+        Misconfigured: The caller is not a step or a job, or the pass has only a checkpointer.
+
+    Example:
+        ```python
+        async def confirm(key: int, once: str) -> None:
+            await order.signal(current_store(), key, "paid", True, once=once)
+
+
+        def confirm_blocking(key: int, once: str) -> None:
+            current_store().signal(order, key, "paid", True, once=once)
+        ```
+    """
+    return cast("_StoreOrClient", _store_for_caller())
+
+
+def _store_for_caller() -> object:
+    client = cast("BlockingClient | None", eager_client())  # as every job has
+    if client is None:
+        store, loop = _of_worker()
+        if is_in_event_loop() and asyncio.get_running_loop() is loop:
+            return store
+        client = _WorkersClient(_WorkersLoop(store, loop))
+    if not is_in_event_loop():
+        return client
+    thread = client._thread  # pyright: ignore[reportPrivateUsage]
+    return InOtherLoop(thread.store, thread)
+
+
+def _of_worker() -> tuple[Store, asyncio.AbstractEventLoop]:
+    if (found := store_of_step("current_store")) is None:
+        raise Misconfigured(
+            "current_store() was called outside a step or a job: use your own store or client. To "
+            "test a step function, run its workflow under a worker"
+        )
+    store, loop = found
+    if store is None:
+        raise Misconfigured(
+            "current_store() needs the whole store, and this pass has only a checkpointer: run the "
+            "workflow under a worker, or call resume(..., durable=store)"
+        )
+    return cast("Store", store), loop  # what the worker was given
+
+
+class _WorkersLoop(StoreThread):
+    """Makes the calls of a blocking client in the worker's event loop. It opens nothing."""
+
+    def __init__(self, store: Store, loop: asyncio.AbstractEventLoop) -> None:
+        super().__init__("", {})
+        self._store = store
+        self._loop = loop
+        self._process = os.getpid()
+
+    @property
+    def store(self) -> Store:
+        return self._store
+
+    def call(
+        self,
+        function: Callable[[Store], Awaitable[_T]],
+        *,
+        only_reads: bool = False,
+        waits: bool = False,
+    ) -> _T:
+        async def call() -> _T:
+            return await function(self._store)
+
+        refuse_event_loop(always=True)
+        if os.getpid() != self._process or not self._loop.is_running():
+            raise Misconfigured(
+                "the client from current_store() is used where its worker does not run: make a "
+                "BlockingClient of your own"
+            )
+        try:
+            return asyncio.run_coroutine_threadsafe(call(), self._loop).result()
+        except CancelledError:
+            raise DurableError("the worker has stopped during this call") from None
+
+
+class _WorkersClient(BlockingClient):
+    def __init__(self, thread: _WorkersLoop) -> None:
+        super().__init__("")
+        self._thread = thread
+        self._joiner = Joiner(thread)
