@@ -29,7 +29,7 @@ _MOST_CHECKED = 100  # holders, by one waiter at a time
 
 async def free_if_ended(store: Durable[E], workflow: str, holds: Sequence[Held]) -> None:
     """Frees the slots of a workflow if it is deleted or has failed, and none of a later one."""
-    for held in holds:
+    for held in reversed(holds):  # the innermost first, as `free_all` does
         if await _drop_abandoned(store, held.limit, await slots_of(store, workflow, held)):
             former = Pass(workflow, held.token, await store.scheduler.now())
             await wake_next(store, former, held.slot)
