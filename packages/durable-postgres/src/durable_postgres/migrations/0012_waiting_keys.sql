@@ -239,4 +239,4 @@ BEGIN
     PERFORM @schema@.workflow_notify_v1(w);
 END $durable$;
 
-REVOKE ALL ON FUNCTION @schema@.durable_enqueue(text, text, jsonb, text, interval, jsonb), @schema@.workflow_reopen_v1 FROM PUBLIC;
+REVOKE ALL ON FUNCTION @schema@.durable_enqueue(text, text, jsonb, text, interval, jsonb), @schema@.workflow_reopen_v1, @schema@.workflow_lock_wakeup_v1 FROM PUBLIC;
