@@ -11,6 +11,7 @@ from typing import Any, Literal, Never, cast  # noqa: TID251 # a record is what 
 
 from durable_ai._names import names_of
 from durable_core import Store, status, tell
+from durable_core.keys import check_duration
 from durable_core.parsing import Parser
 from durable_core.run import Run
 
@@ -68,7 +69,8 @@ async def ask(
         if waits is True:
             answer = await run.awaiting(key, wanted)
         else:
-            limit = cast("timedelta", waits)  # or something else, which is refused there
+            limit = cast("timedelta", waits)
+            check_duration(limit, f"the timeout of {key!r}")  # zero would deny each call in silence
             answer = await run.awaiting(
                 key, wanted, timeout=limit, default=f"nobody answered within {limit}"
             )
