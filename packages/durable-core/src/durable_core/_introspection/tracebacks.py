@@ -1,6 +1,7 @@
 """Where an exception was raised, and its traceback without the frames of this library."""
 
 import os
+import sys
 import traceback
 from enum import Enum, auto
 from types import FrameType, TracebackType
@@ -8,6 +9,7 @@ from types import FrameType, TracebackType
 from durable_core._log import LIBRARY_PACKAGES
 
 _PYTHON = os.path.dirname(os.__file__)
+_BUILDING_VALUES = frozenset({*LIBRARY_PACKAGES, *sys.stdlib_module_names, "pydantic", "msgspec"})
 
 
 def without_library_frames(trace: TracebackType | None) -> TracebackType | None:
@@ -25,13 +27,31 @@ def without_library_frames(trace: TracebackType | None) -> TracebackType | None:
 
 
 def _is_library_frame(frame: FrameType) -> bool:
-    return str(frame.f_globals.get("__name__")).partition(".")[0] in LIBRARY_PACKAGES
+    return _package_of(frame) in LIBRARY_PACKAGES
+
+
+def _package_of(frame: FrameType) -> str:
+    return str(frame.f_globals.get("__name__")).partition(".")[0]
 
 
 def innermost_file(error: BaseException) -> str:
     """Returns the file in which an exception was raised, or `""` if it has no traceback."""
     files = [frame.f_code.co_filename for frame, _ in traceback.walk_tb(error.__traceback__)]
     return files[-1] if files else ""
+
+
+def entry_into_application(error: BaseException) -> str:
+    """Returns the outermost function that has no part in building values, or else `""`.
+
+    That is the application's constructor or validator, as in `Order.__post_init__, shop.py:8`.
+    """
+    for frame, line in traceback.walk_tb(error.__traceback__):
+        code = frame.f_code
+        is_generated = code.co_qualname.startswith("__create_fn__.")  # by `dataclasses`
+        if not is_generated and _package_of(frame) not in _BUILDING_VALUES:
+            name = code.co_qualname.rpartition("<locals>.")[2]
+            return f"{name}, {os.path.basename(code.co_filename)}:{line}"
+    return ""
 
 
 def location_of(error: BaseException) -> str:

@@ -4,13 +4,11 @@ store.
 Clauses: [RUN-PARSE-QUIET]
 """
 
-import os
 import re
-import sys
 from collections.abc import Iterator, Mapping
 from typing import TYPE_CHECKING, cast
 
-from durable_core._log import LIBRARY_PACKAGES
+from durable_core._introspection.tracebacks import entry_into_application
 from durable_core._values.classes import fields_of
 from durable_core._values.plain_form import path_of
 
@@ -21,7 +19,6 @@ _HIDDEN = "<value>"
 _QUOTED = re.compile(r"""(?<!\w)(['"`])(.+?)\1(?!\w)""")
 _SHORT = 4  # a shorter value is hidden only where it is a whole word, and no index in a path
 _MOST_ERRORS = 5
-_NOT_APPLICATION = frozenset({*LIBRARY_PACKAGES, *sys.stdlib_module_names, "pydantic", "msgspec"})
 _STAND_INS = (ValueError, TypeError, KeyError, AssertionError)
 
 
@@ -47,17 +44,9 @@ def _raised_in(error: object) -> str:
     """
     if not isinstance(error, BaseException):
         return ""
-    for link in (error, error.__cause__):  # msgspec raises an error of its own from it
-        entry = None if link is None else link.__traceback__
-        while entry is not None:
-            code = entry.tb_frame.f_code
-            package = str(entry.tb_frame.f_globals.get("__name__")).partition(".")[0]
-            is_generated = code.co_qualname.startswith("__create_fn__.")  # by `dataclasses`
-            if not is_generated and package not in _NOT_APPLICATION:
-                name = code.co_qualname.rpartition("<locals>.")[2]
-                return f" (in {name}, {os.path.basename(code.co_filename)}:{entry.tb_lineno})"
-            entry = entry.tb_next
-    return ""
+    links = (error, error.__cause__)  # msgspec raises an error of its own from it
+    entries = (entry_into_application(link) for link in links if link is not None)
+    return next((f" (in {entry})" for entry in entries if entry), "")
 
 
 def redacted(error: Exception, value: object) -> str:
