@@ -142,7 +142,7 @@ def _differs(read: object, stored: object, found: list[tuple[type[object], str]]
         return False
     pairs: Iterable[tuple[object, object]]
     if classes.is_mapping(read) and is_dict(stored):
-        by_text = {str(name): part for name, part in read.items()}
+        by_text: dict[object, object] = {str(name): part for name, part in read.items()}
         if by_text.keys() != stored.keys():  # or its keys have another form in the store
             return len(read) != len(stored) or all(type(name) is str for name in read)
         pairs = [(by_text[name], part) for name, part in stored.items()]

@@ -5,9 +5,10 @@ a name of its own, such as `approved (durable:wait 2)`. `durable_signal` in SQL 
 """
 
 import re
-from collections.abc import Container, Iterator
+from collections.abc import Iterator
 from itertools import count, takewhile
 
+from durable_core.history._records import History
 from durable_core.keys import MAX_BYTES
 
 _LATER = re.compile(r"(.+) \(durable:wait \d+\)", re.DOTALL)
@@ -30,11 +31,11 @@ def signal_of(name: str) -> str:
     return name if later is None else later[1]
 
 
-def ended_waits(records: Container[str], key: str) -> list[str]:
+def ended_waits(records: History, key: str) -> list[str]:
     """Returns the names of the waits for a signal that have a record, in their order."""
     return list(takewhile(records.__contains__, wait_names(key)))
 
 
-def next_wait(records: Container[str], key: str) -> str:
+def next_wait(records: History, key: str) -> str:
     """Returns the name of the first wait for a signal that has no record."""
     return wait_name(key, len(ended_waits(records, key)) + 1)
