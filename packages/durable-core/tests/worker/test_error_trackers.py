@@ -165,6 +165,37 @@ async def test_a_failure_has_only_what_its_own_attempt_has_bound(
         assert "".join(crumbs) == user
 
 
+@pytest.mark.parametrize("fails", [False, True])
+async def test_what_a_workflow_function_binds_is_on_no_report_of_another(fails):
+    """RUN-WORK-BOUND"""
+    store = MemoryDurable()
+
+    async def greeting(_run: Run) -> None:
+        sentry_sdk.set_user({"id": "ada"})
+        if fails:
+            raise OSError
+
+    await start(store, "greeting/1")
+    with sentry_sdk.isolation_scope(), sentry(event_level=logging.ERROR) as events:
+        worker = Worker(store, retry=Retry(attempts=1))
+        await worker.settle({"greeting": greeting})
+        await start(store, "payment/1", "card")
+        await worker.settle({"payment": payment})
+    assert [event.get("user") for event in events] == [{"id": "ada"}] * fails + [None]
+
+
+async def test_the_timeout_error_of_a_thread_has_its_traceback():
+    def fetch() -> None:
+        raise TimeoutError("timed out")  # as a socket does
+
+    async def body(run: Run) -> None:
+        await run.step("fetch", fetch)
+
+    with sentry(event_level=logging.ERROR) as events:
+        await fail(body)
+    assert "fetch" in functions_in(events[0])
+
+
 async def test_a_last_attempt_that_the_workflow_survives_is_reported_by_itself():
     """RUN-WORK-ONE-REPORT, RUN-WORK-BOUND: and a later failure has nothing of it."""
 
