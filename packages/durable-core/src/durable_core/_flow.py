@@ -20,6 +20,7 @@ from durable_core._operations.held_children import kept_for
 from durable_core._operations.holds import noted_lists, open_holds
 from durable_core._values.constructors import runs_own_code
 from durable_core._values.notes import with_metadata
+from durable_core._values.verification import verified
 from durable_core.backend._wrappers import prefers
 from durable_core.client._result import end_of_call, unparsed
 from durable_core.history._calls import (
@@ -80,6 +81,7 @@ __all__ = [
     "store_of_step",
     "unparsed",
     "untaken_signals",
+    "verified",
     "waiting_calls",
     "with_context",
     "with_metadata",

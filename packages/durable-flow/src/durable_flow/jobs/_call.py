@@ -7,10 +7,10 @@ which workers of earlier releases ignore: they would refuse another key in the i
 A job without that note, as from SQL, `start` or `run.child`, is called as `keywords=` says.
 """
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from functools import partial
-from typing import cast
+from functools import cache, partial
+from typing import cast, overload
 
 from durable_core import keys
 from durable_core.events import log
@@ -26,6 +26,43 @@ class Call:
 
     args: Sequence[object]
     kwargs: Mapping[str, object]
+
+
+def late_call(bind: Callable[[], Call]) -> Call:
+    """Returns a call whose arguments are built by the thread that first looks at them."""
+    bound = cache(bind)
+    return Call(_LateArgs(bound), _LateKwargs(bound))
+
+
+@dataclass(frozen=True, slots=True)
+class _LateArgs(Sequence[object]):
+    bound: Callable[[], Call]
+
+    @overload
+    def __getitem__(self, index: int) -> object: ...
+
+    @overload
+    def __getitem__(self, index: slice) -> Sequence[object]: ...
+
+    def __getitem__(self, index: int | slice) -> object:
+        return self.bound().args[index]
+
+    def __len__(self) -> int:
+        return len(self.bound().args)
+
+
+@dataclass(frozen=True, slots=True)
+class _LateKwargs(Mapping[str, object]):
+    bound: Callable[[], Call]
+
+    def __getitem__(self, name: str) -> object:
+        return self.bound().kwargs[name]
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(self.bound().kwargs)
+
+    def __len__(self) -> int:
+        return len(self.bound().kwargs)
 
 
 def positional_in(records: History) -> list[str] | None:

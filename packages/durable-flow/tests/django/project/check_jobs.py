@@ -1,6 +1,7 @@
 """Jobs in a Django project: under a worker, and in eager mode."""
 
-from contextlib import suppress
+from contextlib import nullcontext, suppress
+from dataclasses import dataclass
 from datetime import timedelta
 
 import pytest
@@ -14,7 +15,7 @@ from django.utils.translation import gettext_lazy
 from ledger.jobs import write, write_later, write_once
 from ledger.models import Entry
 
-from durable_core import Finished, Retry
+from durable_core import Finished, Retry, start
 from durable_core.errors import Misconfigured, NotEncodable
 from durable_flow import workflow
 from durable_flow.blocking import BlockingRun
@@ -22,6 +23,7 @@ from durable_flow.django import atomic, client, job
 from durable_flow.django.testing import InMemoryWorker
 from durable_flow.jobs import eager
 from durable_flow.limit import Limit
+from durable_flow.store import current_store
 
 JOBS = (write, write_later, write_once)
 
@@ -203,3 +205,42 @@ def test_the_calls_of_one_transaction_share_a_waiting_key(work):
         write.options(waiting_key=1).delay("next")
     work()
     assert texts() == ["first", "next"]
+
+
+@dataclass
+class Existing:
+    text: str
+
+    def __post_init__(self):
+        Entry.objects.get(text=self.text)
+
+
+def copy_entry(entry: Existing) -> None:
+    Entry.objects.create(text=f"copy of {entry.text}")
+
+
+@pytest.mark.parametrize("function", [copy_entry, atomic(copy_entry)])
+def test_the_constructor_of_an_argument_may_query(function, settle, transactional_db):
+    copy = job(name="copy")(function)
+    Entry.objects.create(text="a")
+    handle = copy.delay(Existing("a"))
+    settle(copy)
+    assert (handle.result(), texts()) == (Finished(None), ["a", "copy of a"])
+
+
+def start_blocking() -> None:
+    current_store().start("independent/1")
+
+
+async def start_async() -> None:
+    await start(current_store(), "independent/1")
+
+
+@pytest.mark.parametrize("mode", [nullcontext, eager, InMemoryWorker])
+@pytest.mark.parametrize("function", [start_blocking, start_async])
+def test_a_job_has_the_projects_store(function, mode, settle, transactional_db):
+    starter = job(name="starter")(function)
+    with mode(starter) if mode is InMemoryWorker else mode() as entered:
+        starter.delay()
+        entered.settle() if mode is InMemoryWorker else settle(starter)
+        assert client.status("independent/1") is not None
