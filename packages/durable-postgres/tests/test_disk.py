@@ -174,12 +174,12 @@ async def test_a_log_without_room_stops_the_server_and_loses_nothing(disk: Disk)
                 while not mine(server.url):  # noqa: ASYNC110 - the server's word
                     await asyncio.sleep(0.01)
             disk.fill()
+            more_log = "SELECT pg_logical_emit_message(false, 'more', 'log'), pg_switch_wal()"
             async with asyncio.timeout(60):
                 while server.running:
+                    # In a thread: a server that stops waits for the pool's half-open connections.
                     with suppress(OSError, servers.QueryError):
-                        server.query(
-                            "SELECT pg_logical_emit_message(false, 'more', 'log'), pg_switch_wal()"
-                        )
+                        await asyncio.to_thread(server.query, more_log)
                     await asyncio.sleep(0.05)
             disk.free()
             await asyncio.to_thread(server.start)
