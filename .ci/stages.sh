@@ -20,6 +20,21 @@ stage() { # name, command …; it ends when the command does, whoever else still
     printf '==> %s: %s, %d s\n' "$name" "$verdict" "$((SECONDS - began))"
 }
 
+begin_beside() { # name, command …; a stage for the other core, which prints at `end_beside`
+    beside_name=$1
+    (
+        failures=()
+        stage "$@"
+        exit "${#failures[@]}"
+    ) >"$room/beside.out" 2>&1 &
+    beside=$!
+}
+
+end_beside() {
+    wait "$beside" || failures+=("$beside_name")
+    cat "$room/beside.out"
+}
+
 install_system_packages() { # what no wheel brings; where it cannot be installed, its tests are skipped and say so
     local missing=()
     command -v pgbouncer >/dev/null || [ -x /usr/sbin/pgbouncer ] || missing+=(pgbouncer)
