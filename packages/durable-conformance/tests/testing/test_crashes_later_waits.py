@@ -1,5 +1,6 @@
 """`crash_everywhere` on a workflow that waits for one signal again."""
 
+import asyncio
 from datetime import timedelta
 
 import pytest
@@ -42,3 +43,19 @@ async def test_a_late_answer_reaches_the_second_wait(during_steps):
     assert {run.result.value for run in finished} == {0, 1}
     reminded = {run.result.value for run in finished if run.arrived_during}
     assert reminded == ({1} if during_steps else set())
+
+
+async def test_a_late_answer_reaches_the_wait_after_an_asyncio_timeout():
+    async def limited(run: Run) -> int | None:
+        for number in range(3):
+            try:
+                await asyncio.wait_for(run.awaiting("approved", bool), 3600)
+            except TimeoutError:
+                await run.step(f"remind {number}", remind, cancellable=True)
+            else:
+                return number
+        return None
+
+    runs = []
+    await crash_everywhere(limited, {"approved": True}, during_steps=True, check=runs.append)
+    assert {run.result.value for run in runs if isinstance(run.result, Finished)} == {0, 1}
