@@ -17,7 +17,7 @@ import pytest
 
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable
-from durable_core import Run, Worker, client, keys, optional
+from durable_core import Again, Run, Worker, client, keys, optional
 from durable_core._values.wait_types import split_type
 from durable_core.client import Store
 from durable_core.contract import Client, Failed, Finished, Recorded, Turn, Wait
@@ -87,6 +87,24 @@ async def test_a_second_start_learns_what_the_first_one_gave(
             "workflow"
         )
     ]
+
+
+async def test_a_repeated_start_is_not_blamed_for_the_input_of_again(
+    durable: MemoryDurable, caplog: pytest.LogCaptureFixture
+) -> None:
+    """RUN-START"""
+
+    async def count(run: Run) -> Again[int] | int:
+        return await run.input(int) or Again(5)
+
+    await client.start(durable, "w", 0)
+    async with Worker(durable).running(count):
+        assert await client.result(durable, "w", wait=MINUTE) == Finished(5)
+    await client.start(durable, "other", 1)
+    assert await client.start(durable, "w", 0) == Recorded(5, False)
+    await client.start_many(durable, {"w": 0, "other": 0})
+    (warning,) = caplog.messages
+    assert warning.startswith("other was started before with another input, and keeps it")
 
 
 async def test_an_input_that_cannot_be_stored_starts_nothing(durable: MemoryDurable) -> None:
