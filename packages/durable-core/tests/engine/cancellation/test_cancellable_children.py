@@ -6,6 +6,8 @@ from contextlib import asynccontextmanager, suppress
 import pytest
 from timed_world import CACHES, W, World, in_virtual_time, now, race, seconds, take, until
 
+from durable_conformance.clock import ManualClock
+from durable_conformance.memory import MemoryDurable
 from durable_conformance.testing import replay
 from durable_core import (
     Cancelled,
@@ -17,6 +19,9 @@ from durable_core import (
     signal,
     start,
 )
+from durable_flow import workflow
+from durable_flow.blocking import BlockingRun
+from durable_flow.waiting import result_of
 
 
 class Trip(World):
@@ -298,6 +303,38 @@ async def test_a_shield_keeps_the_child(monkeypatch):
 
     async with trip.running(body):
         assert await trip.result() == Finished("booked")
+
+
+@pytest.mark.parametrize("many", [False, True])
+async def test_a_plain_workflow_cancels_a_child_with_its_task(many):
+    """The race is in `run.call`. The plain calls take the option too."""
+    store = MemoryDurable(clock=ManualClock())
+    options = {"returns": str, "cancellable": True}
+
+    async def hotel(run):
+        if await run.input(str) == "full":
+            await signal(store, "trip/1", "stop", True)
+            await run.awaiting("never", bool)
+        return "booked"
+
+    async def lose(run):
+        if many:
+            booking = run.children("full", "hotel", ["full"], **options)
+        else:
+            booking = run.child("full", f"{run.child_id('hotel', 'full')}/0", "full", **options)
+        await race(booking, run.awaiting("stop", bool))
+        return await result_of(run, "ended", f"{run.child_id('hotel', 'full')}/0", str)
+
+    @workflow
+    def trip(run: BlockingRun) -> list[str]:
+        reason = run.call(lose).reason
+        one = run.child("one", "hotel/1", "free", **options)
+        return [reason, one, *run.children("more", "hotel", ["free"], **options)]
+
+    await trip.start(store, 1)
+    async with Worker(store).running({"trip": trip, "hotel": hotel}):
+        ended = await trip.result(store, 1, wait=seconds(30))
+    assert ended == Finished(["the task that awaited it was cancelled", "booked", "booked"])
 
 
 @in_virtual_time
