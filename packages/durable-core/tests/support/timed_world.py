@@ -5,6 +5,7 @@ import functools
 from collections import Counter
 from contextlib import asynccontextmanager
 from datetime import timedelta
+from pathlib import Path
 
 from conformance.scenarios.programs.virtual_time import VirtualClock, virtual_time
 from durable_conformance.memory import MemoryDurable
@@ -32,6 +33,13 @@ def seconds(number):
 
 def now():
     return asyncio.get_running_loop().jumps.seconds
+
+
+def line_marked(file, mark):
+    """Returns how a warning names the line that ends with the comment `mark`."""
+    lines = Path(file).read_text().splitlines()
+    (number,) = (number for number, line in enumerate(lines, 1) if line.endswith(f"  # {mark}"))
+    return f"({file}:{number})"
 
 
 async def until(moment):
