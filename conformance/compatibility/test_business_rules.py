@@ -3,8 +3,13 @@
 import pytest
 
 from conformance.compatibility.releases import RELEASES
-from conformance.scenarios.applications.comparison import Released, find_breaks, find_kept
-from conformance.scenarios.applications.sweep import AGENTS, APPLICATIONS
+from conformance.scenarios.applications.comparison import (
+    Released,
+    find_breaks,
+    find_kept,
+    find_timed_breaks,
+)
+from conformance.scenarios.applications.sweep import AGENTS, APPLICATIONS, INTERACTIVE
 
 PREVIOUS = list(RELEASES.values())[-1]
 DISTRIBUTIONS = ("durable-core", "durable-flow", "durable-conformance", "durable-ai")
@@ -36,7 +41,16 @@ def released(checkout):
 @pytest.mark.timeout(1200)
 @pytest.mark.parametrize(("names", "pairs"), GROUPS)
 def test_no_run_breaks_a_rule_that_it_kept_under_the_previous_release(released, names, pairs):
-    breaks = find_breaks(names, pairs)
+    assert_no_regression(released, find_breaks(names, pairs))
+
+
+def test_nor_does_a_run_whose_steps_take_time(released):
+    """For those without a known break, `test_applications.py` fails at any break."""
+    names = [one.name for one in (*APPLICATIONS, *INTERACTIVE) if one.break_when_timed]
+    assert_no_regression(released, find_timed_breaks(names, 10))
+
+
+def assert_no_regression(released, breaks):
     regressions = breaks and released(PREVIOUS).call(find_kept, breaks)
     shown = "\n".join(map(str, regressions[:10]))
     assert not regressions, f"{len(regressions)} runs were right in {PREVIOUS.version}:\n{shown}"
@@ -62,3 +76,9 @@ def test_the_comparison_finds_what_0_4_broke(released, names):
     regressions = released(RELEASES["ed5231d8"]).call(find_kept, breaks)
     assert {one.application for one in breaks} == {*names, BROKEN_IN_BOTH}
     assert {one.application for one in regressions} == set(names)
+
+
+def test_steps_that_take_time_find_what_0_4_did_not_hear(released):
+    names = ["campaign", "order_that_is_packed_meanwhile", "delivery_beside_an_invoice"]
+    breaks = released(RELEASES["5e107d68"]).call(find_timed_breaks, names, 8)
+    assert {one.application for one in breaks} == set(names)

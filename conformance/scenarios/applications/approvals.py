@@ -23,7 +23,10 @@ PAID = Setting("it is paid", signals=[(DAY, "paid", True)])
 
 def request_is_closed(story: Story) -> None:
     assert story.did("open") == story.did("close")
-    assert story.did("pay") <= story.did("remind 0")  # the approval comes on the second day
+    if story.did("pay"):
+        assert story.came("approved") < story.began("pay")
+        assert story.did("remind 0") or story.came("approved") < DAY + HOUR
+    assert story.is_cancelled or story.did("pay") == (story.came("approved") < 2 * DAY)
     assert story.returned("paid") <= story.did("pay")
 
 
@@ -49,12 +52,16 @@ async def expense_with_reminders(run):
 
 def reminded_in_time(story: Story) -> None:
     if not story.is_cancelled:
-        assert story.did("remind")
-        assert story.effects["remind"] < DAY + HOUR
+        assert min(story.ended("remind"), story.came("approved")) < DAY + HOUR
+        assert "remind" not in story.ended_after("approved")
         assert story.did("sign")
 
 
-@application(reminded_in_time, Setting("it takes a week", signals=[(7 * DAY, "approved", True)]))
+@application(
+    reminded_in_time,
+    Setting("it takes a week", signals=[(7 * DAY, "approved", True)]),
+    known_timed_break="a signal waits for the retry of a failed step that has no `retry=`",
+)
 async def contract_with_a_background_reminder(run):
     async def remind():
         await run.sleep("a day", DAY)
@@ -74,6 +81,7 @@ def collected_only_when_overdue(story: Story) -> None:
     assert not story.did("collect") or story.effects["collect"] >= 30 * DAY
     assert story.returned("overdue") <= story.did("collect")
     assert not (story.did("collect") and story.did("thank"))
+    assert not story.did("collect") or story.came("paid") > 30 * DAY
 
 
 @application(collected_only_when_overdue, PAID, SILENCE, raced=["paid", "due"])
@@ -92,7 +100,7 @@ async def invoice(run):
 
 
 def shipped_only_when_paid(story: Story) -> None:
-    assert not story.did("ship") or DAY <= story.effects["ship"] < 2 * DAY
+    assert not story.did("ship") or story.came("paid") <= story.effects["ship"] < 2 * DAY
     assert story.did("reserve") == (story.did("ship") != story.did("release"))
 
 
@@ -120,7 +128,8 @@ async def reservation(run):
 
 def budget_is_spent_or_freed(story: Story) -> None:
     assert story.did("hold") == (story.did("buy") != story.did("free"))
-    assert not story.did("buy") or story.effects["buy"] > DAY
+    last_approval = min(story.came("finance"), story.came("approved"))
+    assert not story.did("buy") or story.effects["buy"] > last_approval
 
 
 @application(

@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import TypeVar
 
 from conformance.scenarios.applications.sweep import Break, Sweep, application_named
+from conformance.scenarios.applications.timed_sweep import TimedSweep
 
 T = TypeVar("T")
 
@@ -61,6 +62,12 @@ def find_breaks(names: Sequence[str], pairs: int) -> list[Break]:
         for half in halves:
             breaks += Sweep(application, pairs, half).run().breaks
     return breaks
+
+
+def find_timed_breaks(names: Sequence[str], timings: int | None) -> list[Break]:
+    """Returns the runs that break a rule when steps take time."""
+    sweeps = (TimedSweep(application_named(name), timings).run() for name in names)
+    return [one for sweep in sweeps for one in sweep.breaks]
 
 
 def find_kept(breaks: Sequence[Break]) -> list[Break]:

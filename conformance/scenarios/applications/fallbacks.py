@@ -133,7 +133,9 @@ def plain_order_inside_a_payment(run):
 
 
 def refunded_once_the_bank_is_back(story: Story) -> None:
-    assert story.did("charge") == story.did("refund")
+    """A charge that a cancellation cuts short may have taken effect, so it is refunded too."""
+    assert story.did("refund")
+    assert story.did("charge") or story.is_cancelled
 
 
 @application(
@@ -147,6 +149,7 @@ def refunded_once_the_bank_is_back(story: Story) -> None:
         deadline=DAY,
     ),
     cleanups=["refund"],
+    known_timed_break="`cancel` and a crash in the first attempt after a revival skip the refund",
 )
 async def order_whose_refund_keeps_failing(run):
     try:

@@ -10,11 +10,17 @@ import pytest
 
 from conformance.scenarios.applications import (
     approvals,
+    controls,
     fallbacks,
     families,
     fan_outs,
+    races,
+    reminders,
     resources,
     sagas,
+    shields,
+    supervisors,
+    time_limits,
 )
 from conformance.scenarios.applications.application import Application, Setting
 from conformance.scenarios.applications.trial import Trial
@@ -24,6 +30,11 @@ from conformance.scenarios.programs.virtual_time import virtual_time
 APPLICATIONS = [
     application
     for module in (sagas, resources, approvals, fan_outs, families, fallbacks)
+    for application in module.APPLICATIONS
+]
+INTERACTIVE = [  # only for `TimedSweep`
+    application
+    for module in (races, controls, reminders, supervisors, time_limits, shields)
     for application in module.APPLICATIONS
 ]
 AGENTS = ["pydantic_ai_agent", "openai_agent", "langgraph_agent"]  # for `application_named`
@@ -37,7 +48,7 @@ _KINDS = {
 
 def application_named(name: str) -> Application:
     """Returns an application, and imports the frameworks only if it is an agent."""
-    applications = APPLICATIONS
+    applications = [*APPLICATIONS, *INTERACTIVE]
     if name in AGENTS:
         from conformance.scenarios.applications import agents
 
@@ -59,7 +70,8 @@ class Break:
     def __str__(self) -> str:
         cache = "with cache" if self.has_cache else "no cache"
         faults = ", then ".join(map(str, self.faults)) or "no fault"
-        return f"{self.application}, {self.setting.name}, {cache}: {faults}: {self.details}"
+        setting = f"{self.setting.name}, {self.setting.pace.value} steps"
+        return f"{self.application}, {setting}, {cache}: {faults}: {self.details}"
 
 
 @dataclass
@@ -140,14 +152,14 @@ class Sweep:
 def _can_follow(first: Fault, second: Fault) -> bool:
     if first.kind is second.kind and first.kind in (Kind.CANCEL, Kind.DEPLOY):
         return False
-    if _hides_effect(first, second) or _hides_effect(second, first):
+    if hides_effect(first, second) or hides_effect(second, first):
         return False
     if second.moment.number == first.moment.number:  # both come before the next pass
         return first.kind is Kind.DEPLOY and second.kind is Kind.CANCEL
     return second.moment.number > first.moment.number
 
 
-def _hides_effect(crash: Fault, other: Fault) -> bool:
+def hides_effect(crash: Fault, other: Fault) -> bool:
     """Returns whether a step may take effect and never return. No workflow can know of that."""
     if crash.moment.phase is not Phase.UNRECORDED:
         return False

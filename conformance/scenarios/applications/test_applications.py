@@ -15,24 +15,36 @@ from conformance.scenarios.applications import (
     resources,
     sagas,
 )
-from conformance.scenarios.applications.application import HOUR, Application, Setting
-from conformance.scenarios.applications.sweep import AGENTS, APPLICATIONS, Sweep, application_named
+from conformance.scenarios.applications.application import HOUR, Application, Setting, Signal
+from conformance.scenarios.applications.branches import do
+from conformance.scenarios.applications.sweep import (
+    AGENTS,
+    APPLICATIONS,
+    INTERACTIVE,
+    Sweep,
+    application_named,
+)
+from conformance.scenarios.applications.timed_sweep import TimedSweep
 from conformance.scenarios.applications.world import Fault, Kind, Moment, Phase, service
 
 PAIRS = 20  # in each setting; the nightly run tries all
+TIMINGS = 8  # for each interactive application, and fewer for the others
 
 # A killed worker leaves tasks behind, which may be collected while they wait.
 pytestmark = pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")
 
 
-def each_of(applications):
+def each_of(applications, known="known_break"):
     """Those with a known break are left to `conformance/compatibility/test_business_rules.py`."""
-    sound = [one for one in applications if not one.known_break]
+    sound = [one for one in applications if not getattr(one, known)]
     return pytest.mark.parametrize("application", sound, ids=attrgetter("name"))
 
 
 def check(application, pairs):
-    sweep = Sweep(application, pairs).run()
+    assert_no_break(Sweep(application, pairs).run())
+
+
+def assert_no_break(sweep):
     shown = "\n".join(map(str, sweep.breaks[:10]))
     assert not sweep.breaks, f"{len(sweep.breaks)} of {sweep.trials} runs break a rule:\n{shown}"
 
@@ -46,6 +58,22 @@ def test_a_workflow_that_forgets_its_refund_is_found():
     sweep = Sweep(Application(careless, sagas.refunded_unless_shipped, [Setting()]), 0).run()
     assert sweep.breaks
     assert all("a cancellation" in str(one) for one in sweep.breaks)
+
+
+def test_a_workflow_that_listens_too_late_is_found():
+    async def deaf(run):
+        for number in range(2):
+            await do(run, "mail", number)
+        await run.awaiting("stop", bool)
+
+    def rule(story):
+        assert not story.begun_after("stop")
+
+    application = Application(deaf, rule, [Setting(signals=[Signal(HOUR, "stop")])])
+    sweep = TimedSweep(application, 12, further=0).run()
+    last_faults = [one.faults[-1] for one in sweep.breaks]
+    assert {one.kind for one in last_faults} == {Kind.ARRIVAL}
+    assert {one.moment.phase for one in last_faults} >= {Phase.RUNNING, Phase.BACKOFF}
 
 
 def test_a_deploy_during_the_cleanup_keeps_a_step_that_ran_as_the_cancellation_came():
@@ -95,6 +123,20 @@ class TestFallbacks:
 
 
 @pytest.mark.slow
+class TestStepsThatTakeTime:
+    @each_of(APPLICATIONS, "break_when_timed")
+    def test_it_keeps_its_rule(self, application):
+        assert_no_break(TimedSweep(application, TIMINGS // 3).run())
+
+
+@pytest.mark.slow
+class TestInteractive:
+    @each_of(INTERACTIVE, "break_when_timed")
+    def test_it_keeps_its_rule(self, application):
+        assert_no_break(TimedSweep(application, TIMINGS).run())
+
+
+@pytest.mark.slow
 class TestAgents:
     @pytest.mark.parametrize("name", AGENTS)
     def test_it_keeps_its_rule(self, name):
@@ -113,3 +155,10 @@ def test_an_agent_keeps_its_rule_under_all_pairs_of_faults(name):
 @each_of(APPLICATIONS)
 def test_it_keeps_its_rule_under_all_pairs_of_faults(application):
     check(application, None)
+
+
+@pytest.mark.nightly
+@pytest.mark.timeout(1200)
+@each_of([*APPLICATIONS, *INTERACTIVE], "break_when_timed")
+def test_it_keeps_its_rule_at_all_timings(application):
+    assert_no_break(TimedSweep(application, None).run())

@@ -9,7 +9,7 @@ from contextlib import suppress
 from datetime import timedelta
 from functools import cache
 
-from conformance.scenarios.applications.application import DAY, Application, Setting, Story
+from conformance.scenarios.applications.application import DAY, Application, Setting, Signal, Story
 from conformance.scenarios.applications.deployed import ADDED, deployable
 from conformance.scenarios.applications.world import (
     LEASE,
@@ -57,12 +57,14 @@ class Trial(logging.Handler):
         self._id = f"{application.name}/1"
         functions = (application.function, *application.children)
         self._functions = {function.__name__: deployable(function) for function in functions}
-        self._signals = list(setting.signals)
+        self._arrivals: dict[str, timedelta] = {}
+        self._setbacks = 0
         self._revivals = 0
         self._to_give_up = setting.given_up
         self._warnings: list[str] = []
         self._workers: list[tuple[MemoryDurable, asyncio.Task]] = []
         self._noticed_by: timedelta | None = None  # a cancellation, at the latest
+        self._stranded: list[timedelta] = []  # when a worker died in a pass of the workflow
         self.world = World(setting, faults, self._elapsed, self._strike)
         self.story: Story | None = None
 
@@ -93,13 +95,23 @@ class Trial(logging.Handler):
             deadline = self._setting.deadline
             is_overdue = deadline is not None and self._elapsed() >= deadline
             is_cancelled = self._noticed_by is not None or is_overdue
-            self.story = Story(self.world.effects, ended, is_cancelled, self._warnings)
+            self.story = Story(
+                effects=self.world.effects,
+                result=ended,
+                is_cancelled=is_cancelled,
+                warnings=self._warnings,
+                attempts=self.world.begun,
+                arrivals=self._arrivals,
+                setbacks=self._setbacks,
+            )
 
     async def _play(self) -> None:
         """Skips the time in which all workflows wait, until nothing is left to happen."""
         for _ in range(_MOST_LOOKS):
             await asyncio.sleep(_LOOK)
-            if self._is_busy():
+            await self._pass_backoffs()
+            await self._send_next_if_due()
+            if self._is_busy() or self.world.backoffs:
                 continue
             ended = await result(self._client, self._id)
             if isinstance(ended, Failed) and await self._operate(ended):
@@ -109,9 +121,15 @@ class Trial(logging.Handler):
                 if self._is_busy():
                     continue
             else:
-                self._signals.clear()
+                self.world.unsent.clear()
             if not await self._skip_to_next_event():
                 return
+
+    async def _pass_backoffs(self) -> None:
+        backoffs = self.world.backoffs
+        while backoffs and backoffs[0][0] <= self._elapsed():
+            _, effect = backoffs.pop(0)
+            await self.world.pass_moment(Phase.BACKOFF, effect)
 
     async def _operate(self, failure: Failed) -> bool:
         """Does what an operator would about a failure, and returns whether that is anything."""
@@ -147,31 +165,54 @@ class Trial(logging.Handler):
 
     async def _skip_to_next_event(self) -> bool:
         dues = [wakeup.due - self._began for wakeup in self._wakeups() if wakeup.reason is None]
-        times = [*dues, *(at for at, _, _ in self._signals)]
+        times = [*dues, *(one.at for one in self.world.unsent)]
         if not times:
             return False
         if min(times) > self._elapsed():
             self._clock.advance(min(times) - self._elapsed())
-        if self._signals and self._signals[0][0] <= self._elapsed():
-            _, key, value = self._signals.pop(0)
-            with suppress(NotAsked):
-                if key is None:
-                    await send(self._client, self._id, value)
-                else:
-                    await signal(self._client, self._id, key, value)
+        await self._send_next_if_due()
         return True
+
+    # Signals
+
+    async def _send_next_if_due(self) -> None:
+        unsent = self.world.unsent
+        if unsent and unsent[0].at <= self._elapsed():
+            with suppress(NotAsked):
+                await self._send(unsent.pop(0))
+
+    async def _send_early(self, name: str | None) -> None:
+        """One that is refused, as by a child that does not exist yet, keeps its time."""
+        unsent = self.world.unsent
+        with suppress(NotAsked):
+            while any(one.name == name for one in unsent):
+                await self._send(first := unsent[0])
+                unsent.remove(first)
+
+    async def _send(self, one: Signal) -> None:
+        to = one.to or self._id
+        if one.key is None:
+            await send(self._client, to, one.value)
+        else:
+            await signal(self._client, to, one.key, one.value, once=one.once)
+        self._arrivals[one.name] = self._elapsed()
 
     # Faults
 
     async def _strike(self, fault: Fault) -> None:
-        if fault.kind is Kind.OUTAGE:
-            raise ConnectionError("a brief outage")
+        if fault.kind is Kind.ARRIVAL:
+            await self._send_early(fault.signal)
+            return
         if fault.kind is Kind.CANCEL:
             with suppress(NotAsked):
                 await cancel(self._client, self._id, "changed my mind")
+                self._arrivals["cancel"] = self._elapsed()
                 is_waiting = fault.moment.phase is Phase.WAITING
                 self._noticed_by = self._elapsed() + (timedelta(0) if is_waiting else NOTICE)
             return
+        self._setbacks += 1
+        if fault.kind is Kind.OUTAGE:
+            raise ConnectionError("a brief outage")
         if fault.kind is Kind.DEPLOY:
             self.world.added_before = fault.before
         self._kill_worker()
@@ -187,6 +228,9 @@ class Trial(logging.Handler):
     def _kill_worker(self) -> None:
         """Nothing that the worker does from now on reaches the store or a service."""
         self.world.kills += 1
+        wakeups = (queue.wakeups.get(self._id) for queue in self._memory._queues.values())
+        if any(one is not None and one.receipt is not None for one in wakeups):
+            self._stranded.append(self._elapsed())
         store, task = self._workers[-1]
         for part in (store, store.checkpointer, store.scheduler):
             for name in _methods_of(type(part)):
@@ -220,8 +264,13 @@ class Trial(logging.Handler):
         if self._noticed_by is None or story.warned_of("return_exceptions"):
             return
         allowed = (*self._application.cleanups, ADDED)  # which a deploy may add to a cleanup
+        noticed_by = self._noticed_by
+        if self._application.children:  # their parent tells them, once it has a worker again
+            for at in self._stranded:
+                if at < noticed_by:
+                    noticed_by = max(noticed_by, at + LEASE + NOTICE)
         for at, effect in self.world.begun:
-            is_allowed = at < self._noticed_by or effect.partition(" ")[0] in allowed
+            is_allowed = at < noticed_by or effect.partition(" ")[0] in allowed
             assert is_allowed, f"{effect!r} begins after the cancellation"
 
 
