@@ -56,6 +56,7 @@ async def test_a_thread_that_outlives_its_cancellation_is_stuck_and_names_its_li
                 assert re.search(r"export/1.*kill -9", await desk.cli(*command), re.S)
             for path in "workflow?id=export/1", "workers":
                 assert "kill -9" in await desk.page(path)
+            assert "still runs after its cancellation, for" in text_of(await desk.page("workers"))
             assert "1 workflow needs attention" in await desk.page("overview")
             assert await verdicts(desk, "outlives its cancellation") == ["bad"]
             assert "holds   the limit warehouse, for " in await desk.cli("show", "export/1")
@@ -117,6 +118,12 @@ async def test_a_schedule_needs_attention_while_it_keeps_skipping(desk, how):
     await cancel(desk.store, json.loads(await desk.cli("schedules", "--json"))["last_run"])
     await Worker(desk.store).settle({"prices": prices})
     assert await verdicts(desk, "has skipped") == []
+
+
+async def test_a_sleeping_schedule_with_a_key_is_no_name(desk):
+    await schedule(desk.store, "statement", "@monthly", key="acme")
+    await Worker(desk.store).settle({"statement": lambda run: run.input(object)})
+    assert "schedule:" not in await desk.cli("names") + await desk.page("overview")
 
 
 # Causes
@@ -233,6 +240,7 @@ async def test_a_holder_names_its_limit_and_has_held_it_since_it_got_the_slot(de
     assert "holds" not in await desk.cli("show", "stocktake/1")
     assert "holds   the limit warehouse, for 1 min\n" in await desk.cli("show", "stocktake/2")
     assert "holds  stocktake/2, in hold lock, for 1 min\n" in await desk.cli("limits")
+    assert "warehouse, at once: 1 of 1 taken" in await desk.cli("limits")
     assert "warehouse for 60 s" in text_of(await desk.page("workflow?id=stocktake/2"))
     limits = text_of(await desk.page("limits"))
     assert "1 of 1 slot taken" in limits
