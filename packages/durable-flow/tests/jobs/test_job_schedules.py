@@ -112,6 +112,13 @@ def test_a_job_declares_an_interval_and_its_arguments(bench):
     assert bench.schedules() == []
 
 
+def test_the_input_of_a_job_may_fill_its_variable_keywords(bench):
+    job = bench.job(lambda **given: given, name="job", every=HOUR, input={"any": 1})
+    bench.start_worker(job)
+    pass_hours(bench, 1, job)
+    assert bench.result(bench.schedules()[0].last_run).value == {"any": 1}
+
+
 def test_a_job_has_a_schedule_for_each_key(bench):
     job = bench.declare(double)
     for number in (1, 2):
@@ -128,6 +135,7 @@ def test_a_job_has_a_schedule_for_each_key(bench):
     [
         ({"every": HOUR}, Misconfigured, "give 'number' a default, or a value in input="),
         ({"every": HOUR, "input": {"numbr": 1}}, Misconfigured, "give 'number' a default"),
+        ({"every": HOUR, "input": {"number": 1, "tims": 2}}, Misconfigured, "'tims' in its input="),
         ({"every": HOUR, "input": 1}, TypeError, "a dict of its arguments"),
         ({"every": HOUR, "cron": "@daily"}, TypeError, "either a cron expression"),
         ({"input": {"number": 1}}, TypeError, "needs cron= or every="),
