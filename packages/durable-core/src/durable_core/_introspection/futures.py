@@ -33,6 +33,16 @@ def futures_around(future: object) -> Iterator[asyncio.Future[object]]:
                 yield from futures_around(outer)
 
 
+def has_error_gathered(future: object) -> bool:
+    """Returns whether a `gather` around a future has `return_exceptions`; `False` if unknown."""
+    return any(
+        _closure_of(callback).get("return_exceptions")
+        for one in (future, *futures_around(future))
+        for callback, _ in getattr(one, "_callbacks", None) or ()
+        if getattr(callback, "__qualname__", "") in _PASS_OUTWARDS
+    )
+
+
 def waits_around(future: object) -> list[asyncio.Future[object]]:
     """Returns a future for each `asyncio.wait` that a future is in, which ends when that wakes."""
     callbacks: list[tuple[FunctionType, Context]] = getattr(future, "_callbacks", None) or []

@@ -148,6 +148,32 @@ async def test_a_step_that_needs_its_cancelled_child_is_reported(caplog):
     assert "its child 'room', but it still waits for step 'print'" in warning
 
 
+@pytest.mark.parametrize("at_most_once", [False, True])
+@pytest.mark.parametrize("given_up_at", [3, 20])
+@in_virtual_time
+async def test_an_operator_can_stop_such_a_step(given_up_at, at_most_once, caplog):
+    """RUN-CANCEL-RELAY, RUN-CANCEL-GIVE-UP: unless its outcome would be unknown."""
+    shop = TimedOrders()
+
+    async def order(run: Run):
+        try:
+            await asyncio.gather(room(run), shop.step(run, "print", 60, at_most_once=at_most_once))
+        except Cancelled:
+            await shop.step(run, "undo")
+            raise
+
+    async def give_up():
+        await until(given_up_at)
+        await cancel(shop.store, W, give_up="print")
+
+    assert (await asyncio.gather(shop.run(order), give_up()))[0] == CANCELLED
+    assert shop.began[2:] == ["release", "undo"]
+    assert ("has changed nothing" in caplog.text) == at_most_once
+    assert ("To stop it now: durable cancel w/1 --give-up print" in caplog.text) != at_most_once
+    assert ("print" in shop.done) == (now() > 23) == at_most_once
+    assert await replay(shop.store, W, order)
+
+
 @pytest.mark.parametrize(
     ("around", "options", "last"),
     [(asyncio.shield, {}, "confirm"), (asyncio.ensure_future, {"cancellable": True}, "release")],

@@ -7,25 +7,34 @@ Otherwise the child would confirm its booking long after `cancel`. Tests: `test_
 [RUN-CANCEL-RELAY] A workflow that waits for a child cancels its children within about a second of
     its own cancellation or deadline, whatever steps it runs. That includes revived children, and a
     pass that begins with the cancellation. If such a step still runs ten seconds later, the worker
-    warns once: the step may need the work of a child, which a shield would keep running.
+    warns once: the step may need the work of a child, which a shield would keep running. From then
+    on `give_up` stops its running attempt like a cancellable one, unless it has `at_most_once`.
 """
 
 import asyncio
 import contextvars
+from collections.abc import Mapping
 from contextlib import suppress
-from typing import Generic
+from typing import Generic, Protocol
 
 from durable_core import keys
+from durable_core._engine.cancellation.cleanups import Cleanups
 from durable_core._engine.cancellation.shields import Shields
 from durable_core._engine.records import Records
-from durable_core._engine.suspension import Calls
+from durable_core._engine.suspension import Call, Calls
 from durable_core._log import log
 from durable_core._operations.family import cancel_children_of
 from durable_core.contract import Durable, E_contra
 from durable_core.errors import Fenced
+from durable_core.history._cancellation import give_up_command
 
 _PAUSE = 0.25  # seconds; most passes have suspended by then, and cancel their children themselves
 _PATIENCE = 10.0  # seconds
+_POLL = 2.0  # seconds between two looks for `give_up`
+
+
+class _Attempt(Protocol):
+    def stop(self) -> None: ...
 
 
 class Relay(Generic[E_contra]):
@@ -33,18 +42,26 @@ class Relay(Generic[E_contra]):
 
     Attributes:
         cancelled: The names of the calls whose children it has cancelled.
+        attempts: The running attempts by the keys of their steps. `Steps` provides them.
     """
 
     def __init__(
-        self, calls: Calls, records: Records[E_contra], shields: Shields[E_contra]
+        self,
+        calls: Calls,
+        records: Records[E_contra],
+        cleanups: Cleanups[E_contra],
+        shields: Shields[E_contra],
     ) -> None:
+        self._cleanups = cleanups
         self._calls = calls
         self._records = records
         self._shields = shields
         self._workflow = records.claim.holder.workflow
         self._context = contextvars.copy_context()  # the task is no branch of the workflow
         self._task: asyncio.Task[None] | None = None
+        self._stopped: dict[str, int] = {}  # how often each one's task had been cancelled
         self.cancelled: set[str] = set()
+        self.attempts: Mapping[str, _Attempt] = {}
 
     def begin(self, durable: Durable[E_contra] | None) -> None:
         """Starts the task, for a pass that has noticed a cancellation before the choice."""
@@ -70,15 +87,38 @@ class Relay(Generic[E_contra]):
                         await asyncio.sleep(_PATIENCE)  # until one has lost its shield
         steps = set(self._calls.executing_keys)
         await asyncio.sleep(_PATIENCE)
-        if still_running := steps.intersection(self._calls.executing_keys):
+        if still_running := self._running_among(steps):
+            step = min(still_running, key=lambda call: (call.once, call.key))
+            command = give_up_command(self._workflow, self._cleanups.name_of(step.key))
             log.warning(
                 "%s: is cancelled, and so is its child %r, but it still waits for step %r. If that "
                 "step needs the child's work, put the child into asyncio.shield, or give the step "
-                "cancellable=True",
+                "cancellable=True%s",
                 self._workflow,
                 running[0],
-                min(still_running),
+                step.key,
+                "" if step.once else f". To stop it now: {command}",
             )
+        while self._running_among(steps):
+            with suppress(Exception, Fenced):
+                await self._stop_given_up(steps)
+            await asyncio.sleep(_POLL)
+
+    def _running_among(self, steps: set[str]) -> list[Call]:
+        return [call for call in self._calls.executing if call.key in steps]
+
+    async def _stop_given_up(self, steps: set[str]) -> None:
+        await self._records.refresh()
+        self._cleanups.read_given_up()
+        for call in self._running_among(steps):
+            is_to_stop = self._cleanups.is_given_up(call.key) and not call.once
+            if is_to_stop and call.key not in self._stopped:
+                self._stopped[call.key] = call.task.cancelling()
+                self.attempts[call.key].stop()
+
+    def has_stopped(self, call: Call) -> bool:
+        """Returns whether `give_up` has cancelled the attempt of a step, and nothing else has."""
+        return self._stopped.get(call.key) == call.task.cancelling()
 
     async def _cancel_children(self, durable: Durable[E_contra]) -> list[str]:
         """Cancels the children without a shield, and returns those that have yet to end.
@@ -89,7 +129,7 @@ class Relay(Generic[E_contra]):
         shielded = {call.key for call in self._shields.protected_among(self._calls.all_waits())}
         children = records.children()
         starts = {str(records[key]) for key in records if key.startswith(keys.STARTING)}
-        spared = shielded | self.cancelled | (starts - children.keys())
+        spared = shielded | self._shields.spared | self.cancelled | (starts - children.keys())
         reason = str(records[keys.CANCEL])
         names = children.keys() - spared
         self.cancelled |= names  # first: a request that the end of the pass interrupts may count
