@@ -4,7 +4,7 @@ import asyncio
 import dataclasses
 import functools
 import pickle
-from contextlib import contextmanager, nullcontext, suppress
+from contextlib import asynccontextmanager, contextmanager, nullcontext, suppress
 from datetime import timedelta
 
 import pytest
@@ -182,3 +182,19 @@ def test_a_cancelled_job_has_no_exception(bench):
 def test_a_step_context_must_be_a_function():
     with pytest.raises(Misconfigured, match="without parentheses"):
         BlockingClient("sqlite:///shop.db", step_context=nullcontext())
+
+
+def undecorated():
+    yield
+
+
+async def undecorated_async():
+    yield
+
+
+@pytest.mark.parametrize(
+    "wrong", [undecorated, undecorated_async, asynccontextmanager(undecorated_async)]
+)
+def test_a_step_context_that_would_fail_every_job_is_refused_at_once(wrong):
+    with pytest.raises(Misconfigured, match="plain def under @contextmanager"):
+        BlockingClient("sqlite:///shop.db", step_context=wrong)
