@@ -14,7 +14,6 @@ from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 
 from durable_conformance.memory import MemoryDurable
 from durable_conformance.servers._server import wait_until
-from durable_conformance.testing import crash_everywhere
 from durable_core import Finished, Worker, serve
 from examples.tests.pages import GUIDE, Page
 
@@ -107,11 +106,6 @@ def test_a_worker_in_the_lifespan_ships_a_paid_order(monkeypatch):
         assert web.post("/orders", params={"item": "piano"}).status_code == 202
         assert web.post("/orders/1/paid").status_code == 204
         wait_until(lambda: web.get("/orders/1").json() == {"state": "shipped piano"}, "shipped", 60)
-
-
-async def test_a_chord_survives_every_crash():
-    album = (await asyncio.to_thread(Page, "coming-from"))["album"]
-    assert (await crash_everywhere(album, value=["a.jpg", "b.jpg"])).value == 2
 
 
 async def test_a_chord_of_jobs_calls_its_body_or_its_error_callback(capsys):

@@ -75,11 +75,13 @@ async def test_an_unpatched_step_is_reported_and_runs(versions, durable, clock, 
 async def test_a_request_links_to_the_trace_of_its_workflow(durable):
     page, provider, exporter = Page("monitoring"), TracerProvider(), InMemorySpanExporter()
     provider.add_span_processor(SimpleSpanProcessor(exporter))
-    with provider.get_tracer("shop").start_as_current_span("POST /orders"):
-        await page["pay"](durable, 42, 900)
+    document = Page("steps")["document"]
+    with provider.get_tracer("shop").start_as_current_span("POST /documents"):
+        page["link_request"](document.id(42))
+        await document.start(durable, 42)
     telemetry = Telemetry(durable, tracer_provider=provider)
-    await Worker(durable, observer=telemetry).settle(page["payment"])
-    assert await page["payment"].result(durable, 42) == Finished("ch_9")
+    await Worker(durable, observer=telemetry).settle(document)
+    assert await document.result(durable, 42) == Finished("the text of page 1")
     request, *spans = exporter.get_finished_spans()
     [link] = request.links
     assert {span.context.trace_id for span in spans} == {link.context.trace_id}
