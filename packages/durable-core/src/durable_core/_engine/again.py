@@ -8,10 +8,10 @@ from durable_core.contract import T_co, Value
 class Again(Value, Generic[T_co]):
     """What a workflow returns to begin again, under the same id and with another input.
 
-    [RUN-AGAIN] One commit removes the records of this iteration of the workflow and begins the
-        next, so an endless loop stays as fast as its first iteration. Unread messages stay, and so
-        does a cancellation that the workflow has not received: see RUN-CANCEL-AGAIN. Each
-        iteration has its own idempotency keys.
+    [RUN-AGAIN] One commit removes the records of the current iteration and begins the next
+        iteration, so an endless loop stays as fast as the first iteration. Unread messages stay,
+        and so does a cancellation that the workflow has not received: see RUN-CANCEL-AGAIN. Each
+        iteration has separate idempotency keys.
 
     Example:
         ```python

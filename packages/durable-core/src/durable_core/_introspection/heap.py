@@ -9,12 +9,14 @@ Each pass would search the heap to learn again that `READY` is shared. Tests:
 `test_an_event_of_a_module_needs_no_walk_of_the_heap`, `test_an_expensive_walk_delays_the_next`.
 
 [RUN-SUSPEND-HEAP] A search of the heap or a garbage collection stops the whole process, and can
-    only find that an object which seems shared is not. So none is made for an object that a module
-    refers to, or that one collection has left shared. After one that has changed no verdict, a pass
-    waits longer before it asks for the next, but never more than half a lease duration.
-[RUN-SUSPEND-WALK] A replay that needs a slot of a shared lock or semaphore first waits for it. Only
-    then does it look through the tasks of the process for the holder. The longer such a walk takes,
-    the later any pass makes the next, but each gets one after half a lease duration.
+    only show a seemingly shared object to be unshared. So a pass runs neither for an object that a
+    module refers to, or that one collection has left shared. After a search or collection has
+    changed no verdict, a pass waits longer before asking for the next, but never more than half a
+    lease duration.
+[RUN-SUSPEND-WALK] A replay that needs a slot of a shared lock or semaphore first waits for the
+    slot. Only then does the replay search the tasks of the process for the holder. The longer a
+    search takes, the later any pass makes the next, but each pass gets a search after half a lease
+    duration.
 """
 
 import asyncio

@@ -1,7 +1,7 @@
 """Frees the slots of holders that have ended without freeing them.
 
-[RUN-HOLD-ABANDONED] A workflow that has waited for half a minute frees the slots of holders that
-    have ended without doing so, as under an older worker or by the store's own `delete`.
+[RUN-HOLD-ABANDONED] A workflow that has waited for half a minute frees the slots that ended holders
+    have left taken, as under an older worker or after the store's own `delete`.
 """
 
 from collections.abc import Mapping, Sequence

@@ -4,9 +4,9 @@
         group.create_task(run.child("eu", ...))  # goes on rolling out
         group.create_task(run.child("us", ...))  # fails, and so does this workflow
 
-[RUN-HOLD-CHILDREN] A holder that fails or is deleted keeps its slot until the children that it has
-    started inside the block have ended, and those that a failed child has left running. A child
-    that waits for that very limit, itself or through its own children, does not keep it taken.
+[RUN-HOLD-CHILDREN] A holder that fails or is deleted keeps the slot until the children started
+    inside the block have ended, and also any children that a failed child has left running. A child
+    waiting for the same limit, directly or through its own children, does not keep the slot taken.
 
 The start of a child names the holds above it. A failed holder names its children in its history.
 One that is deleted, or ends as cancelled, leaves a *bequest*: that list, under an id of its own,

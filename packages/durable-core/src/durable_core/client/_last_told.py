@@ -68,8 +68,8 @@ async def last_told(
 async def _find_last(streams: Streams, workflow: str, step: str) -> Published[object] | None:
     """Finds the entry that `last_told` returns.
 
-    [RUN-LAST-TOLD] It is the latest entry that counts, also after `Again`, a failure and the end.
-        If `parse` refuses that entry, no older one takes its place.
+    [RUN-LAST-TOLD] `last_told` returns the latest entry that counts, also after `Again`, a failure
+        and the end. If `parse` refuses the entry, no older entry is returned instead.
     """
     checkpointer = streams  # which the next line narrows
     if offers(checkpointer, StreamEnd):

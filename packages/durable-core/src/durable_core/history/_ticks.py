@@ -1,8 +1,8 @@
 """The stored form of timers that fire again and again, as in a loop that polls.
 
 [RUN-ORDER-TICKS] Timers that fire in a loop, with no other event in between, are one change of the
-    order. Its size does not depend on their number, except that it has a few bits for each tick if
-    several loops take turns.
+    order. The size of the change does not depend on the number of timers, except for a few bits per
+    tick if several loops take turns.
 
 The names of a loop's timers differ in their last number. So the change has each loop's first name:
 

@@ -1,8 +1,8 @@
 """Tells the store what this worker serves, so that an operator sees why a workflow does not run.
 
-[RUN-WORK-ANNOUNCE] A named worker announces its limit and the names of its functions to a `Roster`:
-    at its start, every twenty seconds, also while it is full, and as inactive once it takes no more
-    work. `settle` announces nothing. A failure to announce never disturbs the work.
+[RUN-WORK-ANNOUNCE] A named worker announces its limit and function names to a `Roster`: at startup,
+    every twenty seconds, also while full, and as inactive once the worker takes no more work.
+    `settle` announces nothing. A failure to announce never disturbs the work.
 """
 
 import asyncio

@@ -1,14 +1,14 @@
 """Detects workflows that kill their process, so that they do not do so forever.
 
 [RUN-WORK-SUSPECT] When a workflow's lease has expired twice in a row, `began:` and the token are
-    recorded before its function runs. Such a pass counts as a crash if it records nothing and is
-    never acknowledged, although the store is reachable. After `crashes` in a row the workflow fails
-    permanently; lease expiries alone never cause that. A worker runs a crashed workflow only after
-    it has survived without that workflow: for a third of a lease, and four times as long after each
-    further crash, up to 64 times. So an application that always crashes within five leases of its
-    start fails no workflow permanently.
-[RUN-WORK-KILLED] A pass that is running when a signal stops its worker is no crash, also if the
-    process is then killed: the count starts over.
+    recorded before the workflow function runs. Such a pass counts as a crash if the pass records
+    nothing and is never acknowledged, although the store is reachable. After `crashes` in a row the
+    workflow fails permanently; lease expiries alone never fail a workflow. A worker runs a crashed
+    workflow only after the worker has survived without the workflow: for a third of a lease, and
+    four times as long after each further crash, up to 64 times. So an application that always
+    crashes within five leases of starting fails no workflow permanently.
+[RUN-WORK-KILLED] A pass that is running when a signal stops the worker is no crash, also if the
+    process is then killed: the count of crashes starts over.
 """
 
 import math

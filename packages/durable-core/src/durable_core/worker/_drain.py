@@ -1,8 +1,8 @@
 """Decides which steps a worker still begins during a graceful shutdown.
 
-[RUN-WORK-BOUNDARY] After a signal no step begins: a workflow is requeued when its running steps
-    have ended. After `drain()` steps still begin in the first fifth of the grace period, so that
-    short workflows finish, unless the time left is less than the step's `within` or, without that,
+[RUN-WORK-BOUNDARY] After a signal no step begins: a workflow is requeued when the running steps
+    have ended. After `drain()` steps still begin in the first fifth of the grace period, so short
+    workflows finish, unless the time left is less than the step's `within` or, without `within`,
     than twice the slowest step of the pass.
 """
 

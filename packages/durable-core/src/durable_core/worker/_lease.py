@@ -32,9 +32,10 @@ class RunningSteps:
 
     `claimed_at` is the start of the pass by the store's clock, and `claimed` by the monotonic one.
 
-    [RUN-WORK-RUNNING] Within four seconds of its start, a running step is among the waits that the
-        store lists for its workflow: of kind "time" and type "running", with its start as `due`, to
-        the second. It leaves the list when it ends. A quick step causes no call to the store.
+    [RUN-WORK-RUNNING] Within four seconds of starting, a running step is among the waits that the
+        store lists for the workflow: of kind "time" and type "running", with the step's start as
+        `due`, to the second. The step leaves the list on ending. A quick step causes no call to the
+        store.
     """
 
     def __init__(self, claimed_at: datetime, claimed: float) -> None:
@@ -61,10 +62,10 @@ class RunningSteps:
 def overdue_waits(steps: Sequence[RunningStep], turn: Turn) -> tuple[Wait, ...]:
     """Returns what shows operators the steps that their `timeout` has not stopped.
 
-    [RUN-WORK-OVERDUE] A step that still runs two seconds after its `timeout` is among the waits
-        that the store lists for its workflow: of kind "time" and type "overdue", with the start of
-        the pass as `due`. That also holds once the step or its pass is cancelled. It leaves the
-        list when it ends.
+    [RUN-WORK-OVERDUE] A step still running two seconds after `timeout` is among the waits that the
+        store lists for the workflow: of kind "time" and type "overdue", with the start of the pass
+        as `due`. The step stays listed once the step or the pass is cancelled, and leaves the list
+        on ending.
     """
     expired_before = time.monotonic() - _STOPPING
     keys = [step.key for step in steps if step.timeout_at < expired_before]

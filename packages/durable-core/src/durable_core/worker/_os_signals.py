@@ -1,10 +1,10 @@
 """Handles process signals in the event loop, and restores the previous handlers afterwards.
 
-[RUN-WORK-FORK] A process that is forked meanwhile has Python's default handlers in place of the
-    worker's, so that SIGTERM ends it, however soon that comes. One that a step forks also has them
-    in place of any other handler of SIGTERM and SIGINT, such as a web server's.
-[RUN-WORK-ONE-STOP] One request to stop counts once, also if it arrives as several signals: SIGTERM,
-    SIGINT or SIGHUP is ignored for a second after the last one that counted. Ctrl+C after another
+[RUN-WORK-FORK] A process forked while a worker handles signals has Python's default handlers in
+    place of the worker's, so even an immediate SIGTERM ends the process. In a process forked by a
+    step, the defaults also replace any other handler of SIGTERM and SIGINT, such as a web server's.
+[RUN-WORK-ONE-STOP] A request to stop counts once, even when arriving as several signals: SIGTERM,
+    SIGINT or SIGHUP is ignored for a second after the last counted signal. Ctrl+C after another
     signal always counts.
 """
 

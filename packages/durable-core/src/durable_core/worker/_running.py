@@ -1,9 +1,10 @@
 """The steps that a worker is running: logs those that a shutdown waits for, and detects a stall.
 
-[RUN-WORK-WAITS] A shutdown logs the running steps by workflow and key. It warns of those that
-    outlast the grace period, and does so again every minute.
-[RUN-WORK-STALLED] A worker is stalled while as many steps as its `limit` are past their `timeout`
-    or their budget, and cannot be stopped. It logs that, and emits `Stalled` and then `Unstalled`.
+[RUN-WORK-WAITS] A shutdown logs the running steps by workflow and key. The worker warns of steps
+    that outlast the grace period, and again every minute.
+[RUN-WORK-STALLED] A worker is stalled while as many steps as the worker's `limit` are past their
+    `timeout` or budget, and cannot be stopped. The worker logs the stall, and emits `Stalled` and
+    then `Unstalled`.
 """
 
 import math

@@ -6,8 +6,8 @@ systemd and Heroku send SIGTERM to every process of a service, so this fails dur
         subprocess.run(["ffmpeg", ...], check=True)
 
 [RUN-WORK-INTERRUPTED] If a signal in `signals` comes during an attempt of a step, and the attempt
-    then fails, the failure is logged and not recorded, and the workflow is requeued. That happens
-    once for each attempt. It never happens after `GiveUp` or another final error, an exception in
+    then fails, the failure is logged and not recorded, and the workflow is requeued. The worker
+    does so once for each attempt, and never after `GiveUp` or another final error, an exception in
     `failures`, the step's `timeout`, for an `at_most_once` step, or after `drain()`.
 """
 

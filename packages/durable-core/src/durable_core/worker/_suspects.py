@@ -1,10 +1,11 @@
 """Decides which of the workflows that may have killed a process run together.
 
 [RUN-WORK-NEIGHBOURS] A workflow whose lease has expired twice in a row is a suspect. A worker runs
-    only suspects with the same number of crashes together, and a quarter of them at a time, so that
-    another crash tells them apart. Once it knows a suspect with more crashes, it runs the others
-    all together. A suspect that another crash would fail permanently runs without other suspects.
-    One without a counted crash keeps others waiting for 64 thirds of a lease at most.
+    only suspects with the same number of crashes together, a quarter at a time, so another crash
+    tells the suspects apart. Once the worker knows a suspect with more crashes, the other suspects
+    run all together. A suspect that another crash would fail permanently runs without other
+    suspects. A suspect without a counted crash keeps others waiting for 64 thirds of a lease at
+    most.
 """
 
 import math

@@ -11,8 +11,8 @@
 
 Test: `test_a_background_task_that_the_cleanup_ends_does_not_cut_it_short`.
 
-[RUN-CANCEL-BACKGROUND] The first `Cancelled` goes to a call that the workflow function waits for,
-    directly or through tasks, unless another task has a block that `Cancelled` would enter.
+[RUN-CANCEL-BACKGROUND] The first `Cancelled` goes to a call for which the workflow function waits,
+    directly or through tasks, unless `Cancelled` would enter a block of another task.
 """
 
 from __future__ import annotations

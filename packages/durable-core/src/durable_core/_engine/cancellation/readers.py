@@ -5,10 +5,10 @@
 
 Tests: `test_cancel_seen.py`.
 
-[RUN-CANCEL-SEEN] The `Cancelled` of a task counts as caught only if code can have seen it: it was
-    raised in an awaiter or by a task group, a branch has asked for it, `gather` has returned it, or
-    it has ended a `wait` for the first exception early. It does not count because the task was
-    cancelled, or because a `gather` or a `shield` that nobody reads has taken it over.
+[RUN-CANCEL-SEEN] The `Cancelled` of a task counts as caught only if code can have seen the
+    exception: an `await` or a task group has raised it, a branch has asked for it, `gather` has
+    returned it, or it has ended a `wait` for the first exception early. Cancelling the task does
+    not count, nor does passing the exception to an unread `gather` or `shield`.
 """
 
 import asyncio

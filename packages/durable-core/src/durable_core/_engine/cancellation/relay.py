@@ -4,11 +4,12 @@
 
 Otherwise the child would confirm its booking long after `cancel`. Tests: `test_cancel_relay.py`.
 
-[RUN-CANCEL-RELAY] A workflow that waits for a child cancels its children within about a second of
-    its own cancellation or deadline, whatever steps it runs. That includes revived children, and a
-    pass that begins with the cancellation. If such a step still runs ten seconds later, the worker
-    warns once: the step may need the work of a child, which a shield would keep running. From then
-    on `give_up` stops its running attempt like a cancellable one, unless it has `at_most_once`.
+[RUN-CANCEL-RELAY] A workflow waiting for a child cancels its children within about a second of the
+    workflow's cancellation or deadline, whatever steps are running. The same holds for revived
+    children, and in a pass that begins with the cancellation. If a step still runs ten seconds
+    later, the worker warns once: the step may need the work of a child, which a shield would keep
+    running. From then on `give_up` stops the step's running attempt as if the step were
+    cancellable, unless the step has `at_most_once`.
 """
 
 import asyncio

@@ -8,8 +8,8 @@
 Test: `test_a_compensation_follows_the_steps_beside_a_failed_child`.
 
 [RUN-CHILD-SIBLINGS] A child's failure that would end a `gather` or a task group is raised only when
-    the other branches of those have ended or wait. It does not wait for them if an `except` block
-    on the way handles it, nor in `asyncio.wait` or with `return_exceptions`.
+    the other branches of the `gather` or group have ended or wait. The failure is not delayed if an
+    `except` block on the way handles it, nor in `asyncio.wait` or with `return_exceptions`.
 """
 
 from __future__ import annotations

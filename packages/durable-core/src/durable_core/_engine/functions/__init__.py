@@ -1,8 +1,9 @@
 """What counts as a workflow function, and the errors for what does not.
 
-[RUN-BODY] A workflow function takes only the run, and returns an awaitable. One that takes its
-    input as a parameter, or is a plain function that makes the run's calls, is refused with an
-    error that says to decorate it. A worker refuses it at its start if its signature shows that.
+[RUN-BODY] A workflow function takes only the run, and returns an awaitable. A function that takes
+    the input as a parameter, or is not async and makes the run's calls, is refused with an error
+    advising a decorator. A worker refuses the function at startup if the signature shows the
+    mistake.
 """
 
 from durable_core._engine.functions.unawaited import NotAwaited, check_all_awaited

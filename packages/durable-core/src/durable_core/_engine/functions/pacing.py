@@ -7,9 +7,9 @@ call. Among 50 such threads it would renew no lease in time. More threads would 
 either. Steps that mostly wait add little to that delay, so they may follow each other beside a few
 that compute. See `test_cpu_bursts.py`.
 
-[RUN-WORK-PACED] A worker starts no thread in its event loop. While threads that use the CPU delay
-    that loop, plain steps beyond the first few wait before they begin, and their `timeout` does
-    not count. They begin in order, and one begins every few seconds at the least.
+[RUN-WORK-PACED] A worker starts no thread in the event loop. While threads using the CPU delay the
+    loop, plain steps beyond the first few wait to begin, and the wait does not count towards
+    `timeout`. The waiting steps begin in order, at least one every few seconds.
 """
 
 import asyncio

@@ -1,9 +1,10 @@
 """What a step that commits with its record may do while its function runs.
 
-[RUN-STEP-TRANSACTIONAL-ALONE] No record makes the next attempt of such a step skip writes that were
-    rolled back. Its checkpoints last only for the attempt. A call of the run from inside it is a
-    commit of its own, and is refused where the step has the store's only write lock. An inner step
-    that was given the transaction is not replayed after a rollback, but refused.
+[RUN-STEP-TRANSACTIONAL-ALONE] No record makes the next attempt of a transactional step skip
+    rolled-back writes. The step's checkpoints last only for the attempt. A call of the run from
+    inside the step is a separate commit, and is refused where the step has the store's only write
+    lock. An inner step that was given the transaction is not replayed after a rollback, but
+    refused.
 """
 
 from contextvars import ContextVar

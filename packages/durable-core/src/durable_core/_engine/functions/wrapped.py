@@ -8,8 +8,8 @@
 Tests: `test_step_wrapped.py`.
 
 [RUN-STEP-WRAPPED] A plain decorator whose code calls `asyncio.run` or the like runs in a thread.
-    Any other around an async function is called in the event loop, which it may need. If it starts
-    a loop there after all, the error says what to write.
+    Any other decorator around an async function is called in the event loop, which the decorator
+    may need. If such a decorator starts a loop after all, the error names the remedy.
 """
 
 from collections.abc import Callable

@@ -1,8 +1,9 @@
 """Wraps six methods of the application's event loop, for as long as a pass runs on it.
 
-[RUN-LOOP] A workflow function runs on the application's event loop, and its tasks come from that
-    loop's task factory. What the application or a step function schedules passes through unchanged.
-    When the last pass on a loop has ended, also in the cache, the loop has its own methods again.
+[RUN-LOOP] A workflow function runs on the application's event loop, and the workflow's tasks come
+    from the loop's task factory. Work scheduled by the application or a step function passes
+    through unchanged. When the last pass on a loop has ended, also in the cache, the loop's
+    original methods are restored.
 """
 
 from __future__ import annotations

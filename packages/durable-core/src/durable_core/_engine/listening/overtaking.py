@@ -7,9 +7,9 @@
 
 Test: `test_a_compensation_that_overtakes_its_step_is_logged`.
 
-[RUN-LISTEN-OVERTAKING] Once a wait has ended in a pass that goes on, the worker warns if a step
-    begins while the error of a `gather` is handled, and a step of that `gather` still runs and is
-    not cancelled.
+[RUN-LISTEN-OVERTAKING] Once a wait has ended in a running pass, the worker warns if a step begins
+    while the error of a `gather` is handled, and a step of the same `gather` still runs and is not
+    cancelled.
 """
 
 import sys

@@ -207,11 +207,11 @@ class Claim:
     async def insist(self, key: str | None, ask: Callable[[], Awaitable[T]]) -> T:
         """Retries a request until the store replies, for at most one lease duration.
 
-        [RUN-STORE] An unreachable store is not a failure of the workflow. The pass retries its
+        [RUN-STORE] An unreachable store is not a failure of the workflow. The pass retries the
             request for a whole lease duration. If the store is still unavailable, or still refuses
-            a record, the pass ends, and the workflow function gets no error that it could catch. A
-            worker then requeues the workflow, or counts a failed attempt if the store accepts all
-            other requests.
+            a record, the pass ends, and the workflow function gets no catchable error. A worker
+            then requeues the workflow, or counts a failed attempt if the store accepts all other
+            requests.
 
         Why not raise what the store raises: the workflow would mistake it for a failure of its
         step, and what its function did should not be done again. Errors of this library,

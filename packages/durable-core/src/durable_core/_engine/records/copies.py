@@ -5,10 +5,10 @@
 
 Tests: `test_own_copies.py`.
 
-[RUN-OWN-COPY] Each call gives the workflow a value of its own: an input, an answer, a signal, a
-    message, a checkpoint, or the result of a step or a child. Changing it changes no record and no
-    other call's value, in the first pass, in a replay and in the cache. What the workflow passes as
-    a child's input, a reply or a default counts as it was when the call began.
+[RUN-OWN-COPY] Each call gives the workflow a separate copy of the value: an input, an answer, a
+    signal, a message, a checkpoint, or the result of a step or a child. Changing the copy changes
+    no record and no other call's value, in the first pass, in a replay and in the cache. A value
+    passed as a child's input, a reply or a default counts as it was when the call began.
 """
 
 from copy import deepcopy

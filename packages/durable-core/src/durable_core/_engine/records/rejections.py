@@ -6,7 +6,7 @@
 Tests: `test_rejected_results_count_as_failures_and_not_as_progress`,
 `test_a_result_that_the_body_has_acted_on_is_not_rejected`.
 
-[RUN-REJECT] A result that is added to `run.rejections` is rejected for later passes if this pass
+[RUN-REJECT] A result added to `run.rejections` is rejected for later passes if the current pass
     fails before the workflow makes another call. A worker counts rejected results as consecutive
     failures, although each is a new record.
 """

@@ -1,10 +1,10 @@
 """Saves the progress of a running step, which its next attempt reads.
 
-[RUN-CHECKPOINT] The next attempt of a step reads its last stored checkpoint, also after a crash.
-    The first hundred of a step are stored immediately. After that the time between two writes grows
-    from a tenth of a second by a fiftieth each time, and a checkpoint that comes too soon waits
-    for the next write or for the end of the attempt. So a step that checkpoints continuously for a
-    year has fewer than a thousand records, and a crash loses about a fiftieth of its time.
+[RUN-CHECKPOINT] The next attempt of a step reads the step's last stored checkpoint, also after a
+    crash. A step's first hundred checkpoints are stored immediately. Then the time between two
+    writes grows from a tenth of a second by a fiftieth each time, and an early checkpoint waits for
+    the next write or for the end of the attempt. So a step that checkpoints continuously for a year
+    has fewer than a thousand records, and a crash loses about a fiftieth of the step's time.
 """
 
 import asyncio

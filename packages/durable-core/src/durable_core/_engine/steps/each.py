@@ -1,7 +1,7 @@
 """The steps of one `run.each`: which items it has, and when the step of each one begins.
 
-[RUN-EACH-LAZY] Steps begin in the order of the items, and only a few hundred have a task at a time,
-    or twice `at_once`. Steps that wait for their next attempt do not count.
+[RUN-EACH-LAZY] Steps begin in the order of the items, and only a few hundred steps have a task at a
+    time, or twice `at_once`. Steps waiting for a retry do not count.
 """
 
 import asyncio
