@@ -19,8 +19,8 @@ from typing import Generic
 
 from durable_core import keys
 from durable_core._engine.failure_report import reason_of, trace_of
+from durable_core._engine.passes import WorkerPass
 from durable_core.contract import E
-from durable_core.execution import ActivePass
 from durable_core.worker._decisions import Pause, is_final
 from durable_core.worker._failure_log import FailureLog
 from durable_core.worker._settings import WorkerSettings
@@ -34,12 +34,12 @@ class BackgroundRetries(Generic[E]):
     """
 
     def __init__(
-        self, settings: WorkerSettings[E], failures: FailureLog[E], active: ActivePass[E]
+        self, settings: WorkerSettings[E], failures: FailureLog[E], active: WorkerPass[E]
     ) -> None:
         self._settings = settings
         self._failures = failures
         self._records = active.records
-        self._errors = active.replay.failures.take_left_in_background()
+        self._errors = active.take_background_failures()
 
     def log_at_end(self) -> None:
         """Logs the failures of a workflow that has returned."""

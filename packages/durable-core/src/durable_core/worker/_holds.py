@@ -7,7 +7,7 @@ a revived workflow could be relying on them.
 import asyncio
 from contextlib import suppress
 
-from durable_core._engine.guard import as_enclosing
+from durable_core._engine.passes import WorkerPass
 from durable_core._engine.records import Claim, Records
 from durable_core._operations.ended_holders import free_above, free_if_ended
 from durable_core._operations.held_children import bequeath, is_kept, open_children
@@ -26,7 +26,7 @@ async def free_before(
     store: Durable[E],
     claim: Claim,
     records: Records[E] | None,
-    active: ActivePass[E] | None,
+    active: WorkerPass[E] | None,
 ) -> None:
     """Frees the slots that a workflow does not need after a decision. It can be repeated.
 
@@ -62,15 +62,14 @@ def _is_bad_end(decision: Decision | None) -> bool:
 
 
 async def _kept_for_children(
-    store: Durable[E], records: Records[E], active: ActivePass[E] | None
+    store: Durable[E], records: Records[E], active: WorkerPass[E] | None
 ) -> list[Held]:
     """Returns the holds that outlast a workflow's bad end. [RUN-HOLD-CHILDREN]"""
     if not records.hold_markers or not (children := open_children(records)):
         return []
-    guard = None if active is None else as_enclosing(active.replay.guard)
     kept: list[Held] = []
     for held in open_holds(records, records.hold_markers):
-        if guard is not None and guard.has_left(held):
+        if active is not None and active.has_left(held):
             continue
         for slot in await slots_of(store, records.claim.holder.workflow, held):
             if await is_kept(store, held.limit, slot, children):
@@ -91,7 +90,7 @@ async def _refuse_if_unread(finish: Finish, active: ActivePass[E]) -> None:
     if active.has_unrecorded_reads and finish.seen is not None and not is_restart:
         await active.records.refresh()
         if active.records.entries(finish.seen or None):
-            raise Unread(active.replay.workflow)
+            raise Unread(active.records.claim.holder.workflow)
 
 
 async def free_after(accepted: Decision | None, store: Durable[E], records: Records[E]) -> None:

@@ -3,6 +3,7 @@
 from collections.abc import Collection
 from typing import Generic
 
+from durable_core._engine.passes import attempt_of
 from durable_core.contract import E
 from durable_core.errors import Misconfigured
 from durable_core.run._progress import _running_step  # pyright: ignore[reportPrivateUsage]
@@ -86,5 +87,5 @@ def is_interrupted_by_stop(error: BaseException) -> bool:
     if (found := _running_step("is_interrupted_by_stop")) is None:
         return False
     active, step = found
-    attempt = active.steps.attempts.get(step)
+    attempt = attempt_of(active, step)
     return attempt is not None and attempt.would_be_excused(error)
