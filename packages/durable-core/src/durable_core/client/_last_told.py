@@ -28,17 +28,17 @@ async def last_told(
 async def last_told(
     durable: Durable[E], workflow: str, parse: Parser[object] = object, /, *, step: str = ""
 ) -> Published[object] | None:
-    """Returns the last entry that a workflow has published with `tell`: its state or progress.
+    """Returns a workflow's last entry from `tell`, such as its state or progress.
 
-    It needs no worker. `told(after=entry.number)` yields what follows.
+    The call needs no worker. `told(after=entry.number)` yields the later entries.
 
     Args:
         durable: The store.
         workflow: The id of the workflow.
-        parse: The type of the value, or a function that parses it. By default the value is
-            returned in its stored form.
-        step: Only entries of steps whose names begin with this count. Unless the very last entry
-            is one of them, the whole stream is read.
+        parse: The type of the value, or a parser function. By default the value is returned in the
+            stored form.
+        step: Only entries of steps whose names begin with this prefix count. Unless the very last
+            entry matches, the whole stream is read.
 
     Returns:
         The entry, or `None` if the workflow has published none or is unknown.

@@ -1,4 +1,4 @@
-"""Opens a store by its URL, or joins a transaction of the application: `open` and `joined`."""
+"""Opens a store by URL, or joins a transaction of the application: `open` and `joined`."""
 
 from collections.abc import Callable
 from contextlib import AbstractAsyncContextManager
@@ -14,7 +14,7 @@ ENTRY_POINTS = urls.ENTRY_POINTS
 
 
 class Store(Durable, Catalog, Protocol):
-    """A store that was opened by its URL: it runs workflows and has a catalog of them."""
+    """A store opened by URL, which runs workflows and has a catalog."""
 
 
 def open(url: urls.StoreUrl, /, **options: object) -> AbstractAsyncContextManager[Store]:
@@ -27,7 +27,7 @@ def open(url: urls.StoreUrl, /, **options: object) -> AbstractAsyncContextManage
             options.
 
     Returns:
-        A context manager that yields the store, and closes it afterwards.
+        A context manager that yields the store, and closes the store afterwards.
 
     Raises:
         Misconfigured: No installed package has a store for the URL. The error names the one to
@@ -68,8 +68,8 @@ def open(url: urls.StoreUrl, /, **options: object) -> AbstractAsyncContextManage
 def joined(durable: Durable[E], connection: object, /) -> Client:
     """Returns a client that writes in your open transaction.
 
-    Your rows and the start of their workflow are then one commit. Make the client's calls the last
-    ones before that commit.
+    Your rows and the start of the workflow are then one commit. Make the client's calls the last
+    statements before the commit.
 
     Args:
         durable: The store.

@@ -12,12 +12,13 @@ class AnswerField(Value):
     """One field of the class that a wait takes.
 
     Attributes:
-        name: Its key in the answer.
-        description: What it takes, in words: "a whole number, more than 0".
+        name: The field's key in the answer.
+        description: The allowed values, in words: "a whole number, more than 0".
         is_required: Whether the answer must have the key.
-        takes_none: Whether it may be `None`.
-        is_text: Whether it takes only text, apart from `None`. Dates, decimals and UUIDs are text.
-        choices: All values that it takes, apart from `None`; empty if they cannot be listed.
+        takes_none: Whether the field may be `None`.
+        is_text: Whether the field takes only text, apart from `None`. Dates, decimals and UUIDs are
+            text.
+        choices: All allowed values, apart from `None`; empty if the values cannot be listed.
     """
 
     name: str
@@ -29,16 +30,16 @@ class AnswerField(Value):
 
 
 class AnswerType(Value):
-    """What a wait takes.
+    """The type of answer that a wait takes.
 
     Attributes:
-        plain_types: The plain types and values, with `|` between them, such as `dict` or
-            `"yes"|"no"`. It may be empty.
+        plain_types: The plain types and values, separated by `|`, such as `dict` or `"yes"|"no"`.
+            May be empty.
         description: The format in words, such as "a date such as 2026-12-25"; empty where
-            `plain_types` says it all.
-        fields: The fields, if it takes one class.
-        kinds: What the value may be, also where `plain_types` is empty: "bool", "int", "float",
-            "str", "null" and so on. Dates, decimals and UUIDs are "str". It may be empty.
+            `plain_types` is enough.
+        fields: The fields, if the wait takes one class.
+        kinds: The allowed kinds of value, also where `plain_types` is empty: "bool", "int",
+            "float", "str", "null" and so on. Dates, decimals and UUIDs are "str". May be empty.
     """
 
     plain_types: str
@@ -48,10 +49,10 @@ class AnswerType(Value):
 
 
 def answer_type(wait_type: str, /) -> AnswerType:
-    """Returns what a wait takes.
+    """Returns the type of answer that a wait takes.
 
     Args:
-        wait_type: The `type` of a `Wait`, as `status` lists it.
+        wait_type: The `type` of a `Wait`, as listed by `status`.
 
     Example:
         (wait,) = (await status(store, "refund/7")).waiting

@@ -1,7 +1,7 @@
 """The internals that `Run` had as public attributes in an earlier release.
 
-They are added at run time, so that neither type checkers nor the reference show them. This is
-not in `_compat`, which a current program never imports.
+The attributes are added at run time, so neither type checkers nor the reference show them. This
+module is not in `_compat`, which a current program never imports.
 """
 
 from __future__ import annotations

@@ -9,8 +9,9 @@ def register_framework(*packages: ModuleType) -> None:
     """Declares that the blocks and shields in some packages protect no step from a cancellation.
 
     A framework may run ordinary work in `finally`, `except`, `__exit__` or `asyncio.shield`, where
-    it would go on after `cancel`. Its adapter calls this function once, when it is imported. The
-    application's own blocks and shields still protect, around the framework and in its callbacks.
+    the work would go on after `cancel`. The framework's adapter calls this function once, at
+    import. The application's own blocks and shields still protect, around the framework and in its
+    callbacks.
 
     Args:
         packages: Imported packages or modules. A package includes its submodules.

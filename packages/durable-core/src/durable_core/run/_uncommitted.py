@@ -1,7 +1,7 @@
 """Warns of a checkpoint that is saved while writes through SQLAlchemy on Postgres are uncommitted.
 
-A rollback would undo the writes and keep the checkpoint. It is not refused, because it may be about
-work outside the database.
+A rollback would undo the writes and keep the checkpoint. The checkpoint is not refused, because it
+may be about work outside the database.
 """
 
 import sys
@@ -27,7 +27,7 @@ _writing: OpenTransactions[ref[_Transaction]] = OpenTransactions(_is_active)
 
 
 def watch_writes() -> None:
-    """Notes the writes from now on. Only a process that uses checkpoints pays for that."""
+    """Notes the writes from now on. Only a process that uses checkpoints pays the cost."""
     if "sqlalchemy.dialects.postgresql.base" in sys.modules:
         _listen()
 

@@ -1,4 +1,4 @@
-"""For libraries that make steps: finds the `Run` of the calling workflow, and what it recorded."""
+"""For libraries that make steps: finds the calling workflow's `Run` and records."""
 
 from __future__ import annotations
 
@@ -15,10 +15,10 @@ __all__ = ["current_run", "history_of", "is_recorded"]
 
 
 def current_run() -> Run[Never] | None:
-    """Returns the run of the calling workflow function, also from a task that it created.
+    """Returns the run of the calling workflow function, also from the function's tasks.
 
-    Elsewhere it returns `None`, also inside a step function: code there is part of that step, and
-    cannot start steps of its own.
+    Elsewhere the result is `None`, also inside a step function: code there is part of the step, and
+    cannot start further steps.
     """
     held = running.get()
     run = None if held is None else cast("Run[Never] | None", held())  # as the pass has set it
@@ -31,8 +31,8 @@ def current_run() -> Run[Never] | None:
 def history_of(run: Run[Never], /) -> History:
     """Returns the records that the pass knows, for the functions of `durable_core.history`.
 
-    They grow with the pass, and a replay begins with more of them. So the calls that a workflow
-    makes must not depend on them.
+    The records grow with the pass, and a replay begins with more records. So a workflow's calls
+    must not depend on the records.
     """
     return run._records  # pyright: ignore[reportPrivateUsage]
 
@@ -40,8 +40,8 @@ def history_of(run: Run[Never], /) -> History:
 def is_recorded(run: Run[Never], key: str, /) -> bool:
     """Returns whether the history has a result under a key, without taking that key for a call.
 
-    The answer is not recorded, and changes once the call has run. So use it only to repeat a
-    decision that the history shows: a step that has a result was allowed to run.
+    The answer is not recorded, and changes once the call has run. So use the answer only to repeat
+    a decision that the history shows: a step that has a result was allowed to run.
 
     Args:
         run: The workflow's run.

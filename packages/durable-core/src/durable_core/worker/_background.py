@@ -6,11 +6,11 @@
 The exception has no record, so every pass runs the step again. The worker only has to wake the
 workflow. See `test_background.py`.
 
-[RUN-CAUGHT-BACKGROUND] If a workflow waits while a step's unrecorded exception has ended one of its
-    tasks, the failure is logged, and the workflow runs again after the worker's backoff. That never
-    fails the workflow: after the last attempt the step runs whenever something else wakes it. If
-    the workflow returns, a failure for which no branch was waiting is logged. So is one that is a
-    lease duration old when another branch begins a call.
+[RUN-CAUGHT-BACKGROUND] If a workflow waits while a step's unrecorded exception has ended a task,
+    the failure is logged, and the workflow runs again after the worker's backoff. Such a failure
+    never fails the workflow: after the last attempt the step runs whenever something else wakes the
+    workflow. If the workflow returns, a failure for which no branch was waiting is logged. So is a
+    failure that is a lease duration old when another branch begins a call.
 """
 
 from dataclasses import replace

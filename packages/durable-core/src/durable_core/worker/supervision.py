@@ -64,17 +64,19 @@ class Control(Generic[E]):
     def retire(self) -> None:
         """Takes no more work. `run` returns when the running steps have ended, however late.
 
-        [RUN-WORK-RETIRE] A workflow is requeued when its running steps have ended. One that has
-            yet to run a step runs it first. A later shutdown has its whole grace period.
+        [RUN-WORK-RETIRE] A workflow is requeued when the running steps have ended. A workflow that
+            has yet to run a step is requeued only after running one. A later shutdown has the whole
+            grace period.
         """
         self._loop.retire()
 
     async def abandon(self, overdue: Collection[RunningStep]) -> None:
         """Gives up all running steps. End the process next: their threads are still running.
 
-        [RUN-WORK-ABANDON] The `overdue` steps end as if their functions had obeyed their timeout
-            or cancellation. The other workflows are requeued, without losing an attempt. It takes
-            a few seconds at most: what the store has not accepted by then is left to the leases.
+        [RUN-WORK-ABANDON] The `overdue` steps end as if the step functions had obeyed the timeout
+            or cancellation. The other workflows are requeued, without losing an attempt. `abandon`
+            takes a few seconds at most: any work that the store has not accepted by then is left to
+            the leases.
         """
         await self._loop.abandon(overdue)
 
