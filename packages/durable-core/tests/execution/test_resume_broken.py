@@ -267,7 +267,7 @@ async def test_resume_refuses_the_run_of_another_body(probe: Probe, is_over: boo
     passing = asyncio.create_task(other.advance(first))
     await (passing if is_over else held.began.wait())
     with pytest.raises(
-        Misconfigured, match="the body of another pass called the run of workflow 'other'"
+        Misconfigured, match="function of another pass called the run of workflow 'other'"
     ):
         await probe.advance(second)
     held.go.set()

@@ -38,7 +38,8 @@ async def test_await_that_is_forgotten_is_an_error(probe: Probe, name: str) -> N
             await probe.advance(body)
         assert (
             str(refused.value)
-            == f"the body of workflow 'w' called {name}, and never awaited it: write `await {name}`"
+            == f"the workflow function of 'w' called {name}, and never awaited it: "
+            f"write `await {name}`"
         )
     gc.collect()
     assert await probe.keys() == ["charge"]
@@ -60,7 +61,8 @@ async def test_await_that_is_forgotten_is_an_error_before_the_body_goes_on(
         await probe.advance(body)
     assert (
         str(refused.value)
-        == f"the body used the result of {name}, and never awaited it: write `await {name}`"
+        == f"the workflow function used the result of {name}, and never awaited it: "
+        f"write `await {name}`"
     )
     assert charge.calls == []
 

@@ -85,7 +85,7 @@ async def test_wait_inside_an_effect_is_refused(probe: Probe) -> None:
             if isinstance(refused.value, ExceptionGroup)
             else refused.value
         )
-        assert "the effect of step 'outer' of workflow 'w' waits for" in str(inner)
+        assert "step 'outer' of workflow 'w' waits for" in str(inner)
 
     for kind in ("value", "message", "time", "group"):
         assert await probe.advance(partial(body, kind=kind)) == Completed(None)

@@ -231,7 +231,7 @@ async def test_work_unread_what_a_body_does_not_ask_for_is_said(
     await Worker(durable).settle({"ticket": ticket})
     assert await result(durable, "ticket/1", int) == Finished(1)
     assert [record.getMessage() for record in caplog.records] == [
-        "ticket/1: ended, and its body has not read all its messages"
+        "ticket/1: ended, and has not read all its messages"
     ]
 
 
