@@ -1,0 +1,191 @@
+"""A worker's own threads do for a call what `run_in_executor` does."""
+
+import asyncio
+import concurrent.futures
+import gc
+import subprocess
+import sys
+import threading
+import time
+import weakref
+from concurrent.futures import ThreadPoolExecutor
+from contextvars import ContextVar
+from functools import partial
+
+import pytest
+
+from durable_core._engine.functions import step_threads
+from durable_core._engine.functions.step_threads import StepThreads
+from durable_core._engine.functions.threads import executor, in_thread
+
+
+@pytest.fixture
+async def pool(monkeypatch):
+    monkeypatch.setattr(step_threads, "_LINGER", 0.01)
+    with StepThreads(2, "steps") as pool:
+        yield pool
+
+
+@pytest.fixture
+def lingering(pool, monkeypatch):
+    """The threads linger until the test ends."""
+    monkeypatch.setattr(step_threads, "_LINGER", 3600)
+    monkeypatch.setattr(step_threads, "_LONGEST_STAY", 3600)
+    yield pool
+    for _ in range(2):
+        pool._calls.put(None)
+
+
+def wait_until(condition):
+    deadline = time.monotonic() + 60
+    while not condition():
+        assert time.monotonic() < deadline
+        time.sleep(0.001)
+
+
+def throw(error):
+    raise error
+
+
+async def test_calls_in_a_row_have_one_thread_and_are_submitted_once(lingering, monkeypatch):
+    first = await lingering.call(threading.current_thread)
+    monkeypatch.setattr(lingering, "submit", None)
+    assert [await lingering.call(threading.current_thread) for _ in range(3)] == [first] * 3
+
+
+@pytest.mark.parametrize("linger", [0, 0.01])
+async def test_no_call_is_lost_while_threads_come_and_go(pool, monkeypatch, linger):
+    monkeypatch.setattr(step_threads, "_LINGER", linger)
+
+    async def caller():
+        return [await pool.call(partial(int, number)) for number in range(100)]
+
+    assert await asyncio.gather(*(caller() for _ in range(3))) == [list(range(100))] * 3
+    pool.shutdown()
+    assert (pool._serving, pool._lingering) == (0, 0)
+
+
+async def test_no_thread_lingers_while_a_call_beyond_the_limit_waits(lingering):
+    may_end = threading.Event()
+    calls = [lingering.call(partial(may_end.wait, 60)) for _ in range(5)]
+    may_end.set()
+    assert await asyncio.gather(*calls) == [True] * 5
+
+
+async def test_one_wakeup_serves_the_calls_that_have_ended(pool, monkeypatch):
+    loop, wakeups = asyncio.get_running_loop(), []
+    wake = loop.call_soon_threadsafe
+
+    def note_wakeup(*args, **options):
+        wakeups.append(args)
+        return wake(*args, **options)
+
+    monkeypatch.setattr(loop, "call_soon_threadsafe", note_wakeup)
+    first = pool.call(int)
+    wait_until(lambda: wakeups)
+    second = pool.call(int)
+    wait_until(lambda: len(pool._ended) == 2)
+    assert (await first, await second, len(wakeups)) == (0, 0, 1)
+
+
+@pytest.mark.parametrize(
+    "kind",
+    [
+        ValueError,
+        TimeoutError,
+        SystemExit,
+        asyncio.CancelledError,
+        concurrent.futures.CancelledError,
+        concurrent.futures.InvalidStateError,
+    ],
+)
+async def test_an_exception_arrives_as_from_any_executor(pool, kind):
+    with ThreadPoolExecutor(1) as plain:
+        usual = asyncio.get_running_loop().run_in_executor(plain, throw, kind("why"))
+        ours = pool.call(partial(throw, kind("why")))
+        await asyncio.wait([usual, ours])
+    assert type(ours.exception()) is type(usual.exception())
+    assert ours.exception().args == ("why",)
+
+
+async def test_a_cancelled_call_does_not_hold_up_the_others(pool):
+    pool.call(int).cancel()
+    wait_until(lambda: pool._ended)
+    assert await pool.call(int) == 0
+
+
+async def test_a_call_does_not_see_the_context_of_the_one_before(lingering):
+    variable = ContextVar("variable", default="unset")
+    executor.set(lingering)
+    await in_thread(variable.set)("first")
+    assert await in_thread(variable.get)() == "unset"
+
+
+async def test_a_call_from_the_event_loop_of_a_step_ends_there(pool):
+    async def inner():
+        return await pool.call(int)
+
+    assert await pool.call(lambda: asyncio.run(inner())) == 0
+
+
+async def test_a_call_that_gets_no_thread_fails_and_never_runs(pool, monkeypatch):
+    start, ran = threading.Thread.start, []
+
+    def refuse(thread):
+        if thread.name.startswith("steps"):
+            raise RuntimeError("can't start new thread")
+        start(thread)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(threading.Thread, "start", refuse)
+        with pytest.raises(RuntimeError, match="can't start"):
+            await pool.call(partial(ran.append, "refused"))
+    await pool.call(partial(ran.append, "next"))
+    pool.shutdown()
+    assert (ran, pool._serving) == (["next"], 0)
+
+
+@pytest.mark.parametrize("fails", [False, True])
+async def test_a_lingering_thread_keeps_nothing_of_its_call(lingering, fails):
+    class Outcome(Exception):
+        pass
+
+    def function():
+        if fails:
+            raise Outcome
+        return Outcome()
+
+    async def step():
+        await asyncio.wait([future := lingering.call(function)])
+        return future.exception() or future.result()
+
+    gc.disable()
+    try:
+        outcome = weakref.ref(await asyncio.create_task(step()))
+        await asyncio.sleep(0)
+        wait_until(lambda: outcome() is None)
+    finally:
+        gc.enable()
+
+
+ENDLESS_CALLS = """
+import asyncio, contextlib, threading
+from durable_core._engine.functions import step_threads
+
+step_threads._LONGEST_STAY = 0.05
+has_begun = threading.Event()
+
+async def work():
+    pool = step_threads.StepThreads(2, "steps")
+    with contextlib.suppress(RuntimeError):
+        while True:
+            await pool.call(has_begun.set)
+
+threading.Thread(target=asyncio.run, args=[work()], daemon=True).start()
+has_begun.wait()
+"""
+
+
+@pytest.mark.slow
+def test_a_process_exits_while_a_worker_in_a_daemon_thread_has_work():
+    subprocess.run([sys.executable, "-c", ENDLESS_CALLS], check=True, timeout=60)
