@@ -10,7 +10,7 @@ from types import FunctionType
 WAIT_CALLBACK = "_wait.<locals>._on_completion"  # with which a task tells an `asyncio.wait`
 # The callbacks with which a task ends the future of a `gather` or a `shield`.
 _SHIELD = "shield.<locals>._inner_done_callback"
-_PASS_OUTWARDS = ("gather.<locals>._done_callback", _SHIELD)
+PASS_OUTWARDS = ("gather.<locals>._done_callback", _SHIELD)
 
 
 def has_unretrieved_error(future: object) -> bool:
@@ -26,7 +26,7 @@ def error_in(future: object) -> BaseException | None:
 def futures_around(future: object) -> Iterator[asyncio.Future[object]]:
     """Returns the `gather`s and `shield`s that a future is in; none if it does not show them."""
     for callback, _ in getattr(future, "_callbacks", None) or ():
-        if getattr(callback, "__qualname__", "") in _PASS_OUTWARDS:
+        if getattr(callback, "__qualname__", "") in PASS_OUTWARDS:
             outer = _closure_of(callback).get("outer")
             if asyncio.isfuture(outer):
                 yield outer
@@ -39,7 +39,7 @@ def has_error_gathered(future: object) -> bool:
         _closure_of(callback).get("return_exceptions")
         for one in (future, *futures_around(future))
         for callback, _ in getattr(one, "_callbacks", None) or ()
-        if getattr(callback, "__qualname__", "") in _PASS_OUTWARDS
+        if getattr(callback, "__qualname__", "") in PASS_OUTWARDS
     )
 
 

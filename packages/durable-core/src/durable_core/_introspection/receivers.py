@@ -15,11 +15,10 @@ from dataclasses import dataclass
 from enum import Enum, auto
 from types import FrameType
 
+from durable_core._introspection.futures import PASS_OUTWARDS
 from durable_core._introspection.owners import Owner, owner_of
 from durable_core._introspection.tasks import Task, coroutines_of
 
-_GATHER = "gather.<locals>._done_callback"
-_SHIELD = "shield.<locals>._inner_done_callback"
 _CAN_AWAIT = inspect.CO_COROUTINE | inspect.CO_ASYNC_GENERATOR
 
 
@@ -64,7 +63,7 @@ def _read_by_library(frame: FrameType) -> Read:
     function = frame.f_code.co_qualname
     if function.startswith("TaskGroup."):
         return Read(Receiver.GROUP)
-    outer = frame.f_locals.get("outer") if function in (_GATHER, _SHIELD) else None
+    outer = frame.f_locals.get("outer") if function in PASS_OUTWARDS else None
     if not asyncio.isfuture(outer):
         return Read(Receiver.BRANCH)
     if outer.done():
