@@ -143,7 +143,7 @@ def note_pooled(pooled: object) -> None:
         sqlite_connections.add(connection)
 
 
-class _Block(Protocol):
+class _AtomicBlock(Protocol):
     _from_testcase: bool
 
 
@@ -154,7 +154,7 @@ class DjangoConnection(Protocol):
     vendor: str
     connection: object
     in_atomic_block: bool
-    atomic_blocks: list[_Block]
+    atomic_blocks: list[_AtomicBlock]
 
     def on_commit(self, func: Callable[[], object], /) -> None: ...
     def validate_no_broken_transaction(self) -> None: ...

@@ -10,7 +10,7 @@ import pytest
 from durable_conformance.memory import MemoryDurable
 from durable_conformance.passes import Completed, Waiting
 from durable_core import Worker, WorkflowCache, start
-from durable_core._engine.lane.host import Host
+from durable_core._engine.lane.host import LoopHost
 from durable_core.errors import Misconfigured
 from probe import Effect, Held
 
@@ -171,7 +171,7 @@ async def test_a_body_may_run_the_loop_inside_itself(probe):
 
 def test_a_loop_that_accepts_no_attributes_is_refused():
     with pytest.raises(Misconfigured, match="accepts no attributes"):
-        Host.enter(object())
+        LoopHost.enter(object())
 
 
 @pytest.mark.parametrize("turns", range(12))

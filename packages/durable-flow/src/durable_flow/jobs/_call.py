@@ -21,22 +21,22 @@ POSITIONAL = "positional"
 
 
 @dataclass(frozen=True, slots=True)
-class Call:
+class JobCall:
     """The arguments of one call."""
 
     args: Sequence[object]
     kwargs: Mapping[str, object]
 
 
-def late_call(bind: Callable[[], Call]) -> Call:
+def late_call(bind: Callable[[], JobCall]) -> JobCall:
     """Returns a call whose arguments are built by the thread that first looks at them."""
     bound = cache(bind)
-    return Call(_LateArgs(bound), _LateKwargs(bound))
+    return JobCall(_LateArgs(bound), _LateKwargs(bound))
 
 
 @dataclass(frozen=True, slots=True)
 class _LateArgs(Sequence[object]):
-    bound: Callable[[], Call]
+    bound: Callable[[], JobCall]
 
     @overload
     def __getitem__(self, index: int) -> object: ...
@@ -53,7 +53,7 @@ class _LateArgs(Sequence[object]):
 
 @dataclass(frozen=True, slots=True)
 class _LateKwargs(Mapping[str, object]):
-    bound: Callable[[], Call]
+    bound: Callable[[], JobCall]
 
     def __getitem__(self, name: str) -> object:
         return self.bound().kwargs[name]

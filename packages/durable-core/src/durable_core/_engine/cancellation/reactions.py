@@ -24,7 +24,7 @@ from durable_core._introspection.cleanup_blocks import Cleanup
 
 
 @dataclass(frozen=True, slots=True)
-class _Call:
+class _NotedCall:
     """A call. `branch` stands for its task, and is `None` for the main task."""
 
     key: str
@@ -36,13 +36,13 @@ class Reactions:
     """The calls of one pass, in their order."""
 
     def __init__(self) -> None:
-        self._calls: list[_Call] = []
+        self._calls: list[_NotedCall] = []
         self._branches: WeakKeyDictionary[Task, object] = WeakKeyDictionary()
 
     def note_call(self, key: str, task: Task | None, cleanup: Cleanup | None) -> None:
         """Notes a call. `task` is `None` for the main task."""
         branch = None if task is None else self._branches.setdefault(task, object())
-        self._calls.append(_Call(key, branch, cleanup))
+        self._calls.append(_NotedCall(key, branch, cleanup))
 
     def has_acted_on(self, step: str) -> bool:
         """Returns whether a later call may be due to the failure of a cleanup step.

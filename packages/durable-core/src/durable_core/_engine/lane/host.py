@@ -19,13 +19,13 @@ from durable_core.errors import Misconfigured
 Function: TypeAlias = Callable[..., object]
 Arguments: TypeAlias = tuple[object, ...]
 
-_HOST = "_durable_host"  # the attribute under which a wrapped loop has its `Host`
+_HOST = "_durable_host"  # the attribute under which a wrapped loop has its `LoopHost`
 
 
-class Guest(Protocol):
+class LoopGuest(Protocol):
     """What a host needs of `Lane`, which has the details."""
 
-    host: Host | None
+    host: LoopHost | None
 
     @property
     def ahead(self) -> float: ...
@@ -39,14 +39,14 @@ class Guest(Protocol):
     ) -> object: ...
 
 
-guest: ContextVar[Guest | None] = ContextVar("durable_lane", default=None)
+guest: ContextVar[LoopGuest | None] = ContextVar("durable_lane", default=None)
 """The lane that gets what is scheduled in this context."""
 
 around_executor: ContextVar[Function | None] = ContextVar("durable_around_executor", default=None)
 """What a worker calls in place of `run_in_executor`: with that method, and then its arguments."""
 
 
-class Host:
+class LoopHost:
     """The wrappers of one event loop. Each `enter` needs a `leave`."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
@@ -73,14 +73,14 @@ class Host:
         attributes.update(self._added)
 
     @classmethod
-    def enter(cls, loop: asyncio.AbstractEventLoop) -> Host:
+    def enter(cls, loop: asyncio.AbstractEventLoop) -> LoopHost:
         """Returns the host of a loop, which stays wrapped until `leave`."""
         if not hasattr(loop, "__dict__"):
             raise Misconfigured(
                 f"workflows cannot run on {type(loop).__name__}, which accepts no attributes: "
                 "use a subclass of it that is written in Python"
             )
-        host: Host = vars(loop).get(_HOST) or cls(loop)
+        host: LoopHost = vars(loop).get(_HOST) or cls(loop)
         host._guests += 1
         return host
 
@@ -105,7 +105,7 @@ class Host:
                 del attributes[name]
         self._added.clear()  # each refers to this object
 
-    def _lane_of_branch(self) -> Guest | None:
+    def _lane_of_branch(self) -> LoopGuest | None:
         """Returns the lane if the caller is a branch of a workflow function."""
         lane = guest.get()
         if lane is None or lane.host is not self:

@@ -18,7 +18,7 @@ _LATER_CLAIM = 1.0  # seconds that a refused write waits for its worker to bring
 _LATER_CLAIM_POLL = 0.02
 
 
-class Gate(Protocol):
+class ShutdownGate(Protocol):
     """Lets a worker that shuts down stop a pass between two steps. [RUN-WORK-BOUNDARY]
 
     This is not the gate of a cancelled workflow. It has that name because `Claim.gate` is public.
@@ -77,7 +77,7 @@ class Claim:
         self._step_began: float = sent  # when the step that began last did
         self._asking = asyncio.Lock()
         # of the worker that holds the claim, which may be shutting down
-        self.gate: Gate | None = None
+        self.gate: ShutdownGate | None = None
         self.store: object = None  # the whole store, where the pass has more than a checkpointer
 
     def continue_as(self, later: "Claim") -> None:
