@@ -5,7 +5,7 @@ a name of its own, such as `approved (durable:wait 2)`. `durable_signal` in SQL 
 """
 
 import re
-from collections.abc import Iterator
+from collections.abc import Container, Iterator
 from itertools import count, takewhile
 
 from durable_core.history._records import History
@@ -31,7 +31,7 @@ def signal_of(name: str) -> str:
     return name if later is None else later[1]
 
 
-def ended_waits(records: History, key: str) -> list[str]:
+def ended_waits(records: Container[str], key: str) -> list[str]:
     """Returns the names of the waits for a signal that have a record, in their order."""
     return list(takewhile(records.__contains__, wait_names(key)))
 
