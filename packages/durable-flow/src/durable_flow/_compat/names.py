@@ -4,6 +4,10 @@ FORMER = {
     "durable_flow.django.management.commands.durable_worker": {
         "Workflow": ("durable_flow:Workflow", None)
     },
+    "durable_flow.fork": {
+        name: (f"durable_core.history.signals:{name}", None)
+        for name in ("carrier", "is_signal", "unread_signals")
+    },
     "durable_flow.schedule": {
         "INPUT": ("durable_core.keys:INPUT", None),
         "MAX_BYTES": ("durable_core.keys:MAX_BYTES", None),
