@@ -139,6 +139,7 @@ class Application:
         is_revived: A brief outage can make it fail, and an operator then revives it.
         known_break: Why some runs break the rule. Only the comparison with a release runs it.
         known_timed_break: The same, but only for the runs of `TimedSweep`.
+        known_break_after_cancel: The same, but only where a signal arrives after `cancel`.
     """
 
     function: Callable
@@ -150,6 +151,7 @@ class Application:
     is_revived: bool = False
     known_break: str = ""
     known_timed_break: str = ""
+    known_break_after_cancel: str = ""
 
     @property
     def name(self) -> str:

@@ -9,6 +9,7 @@ from conformance.scenarios.applications.world import service
 from durable_core import Retry
 
 RETRY = Retry(first=10 * SECOND, attempts=3)
+NOT_HEARD = "no signal reaches a cancelled workflow until it has got `Cancelled`, after its steps"
 
 
 def do(run, verb: str, *items: object, **options: object):

@@ -12,7 +12,7 @@ from conformance.scenarios.applications.application import (
     Signal,
     Story,
 )
-from conformance.scenarios.applications.branches import beside, do, first_of, messages
+from conformance.scenarios.applications.branches import NOT_HEARD, beside, do, first_of, messages
 from conformance.scenarios.applications.world import service
 from durable_core import Again, StepFailed
 
@@ -112,6 +112,7 @@ def no_stale_build_goes_on(story: Story) -> None:
 @application(
     no_stale_build_goes_on,
     Setting(signals=[Signal(10 * MINUTE, None, "b"), Signal(20 * MINUTE, None, "c")]),
+    known_break_after_cancel=NOT_HEARD,
 )
 async def preview_of_the_latest_commit(run):
     async def preview(commit):

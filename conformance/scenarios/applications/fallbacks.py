@@ -181,6 +181,7 @@ def bought_once(story: Story) -> None:
     ),
     cleanups=["order_by_fax"],
     children=[first_supplier],
+    known_timed_break="a fallback in `except` is protected, so it is retried after `cancel`",
 )
 async def purchase_with_a_plan_b(run):
     try:

@@ -12,7 +12,7 @@ from conformance.scenarios.applications.application import (
     Signal,
     Story,
 )
-from conformance.scenarios.applications.branches import beside, do, first_of, messages
+from conformance.scenarios.applications.branches import NOT_HEARD, beside, do, first_of, messages
 
 APPLICATIONS = Applications()
 application = APPLICATIONS.add
@@ -60,6 +60,7 @@ def an_abort_stops_the_pipeline(story: Story) -> None:
     an_abort_stops_the_pipeline,
     Setting(signals=[Signal(HOUR, "abort")]),
     cleanups=["roll_back"],
+    known_break_after_cancel=NOT_HEARD,
 )
 async def deployment_with_an_abort_button(run):
     async def pipeline():
@@ -104,6 +105,7 @@ def one_quote_is_accepted(story: Story) -> None:
     one_quote_is_accepted,
     Setting(signals=[Signal(HOUR, "withdrawn")]),
     Setting("the first is slow", signals=[Signal(HOUR, "withdrawn")], seconds={"quote near": 30}),
+    known_break_after_cancel=NOT_HEARD,
 )
 async def hedged_request(run):
     async def hedge():

@@ -3,6 +3,7 @@
 The slow ones are in several classes, because pytest-xdist gives a whole class to one process.
 """
 
+from dataclasses import replace
 from operator import attrgetter
 
 import pytest
@@ -15,8 +16,8 @@ from conformance.scenarios.applications import (
     resources,
     sagas,
 )
-from conformance.scenarios.applications.application import HOUR, Application, Setting, Signal
-from conformance.scenarios.applications.branches import do
+from conformance.scenarios.applications.application import HOUR, Application, Pace, Setting, Signal
+from conformance.scenarios.applications.branches import NOT_HEARD, do
 from conformance.scenarios.applications.sweep import (
     AGENTS,
     APPLICATIONS,
@@ -74,6 +75,17 @@ def test_a_workflow_that_listens_too_late_is_found():
     last_faults = [one.faults[-1] for one in sweep.breaks]
     assert {one.kind for one in last_faults} == {Kind.ARRIVAL}
     assert {one.moment.phase for one in last_faults} >= {Phase.RUNNING, Phase.BACKOFF}
+
+
+@pytest.mark.xfail(strict=True, reason=NOT_HEARD)
+def test_an_abort_stops_a_step_although_a_cancellation_is_pending():
+    application = application_named("deployment_with_an_abort_button")
+    setting = replace(application.settings[0], pace=Pace.EVEN)
+    cancellation = Fault(Kind.CANCEL, Moment(0, Phase.ENDING, "migrate"))
+    abort = Fault(Kind.ARRIVAL, Moment(1, Phase.RUNNING, "switch"), signal="abort")
+    sweep = Sweep(application, 0)
+    sweep.try_faults(setting, [cancellation, abort], has_cache=False)
+    assert_no_break(sweep)
 
 
 def test_a_deploy_during_the_cleanup_keeps_a_step_that_ran_as_the_cancellation_came():

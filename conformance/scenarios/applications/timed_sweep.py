@@ -55,7 +55,11 @@ class TimedSweep:
 
     @property
     def breaks(self) -> list[Break]:
-        return self._sweep.breaks
+        """The trials that break a rule, apart from those of `known_break_after_cancel`."""
+        breaks = self._sweep.breaks
+        if self._sweep.application.known_break_after_cancel:
+            return [one for one in breaks if not _has_arrival_after_cancel(one.faults)]
+        return breaks
 
     def run(self) -> "TimedSweep":
         cases = [timing for usual in self._usual_cases() for timing in self._timings_of(usual)]
@@ -92,10 +96,11 @@ class TimedSweep:
 
     def _follow_up(self, case: _Case) -> None:
         """Stops at a break, which more faults would only obscure."""
-        breaks = len(self.breaks)
+        breaks = len(self._sweep.breaks)
         world = self._try(case)
         for _ in range(self._further):
-            if len(self.breaks) > breaks or (fault := self._draw(world, case.faults)) is None:
+            is_broken = len(self._sweep.breaks) > breaks
+            if is_broken or (fault := self._draw(world, case.faults)) is None:
                 return
             case = replace(case, faults=(*case.faults, fault))
             world = self._try(case)
@@ -122,6 +127,11 @@ def _events_at(moment: Moment) -> list[Fault]:
         return []
     arrivals = [Fault(Kind.ARRIVAL, moment, signal=name) for name in moment.unsent]
     return [*arrivals, Fault(Kind.CANCEL, moment)]
+
+
+def _has_arrival_after_cancel(faults: Sequence[Fault]) -> bool:
+    kinds = [one.kind for one in faults]
+    return Kind.CANCEL in kinds and Kind.ARRIVAL in kinds[kinds.index(Kind.CANCEL) :]
 
 
 def _can_follow(faults: Sequence[Fault], fault: Fault) -> bool:
