@@ -1,6 +1,6 @@
 """The former path of `durable_core.run.current`.
 
-It is here and not in `_compat` so that type checkers see it.
+The module is here and not in `_compat` so that type checkers see the path.
 """
 
 from durable_core._compat.moved import forward

@@ -1,4 +1,4 @@
-"""The events that a worker and its passes emit, and the observer that receives them."""
+"""The events that a worker and the passes emit, and the observer of the events."""
 
 from collections.abc import Callable
 from datetime import timedelta
@@ -9,7 +9,7 @@ from durable_core.contract import Value
 
 
 class Event(Value):
-    """The base class of what an observer receives. Each kind is a frozen dataclass."""
+    """The base class of the events that an observer receives. Each kind is a frozen dataclass."""
 
 
 class OfPass(Event):
@@ -20,7 +20,7 @@ class OfPass(Event):
 
 
 class OfStep(OfPass):
-    """An event about a step, or another call of a workflow; `key` is its name."""
+    """An event about a step, or another call of a workflow; `key` is the call's name."""
 
     key: str
 
@@ -28,7 +28,7 @@ class OfStep(OfPass):
 class PassBegan(OfPass):
     """A pass is about to call the workflow function.
 
-    `lapses` counts the preceding passes that were never acknowledged, such as killed ones.
+    `lapses` counts the preceding passes that were never acknowledged, such as killed passes.
     """
 
     attempt: int
@@ -46,13 +46,13 @@ class PassEnded(OfPass):
 
 
 class ClaimLost(OfPass):
-    """The pass no longer holds its workflow."""
+    """The pass no longer holds the workflow."""
 
 
 class StepBegan(OfStep):
     """A step function is about to run.
 
-    It is emitted in the step's own task, whose context the step function sees.
+    The event is emitted in the step's own task, whose context the step function sees.
     """
 
 
@@ -63,13 +63,13 @@ class StepRaised(OfStep):
 
 
 class StepRecorded(OfStep):
-    """A call of the pass wrote its record; `first` as in `Recorded`."""
+    """A call of the pass wrote the call's record; `first` as in `Recorded`."""
 
     first: bool
 
 
 class StepReplayed(OfStep):
-    """A call of the pass found its record."""
+    """A call of the pass found the call's record."""
 
 
 class PutBack(Event):
@@ -90,7 +90,7 @@ class Retried(Event):
 
 
 class GaveUp(Event):
-    """The workflow has failed permanently: it does not run again until it is revived."""
+    """The workflow has failed permanently, and does not run again until revived."""
 
     workflow: str
     reason: str
@@ -108,14 +108,14 @@ class StoreBack(Event):
 
 
 class Stalled(Event):
-    """Steps past their timeout or budget hold all slots of the worker, which runs nothing else."""
+    """Steps past the timeout or budget hold all slots of the worker, which runs nothing else."""
 
     workflows: tuple[str, ...]
-    """The ids of their workflows."""
+    """The ids of the stalled steps' workflows."""
 
 
 class Unstalled(Event):
-    """One of those steps has ended."""
+    """One of the stalled steps has ended."""
 
 
 Observer: TypeAlias = Callable[[Event], object]

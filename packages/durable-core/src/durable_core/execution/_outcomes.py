@@ -1,4 +1,4 @@
-"""How a pass has ended, as `resume` returns it."""
+"""How a pass has ended, as returned by `resume`."""
 
 from collections.abc import Iterable
 from datetime import datetime
@@ -10,7 +10,7 @@ from durable_core.contract import T, T_co, Value, Wait
 class Completed(Value, Generic[T_co]):
     """The workflow is finished.
 
-    `value` is what its function returned, as it would come back from the store.
+    `value` is the workflow function's result, as read back from the store.
     """
 
     value: T_co
@@ -19,7 +19,7 @@ class Completed(Value, Generic[T_co]):
 class Sleeping(Value):
     """The workflow waits, until `due` at the latest; `key` is the wait that is due then.
 
-    `waiting` are the sorted keys of all awaited values and sleeps, `listening` those of all
+    `waiting` are the sorted keys of all awaited values and sleeps, `listening` the keys of all
     receives.
     """
 

@@ -1,4 +1,4 @@
-"""For integrations with ORMs: steps whose writes commit with their record.
+"""For integrations with ORMs: steps whose writes commit with the step's record.
 
 Applications use `durable_flow.django.atomic` or `durable_flow.sqlalchemy.transactional`.
 """

@@ -27,9 +27,9 @@ from durable_core.worker._settings import WorkerSettings
 
 
 class BackgroundRetries(Generic[E]):
-    """Acts on the failures that one pass has left in its background tasks.
+    """Acts on the failures that one pass has left in background tasks.
 
-    The store counts no attempts of a workflow that waits. So each retry has a marker, with its
+    The store counts no attempts of a waiting workflow. So each retry has a marker, with the retry's
     time.
     """
 
@@ -62,7 +62,7 @@ class BackgroundRetries(Generic[E]):
         return pause
 
     async def _fix_next_attempt(self, step: str, error: Exception) -> datetime | None:
-        """Returns when a step is retried, or `None` if it has used up its attempts."""
+        """Returns when a step is retried, or `None` if no attempt is left."""
         records = self._records
         now = records.claim.now()
         retries = 0

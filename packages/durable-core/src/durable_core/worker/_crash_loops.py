@@ -1,4 +1,4 @@
-"""Detects workflows that kill their process, so that they do not do so forever.
+"""Detects workflows that kill their process, and ends such crash loops.
 
 [RUN-WORK-SUSPECT] When a workflow's lease has expired twice in a row, `began:` and the token are
     recorded before the workflow function runs. Such a pass counts as a crash if the pass records
@@ -30,15 +30,15 @@ _MAX_EXPONENT = 3  # so that no workflow waits for longer than 64 thirds of a le
 
 
 class CrashLoopDetector(Generic[E]):
-    """Counts the crashes of a workflow, and decides whether it may run again.
+    """Counts the crashes of a workflow, and decides whether the workflow may run again.
 
     An expired lease does not prove that the workflow ran: the store may have been unavailable, or
     the reply to `begin` too late. So after two expiries a record is written before the workflow
     runs, and only expiries after that record count as crashes.
 
-    A crash does not prove that the workflow caused it: the application may always end after a
-    while. So the workflow runs again only in a process that has survived without it: for a third
-    of a lease, and four times as long after each further crash.
+    A crash does not prove that the workflow was the cause: the application may always end after a
+    while. So the workflow runs again only in a process that has survived without the workflow: for
+    a third of a lease, and four times as long after each further crash.
     """
 
     def __init__(self, settings: WorkerSettings[E], outage: Outage, *, settling: bool) -> None:
@@ -50,7 +50,7 @@ class CrashLoopDetector(Generic[E]):
         self._marked: set[Pass] = set()  # the passes that count as crashes if the process ends now
 
     async def admit(self, turn: Turn, records: Mapping[str, object]) -> Fail | HandBack | None:
-        """Returns `None` if the workflow may run now, and otherwise what to do instead."""
+        """Returns `None` if the workflow may run now, and otherwise the decision."""
         lapses = turn.delivery.lapses
         if lapses < _MIN_LAPSES:
             return None
@@ -116,7 +116,7 @@ class CrashLoopDetector(Generic[E]):
         return None
 
     def _join_group(self, holder: Pass) -> HandBack | None:
-        """Requeues a suspect while another crash would not tell it from those that run."""
+        """Requeues a suspect while another crash would not tell it from the running suspects."""
         if self._suspects.try_to_begin(holder):
             return None
         reason = "its lease has expired repeatedly, as have those of workflows that run first"

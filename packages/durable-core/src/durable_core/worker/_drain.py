@@ -31,7 +31,7 @@ class Grace:
         self.is_retiring = False  # then only the first steps of a pass begin [RUN-WORK-RETIRE]
 
     def start(self) -> None:
-        """Starts the period: steps may begin in its early part."""
+        """Starts the period: steps may begin early in the period."""
         now = time.monotonic()
         self.ends = now + self._length
         self._last_begin = min(self._last_begin, now + self._length * _EARLY_PART)
@@ -47,7 +47,7 @@ class Grace:
 
 
 class StepGate(Generic[E]):
-    """Stops one pass at a step boundary when the grace period could cut off its next step.
+    """Stops one pass at a step boundary when the grace period could cut off the next step.
 
     `is_busy` says whether other steps of the pass are running, and `hand_back` ends the pass.
     """
@@ -69,12 +69,12 @@ class StepGate(Generic[E]):
         self._timer: asyncio.TimerHandle | None = None
 
     def note(self, began: float) -> None:
-        """Notes that a step has ended. `began` is its start, by `time.monotonic`."""
+        """Notes that a step has ended. `began` is the step's start, by `time.monotonic`."""
         self._has_step_ended = True
         self._slowest = max(self._slowest, time.monotonic() - began)
 
     def would_excuse(self, step: str, error: BaseException) -> bool:
-        """Returns what `excuse` would return now."""
+        """Returns the result that `excuse` would have now."""
         return self._interrupted.would_excuse(step, error)
 
     async def excuse(self, step: str, error: BaseException) -> bool:
@@ -82,14 +82,14 @@ class StepGate(Generic[E]):
         return await self._interrupted.excuse(step, error)
 
     def admits(self, within: timedelta | None) -> bool:
-        """Returns whether a step may begin now. `within` is how long it declares to take."""
+        """Returns whether a step may begin now. `within` is the step's declared time."""
         if self._grace.is_retiring and self._has_step_ended:
             return False
         expected = self._slowest * _MARGIN if within is None else within.total_seconds()
         return self._grace.covers(expected)
 
     async def stop(self) -> None:
-        """Holds a step until the pass is cancelled, which is when its running steps have ended."""
+        """Holds a step until the pass is cancelled, which is when the running steps have ended."""
         loop = asyncio.get_running_loop()
         self._stopped += 1
         if self._timer is None:

@@ -1,7 +1,7 @@
 """Frees the slots of `run.hold` when a turn ends. [RUN-HOLD-ENDS] [RUN-HOLD-LEAVE]
 
-That comes before the store gets the decision. Afterwards a crash would leave the slots behind, and
-a revived workflow could be relying on them.
+The slots are freed before the store gets the decision. Afterwards a crash would leave the slots
+behind, and a revived workflow could be relying on the slots.
 """
 
 import asyncio
@@ -28,10 +28,10 @@ async def free_before(
     records: Records[E] | None,
     active: WorkerPass[E] | None,
 ) -> None:
-    """Frees the slots that a workflow does not need after a decision. It can be repeated.
+    """Frees the slots that a workflow does not need after a decision. Safe to repeat.
 
     Raises:
-        Unread: A message came that the workflow has to see before it finishes.
+        Unread: A message came that the workflow has to see before finishing.
     """
     if not (isinstance(decision, Finish) or _is_final_failure(decision)):
         if active is not None and not isinstance(decision, HandBack):
@@ -83,8 +83,8 @@ async def _refuse_if_unread(finish: Finish, active: ActivePass[E]) -> None:
         if await run.pending("notes", str, after=None):  # is empty, and a message comes just after
             await run.step("note", note)
 
-    The next pass runs the step, and needs the slot of the workflow's `limit=` for it.
-    Test: `test_a_finish_that_a_message_delays_keeps_the_slot`.
+    The next pass runs the step, and needs the slot of the workflow's `limit=` for the step. Test:
+    `test_a_finish_that_a_message_delays_keeps_the_slot`.
     """
     is_restart = isinstance(finish.value, Again)
     if active.has_unrecorded_reads and finish.seen is not None and not is_restart:
@@ -96,9 +96,9 @@ async def _refuse_if_unread(finish: Finish, active: ActivePass[E]) -> None:
 async def free_after(accepted: Decision | None, store: Durable[E], records: Records[E]) -> None:
     """Frees the slots that only the store's answer to a decision shows to be unneeded.
 
-    A pass may have taken a slot while `delete` was at work, which has not seen it. The last child
-    may have ended while its parent was failing. And this workflow may be such a child. Tests:
-    `test_a_slot_that_is_taken_during_a_deletion_is_freed`,
+    A pass may have taken a slot while `delete` was at work, and `delete` has not seen the slot. The
+    last child may have ended while the parent was failing. And this workflow may be such a child.
+    Tests: `test_a_slot_that_is_taken_during_a_deletion_is_freed`,
     `test_a_child_that_ends_while_its_parent_fails_frees_the_slot`.
     """
     is_lost = accepted is None or accepted.ending == "lost"

@@ -1,4 +1,4 @@
-"""Keeps a turn by renewing it at the store, and shows operators its long steps. [RUN-WORK]"""
+"""Keeps a turn by renewals at the store, and shows operators the long steps. [RUN-WORK]"""
 
 import time
 from collections.abc import Sequence
@@ -30,7 +30,8 @@ class Renewal(Enum):
 class RunningSteps:
     """Samples the steps of one pass at each tick of the heartbeat. A step itself does nothing.
 
-    `claimed_at` is the start of the pass by the store's clock, and `claimed` by the monotonic one.
+    `claimed_at` is the start of the pass by the store's clock, and `claimed` by the monotonic
+    clock.
 
     [RUN-WORK-RUNNING] Within four seconds of starting, a running step is among the waits that the
         store lists for the workflow: of kind "time" and type "running", with the step's start as
@@ -60,7 +61,7 @@ class RunningSteps:
 
 
 def overdue_waits(steps: Sequence[RunningStep], turn: Turn) -> tuple[Wait, ...]:
-    """Returns what shows operators the steps that their `timeout` has not stopped.
+    """Returns the waits that show operators the steps still running after `timeout`.
 
     [RUN-WORK-OVERDUE] A step still running two seconds after `timeout` is among the waits that the
         store lists for the workflow: of kind "time" and type "overdue", with the start of the pass
@@ -73,15 +74,16 @@ def overdue_waits(steps: Sequence[RunningStep], turn: Turn) -> tuple[Wait, ...]:
 
 
 class Lease(Generic[E]):
-    """A worker's hold on one turn. `sent` is when it asked the store for that turn.
+    """A worker's hold on one turn. `sent` is when the worker asked the store for the turn.
 
     Attributes:
-        turn: As the last renewal returned it. Every call to the store needs the current one.
-        claim: What the pass knows of this lease.
+        turn: The turn as returned by the last renewal. Every call to the store needs the current
+            turn.
+        claim: The pass's view of this lease.
         next_renewal: When the next heartbeat is due, by the worker's monotonic clock.
         is_unconfirmed: Whether a renewal was sent, and none has been confirmed since.
-        published_waits: The values that the store knows the workflow to wait for while its steps
-            run, and those steps. [DUR-KEEP-SAID]
+        published_waits: The values that the store knows the workflow to wait for while steps run,
+            and the running steps. [DUR-KEEP-SAID]
         running_steps: Since when the steps of the pass have run.
     """
 
@@ -112,7 +114,7 @@ class Lease(Generic[E]):
         self.is_unconfirmed = False
 
     async def renew(self, waits: tuple[Wait, ...] | None, *, extend_budget: bool) -> Renewal:
-        """Sends a heartbeat, and publishes `waits` with it unless they are `None`."""
+        """Sends a heartbeat, which publishes `waits` unless `waits` is `None`."""
         settings = self._settings
         sent = settings.monotonic()
         token = self.turn.holder.token

@@ -30,7 +30,7 @@ _FORWARDED = ("SIGTERM", "SIGINT", "SIGHUP")  # by launchers; by name, as Window
 
 
 class StopRequests:
-    """Tells a new request to stop from a repetition of the last one.
+    """Tells a new request to stop from a repetition of the last request.
 
     A launcher such as `uv run` or `timeout` forwards a signal that systemd or a terminal has also
     sent to the worker itself.
@@ -41,7 +41,7 @@ class StopRequests:
         self._last_at = -math.inf
 
     def count(self, number: int) -> bool:
-        """Notes that a signal has just arrived, and returns whether it is a new request."""
+        """Notes that a signal has just arrived, and returns whether the signal is a new request."""
         if not any(number == getattr(signal, name, None) for name in _FORWARDED):
             return True
         now = time.monotonic()
@@ -55,7 +55,7 @@ class StopRequests:
 
 @contextmanager
 def quiet_interrupt() -> Generator[None]:
-    """Makes Ctrl+C end the program without a traceback: it is the normal way to stop, not an error.
+    """Makes Ctrl+C, the normal way to stop, end the program without a traceback.
 
     `asyncio.run` answers Ctrl+C by cancelling the block, and would raise `KeyboardInterrupt`
     afterwards.
@@ -86,9 +86,9 @@ def quiet_interrupt() -> Generator[None]:
 def call_on_signals(call: Callable[[], object], signals: Sequence[Signals]) -> Generator[None]:
     """Calls `call` in the running loop for each request to stop that comes as a signal.
 
-    It needs nothing of the loop, so that it works on loops without signal handlers; handlers of the
-    loop's own are called too. Outside the main thread Python allows no handlers: that is logged,
-    and nothing else. [RUN-WORK-DRAIN]
+    This function needs nothing of the loop, and so works on loops without signal handlers; handlers
+    of the loop's own are called too. Outside the main thread Python allows no handlers: there the
+    function only logs the fact. [RUN-WORK-DRAIN]
     """
     loop = asyncio.get_running_loop()
     if signals and not _is_main_thread():
@@ -134,7 +134,7 @@ def _signals_to_reset() -> set[Signals]:
 
 
 def _block_before_fork() -> None:
-    """Python drops a signal that reaches the child before its hooks have run."""
+    """Python drops a signal that reaches the child before the child's hooks have run."""
     if numbers := _signals_to_reset():
         _masks[threading.get_ident()] = signal.pthread_sigmask(signal.SIG_BLOCK, numbers)
 

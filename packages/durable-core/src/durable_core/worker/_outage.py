@@ -1,4 +1,4 @@
-"""Notices when the store becomes unavailable, and when it is back. [RUN-WORK]"""
+"""Notices when the store becomes unavailable, and when the store is back. [RUN-WORK]"""
 
 import math
 import time
@@ -29,7 +29,7 @@ class Outage:
         return bool(self._failures) or time.monotonic() - self._ended < 2 * self._lease
 
     def note_failure(self, call: StoreCall, error: Exception) -> float:
-        """Notes that a call failed, and returns after how many seconds to repeat it."""
+        """Notes that a call failed, and returns after how many seconds to repeat the call."""
         if not self._failures:
             self._began = time.monotonic()
             reason = reason_of(error)

@@ -1,4 +1,4 @@
-"""The steps that a worker is running: logs those that a shutdown waits for, and detects a stall.
+"""A worker's running steps: logs the steps that a shutdown waits for, and detects a stall.
 
 [RUN-WORK-WAITS] A shutdown logs the running steps by workflow and key. The worker warns of steps
     that outlast the grace period, and again every minute.
@@ -23,19 +23,19 @@ class RunningStep(Value):
     """A step whose function is running. Moments are by `time.monotonic`, or else infinite."""
 
     workflow: str
-    """The id of its workflow."""
+    """The id of the step's workflow."""
     key: str
-    """Its name."""
+    """The step's name."""
     token: int
-    """That of its pass."""
+    """The token of the step's pass."""
     lapses: int
     """As in `PassBegan`."""
     timeout_at: float
-    """When its `timeout` expires."""
+    """When the step's `timeout` expires."""
     cancelled_at: float
-    """When it was asked to stop because its workflow is cancelled."""
+    """When the step was asked to stop because the workflow is cancelled."""
     is_past_budget: bool
-    """Whether it has outlasted its `within` or the worker's budget."""
+    """Whether the step has outlasted its `within` or the worker's budget."""
 
 
 def describe(steps: Sequence[RunningStep]) -> str:
@@ -62,7 +62,7 @@ class ShutdownLog:
         self._next_warning = min(self._next_warning, time.monotonic() + _STOPPING / 2)
 
     def remind(self, steps: Sequence[RunningStep]) -> None:
-        """Warns of the steps that are still running, if it is time for that."""
+        """Warns of the steps still running, if a reminder is due."""
         now = time.monotonic()
         if steps and now >= self._next_warning:
             self._next_warning = now + _REMINDER

@@ -1,4 +1,4 @@
-"""Passes the reasons of a turn's failures through the store's codec, which may encrypt them.
+"""Passes the reasons of a turn's failures through the store's codec, which may encrypt.
 
 Clauses: [RUN-SEAL] [RUN-CODEC-NOTE]
 """
@@ -12,20 +12,20 @@ from durable_core.history.sealing import CODEC_NOTE, Sealer
 
 
 def kind_of(error: BaseException) -> str:
-    """Returns the name of an exception's type; for a group, that of its first exception."""
+    """Returns the name of an exception's type; for a group, of the first exception's."""
     return type(next(leaves(error))).__name__
 
 
 def seal_failure(sealer: Sealer, reason: str, error: BaseException | None) -> str:
-    """Returns what to store as the reason of a failed pass.
+    """Returns the text to store as the reason of a failed pass.
 
-    Without an exception the engine wrote it, and it holds no value.
+    Without an exception the engine wrote the reason, which holds no value.
     """
     return reason if error is None else sealer.seal(reason, f"{kind_of(error)}: ")
 
 
 def seal_retry(sealer: Sealer, reason: str, records: History, key: str) -> str:
-    """Returns what to store as the reason why a step waits for its next attempt."""
+    """Returns the text to store as the reason why a step waits for a retry."""
     attempt = last_attempt(records, key)
     if attempt is None:
         return reason
@@ -33,7 +33,7 @@ def seal_retry(sealer: Sealer, reason: str, records: History, key: str) -> str:
 
 
 def observable(sealer: Sealer, reason: str, error: BaseException | None) -> str:
-    """Returns what an observer may know of a failure, and so may export."""
+    """Returns the part of a failure that an observer may know, and so may export."""
     return kind_of(error) if error is not None and sealer.hides_values else reason
 
 

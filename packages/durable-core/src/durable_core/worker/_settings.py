@@ -1,4 +1,4 @@
-"""The configuration of a worker as its parts see it, and the types of workflow functions."""
+"""The configuration shared by a worker's parts, and the types of workflow functions."""
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from datetime import timedelta
@@ -21,7 +21,7 @@ WorkflowFunctions: TypeAlias = (
 
 
 class WorkerSettings(Protocol[E_contra]):
-    """The arguments of `Worker`, which documents them, and what it derives from its store."""
+    """The arguments of `Worker`, documented there, and the values derived from the store."""
 
     limit: int
     budget: timedelta
@@ -50,5 +50,5 @@ def heartbeat_interval(settings: WorkerSettings[E]) -> float:
 
 
 def may_log_messages(settings: WorkerSettings[E]) -> bool:
-    """Returns whether the log may show the message of an exception, and not only its type."""
+    """Returns whether the log may show the message of an exception, and not only the type."""
     return settings.log_messages and not settings.sealer.hides_values

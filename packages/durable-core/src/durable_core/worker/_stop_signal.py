@@ -56,7 +56,7 @@ class InterruptedAttempts(Generic[E]):
         return not is_final and self._marker_of(step) not in self._records
 
     async def excuse(self, step: str, error: BaseException) -> bool:
-        """Returns whether a failed attempt runs again, and records that if it does."""
+        """Returns whether a failed attempt runs again, and if so records the excuse."""
         if self._stop_signal.is_handled and _is_of_stopped_program(error):
             with suppress(TimeoutError):
                 async with asyncio.timeout(_SIGNAL_DELAY):

@@ -31,7 +31,7 @@ class _Suspect:
 
 
 class Suspects(Generic[E]):
-    """The suspects that this process has recently been given, and those that it runs."""
+    """The suspects that this process has recently been given, and the running suspects."""
 
     def __init__(self, settings: WorkerSettings[E]) -> None:
         self._settings = settings
@@ -40,7 +40,7 @@ class Suspects(Generic[E]):
         self._running: dict[Pass, _Suspect] = {}
 
     def note(self, workflow: str, crashes: int) -> None:
-        """Notes that a suspect is due, and forgets those that have not been for a long time."""
+        """Notes that a suspect is due, and forgets suspects that have long not been due."""
         now = self._settings.monotonic()
         self._known = {name: one for name, one in self._known.items() if self._is_recent(one, now)}
         known = self._known.get(workflow)
@@ -48,7 +48,7 @@ class Suspects(Generic[E]):
         self._known[workflow] = _Suspect(crashes, first_seen, now)
 
     def try_to_begin(self, holder: Pass) -> bool:
-        """Returns whether a suspect that was just noted may run, and then counts it as running."""
+        """Returns whether a suspect just noted may run, and if so counts the suspect as running."""
         suspect = self._known[holder.workflow]
         now = suspect.last_seen
         running = [

@@ -1,4 +1,4 @@
-"""Lets a workflow leave the wait list of a removed limit as soon as its step has begun.
+"""Lets a workflow leave the wait list of a removed limit as soon as the step has begun.
 
 Clauses: [RUN-STEP-WITHDRAW-UNREACHED]
 

@@ -1,4 +1,4 @@
-"""What a process supervisor needs of a worker. The worker command is built on this."""
+"""A worker's API for process supervisors. The worker command is built on this."""
 
 from collections.abc import Collection
 from typing import Generic
@@ -15,9 +15,9 @@ __all__ = ["Control", "RunningStep", "StopRequests", "is_interrupted_by_stop"]
 
 
 class Control(Generic[E]):
-    """Inspects a running worker, and ends it so that another process can replace it.
+    """Inspects a running worker, and ends the worker for another process to take over.
 
-    Use it in the worker's event loop.
+    Use this class in the worker's event loop.
 
     Raises:
         Misconfigured: The worker is not running.
@@ -41,12 +41,12 @@ class Control(Generic[E]):
 
     @property
     def is_stalled(self) -> bool:
-        """Whether steps past their timeout or budget hold all slots."""
+        """Whether steps past the timeout or budget hold all slots."""
         return self._loop.is_stalled
 
     @property
     def allowance(self) -> float:
-        """How many more passes of the application's workflows it takes. At first it is infinite."""
+        """How many more passes of application workflows the worker takes; at first infinite."""
         return self._loop.allowance
 
     def allow(self, passes: float) -> None:
@@ -54,10 +54,10 @@ class Control(Generic[E]):
         self._loop.allow(passes)
 
     def inherit_uptime(self, seconds: float) -> None:
-        """Tells the worker for how long the processes that it replaces have run without a crash.
+        """Tells the worker for how long the replaced processes have run without a crash.
 
         A workflow that has crashed its process runs again only in a worker that has been up for a
-        while, which one that is often replaced would never be.
+        while, which an often replaced worker would never be.
         """
         self._loop.inherit_uptime(seconds)
 
@@ -71,7 +71,7 @@ class Control(Generic[E]):
         self._loop.retire()
 
     async def abandon(self, overdue: Collection[RunningStep]) -> None:
-        """Gives up all running steps. End the process next: their threads are still running.
+        """Gives up all running steps. End the process next: the steps' threads are still running.
 
         [RUN-WORK-ABANDON] The `overdue` steps end as if the step functions had obeyed the timeout
             or cancellation. The other workflows are requeued, without losing an attempt. `abandon`
@@ -82,9 +82,10 @@ class Control(Generic[E]):
 
 
 def is_interrupted_by_stop(error: BaseException) -> bool:
-    """Returns whether the calling step runs again if it raises this, because its worker is to stop.
+    """Returns whether the calling step runs again after raising this, as the worker is stopping.
 
-    It is for a library whose step function would otherwise return the failure as its result.
+    This check is for a library whose step function would otherwise return the failure as its
+    result.
     """
     if (found := _running_step("is_interrupted_by_stop")) is None:
         return False
