@@ -1,11 +1,12 @@
 """The context that follows a request's work, and the step that is running.
 
-A *context* is a small dict of JSON values, such as a request id and a tenant. It is stored beside
-a workflow's input, through the store's codec, and may have 4,096 bytes as JSON.
+A *context* is a small dict of JSON values, such as a request id and a tenant. The context is stored
+beside a workflow's input, through the store's codec, and may have 4,096 bytes as JSON.
 
-[RUN-CONTEXT] Every step of a workflow reads the context of its first start, on every pass and after
-    `Again`. Its children, its `on_failure`, its forks, and what its steps start inherit that. A run
-    that a message or a call with `waiting_key` begins has the context of that call.
+[RUN-CONTEXT] Every step of a workflow reads the context of the workflow's first start, on every
+    pass and after `Again`. Children, `on_failure`, forks, and workflows started by the steps
+    inherit the context. A run begun by a message or a call with `waiting_key` has the sender's
+    context.
 """
 
 import copy
@@ -21,15 +22,15 @@ __all__ = ["CurrentStep", "carrying", "current_step"]
 
 @dataclass(frozen=True, slots=True)
 class CurrentStep:
-    """What `current_step` returns.
+    """The result of `current_step`.
 
     Attributes:
         workflow: The id of the workflow or the job.
-        name: The name of the step. That of a job is "run".
+        name: The name of the step. The step of a job is "run".
         attempt: The number of this attempt, from 1. Without `retry=` the worker retries the whole
-            workflow, and this counts its passes since the last one that recorded anything. The
-            death of a worker does not count.
-        context: What the caller has sent along, or `{}`. It is a copy.
+            workflow, and `attempt` counts the passes since the last pass that recorded anything.
+            The death of a worker does not count.
+        context: A copy of the context that the caller has sent along, or `{}`.
     """
 
     workflow: str
@@ -39,7 +40,7 @@ class CurrentStep:
 
 
 def current_step() -> CurrentStep | None:
-    """Returns the step that is running: in its function, its threads and its step contexts.
+    """Returns the running step: in the step's function, threads and step contexts.
 
     Returns:
         `None` outside a step, also in a workflow function.
@@ -59,15 +60,15 @@ def current_step() -> CurrentStep | None:
 
 
 def carrying(carry: Callable[[], Mapping[str, object] | None], /) -> AbstractContextManager[None]:
-    """Gives a context to what is started in a block: the form of `carry=` for async code.
+    """Gives a context to the work started in a block: the form of `carry=` for async code.
 
-    It applies to `start`, `start_many`, `delay`, `adelay`, and to `send` and `ask` with `start=`,
-    on any store or client. It replaces a client's own `carry` and, inside a step, the context that
-    would be inherited. Those calls raise `NotEncodable` for a context that is not JSON, and
-    `TooLarge` for one above the limit, before they write anything.
+    The context applies to `start`, `start_many`, `delay`, `adelay`, and to `send` and `ask` with
+    `start=`, on any store or client. The context replaces a client's own `carry` and, inside a
+    step, the context that would be inherited. The calls raise `NotEncodable` for a context that is
+    not JSON, and `TooLarge` for a context above the limit, before writing anything.
 
     Args:
-        carry: It is called at each of them, and returns a dict or `None`.
+        carry: Called at each of these calls, and returns a dict or `None`.
 
     Raises:
         Misconfigured: `carry` is not a plain function.

@@ -24,21 +24,21 @@ _T = TypeVar("_T")
 if TYPE_CHECKING:
 
     class _StoreOrClient(BlockingClient, Store):  # type: ignore[misc] # pyright: ignore[reportIncompatibleMethodOverride]
-        """Fits both uses: no type can say whether its caller is async."""
+        """Fits both uses: no type can say whether the caller is async."""
 
 
 def current_store() -> _StoreOrClient:
     """Returns the worker's store in a step or a job, to signal, send to or start other workflows.
 
     A step may run again, so give each signal and message `once=`, and each start a fixed key. Every
-    call is a commit of its own, also in a transactional step. A start goes to the worker's queue
-    unless it has `queue=`, and inherits the step's context.
+    call is a separate commit, also in a transactional step. A start goes to the worker's queue
+    unless the start has `queue=`, and inherits the step's context.
 
-    In eager mode there is no worker, and it is the store of the job's client.
+    In eager mode there is no worker, and the result is the store of the job's client.
 
     Returns:
         A `Store` in async code, and a `BlockingClient` on that store in a plain function. Do not
-        close it, or keep it beyond the step.
+        close the store, or keep the store beyond the step.
 
     Raises:
         Misconfigured: The caller is not a step or a job, or the pass has only a checkpointer.
@@ -85,7 +85,7 @@ def _of_worker() -> tuple[Store, asyncio.AbstractEventLoop]:
 
 
 class _WorkersLoop(StoreThread):
-    """Makes the calls of a blocking client in the worker's event loop. It opens nothing."""
+    """Makes the calls of a blocking client in the worker's event loop, and opens nothing."""
 
     def __init__(self, store: Store, loop: asyncio.AbstractEventLoop) -> None:
         super().__init__("", {})

@@ -2,7 +2,7 @@
 
 A call runs either on the store's own thread (`store_thread`) or, in the application's transaction,
 on the caller's connection (`connection`). `writes` has the calls that can take both ways. In a
-step, `contention` makes them and the queries of an ORM wait for a busy database. `other_loop` takes
-the first way for async code. It is a package of its own because jobs need it, and `BlockingClient`
-needs jobs.
+step, `contention` makes these calls and the queries of an ORM wait for a busy database.
+`other_loop` takes the first way for async code. The bridge is a separate package because jobs need
+the bridge, and `BlockingClient` needs jobs.
 """

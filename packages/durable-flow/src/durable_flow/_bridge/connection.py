@@ -1,4 +1,4 @@
-"""What the store needs in order to share the application's connection and its transaction."""
+"""The adapters through which the store shares the application's connection and transaction."""
 
 import inspect
 import re
@@ -35,7 +35,7 @@ END $$
 
 
 def sparing_the_guard(statement: str) -> str:
-    """Returns a statement as it is, unless it is `SET CONSTRAINTS ALL IMMEDIATE`.
+    """Returns a statement unchanged, except `SET CONSTRAINTS ALL IMMEDIATE`.
 
     On Postgres the store keeps a step from committing with a deferred constraint that is violated
     until the step's record is written. So a statement that checks all constraints has to leave that
@@ -47,7 +47,7 @@ def sparing_the_guard(statement: str) -> str:
 def run_here(awaitable: Awaitable[T]) -> T:
     """Runs a coroutine of the store in the caller's thread, and returns its result.
 
-    On a blocking connection it never suspends. [GST-ANYWHERE]
+    On a blocking connection the coroutine never suspends. [GST-ANYWHERE]
     """
     coroutine = awaitable.__await__()
     try:

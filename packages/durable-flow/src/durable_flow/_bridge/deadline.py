@@ -1,4 +1,4 @@
-"""The `call_timeout` of a blocking client: until when its caller waits for the store's thread."""
+"""The `call_timeout` of a blocking client: until when the caller waits for the store's thread."""
 
 import time
 from collections.abc import Generator
@@ -28,7 +28,7 @@ _deadline: ContextVar[_Deadline | None] = ContextVar("durable_call_deadline", de
 
 @contextmanager
 def within(timeout: timedelta | None) -> Generator[None]:
-    """Limits the waits of `result_of` in the block, all of them together."""
+    """Limits the waits of `result_of` in the block, in total."""
     deadline = None
     if timeout is not None:
         deadline = _Deadline(timeout, time.monotonic() + timeout.total_seconds())

@@ -5,6 +5,6 @@ import sys
 
 
 def new_store_loop() -> asyncio.AbstractEventLoop:
-    """Returns a loop that every store can use. psycopg cannot use the default one of Windows."""
+    """Returns a loop that every store can use. psycopg cannot use the default loop of Windows."""
     is_windows = sys.platform == "win32"
     return asyncio.SelectorEventLoop() if is_windows else asyncio.new_event_loop()

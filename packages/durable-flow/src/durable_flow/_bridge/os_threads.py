@@ -1,7 +1,7 @@
 """Threads of the operating system, and waits for them, also where gevent has patched `threading`.
 
-A patched thread is a greenlet. An event loop in it would count as running in every other greenlet,
-where Django then refuses each query.
+A patched thread is a greenlet. An event loop in such a thread would count as running in every other
+greenlet, where Django then refuses each query.
 """
 
 import _thread
@@ -67,8 +67,9 @@ def _unpatched(name: str) -> Callable[..., object]:
 class Outcome(Generic[T]):
     """A future that one thread sets once, and that threads and greenlets wait for.
 
-    `concurrent.futures.Future` would share a patched lock between two threads. This needs none: a
-    waiter adds itself before it looks at the outcome, and the setter works in the opposite order.
+    `concurrent.futures.Future` would share a patched lock between two threads. This class needs no
+    lock: a waiter adds itself before looking at the outcome, and the setter works in the opposite
+    order.
     """
 
     def __init__(self) -> None:

@@ -1,6 +1,6 @@
 """Django: a client, jobs and exactly-once steps in the project's database and transactions.
 
-Add "durable_flow.django" to `INSTALLED_APPS`. It needs the extra `django`.
+Add "durable_flow.django" to `INSTALLED_APPS`. The app needs the extra `django`.
 """
 
 from durable_flow.django._atomic import Atomic, atomic

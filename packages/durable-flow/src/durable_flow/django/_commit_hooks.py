@@ -1,4 +1,4 @@
-"""Tells the transactions around an `on_commit` hook from those that the hook has begun."""
+"""Tells the transactions around an `on_commit` hook from transactions that the hook has begun."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ _around: ContextVar[frozenset[str]] = ContextVar("durable_around_hooks", default
 
 
 def is_around_hook(alias: str) -> bool:
-    """Returns whether the caller is a hook, and the database's transaction began before it."""
+    """Returns whether the caller is a hook, and the database's transaction began earlier."""
     return alias in _around.get()
 
 

@@ -41,7 +41,7 @@ def discover() -> list[str]:
 
 
 def __getattr__(name: str) -> object:
-    """Makes targets that any process can import, also one that has not searched yet."""
+    """Makes targets that any process can import, even a process that has not searched yet."""
     if name == "JOBS":
         return _project_jobs()
     if name == "WORKFLOWS":
@@ -63,7 +63,7 @@ def _project_jobs() -> list[JobWorkflow[object]]:
 
 
 def _workflows_beside_jobs() -> list[AnyWorkflow]:
-    """Returns the workflows of the modules of jobs, except those whose name is not theirs alone."""
+    """Returns the workflows of the modules of jobs, except those with a shared name."""
     jobs = _project_jobs()
     preferred: list[AnyWorkflow] = [*jobs, *_workflows_of(_import_from_apps("workflows"))]
     taken = {workflow.workflow_name for workflow in preferred}
@@ -125,7 +125,7 @@ def _import_from_apps(*names: str) -> list[ModuleType]:
 
 @cache
 def _import_once(module: str) -> ModuleType | None:
-    """Imports a module. If that fails for a third party's, it logs that and returns `None`."""
+    """Imports a module. If a third party's module fails, logs the error and returns `None`."""
     try:
         return import_module(module)
     except Exception as error:
@@ -139,7 +139,8 @@ def _import_once(module: str) -> ModuleType | None:
 def _is_of_third_party(module: str) -> bool:
     """Returns whether a module belongs to an installed package that has no use for a worker.
 
-    A project may itself be installed. Then its apps are in the distribution of its settings.
+    A project may itself be installed. Then the project's apps are in the distribution of the
+    settings.
     """
     package = module.partition(".")[0]
     if module == getattr(settings, "ROOT_URLCONF", None) or _is_installed_with_settings(package):

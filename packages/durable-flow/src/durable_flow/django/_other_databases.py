@@ -31,7 +31,7 @@ _OTHER_WRITERS = ("callproc", "copy_expert", "copy_from", "executescript")
 class WriteGuard:
     """Calls `refuse` in place of a write on one connection.
 
-    Postgres runs each statement in a read-only transaction, so it also refuses `COPY` and a
+    Postgres runs each statement in a read-only transaction, and so also refuses `COPY` and a
     function that writes. On other databases a statement has to begin like a query.
     """
 
@@ -43,7 +43,7 @@ class WriteGuard:
 
     @contextmanager
     def installed(self) -> Generator[None]:
-        """Guards the connection, without opening it."""
+        """Guards the connection, and does not connect."""
         attributes = vars(self._connection)
         earlier = attributes.get("cursor")  # Django's test cases and debug tools set one
         attributes["cursor"] = self._cursor
@@ -87,7 +87,7 @@ class WriteGuard:
 
     @contextmanager
     def _read_only(self) -> Generator[None]:
-        """Has the database refuse a write. If it cannot, the statement counts as one."""
+        """Has the database refuse a write. Otherwise the statement counts as a write."""
         if not self._is_postgres:
             self._refuse()
         try:

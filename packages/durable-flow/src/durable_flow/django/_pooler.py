@@ -1,7 +1,7 @@
 """Behind a pooler, opens the client's store before the first transaction begins.
 
-Opening needs a connection. Inside a transaction it would wait for one of the pooler's, all of which
-the first requests or steps of the process may hold.
+Opening needs a connection. Inside a transaction opening would wait for one of the pooler's
+connections, all of which the first requests or steps of the process may hold.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ class EarlyOpener:
     """A receiver of `connection_created`.
 
     Args:
-        open_store: Opens the store, and costs nothing if it is open.
+        open_store: Opens the store, and costs nothing if already open.
     """
 
     def __init__(self, open_store: Callable[[], object]) -> None:
@@ -33,7 +33,7 @@ class EarlyOpener:
         self._not_before = 0.0
 
     def __call__(self, connection: BaseDatabaseWrapper, **_: object) -> None:
-        """Never raises: the first call that needs the store reports what is wrong."""
+        """Never raises: the first call that needs the store reports the error."""
         is_idle = connection.vendor == "postgresql" and connection.autocommit
         if not is_idle or self._is_pooled is False or time.monotonic() < self._not_before:
             return
@@ -50,7 +50,7 @@ class EarlyOpener:
 
 
 def _is_pooled(connection: BaseDatabaseWrapper) -> bool:
-    """Returns whether the server's process is another than the one that the driver was told."""
+    """Returns whether the server's process differs from the process announced to the driver."""
     driver = connection.connection
     with closing(driver.cursor()) as cursor:
         cursor.execute("SELECT pg_backend_pid()")

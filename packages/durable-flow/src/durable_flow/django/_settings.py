@@ -84,7 +84,7 @@ def configured_step_context() -> StepContext | None:
 
 
 def _function_in(key: str) -> object:
-    """Imports it at use, and not with the other settings: its module may need the models."""
+    """Imports the function at use, not with the other settings: the module may need the models."""
     given: object = getattr(settings, "DURABLE", {})
     named = cast("Mapping[str, object]", given).get(key) if isinstance(given, Mapping) else None
     if not isinstance(named, str):
@@ -106,14 +106,14 @@ def _timeout_of(given: object) -> timedelta | None:
 
 
 def _text_of(url: object) -> str:
-    """Returns a URL as text. `str()` would hide the password in one of SQLAlchemy."""
+    """Returns a URL as text. `str()` would hide the password in a URL of SQLAlchemy."""
     return normalize(cast("StoreUrl", url)) if hasattr(url, "render_as_string") else str(url)
 
 
 def store_options() -> dict[str, object]:
     """Returns the options for `durable_core.open`, from `DURABLE["OPTIONS"]`.
 
-    A store in Django's database does not create its tables, because `migrate` does.
+    A store in Django's database does not create the tables, because `migrate` does.
     """
     configured = configuration()
     return dict(configured.options) if configured.url else {"create": False, **configured.options}
@@ -123,7 +123,7 @@ def store_url() -> str:
     """Returns the store's URL: that of Django's database, which in tests is the test database.
 
     Raises:
-        Misconfigured: That database is neither Postgres nor an SQLite file.
+        Misconfigured: Django's database is neither Postgres nor an SQLite file.
     """
     configured = configuration()
     if configured.url:
@@ -147,7 +147,7 @@ def store_url() -> str:
 
 
 def is_in_memory(alias: str) -> bool:
-    """Returns whether it is an SQLite database in memory, as test databases are by default."""
+    """Returns whether a database is SQLite in memory, as test databases are by default."""
     connection = connections[alias]
     name = str(connection.settings_dict["NAME"])
     return connection.vendor == "sqlite" and (name == ":memory:" or "mode=memory" in name)

@@ -46,13 +46,13 @@ def close_before_copy_or_drop(alias: str, close_client: Callable[[], None]) -> N
 
 
 def _empty_write_ahead_log(connection: BaseDatabaseWrapper) -> None:
-    """Django copies and removes only the main file, which lacks what is still in the log."""
+    """Django copies and removes only the main file, which lacks the writes still in the log."""
     if connection.connection is not None and not connection.in_atomic_block:
         connection.connection.execute("PRAGMA wal_checkpoint(TRUNCATE)").close()
 
 
 def keep_parallel_copy_on_disk() -> None:
-    """Lets a process of `test --parallel` use its copy of an SQLite file, as a forked one does.
+    """Lets a process of `test --parallel` use its copy of an SQLite file, as a forked process does.
 
     In a process that is not forked, Django would load that copy into memory.
     """

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 
 def wait_for_write_locks() -> None:
-    """Applies to the calling thread's connections. It opens none."""
+    """Applies to the calling thread's connections, and opens none."""
     for alias in connections:
         try:
             connection = connections[alias]

@@ -79,7 +79,7 @@ class _Request:
 
 @dataclass(frozen=True)
 class _Attempt:
-    """The result of a step: the task's return value, or its error."""
+    """The result of a step: the task's return value or error."""
 
     worker: str
     started_at: datetime
@@ -90,13 +90,13 @@ class _Attempt:
 
 
 class DurableBackend(BaseTaskBackend):
-    """Runs tasks as workflows, so that a task outlives a crash of its worker.
+    """Runs tasks as workflows, so that a task outlives a crash of the worker.
 
     A task that is enqueued inside `transaction.atomic` is part of that transaction.
 
     Attributes:
-        within: How long a task may take before it counts as stuck, and may run again: the option
-            `WITHIN`, as a `timedelta` or in seconds. By default a day.
+        within: How long a task may take before counting as stuck, and possibly running again: the
+            option `WITHIN`, as a `timedelta` or in seconds. By default a day.
 
     Example:
         ```python
@@ -145,7 +145,7 @@ class DurableBackend(BaseTaskBackend):
         return cast("TaskResult[P, R]", result)  # of this task
 
     def get_result(self, result_id: str) -> TaskResult[..., object]:
-        """Returns the task's state, as far as it is committed."""
+        """Returns the task's committed state."""
         try:
             workflow_id = run_task.id(uuid.UUID(str(result_id)))
         except ValueError:
@@ -184,7 +184,7 @@ def _status_of(listed: Listed, attempts: Sequence[_Attempt]) -> TaskResultStatus
 
 @workflow(name="django-task")
 async def run_task(run: Run, request: _Request) -> object:
-    """Runs a task. If it raises, the workflow fails, and retrying that runs the task again."""
+    """Runs a task. An exception fails the workflow, and retrying the workflow reruns the task."""
     within = _within_of(request.backend)
     attempts: list[_Attempt] = []
     while True:
@@ -208,7 +208,7 @@ def _within_of(alias: str) -> timedelta:
 
 @dataclass
 class _TaskStep:
-    """One attempt of a task. `error` is what it has raised in this pass."""
+    """One attempt of a task. `error` is the task's exception in this pass."""
 
     run: Run
     request: _Request
@@ -262,7 +262,7 @@ class _TaskStep:
 
 
 def _as_json(value: object) -> object:
-    """Returns a value as it comes back from JSON: with text keys, and without subclasses."""
+    """Returns a value as read back from JSON: with text keys, and without subclasses."""
     return json.loads(json.dumps(normalize_json(value)), object_pairs_hook=_with_distinct_keys)
 
 
@@ -274,14 +274,14 @@ def _with_distinct_keys(pairs: list[tuple[str, object]]) -> dict[str, object]:
 
 
 def _traceback_of(error: BaseException) -> str:
-    """Returns text that every store can hold. Of a very long one it keeps the beginning and end."""
+    """Returns text that every store can hold. A very long traceback loses the middle."""
     text = keys.storable("".join(format_exception(error)))
     half = _MAX_TRACEBACK // 2
     return text if len(text) <= _MAX_TRACEBACK else f"{text[:half]}\n...\n{text[-half:]}"
 
 
 def _task_of(request: _Request) -> Task[..., object]:
-    """Returns the task. Its path comes from the database, so nothing else may be called."""
+    """Returns the task. The path comes from the database, so nothing else may be called."""
     found: object = import_string(request.path)
     if not isinstance(found, Task):
         raise Misconfigured(f"{request.path} is not a task: decorate it with @task, outermost")

@@ -11,10 +11,10 @@ from durable_core.history.signals import Signal, carrier, is_signal, signals_in
 def keep_pending_signals(
     taken: Mapping[str, object], copied: dict[str, object], before: str
 ) -> None:
-    """Removes the copied signals that no wait could take, and those for the fork point.
+    """Removes the copied signals that no wait could take, and the signals for the fork point.
 
-    A key with a pending signal keeps its earlier ones, each at its position: a later wait finds
-    its signal by counting those that the recorded answers have taken. [RUN-AWAIT-AGAIN]
+    A key with a pending signal keeps the earlier signals, each in position: a later wait finds its
+    signal by counting the signals that the recorded answers have taken. [RUN-AWAIT-AGAIN]
     """
     unread, late = untaken_signals(taken, taken)
     pending = {signal.key for signal in (*unread, *late)} - {signal_of(before)}

@@ -24,13 +24,13 @@ T_co = TypeVar("T_co", covariant=True)
 
 
 class Node(Generic[T_co]):
-    """A step in a graph. Nothing runs until `compute` or `run_durably` needs its value.
+    """A step in a graph. Nothing runs until `compute` or `run_durably` needs the node's value.
 
     Args:
         name: The name of the step, unique within the workflow.
-        function: What the step runs, async or plain.
-        *arguments: What the function is called with. A node stands for its value.
-        after: Nodes that have to finish first, and whose values it does not take.
+        function: The step function, async or plain.
+        *arguments: The function's arguments. A node stands for the node's value.
+        after: Nodes that have to finish first, and whose values the function does not take.
 
     Example:
         flight = Node("flight", book_flight, city)
@@ -155,7 +155,7 @@ class Node(Generic[T_co]):
 
     @property
     def needs(self) -> tuple[Node[object], ...]:
-        """The nodes that are done before it starts."""
+        """The nodes that are done before this node starts."""
         return (*(argument for argument in self.arguments if _is_node(argument)), *self.after)
 
 
@@ -165,10 +165,10 @@ After: TypeAlias = tuple[Node[object], ...]
 
 
 async def compute(run: Run[E], output: Node[T], /, *, limit: int = 16) -> T:
-    """Runs a node and all that it needs, at most `limit` concurrently, and returns its value.
+    """Runs a node and all dependencies, at most `limit` concurrently, and returns the value.
 
     [RUN-GRAPH] Each node runs as a step with the node's name; arguments and result are as for any
-        step. It starts when all nodes that it needs are recorded. A failure cancels the other
+        step. A node starts when all its dependencies are recorded. A failure cancels the other
         nodes, as in any `TaskGroup`.
 
     Args:
@@ -180,7 +180,7 @@ async def compute(run: Run[E], output: Node[T], /, *, limit: int = 16) -> T:
         The value of `output`.
 
     Raises:
-        ExceptionGroup: What the steps raised.
+        ExceptionGroup: The steps' exceptions.
         ValueError: `limit` is less than 1.
 
     Example:
@@ -207,20 +207,20 @@ async def run_durably(
 ) -> T:
     """Runs a graph over a bare checkpointer, without a workflow function or a worker.
 
-    Nodes need no parser and no annotation: each result is compared with what the store would
-    return. Plain arguments are not recorded, so give every pass the same ones. The caller claims
-    the workflow before and releases it afterwards.
+    Nodes need no parser and no annotation: each result is compared with the value read back from
+    the store. Plain arguments are not recorded, so give every pass the same arguments. The caller
+    claims the workflow before and releases the claim afterwards.
 
     [RUN-GRAPH-VERIFIED] A result that does not come back from the codec type for type is refused
-        before it is recorded, and the error names the node. Every node that needs a result gets a
-        copy of its own.
+        before being recorded, and the error names the node. Every node that needs a result gets a
+        separate copy.
     [RUN-GRAPH-CONTENDED] When the store holds another result for a node than this pass wants to
         record, `Contended` is raised, and no node that needs the result starts.
 
     Args:
         output: The node whose value is returned.
-        checkpointer: Where the results are recorded, each under the name of its node.
-        holder: What `checkpointer.claim(workflow, budget, alive)` returned.
+        checkpointer: Where the results are recorded, each under the node's name.
+        holder: The result of `checkpointer.claim(workflow, budget, alive)`.
         limit: The maximum number of nodes that run concurrently.
         budget: As given to `claim`.
         alive: As given to `claim`.
@@ -232,8 +232,8 @@ async def run_durably(
         Fenced: Another pass has taken the workflow.
         Contended: Another pass recorded a node first.
         NotEncodable: A result does not survive the codec.
-        Exception: What the first node that failed raised, with a note that names it. The others are
-            cancelled.
+        Exception: The exception of the first failed node, with a note naming the node. The other
+            nodes are cancelled.
 
     Example:
         ```python
@@ -287,7 +287,7 @@ async def run_durably(
 def _primary_failure(failures: Sequence[BaseException]) -> BaseException:
     """Returns the failure to raise, with the others as notes.
 
-    That another pass is advancing the workflow comes first.
+    An error showing that another pass is advancing the workflow comes first.
     """
     primary = min(failures, key=lambda failure: not isinstance(failure, Contended))
     for other in failures:
@@ -299,7 +299,7 @@ def _primary_failure(failures: Sequence[BaseException]) -> BaseException:
 async def _evaluate(
     output: Node[T], step: Callable[[Node[object], list[object]], Awaitable[object]], limit: int
 ) -> T:
-    """Calls `step` for each node with the values of its arguments, in dependency order."""
+    """Calls `step` for each node with the values of the node's arguments, in dependency order."""
     slots = asyncio.Semaphore(limit)
     tasks: dict[Node[object], asyncio.Task[object]] = {}
 

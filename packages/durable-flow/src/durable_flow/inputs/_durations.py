@@ -1,7 +1,7 @@
 """Reads a duration.
 
 The grammar is our own, because pytimeparse and dateutil read `6M` as six minutes and `1:30` as 90
-seconds without a warning, and a duration here decides what is deleted.
+seconds without a warning, and a duration here decides which workflows are deleted.
 """
 
 import re

@@ -1,4 +1,4 @@
-"""Imports what `module:attribute` names, for the worker command and the CLI."""
+"""Imports the object that `module:attribute` names, for the worker command and the CLI."""
 
 import importlib
 import os
@@ -7,14 +7,14 @@ from operator import attrgetter
 
 
 def import_object(name: str, *, call: bool = False) -> object:
-    """Returns what `module:attribute` names. The module may be in the working directory.
+    """Returns the object that `module:attribute` names. The module may be in the working directory.
 
     Whatever the import or the call raises is passed on.
 
     Args:
         name: Such as `shop.storage:codec`. The attribute may have dots.
-        call: Reads it as `--app` does: a class or a function is called without arguments, and a
-            codec or a store is not. The caller awaits the result, if that is awaitable.
+        call: Reads the object as `--app` does: a class or a function is called without arguments,
+            and a codec or a store is not. The caller awaits the result, if awaitable.
 
     Raises:
         ValueError: The name has no module or no attribute.
@@ -34,7 +34,7 @@ def make_working_directory_importable() -> None:
 
 
 def call_if_factory(found: object) -> object:
-    """Returns the result of a class or a function, and any other object as it is."""
+    """Returns the result of a class or a function, and any other object unchanged."""
     # a context manager from `asynccontextmanager` is callable too, as a decorator
     is_ready = not isinstance(found, type) and (is_codec(found) or hasattr(found, "__aenter__"))
     return found() if callable(found) and not is_ready else found

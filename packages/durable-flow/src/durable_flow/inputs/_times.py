@@ -1,7 +1,7 @@
 """Reads a point in time.
 
-The grammar is our own, because dateutil drops a zone that it does not know and guesses the order
-of `01/02/2026`, and dateparser slows the start of every command.
+The grammar is our own, because dateutil drops an unknown zone and guesses the order of
+`01/02/2026`, and dateparser slows the start of every command.
 """
 
 import re
@@ -27,15 +27,15 @@ def parse_time(
 ) -> datetime:
     """Reads a time such as `14:00`, `2pm`, `yesterday`, `monday 9am`, `2026-12-01` or `2h ago`.
 
-    A day without a time of day means its start. A zone may follow: `UTC`, `+02:00` or
+    A day without a time of day means the start of the day. A zone may follow: `UTC`, `+02:00` or
     `Europe/Berlin`.
 
     Args:
-        text: What was typed.
+        text: The user's input.
         now: The current time, with a zone.
         zone: The zone of a time that names none. By default, that of this machine.
         future: Whether a bare duration, time of day or weekday lies ahead. By default `2h` is two
-            hours ago, and `14:00` the last time that it was 14:00.
+            hours ago, and `14:00` the most recent 14:00.
 
     Returns:
         A time with a zone.
@@ -127,7 +127,7 @@ def _read_zone(name: str) -> tzinfo | None:
 
 
 def _split_clock(words: str) -> tuple[str, time | None]:
-    """Returns the words for the day, and the time of day that follows them."""
+    """Returns the words for the day, and the following time of day."""
     found = _CLOCK.search(words)
     if found is None or not (found["minute"] or found["half"]):
         return words, None
@@ -141,7 +141,7 @@ def _split_clock(words: str) -> tuple[str, time | None]:
 
 
 def _possible_days(day: str, today: date) -> list[date]:
-    """Returns the day that is meant or, for a weekday or no day, those around today."""
+    """Returns the day that is meant or, for a weekday or no day, the days around today."""
     if day in _NAMED_DAYS:
         return [today + _NAMED_DAYS[day]]
     around = [today + offset * _DAY for offset in range(-7, 8)]

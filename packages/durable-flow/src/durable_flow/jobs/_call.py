@@ -1,8 +1,9 @@
-"""How a job was called, so that the worker calls its function in the same way.
+"""How a job was called, so that the worker calls the function in the same way.
 
 A decorator below `@job` sees which arguments come by position, and which are left out. The input
-has the arguments by name. The names of those that came by position are in the note of the start,
-which workers of earlier releases ignore: they would refuse another key in the input.
+has the arguments by name. The names of the arguments that came by position are in the note of the
+start, which workers of earlier releases ignore: these workers would refuse another key in the
+input.
 
 A job without that note, as from SQL, `start` or `run.child`, is called as `keywords=` says.
 """
@@ -29,7 +30,7 @@ class JobCall:
 
 
 def late_call(bind: Callable[[], JobCall]) -> JobCall:
-    """Returns a call whose arguments are built by the thread that first looks at them."""
+    """Returns a call whose arguments are built by the thread that first looks at the arguments."""
     bound = cache(bind)
     return JobCall(_LateArgs(bound), _LateKwargs(bound))
 
@@ -66,7 +67,7 @@ class _LateKwargs(Mapping[str, object]):
 
 
 def positional_in(records: History) -> list[str] | None:
-    """Returns the names of the arguments that came by position, if the start has noted them."""
+    """Returns the names of the arguments that came by position, if the start has the note."""
     if keys.STARTED not in records:
         return None
     note = records[keys.STARTED]
@@ -76,7 +77,7 @@ def positional_in(records: History) -> list[str] | None:
 
 
 class UnnotedCalls:
-    """Decides how a job is called whose start has not noted that."""
+    """Decides how a job is called whose start has no note of the call."""
 
     def __init__(
         self, name: str, function: Callable[..., object], *, keywords: bool | None, may_omit: bool
@@ -86,7 +87,7 @@ class UnnotedCalls:
         self._must_warn = keywords is None and may_omit and _has_foreign_decorator(function)
 
     def positional(self, workflow: str) -> list[str] | None:
-        """Returns what stands for the note, and warns once if a decorator may miss an argument."""
+        """Returns a substitute for the note, and warns once if a decorator may miss an argument."""
         if self._must_warn:
             self._must_warn = False
             log.warning(

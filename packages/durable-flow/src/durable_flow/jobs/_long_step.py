@@ -1,4 +1,4 @@
-"""What jobs and the tasks of `django.tasks` share: each runs as one long step."""
+"""The code that jobs and the tasks of `django.tasks` share: each runs as one long step."""
 
 import asyncio
 import os
@@ -27,7 +27,7 @@ def new_key() -> str:
 
 
 def parse_within(given: object, what: str) -> timedelta:
-    """Returns how long the step may take before it counts as stuck. Raises: `Misconfigured`."""
+    """Returns how long the step may take before counting as stuck. Raises: `Misconfigured`."""
     seconds = given.total_seconds() if isinstance(given, timedelta) else given
     longest = _LONGEST_WITHIN.total_seconds()
     if (

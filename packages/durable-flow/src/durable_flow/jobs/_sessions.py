@@ -11,7 +11,7 @@ if TYPE_CHECKING:
 
 
 def session_of(connection: object) -> Session | None:
-    """Returns the blocking session that a connection is, if it is one."""
+    """Returns a connection as a blocking session, if the connection is a session."""
     orm = sys.modules.get("sqlalchemy.orm")  # an application need not have SQLAlchemy
     if orm is None:
         return None

@@ -6,8 +6,8 @@
         return function(connect(tenant), *args, **kwargs)  # supplies the first argument
 
 `functools.wraps` gives such a wrapper the signature of the function, which refuses calls that work.
-To accept every call would move the error of a wrong one from `delay` to the worker. So this module
-reads the wrapper's source, and counts only what is written out there.
+To accept every call would move the error of a wrong call from `delay` to the worker. So this module
+reads the wrapper's source, and counts only arguments written out there.
 """
 
 import ast
@@ -29,10 +29,11 @@ _BY_POSITION = (Parameter.POSITIONAL_ONLY, Parameter.POSITIONAL_OR_KEYWORD)
 
 @dataclass(slots=True)
 class Outside:
-    """The parameters of a decorated function, as its callers see them.
+    """The parameters of a decorated function, as seen by callers.
 
     Attributes:
-        optional: The names of those that a decorator supplies or takes, so a call may omit them.
+        optional: The names of the parameters that a decorator supplies or takes, which a call may
+            omit.
         passes_positional: Whether no decorator may keep a positional argument for itself.
     """
 
@@ -59,7 +60,7 @@ class Outside:
 
 
 def seen_from_outside(function: Callable[..., object], parameters: list[Parameter]) -> Outside:
-    """Returns the `parameters` of a function's signature, changed by its decorators."""
+    """Returns the `parameters` of a function's signature, changed by the decorators."""
     outside = Outside(list(parameters))
     for wrapper in reversed(list(_wrappers_of(function))):
         outside.add(wrapper)
@@ -67,7 +68,7 @@ def seen_from_outside(function: Callable[..., object], parameters: list[Paramete
 
 
 def _wrappers_of(layer: object) -> Iterator["_Wrapper"]:
-    """Yields them from the outside in, down to one that declares its signature."""
+    """Yields the wrappers from the outside in, down to the first that declares a signature."""
     while hasattr(layer, "__wrapped__") and not isinstance(layer, MethodType):
         if hasattr(layer, "__signature__"):
             return
@@ -140,7 +141,7 @@ class _Wrapper:
         return count if passes_own and is_countable else None
 
     def supplied(self) -> Iterator[str]:
-        """Yields the keywords that it adds to a call."""
+        """Yields the keywords that the wrapper adds to a call."""
         for call in [*self._calls, *self._calls_on_kwargs("update")]:
             for keyword in call.keywords:
                 if keyword.arg is None:
@@ -157,7 +158,7 @@ class _Wrapper:
                 yield from self._names_in(node.slice)
 
     def taken(self) -> Iterator[str]:
-        """Yields the keywords that it accepts for itself."""
+        """Yields the keywords that the wrapper accepts for itself."""
         own = self._own
         with_default = own.args[max(len(own.args) - len(own.defaults), 0) :]
         yield from (one.arg for one in (*with_default, *own.kwonlyargs))
@@ -195,7 +196,7 @@ class _Wrapper:
         return self._closure.get(node.id) if isinstance(node, ast.Name) else None
 
     def _names_in(self, node: ast.expr) -> Iterator[str]:
-        """Yields a text or the keys of a dict, also those that a loop goes through."""
+        """Yields a text or the keys of a dict, also the names that a loop goes through."""
         value = self._value_of(node)
         if type(value) is str:
             yield value

@@ -16,7 +16,7 @@ DeclaredLimits: TypeAlias = Limits | Callable[..., Limits]
 
 
 def limits_in(given: object) -> list[Limit] | None:
-    """Returns the limits that a value names, or `None` if it is anything else."""
+    """Returns the limits that a value names, or `None` for any other value."""
     several = cast("Sequence[object]", given) if isinstance(given, tuple | list) else (given,)
     if not all(isinstance(one, Limit | None) for one in several):
         return None
@@ -24,7 +24,7 @@ def limits_in(given: object) -> list[Limit] | None:
 
 
 def check_declared(owner: str, declared: object) -> None:
-    """Refuses what is neither limits nor a plain function. `owner` is a workflow or a job."""
+    """Refuses anything but limits or a plain function. `owner` is a workflow or a job."""
     if iscoroutinefunction(declared):
         raise Misconfigured(f"the limit function of {owner} is async: write a plain one")
     if callable(declared):
@@ -78,7 +78,7 @@ def warn_if_store_cannot_hold(store: object, declared: str) -> None:
 
 
 async def hold_until_end(run: Run[Never], limits: Sequence[Limit]) -> None:
-    """Takes a slot of each limit, in their order, for the rest of the workflow."""
+    """Takes a slot of each limit, in order, for the rest of the workflow."""
     for key, limit in zip(block_keys(limits), limits, strict=True):
         await limit._block(run, key).hold_until_end()  # pyright: ignore[reportPrivateUsage]
 

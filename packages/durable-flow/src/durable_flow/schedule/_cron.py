@@ -1,4 +1,4 @@
-"""Cron expressions as people type them, intervals, and when they are due in a time zone."""
+"""Cron expressions as typed by people, intervals, and the due times in a time zone."""
 
 import re
 from collections.abc import Iterator, Sequence
@@ -27,7 +27,7 @@ _RANGE = re.compile(r"(?P<first>\d+)-(?P<last>\d+)(/(?P<step>[1-9]\d*))?", re.AS
 
 @dataclass(frozen=True, slots=True)
 class _Field:
-    """One field of an expression: its values, and their names if they have any."""
+    """One field of an expression: the values, and any names for the values."""
 
     values: range
     names: Sequence[str] = ()
@@ -70,7 +70,7 @@ _HOUR, _DAY_OF_MONTH, _DAY_OF_WEEK = -4, -3, -1  # from the end, because the sec
 def normalize(cron: str) -> str:
     """Returns an expression that cronsim reads, and so does every release.
 
-    One that it reads already keeps its text.
+    An expression that cronsim reads already is unchanged.
 
     Raises: `ValueError`.
     """
@@ -115,8 +115,8 @@ def times_after(cron: str, zone: str, after: datetime) -> Iterator[datetime]:
 
     Clauses: [RUN-SCHEDULE]
 
-    Each has its zone's offset and not the zone, because Python compares and subtracts times of one
-    zone by their wall clock.
+    Each time has the zone's offset and not the zone, because Python compares and subtracts times of
+    one zone by the wall clock.
 
     Raises: `ValueError` for an invalid expression or zone.
     """
@@ -137,7 +137,7 @@ def times_after(cron: str, zone: str, after: datetime) -> Iterator[datetime]:
 def multiples_after(every: timedelta, zone: str, after: datetime) -> Iterator[datetime]:
     """As `times_after`, for an interval. [RUN-SCHEDULE-EVERY]
 
-    It counts from 1970, so neither a restart nor a slow run moves the times.
+    The interval counts from 1970, so neither a restart nor a slow run moves the times.
     """
     clocks = _clocks_of(zone)
     numbers = count((after - _EPOCH) // every + 1)
@@ -152,7 +152,7 @@ def _clocks_of(zone: str) -> ZoneInfo:
 
 
 def _first_shown(reading: datetime, clocks: ZoneInfo) -> datetime:
-    """Returns when the clocks first show a time or, if they skip it, the end of the gap."""
+    """Returns when the clocks first show a time or, if the time is skipped, the end of the gap."""
     time = reading.replace(tzinfo=clocks, fold=0)
     while time.astimezone(UTC).astimezone(clocks) != time:
         time = time.replace(second=0) + timedelta(minutes=1)
@@ -162,7 +162,7 @@ def _first_shown(reading: datetime, clocks: ZoneInfo) -> datetime:
 def _strictly_increasing(times: Iterator[datetime], after: datetime) -> Iterator[datetime]:
     """Leaves out repeats.
 
-    All times in a gap are due at its end, and in a repeated hour some have passed already.
+    All times in a gap are due at the gap's end, and in a repeated hour some have passed already.
     """
     latest = after
     for time in times:

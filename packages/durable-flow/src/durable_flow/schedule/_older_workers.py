@@ -2,9 +2,9 @@
 
 Clauses: [RUN-SCHEDULE-OLDER]
 
-Such a worker drops the fields of a plan that it does not know. It would start runs without their
-input, and write the next round without it. It takes a plan that it cannot read for a broken one,
-and overwrites that too. So its pass has to fail: the round then stays as it is, and is retried.
+Such a worker drops the unknown fields of a plan, and so would start runs, and write the next round,
+without the input. The worker takes an unreadable plan for a broken plan, and overwrites the plan
+too. So the worker's pass has to fail: the round then stays unchanged, and is retried.
 """
 
 from datetime import UTC, datetime
@@ -19,15 +19,15 @@ _EARLIEST = datetime.min.replace(tzinfo=UTC)
 NO_PERIOD = (_EARLIEST, _EARLIEST)
 """The `backfill` of a message with such a plan.
 
-An older worker discards a message that it cannot read. At this period it raises `OverflowError`.
+An older worker discards an unreadable message. At this period the worker raises `OverflowError`.
 """
 
 
 def sealed(state: object, due: datetime, *, paused: bool) -> object:
     """Returns an input at which `run.input(object)` raises `NotParsed`. [RUN-VALUE-STEP]
 
-    If a codec drops the metadata, an older worker finds no plan. It then starts nothing, and keeps
-    `due` and `paused` for the next call of `schedule`.
+    If a codec drops the metadata, an older worker finds no plan. The worker then starts nothing,
+    and keeps `due` and `paused` for the next call of `schedule`.
     """
     envelope = {_STATE: state, "due": due.isoformat(), "paused": paused}
     return with_metadata(

@@ -23,7 +23,7 @@ def covering_engines() -> Generator[None]:
 
 
 def _later_listeners(dialect: Dialect, name: str) -> list[Callable[..., object]]:
-    """Returns those that SQLAlchemy skips, because the one of this module does the work."""
+    """Returns the listeners that SQLAlchemy skips, because this module's listener does the work."""
     listeners = list(getattr(dialect.dispatch, name))
     own = _LISTENERS[name]
     return [one for one in listeners[listeners.index(own) :] if one is not own]

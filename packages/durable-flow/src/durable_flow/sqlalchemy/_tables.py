@@ -1,4 +1,4 @@
-"""Knows the tables and views of the SQL stores, from the migrations of those that are installed."""
+"""Knows the tables and views of the SQL stores, from the migrations of the installed stores."""
 
 import re
 from functools import cache

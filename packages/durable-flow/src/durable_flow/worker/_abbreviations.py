@@ -1,7 +1,7 @@
-"""Keeps an abbreviation of a flag working when a later release adds a flag that it also fits.
+"""Keeps an abbreviation of a flag working when a later release adds another matching flag.
 
-`--o` meant `--option` before `--observer` existed, so it still does. An abbreviation means the
-oldest flag that it fits, and is ambiguous only among flags of one age. See `test_abbreviations.py`.
+`--o` meant `--option` before `--observer` existed, and still does. An abbreviation means the oldest
+matching flag, and is ambiguous only among flags of one age. See `test_abbreviations.py`.
 """
 
 from argparse import Action, ArgumentParser
@@ -21,11 +21,11 @@ _FIND_MATCHES = "_get_option_tuples"  # argparse has no public hook
 
 
 def prefer_older_flags(parser: ArgumentParser, extra_flags: Collection[str]) -> None:
-    """Makes a parser resolve an abbreviation to the oldest flag that it fits.
+    """Makes a parser resolve an abbreviation to the oldest matching flag.
 
     Args:
-        parser: It may get further flags afterwards.
-        extra_flags: The flags that `add_extra_arguments` has added to it.
+        parser: The parser may get further flags afterwards.
+        extra_flags: The flags that `add_extra_arguments` has added to the parser.
     """
     if not hasattr(parser, _FIND_MATCHES):  # a group of arguments, which does not know its parser
         return

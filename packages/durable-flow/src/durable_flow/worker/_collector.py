@@ -1,10 +1,11 @@
 """Keeps the garbage collector from walking the passes of a busy worker again and again.
 
-A pass has hundreds of containers, which reference counting frees at its end. With 50 passes at a
-time they outlive the young generations, so the collector walks each pass twice, finds nothing, and
-every few hundred passes walks all imported modules too.
+A pass has hundreds of containers, which reference counting frees at the pass's end. With 50 passes
+at a time the containers outlive the young generations, so the collector walks each pass twice,
+finds nothing, and every few hundred passes walks all imported modules too.
 
-The threshold belongs to the whole process. So the command raises it, and `Worker` does not.
+The threshold belongs to the whole process. So the command raises the threshold, and `Worker` does
+not.
 """
 
 import asyncio
@@ -28,7 +29,7 @@ _RAISED_FOR = 1.0
 
 
 class _Threshold:
-    """The collector's threshold for young objects. What the application has set stays."""
+    """The collector's threshold for young objects. A value set by the application stays."""
 
     def __init__(self) -> None:
         self._default: int | None = None  # while the threshold is raised

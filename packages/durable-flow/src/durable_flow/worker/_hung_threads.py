@@ -26,9 +26,9 @@ def hung_threads(worker: Worker[Never]) -> list[RunningStep]:
 
 
 def exit_if_threads_hang(worker: Worker[Never], kill_after: float | None) -> None:
-    """Gives them the rest of the grace period, after the worker has stopped.
+    """Gives hung threads the rest of the grace period, after the worker has stopped.
 
-    Python would wait for them indefinitely, and nothing records their results.
+    Python would wait for the threads indefinitely, and nothing records the results.
     """
     until = left_threads_of(worker).grace.ends
     if until == math.inf:

@@ -1,7 +1,7 @@
 """Keeps the second signal of one request to stop from killing a command that is ending.
 
-An idle worker stops within milliseconds, so what `uv run` forwards may arrive after that, while the
-store and the observer are being closed. See `test_worker_signals.py`.
+An idle worker stops within milliseconds, so the signal that `uv run` forwards may arrive later,
+while the store and the observer are being closed. See `test_worker_signals.py`.
 """
 
 import atexit

@@ -1,4 +1,4 @@
-"""Which signals ask a worker process to shut down, and what they do before its worker runs."""
+"""Which signals ask a worker process to shut down, and their effect before the worker runs."""
 
 import os
 import signal
@@ -13,7 +13,7 @@ def stop_signals() -> list[signal.Signals]:
     """Returns SIGTERM and SIGINT, and SIGHUP if that would otherwise kill this process.
 
     systemd with `SendSIGHUP=yes` sends SIGHUP to every process right after SIGTERM. Under `nohup`,
-    or with a handler of the application, it keeps its meaning.
+    or with a handler of the application, SIGHUP keeps that meaning.
     """
     numbers = [signal.SIGTERM, signal.SIGINT]
     if sys.platform != "win32" and signal.getsignal(signal.SIGHUP) in (signal.SIG_DFL, _exit):

@@ -1,4 +1,4 @@
-"""Loads what `module:attribute` names on a command line: workflow functions, or an observer."""
+"""Loads the workflow functions or the observer that `module:attribute` names."""
 
 import importlib
 import inspect
@@ -25,7 +25,7 @@ WorkflowFunction: TypeAlias = Callable[[Run[Never]], Awaitable[object]]
 def import_target(target: str) -> object:
     """Returns the module or the object that `module` or `module:attribute` names.
 
-    What the module raises while it is imported passes, with its traceback.
+    An exception from the module's import propagates, with the traceback.
     """
     name, _, attribute = target.partition(":")
     if name.endswith(".py") or not all(part.isidentifier() for part in name.split(".")):
@@ -83,7 +83,7 @@ def _named_in(target: str, found: object) -> list[tuple[str, WorkflowFunction]]:
 
 
 def workflows_in(module: ModuleType) -> list[Workflow[Never, object]]:
-    """Returns the workflows and jobs that a module has, and the jobs of its imported submodules."""
+    """Returns the workflows and jobs that a module has, and the jobs of the imported submodules."""
     perform_lazy_imports(module)
     members = [_unwrap_job(one) for one in vars(module).values()]
     # by `type`: `isinstance` would evaluate a lazy object, such as Django's settings
@@ -116,7 +116,7 @@ def perform_lazy_imports(module: ModuleType) -> None:
 
 
 def _named_modules() -> set[str]:
-    """Returns the names in all import statements so far. Some are those of attributes."""
+    """Returns the names in all import statements so far. Some name attributes."""
     return {*getattr(sys, "lazy_modules", ()), *sys.modules}
 
 

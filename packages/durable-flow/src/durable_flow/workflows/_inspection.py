@@ -1,4 +1,4 @@
-"""Inspects a workflow function: looks through its decorators, and checks its first parameter."""
+"""Inspects a workflow function: looks through the decorators, and checks the first parameter."""
 
 from __future__ import annotations
 
@@ -30,10 +30,10 @@ _OF_PLAIN_VALUES = ("builtins", "datetime", "decimal", "uuid")  # modules
 
 
 class RunParameter:
-    """Refuses a function that has its input where the run belongs, as a Celery task has.
+    """Refuses a function that has the input where the run belongs, as a Celery task has.
 
-    `layers` are the callable and what it calls in turn, down to the function with the annotations.
-    [RUN-TYPED]
+    `layers` are the callable and the callables that it wraps, down to the function with the
+    annotations. [RUN-TYPED]
     """
 
     def __init__(self, layers: Sequence[object], *, is_async: bool) -> None:
@@ -121,7 +121,7 @@ def _name_of(annotation: object) -> str:
 
 
 def layers_of(function: Callable[..., object]) -> list[object]:
-    """Returns a callable and what it calls in turn, down to the function with the annotations."""
+    """Returns a callable and the wrapped callables, down to the function with the annotations."""
     unwrapped = inspect.unwrap(function)
     if unwrapped is not function:
         return [function, *layers_of(unwrapped)]
@@ -134,7 +134,7 @@ def layers_of(function: Callable[..., object]) -> list[object]:
 def warn_if_beartype_replaces(function: Callable[..., object]) -> None:
     """Warns if beartype's import hook is going to wrap what a decorator makes of this function.
 
-    Its wrapper is a plain function. beartype has no way for a class to opt out of that.
+    The hook's wrapper is a plain function. beartype has no way for a class to opt out.
     """
     written = inspect.unwrap(function)
     namespace: dict[str, object] = getattr(written, "__globals__", {})

@@ -10,10 +10,10 @@ _TRACKER = b"from multiprocessing.resource_tracker import main"
 
 
 def kill_group(group: int) -> None:
-    """Kills all its processes but the resource tracker of `multiprocessing`.
+    """Kills all processes of a group but the resource tracker of `multiprocessing`.
 
-    That one ends by itself after the others, and first removes their shared memory and semaphores.
-    Only Linux lists the members of a group.
+    The tracker ends by itself after the others, and first removes their shared memory and
+    semaphores. Only Linux lists the members of a group.
     """
     # macOS refuses a group that has only zombies.
     with suppress(ProcessLookupError, PermissionError):

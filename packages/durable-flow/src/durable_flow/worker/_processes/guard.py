@@ -1,10 +1,11 @@
 """A script that becomes a worker process, and leaves a guard behind in its process group.
 
-The guard kills the group when standard input ends. That is a pipe which only the supervisor holds,
-so it ends however the supervisor does. A thread of the worker could not do this, because a step may
-hold the GIL, and `PR_SET_PDEATHSIG` exists only on Linux and spares the subprocesses of steps.
+The guard kills the group when standard input ends. Standard input is a pipe which only the
+supervisor holds, and so ends however the supervisor does. A thread of the worker could not do this,
+because a step may hold the GIL, and `PR_SET_PDEATHSIG` exists only on Linux and spares the
+subprocesses of steps.
 
-It runs without `site`, and imports only the standard library.
+The script runs without `site`, and imports only the standard library.
 """
 
 import json
@@ -16,7 +17,7 @@ COMMAND = "_DURABLE_COMMAND"
 
 
 def interpreter_arguments() -> list[str]:
-    """Returns what makes Python run this module."""
+    """Returns the arguments that make Python run this module."""
     if os.path.isfile(__file__):
         return [__file__]
     # It is in a zip file, which Python can only import from.

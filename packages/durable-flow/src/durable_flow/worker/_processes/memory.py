@@ -9,7 +9,7 @@ _PAGES = Path("/proc/self/statm")
 
 
 def resident_bytes() -> int:
-    """Returns the resident set size. Without Linux's `/proc` it is the highest so far."""
+    """Returns the resident set size. Without Linux's `/proc` the size is the highest so far."""
     with suppress(OSError):
         return int(_PAGES.read_bytes().split()[1]) * mmap.PAGESIZE
     import resource  # Windows has none, and no supervisor either

@@ -14,7 +14,7 @@ _PATIENCE = 10.0  # seconds without work, while the supervisor has too many old 
 
 
 class Recycling:
-    """Takes a process from its first run to its retirement."""
+    """Takes a process from the first run to retirement."""
 
     def __init__(
         self, control: Control[Never], channel: Channel, limits: Limits, concurrency: int
@@ -35,11 +35,11 @@ class Recycling:
             log.warning("before any run, %s: every run will cost a process", excess)
 
     def note_run(self) -> None:
-        """Notes that a pass has begun. Before that, a new process would need as much memory."""
+        """Notes that a pass has begun. Before then, a new process would need as much memory."""
         self._has_run = True
 
     def check(self) -> None:
-        """Asks for a replacement if it is time for one."""
+        """Asks for a replacement when due."""
         if time.monotonic() >= self._resume_at:
             self._resume_at = math.inf
             self._control.allow(math.inf)
@@ -80,7 +80,7 @@ class Recycling:
     def has_waited_enough(self) -> bool:
         """Whether a recycled process has only steps left that have outlasted their budget.
 
-        A stalled process waits for its threads however long they take.
+        A stalled process waits for its threads however long the threads take.
         """
         if not self._is_retired or self.has_stalled:
             return False

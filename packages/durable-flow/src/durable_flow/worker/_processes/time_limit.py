@@ -1,9 +1,10 @@
 """In a worker process: `--kill-after`.
 
 A process normally enforces the limit itself: it retires, gives its other steps the grace period,
-records the failure, and exits. It cannot while the step holds the GIL, the event loop or the write
-lock of SQLite. So the supervisor always knows the `Deadline`. It kills the process then, and tells
-the others which step was `Overdue`. The one that resumes the workflow fails the attempt.
+records the failure, and exits. The process cannot while the step holds the GIL, the event loop or
+the write lock of SQLite. So the supervisor always knows the `Deadline`. The supervisor kills the
+process then, and tells the others which step was `Overdue`. The process that resumes the workflow
+fails the attempt.
 
 A thread that an async step has left behind has the same limit, but no attempt that could fail.
 """
@@ -26,7 +27,7 @@ _killed: ContextVar[Overdue | None] = ContextVar("durable_killed_step", default=
 
 
 class TimeLimit:
-    """Watches the running steps for one that is `kill_after` seconds late."""
+    """Watches the running steps for a step that is `kill_after` seconds late."""
 
     def __init__(self, worker: Worker[Never], channel: Channel, kill_after: float) -> None:
         self._control = Control(worker)
