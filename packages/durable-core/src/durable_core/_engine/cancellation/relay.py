@@ -79,10 +79,10 @@ class Relay(Generic[E_contra]):
 
     async def _run(self, durable: Durable[E_contra]) -> None:
         running: list[str] = []
-        while not running and not self._calls.is_over:
+        while not running and not self._calls.state.is_over:
             await asyncio.sleep(_PAUSE)
             with suppress(Exception, Fenced):  # the heartbeat reports an outage
-                if self._calls.executing_keys and not self._calls.is_over:
+                if self._calls.executing_keys and not self._calls.state.is_over:
                     running = await self._cancel_children(durable)
                     if not running:
                         await asyncio.sleep(_PATIENCE)  # until one has lost its shield

@@ -34,7 +34,7 @@ class PostponedCleanup:
 
     def _wake_branches(self) -> None:
         calls = self._calls
-        if calls.is_over:
+        if calls.state.is_over:
             return
         self._timer = calls.lane.later(_PATIENCE, self._wake_branches)
         if calls.executing_keys or calls.lane.is_busy:

@@ -6,7 +6,7 @@ from durable_core._engine.added.skipping import Skipping
 from durable_core._engine.cancellation import Cancellation, Cleanups
 from durable_core._engine.failures import Failures, Unrecorded
 from durable_core._engine.functions.interception import StepInterceptor
-from durable_core._engine.order import Order, OrderLog, Stall
+from durable_core._engine.order import Order, OrderLog
 from durable_core._engine.records import Records
 from durable_core._engine.replay import Replay
 from durable_core._engine.suspension import Calls
@@ -26,9 +26,6 @@ def assemble_replay(
 
     order_log = OrderLog(records, ends_sleeps=ends_sleeps)
     order = Order(calls, records, order_log, is_recorded_first=is_recorded_first)
-    # `Calls` and these two need each other, so one side cannot come through a constructor.
-    calls.order = order
-    calls.stall = Stall(calls, records, order)
 
     cleanups = Cleanups(calls, records)
     order.deadlines.protected = cleanups.protected
