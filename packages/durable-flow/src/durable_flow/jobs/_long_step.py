@@ -43,7 +43,7 @@ def parse_within(given: object, what: str) -> timedelta:
 
 
 def raise_if_interrupted(workflow: str, error: BaseException) -> None:
-    """Raises what is meant for the worker or the pass, and is no failure of the function."""
+    """Raises an exception meant for the worker or the pass, and no failure of the function."""
     if isinstance(error, asyncio.CancelledError):
         raise_if_cancelled()
     ends_pass = isinstance(error, Interruption) and getattr(error, "workflow", None) == workflow

@@ -84,7 +84,7 @@ class TimeLimit:
         return has_other_steps or not workflows.issuperset(self._control.workflows)
 
     def publish(self) -> None:
-        """Tells the supervisor when to kill this process, in case it cannot act by then."""
+        """Tells the supervisor when to kill this process, in case the process is stuck by then."""
         messages = self._plan()
         if messages != self._published:
             self._published = messages
@@ -107,7 +107,7 @@ class TimeLimit:
 
 
 class KilledSteps:
-    """Fails the attempts that were killed in another process, which could not record that."""
+    """Fails the attempts killed in another process, which could not record the failure."""
 
     def __init__(self, channel: Channel) -> None:
         self._channel = channel
