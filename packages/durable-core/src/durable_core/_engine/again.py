@@ -6,7 +6,7 @@ from durable_core.contract import T_co, Value
 
 
 class Again(Value, Generic[T_co]):
-    """What a workflow returns to begin again, under the same id and with another input.
+    """A workflow returns this to begin again, under the same id and with another input.
 
     [RUN-AGAIN] One commit removes the records of the current iteration and begins the next
         iteration, so an endless loop stays as fast as the first iteration. Unread messages stay,

@@ -1,4 +1,4 @@
-"""What a pass asks before a call without a record begins. `run.hold` is built on it."""
+"""The check that a pass makes before a call without a record begins, for `run.hold`."""
 
 from typing import Protocol
 
@@ -8,10 +8,10 @@ from durable_core.contract import Wait, offers
 
 
 class Guard(Protocol):
-    """Keeps new calls waiting until the blocks around them have their slots."""
+    """Keeps new calls waiting until the enclosing blocks have the slots."""
 
     async def admit(self, call: Call, /) -> Wait | None:
-        """Returns what a new call or attempt has to wait for, or `None` if it may begin."""
+        """Returns what a new call or attempt has to wait for, or `None` if the call may begin."""
         ...
 
     def before_wait(self, call: Call, wait: Wait, /) -> Wait:
@@ -30,12 +30,12 @@ class Guard(Protocol):
     async def settle(self, *, is_repeated: bool = False) -> None:
         """Frees the slots of the blocks that have ended.
 
-        With `is_repeated` the next pass may take another path than the exceptions of this one.
+        With `is_repeated` the next pass may take another path than the exceptions of this pass.
         """
 
 
 class Enclosing(Protocol):
-    """What a guard says about its blocks, for the children inside them. [RUN-HOLD-CHILDREN]"""
+    """A guard's description of the blocks, for the children inside. [RUN-HOLD-CHILDREN]"""
 
     def holds_around(self) -> list[Held]:
         """Returns the holds of the blocks around the caller."""

@@ -1,4 +1,4 @@
-"""Finds the calls that do not get the first `Cancelled`, even if they have waited longest.
+"""Finds the calls that do not get the first `Cancelled`, even after waiting longest.
 
     reminders = asyncio.create_task(remind(run))
     try:
@@ -39,7 +39,7 @@ def calls_in_background(calls: Calls, cancelled: Cancelled) -> Collection[str]:
 
 
 def tasks_awaited_by(main_task: Task | None) -> set[Task]:
-    """Returns a task, and all that it waits for."""
+    """Returns a task, and all tasks that the task waits for."""
     found: set[Task] = set()
     pending: list[object] = [main_task]
     while pending:

@@ -8,7 +8,7 @@
             await run.step("refund", refund)
 
 If "second carrier" ran again, a refunded order would be shipped. An "unlock" without the `if` runs
-however that step ends, so it is no reaction.
+however that step ends, and so is no reaction.
 
 Test: `test_reviving_after_the_deadline_runs_no_step_whose_failure_was_compensated`.
 Clauses: [RUN-CANCEL-DEADLINE]

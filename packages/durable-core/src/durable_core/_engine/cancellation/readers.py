@@ -36,7 +36,7 @@ _METHODS = ("result", "exception")
 
 @dataclass(slots=True)
 class _Reads:
-    """What has become of the exception of a future. `sources` have passed it on to this one."""
+    """The fate of a future's exception. `sources` have passed the exception to this future."""
 
     first_frame: int | None
     sources: list["_Reads"] = field(default_factory=list["_Reads"])
@@ -58,8 +58,8 @@ class Readers:
     """Notes who calls `result` and `exception` of the tasks that `Cancelled` may end.
 
     Attributes:
-        tasks: Those tasks, and the futures that got their exceptions. Their two methods are wrapped
-            until `forget`.
+        tasks: The watched tasks, and the futures that got their exceptions. The two methods of each
+            are wrapped until `forget`.
         trusts_flag: Whether an exception counts as seen once asyncio marks it as retrieved.
     """
 
@@ -107,7 +107,7 @@ class Readers:
         return self.tasks[task].is_read or self.was_raised(task)
 
     def was_raised(self, task: Future) -> bool:
-        """Returns whether the exception of a task was raised in another one; `True` if unknown."""
+        """Returns whether the exception of a task was raised in another task; `True` if unknown."""
         error = error_in(task)
         if error is None or task not in self.tasks:
             return True
@@ -125,7 +125,7 @@ class Readers:
                 await reminders  # a task that `Cancelled` has ended
                 await run.step("release", release)  # never runs
 
-        No call of this cleanup raises, so nothing else would warn of it.
+        No call of this cleanup raises, so nothing else would warn.
         Test: `test_a_cleanup_that_gets_it_by_awaiting_a_task_is_reported`.
         """
         for task, reads in self.tasks.items():

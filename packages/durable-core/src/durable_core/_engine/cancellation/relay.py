@@ -2,7 +2,7 @@
 
     await asyncio.gather(run.child("room", ...), run.step("guide", guide))  # takes minutes
 
-Otherwise the child would confirm its booking long after `cancel`. Tests: `test_cancel_relay.py`.
+Otherwise the child would confirm the booking long after `cancel`. Tests: `test_cancel_relay.py`.
 
 [RUN-CANCEL-RELAY] A workflow waiting for a child cancels its children within about a second of the
     workflow's cancellation or deadline, whatever steps are running. The same holds for revived
@@ -39,11 +39,11 @@ class _Attempt(Protocol):
 
 
 class Relay(Generic[E_contra]):
-    """Cancels the children of one pass, in a task of its own.
+    """Cancels the children of one pass, in a separate task.
 
     Attributes:
-        cancelled: The names of the calls whose children it has cancelled.
-        attempts: The running attempts by the keys of their steps. `Steps` provides them.
+        cancelled: The names of the calls whose children the relay has cancelled.
+        attempts: The running attempts by the keys of the steps, provided by `Steps`.
     """
 
     def __init__(
@@ -70,7 +70,7 @@ class Relay(Generic[E_contra]):
             self._task = asyncio.Task(self._run(durable), context=self._context)
 
     def stop(self) -> list[asyncio.Task[None]]:
-        """Cancels the task, and returns it if there is one."""
+        """Cancels and returns the task, if any."""
         task, self._task = self._task, None
         if task is None:
             return []
@@ -122,9 +122,10 @@ class Relay(Generic[E_contra]):
         return self._stopped.get(call.key) == call.task.cancelling()
 
     async def _cancel_children(self, durable: Durable[E_contra]) -> list[str]:
-        """Cancels the children without a shield, and returns those that have yet to end.
+        """Cancels the children without a shield, and returns the children that have yet to end.
 
-        A child whose start is in flight has no record yet. It is left to the end of the pass.
+        A child whose start is in flight has no record yet. Such a child is left to the end of the
+        pass.
         """
         records = self._records
         shielded = {call.key for call in self._shields.protected_among(self._calls.all_waits())}

@@ -1,4 +1,4 @@
-"""Keeps a child's failure from overtaking the steps that it would leave behind or cancel.
+"""Keeps a child's failure from overtaking the steps that the failure would leave behind or cancel.
 
     try:
         await asyncio.gather(run.step("book", book), run.child("pay", ...))  # "pay" fails first
@@ -59,7 +59,7 @@ def _handles_failure(task: Task) -> bool:
 
 
 def _next_to_raise(task: Task, branches: Collection[Task]) -> Task | None:
-    """Returns the branch to which an error of a task passes, if there is one."""
+    """Returns the branch to which an error of a task passes, if any."""
     for branch in branches:
         if task in members_of_groups(branch):
             return branch

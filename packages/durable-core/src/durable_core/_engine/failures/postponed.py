@@ -6,9 +6,9 @@
         queue.put_nowait("release")  # for a task whose step is refused, so that it ends
         await queue.join()
 
-The calls of such a cleanup raise the exception that is passing through, so the code after them does
-not run. A branch that waits for a sign of that code, at a queue, an event or a future, gets the
-exception there. Test: `test_a_cleanup_does_not_wait_for_a_task_that_was_held_back`.
+The calls of such a cleanup raise the exception that is passing through, so the code after the calls
+does not run. A branch that waits for a sign of that code, at a queue, an event or a future, gets
+the exception there. Test: `test_a_cleanup_does_not_wait_for_a_task_that_was_held_back`.
 """
 
 from durable_core._engine.suspension import Calls
@@ -18,9 +18,9 @@ _PATIENCE = 1.0  # seconds for plain cleanup, which may wait for the application
 
 
 class PostponedCleanup:
-    """Watches a pass from the first call that it refuses, until it is over.
+    """Watches a pass from the first refused call until the pass is over.
 
-    The pass is over in any case: it is retried, or the next one runs the cleanup.
+    The pass is over in any case: the workflow is retried, or the next pass runs the cleanup.
     """
 
     def __init__(self, calls: Calls, error: BaseException) -> None:

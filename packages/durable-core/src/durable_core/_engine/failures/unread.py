@@ -59,8 +59,8 @@ class Unread:
 class Privacy:
     """Knows whether an error that is raised in the running task can have shown itself to others.
 
-    A `finally` may give them a sign, and so does an `asyncio.wait` once it wakes. `gather` waits
-    for all its tasks.
+    A `finally` may give other branches a sign, and so does an `asyncio.wait` on waking. `gather`
+    waits for all tasks.
 
     Attributes:
         was_awaited: Whether a branch or a callback was waiting for the end of the task.
@@ -80,12 +80,12 @@ class Privacy:
 
     @property
     def is_kept(self) -> bool:
-        """Whether the error lies in the task, and only one who asks the task can learn of it.
+        """Whether the error lies in the task, and only asking the task reveals the error.
 
             asyncio.create_task(run.step("ship", ship))  # raises
             await run.step("mail", mail)
 
-        "mail" cannot follow from that error, so it need not wait for the retry of "ship".
+        "mail" cannot follow from that error, and so need not wait for the retry of "ship".
         Test: `test_a_task_that_only_leaves_its_collection_holds_back_nothing`.
         """
         if self._gives_sign or any(wait.done() for wait in self._waits):

@@ -1,4 +1,4 @@
-"""Hooks for test tools: observe a pass, replace its step functions, or stop its calls."""
+"""Hooks for test tools: observe a pass, replace the step functions, or stop the calls."""
 
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
@@ -9,9 +9,9 @@ from durable_core.contract import E
 
 
 class StepInterceptor(Generic[E]):
-    """Observes the calls of a pass, and decides what its steps do.
+    """Observes the calls of a pass, and decides what the steps do.
 
-    It is for test tools. The defaults change nothing, so override only the methods that you need.
+    For test tools. The defaults change nothing, so override only the methods that you need.
 
     Example:
         ```python
@@ -25,7 +25,7 @@ class StepInterceptor(Generic[E]):
     """
 
     sleeps_by_clock: bool = False
-    """Whether a sleep waits for its deadline even if the recorded order says that it has ended.
+    """Whether a sleep waits for the deadline even if the recorded order has the sleep's end.
 
     For a tool that gives a pass the order of a later time.
     """
@@ -34,18 +34,18 @@ class StepInterceptor(Generic[E]):
     """Whether an exception of a step is recorded when the workflow catches it and goes on."""
 
     records_as_worker: bool = False
-    """Whether a pass writes two more records, as it does under a worker.
+    """Whether a pass writes two more records, as under a worker.
 
-    One says that it has read an answer, for `run.patched`, and has no fixed position. The other
-    precedes the first parallel calls, so a race may end before its loser has begun. A tool that
-    compares runs has to allow for both.
+    One record says that the workflow has read an answer, for `run.patched`, and has no fixed
+    position. The other precedes the first parallel calls, so a race may end before the loser has
+    begun. A tool that compares runs has to allow for both.
     """
 
     answers_for_others: bool = False
     """Whether the store lacks the other workflows, so that `result_of` waits for an answer."""
 
     will_retry: Callable[[BaseException], bool] | None = None
-    """For a tool that retries a workflow as a worker does: says whether it will after an error.
+    """For a tool that retries a workflow as a worker does: says whether a retry follows an error.
 
     Steps in `finally` then wait for the retry.
     """
@@ -57,7 +57,7 @@ class StepInterceptor(Generic[E]):
         """Is called when the task of a call is cancelled, as that of the loser of a race is.
 
         Args:
-            keys: The key of the call; for an `each`, also the keys of its steps.
+            keys: The key of the call; for an `each`, also the keys of the steps.
         """
 
     def on_listen(self, poll: Callable[[], None]) -> None:
@@ -70,23 +70,23 @@ class StepInterceptor(Generic[E]):
     def may_run(self, key: str) -> bool:
         """Returns whether a step or a transaction without a record may run.
 
-        If not, it waits as if for an answer, and the pass suspends.
+        If not, the call waits as if for an answer, and the pass suspends.
         """
         return True
 
     def may_record(self, key: str) -> bool:
         """Returns whether a call that is no step may write: a deadline, the time, a child's start.
 
-        If not, it waits as if for an answer, and the pass suspends.
+        If not, the call waits as if for an answer, and the pass suspends.
         """
         return True
 
     async def run_effect(self, key: str, effect: Callable[[], Awaitable[object]]) -> object:
-        """Runs one attempt of a step, or the start of a child, and returns its result."""
+        """Runs one attempt of a step, or the start of a child, and returns the result."""
         return await effect()
 
     def wrap_transaction(self, key: str, effect: E) -> E:
-        """Returns the effect that the store applies for `run.transact`."""
+        """Returns the operation that the store applies for `run.transact`."""
         return effect
 
 
@@ -98,7 +98,7 @@ def intercept_step(
 
 
 async def _accept_late_result(function: Callable[[], Awaitable[object]]) -> object:
-    """Runs a step function. What a thread returns after its cancellation is an ordinary result."""
+    """Runs a step function. A value that a cancelled thread returns is an ordinary result."""
     try:
         return await function()
     except ReturnedLate as late:

@@ -2,9 +2,9 @@
 
     def render(page: int) -> None: ...  # a second of pure Python, for 50 workflows at once
 
-The GIL goes to any thread that waits for it, and the event loop needs it again after each system
-call. Among 50 such threads it would renew no lease in time. More threads would not finish sooner
-either. Steps that mostly wait add little to that delay, so they may follow each other beside a few
+The GIL goes to any waiting thread, and the event loop needs the GIL again after each system call.
+Among 50 such threads the loop would renew no lease in time. More threads would not finish sooner
+either. Steps that mostly wait add little to that delay, and so may follow each other beside a few
 that compute. See `test_cpu_bursts.py`.
 
 [RUN-WORK-PACED] A worker starts no thread in the event loop. While threads using the CPU delay the
@@ -45,7 +45,7 @@ class _Clocks(NamedTuple):
         return cls(time.perf_counter(), time.thread_time(), time.process_time())
 
     def delay_since(self, earlier: Self) -> float:
-        """Returns the time that has passed, or 0 if other threads are not what took it."""
+        """Returns the time that has passed, or 0 unless other threads took the time."""
         own_cpu = self.own_cpu - earlier.own_cpu
         other_cpu = self.all_cpu - earlier.all_cpu - own_cpu
         return self.wall - earlier.wall if other_cpu > max(2 * own_cpu, _PROBE) else 0.0

@@ -23,10 +23,10 @@ _MOST_PAUSES = 100
 
 
 class StepEntries(Generic[E_contra]):
-    """What one attempt of such a step publishes.
+    """The entries that one attempt of such a step publishes.
 
     Args:
-        stream: That of the pass.
+        stream: The stream of the pass.
         key: The name of the step.
         blocks: Whether the step runs in a thread, where nothing may suspend.
     """
@@ -42,14 +42,14 @@ class StepEntries(Generic[E_contra]):
         self._stream.withhold(self._name)
 
     async def publish_in(self, guest: GuestPublisher, connection: object, holder: Pass) -> None:
-        """Publishes what `gather` has taken."""
+        """Publishes the entries that `gather` has taken."""
         if self._taken:
             await guest.publish_in(connection, holder, self._name, self._taken, self._stream.keep)
 
     async def gather(self) -> None:
-        """Takes the remaining entries, once the store has the earlier ones.
+        """Takes the remaining entries, once the store has the earlier entries.
 
-        If that takes too long, they stay in the stream, and follow the commit in their order.
+        If waiting takes too long, the entries stay in the stream, and follow the commit in order.
         """
         self.withhold()
         for _ in range(_MOST_PAUSES):

@@ -1,4 +1,4 @@
-"""What a step that commits with its record may do while its function runs.
+"""The rules for the function of a step whose writes commit with the step's record.
 
 [RUN-STEP-TRANSACTIONAL-ALONE] No record makes the next attempt of a transactional step skip
     rolled-back writes. The step's checkpoints last only for the attempt. A call of the run from
@@ -20,7 +20,7 @@ from durable_core.errors import Misconfigured
 class StepTransaction:
     """One attempt of a transactional step.
 
-    `checkpoints` has its last one, if any. `connection` is set while its function runs.
+    `checkpoints` has the last checkpoint, if any. `connection` is set while the step function runs.
     """
 
     workflow: str
@@ -67,7 +67,7 @@ def refuse_call_under_lock(workflow: str, key: str) -> None:
 
 
 def check_replayed_step(workflow: str, key: str, function: object, args: object) -> None:
-    """Checks an inner step that has a record, so that it ran in an attempt that was rolled back.
+    """Checks an inner step that has a record, and so ran in an attempt that was rolled back.
 
         @transactional(sessions)
         async def outer(session):

@@ -30,16 +30,16 @@ NOT_GIVEN = cast("Parser[object]", object())  # for `returns`, where `None` is a
 
 
 class TypedWorkflow(Protocol[Input_contra, T_co]):
-    """A workflow function that knows its name and its types, as `durable_flow.workflow` makes."""
+    """A workflow function that knows its name and types, as `durable_flow.workflow` makes."""
 
     @property
     def workflow_name(self) -> str:
-        """What the ids of its workflows begin with."""
+        """The prefix of the ids of the function's workflows."""
         ...
 
     @property
     def returns(self) -> Callable[[object], T_co]:
-        """The parser of its result."""
+        """The parser of the result."""
         ...
 
     def id(self, key: "int | str | UUID", /) -> str:
@@ -49,7 +49,7 @@ class TypedWorkflow(Protocol[Input_contra, T_co]):
     def check_input(self, workflow: str, value: Input_contra, /) -> object:
         """Refuses an input that the function could not read.
 
-        Returns what to store for it, or `None` to store it as it is.
+        Returns the stored form, or `None` to store the input unchanged.
         """
         ...
 
@@ -97,7 +97,7 @@ def _checked_input(typed: TypedWorkflow[object, object], workflow: str, value: o
 
 
 def result_as_declared(function: object, value: T) -> T:
-    """Is `as_declared` for what a workflow function without `@workflow` has returned."""
+    """Is `as_declared` for the result of a workflow function without `@workflow`."""
     if type(value) in SCALARS or type(function) is not FunctionType:
         return value
     try:
@@ -114,7 +114,7 @@ def result_as_declared(function: object, value: T) -> T:
 
 
 def check_workflow_function(function: object) -> None:
-    """Refuses a function whose signature shows that it needs the decorator."""
+    """Refuses a function whose signature shows a need for the decorator."""
     _warn_if_compiled(function)
     if not isinstance(function, FunctionType):
         return
@@ -155,7 +155,7 @@ def _log_compiled_once(name: str) -> None:
 def call_workflow_function(
     function: Callable[[R], Awaitable[T]], run: R, workflow: str, not_awaited: NotAwaited
 ) -> Awaitable[T]:
-    """Calls a workflow function, and returns what is to be awaited.
+    """Calls a workflow function, and returns the awaitable.
 
         def order(run):  # lacks `async`, or the decorator
             return run.input(int) + 1

@@ -28,10 +28,10 @@ _NESTED_LOOP = (
 
 
 def call_in_loop(function: Callable[P, R], /, *args: P.args, **kwargs: P.kwargs) -> R:
-    """Calls a decorated async function in the running event loop, and returns what to await.
+    """Calls a decorated async function in the running event loop, and returns the awaitable.
 
     Raises:
-        RuntimeError: A plain decorator has tried to start a loop of its own.
+        RuntimeError: A plain decorator has tried to start another loop.
     """
     try:
         return function(*args, **kwargs)

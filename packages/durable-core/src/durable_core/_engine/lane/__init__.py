@@ -1,8 +1,9 @@
 """Gives a pass its own queue of callbacks, timers and tasks on the shared loop: its *lane*.
 
-A workflow function sees the application's event loop, so locks, pools and clients work across its
-border. But what is scheduled in the context of a pass goes to its lane: see `host`. So the engine
-knows when the pass is quiet, which tasks and timers it has, and what has woken it.
+A workflow function sees the application's event loop, so locks, pools and clients work inside and
+outside the function. But work scheduled in the context of a pass goes to the pass's lane: see
+`host`. So the engine knows when the pass is quiet, which tasks and timers the pass has, and what
+has woken the pass.
 """
 
 from durable_core._engine.lane.host import around_executor

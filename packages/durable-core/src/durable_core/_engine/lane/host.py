@@ -1,4 +1,4 @@
-"""Wraps six methods of the application's event loop, for as long as a pass runs on it.
+"""Wraps six methods of the application's event loop while a pass runs on the loop.
 
 [RUN-LOOP] A workflow function runs on the application's event loop, and the workflow's tasks come
     from the loop's task factory. Work scheduled by the application or a step function passes
@@ -23,7 +23,7 @@ _HOST = "_durable_host"  # the attribute under which a wrapped loop has its `Loo
 
 
 class LoopGuest(Protocol):
-    """What a host needs of `Lane`, which has the details."""
+    """The part of `Lane` that a host needs. `Lane` has the details."""
 
     host: LoopHost | None
 
@@ -40,7 +40,7 @@ class LoopGuest(Protocol):
 
 
 guest: ContextVar[LoopGuest | None] = ContextVar("durable_lane", default=None)
-"""The lane that gets what is scheduled in this context."""
+"""The lane that gets the work scheduled in this context."""
 
 around_executor: ContextVar[Function | None] = ContextVar("durable_around_executor", default=None)
 """What a worker calls in place of `run_in_executor`: with that method, and then its arguments."""
@@ -85,7 +85,7 @@ class LoopHost:
         return host
 
     def leave(self) -> None:
-        """Restores the loop if this was its last pass.
+        """Restores the loop if this was the loop's last pass.
 
             loop.create_task = traced(loop.create_task)  # a tool does this while a pass runs
 

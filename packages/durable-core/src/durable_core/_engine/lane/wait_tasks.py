@@ -2,8 +2,8 @@
 
     stop = asyncio.create_task(run.awaiting("stop", bool))
 
-A plain task does not show that, so `Again` could not tell whether its signal is still unread.
-Test: `test_a_stop_during_the_last_step_reaches_the_next_iteration`.
+A plain task does not show a look, so `Again` could not tell whether the task's signal is still
+unread. Test: `test_a_stop_during_the_last_step_reaches_the_next_iteration`.
 """
 
 from __future__ import annotations
@@ -30,10 +30,10 @@ class Looks:
     """What has been done with a task.
 
     Attributes:
-        line: Where it was created.
-        is_read: Whether the workflow has awaited it, or found that it is done.
-        is_touched: Whether anything may have learned of its end, such as a task group.
-        is_cancelled: Whether `cancel` was called. To await it afterwards may be mere cleanup.
+        line: Where the task was created.
+        is_read: Whether the workflow has awaited the task, or found the task done.
+        is_touched: Whether anything may have learned of the task's end, such as a task group.
+        is_cancelled: Whether `cancel` was called. Awaiting the task afterwards may be mere cleanup.
     """
 
     line: str
@@ -76,7 +76,7 @@ class WaitTask(asyncio.Task[object]):
     def add_done_callback(
         self, fn: Callable[[Self], object], /, *, context: Context | None = None
     ) -> None:
-        """As in `asyncio.Task`. The callbacks of asyncio ask for the end when they run."""
+        """As in `asyncio.Task`. The callbacks of asyncio ask for the end when run."""
         self.looks.is_touched |= owner_of_caller() not in (*_LIBRARIES, Owner.ENGINE)
         if context is None:  # Python 3.11 does not take it for the default
             super().add_done_callback(fn)

@@ -1,4 +1,4 @@
-"""Warns of a compensation that gets ahead of its step, because a wait has ended beside that.
+"""Warns of a compensation that overtakes a step, because a wait has ended beside the step.
 
     try:
         await asyncio.gather(run.step("book", book), approval(run))  # raises after a rejection
@@ -22,7 +22,7 @@ from durable_core.errors import Cancelled
 
 
 def report_overtaking(calls: Calls, workflow: str, key: str) -> bool:
-    """Looks at a step that the running task begins, and returns whether it has warned."""
+    """Looks at a step that the running task begins, and returns whether a warning was logged."""
     handled = sys.exception()
     if not isinstance(handled, Exception) or isinstance(handled, Cancelled):
         return False

@@ -2,7 +2,7 @@
 
     await asyncio.gather(run.child("ship", ...), run.step("pack", pack))  # after `revive`
 
-The parent has the record of the first end already, so it has to ask for the child's result.
+The parent has the record of the first end already, and so has to ask for the child's result.
 Test: `test_the_end_of_a_revived_child_is_heard_beside_a_step`.
 """
 
@@ -24,7 +24,7 @@ class _Parent(Protocol):
 
 
 class RevivedChild:
-    """Asks whether one child has ended. It is `Watched`, so it takes its turn like a pass."""
+    """Asks whether one child has ended. Is `Watched`, and so takes turns like a pass."""
 
     must_poll: bool = False
     is_cancellable: bool = False

@@ -57,7 +57,7 @@ class TimerDelay(Generic[E_contra]):
         return True
 
     def stop(self) -> list[asyncio.Task[None]]:
-        """Delays no timer any longer, and returns the cancelled poll if there is one."""
+        """Delays no timer any longer, and returns the cancelled poll if any."""
         self.is_polling = False
         self._rivals = ()
         if self._alarm is not None:
@@ -69,7 +69,7 @@ class TimerDelay(Generic[E_contra]):
         return [self._poll]
 
     def _is_tick(self, timer: Timer) -> bool:
-        """Returns whether a short timer directly follows one that has polled.
+        """Returns whether a short timer directly follows a timer that has polled.
 
             while not paid.done():
                 await asyncio.sleep(0.01)
@@ -94,7 +94,7 @@ class TimerDelay(Generic[E_contra]):
         self._end_poll()
 
     def _give_up(self) -> None:
-        """Lets all due timers fire, also those that have become due during the poll."""
+        """Lets all due timers fire, also timers that became due during the poll."""
         self.stop()
         self._began_at = self._lane.true_time()
         self._end_poll()

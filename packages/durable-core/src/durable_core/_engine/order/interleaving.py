@@ -5,9 +5,9 @@
             async with lock:
                 await run.step(f"{name} {number}", work)  # a 1, b 1, a 2, b 2
 
-No call needs a position, so the history would have no order. The next pass would take it for old,
-and the first branch would get ahead: see `old_history`. So it gets an empty order.
-Test: `test_branches_that_take_turns_at_a_lock_do_so_again`.
+No call needs a position, so the history would have no order. The next pass would take the history
+for old, and the first branch would get ahead: see `old_history`. So the history gets an empty
+order. Test: `test_branches_that_take_turns_at_a_lock_do_so_again`.
 """
 
 from __future__ import annotations

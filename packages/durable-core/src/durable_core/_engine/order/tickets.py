@@ -1,4 +1,4 @@
-"""A call as the order sees it, and which of several calls goes first. [RUN-ORDER]"""
+"""A call as seen by the order, and which of several calls goes first. [RUN-ORDER]"""
 
 from __future__ import annotations
 
@@ -37,9 +37,9 @@ class Source(IntEnum):
 
 
 class Rank(NamedTuple):
-    """The position of a call among those that could be released.
+    """The position of a call among the calls that could be released.
 
-    `place` is its position in the store or the inbox, or its deadline.
+    `place` is the call's position in the store or the inbox, or the deadline.
     """
 
     source: Source
@@ -86,7 +86,7 @@ def first_parked(heap: list[Parked]) -> Parked | None:
 
 
 class Ranking(Generic[E_contra]):
-    """Ranks calls by what is recorded for them.
+    """Ranks calls by their records.
 
     A sleep whose return is in the order is over, even if the store's clock has gone back since.
     Test: `test_a_sleep_that_returned_inline_does_so_again_when_the_clock_goes_back`.
@@ -101,7 +101,7 @@ class Ranking(Generic[E_contra]):
         return dict(zip(self._records.loaded, count()))
 
     def extend(self, news: Collection[str]) -> None:
-        """Notes the positions of records that were added to the loaded ones."""
+        """Notes the positions of records that were added to the loaded records."""
         first = len(self._records.loaded) - len(news)
         self._positions.update(zip(news, count(first)))
 
@@ -123,7 +123,7 @@ class Ranking(Generic[E_contra]):
         return last
 
     def of(self, key: str) -> Rank:
-        """Returns the rank of a call. It is `LIVE` itself for one that has work to do."""
+        """Returns the rank of a call: `LIVE` itself for a call with work to do."""
         records = self._records
         if (due := records.get(keys.SLEEP + key)) is not None:
             return self._of_sleep(key, due)

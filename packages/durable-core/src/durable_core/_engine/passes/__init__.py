@@ -1,4 +1,4 @@
-"""One pass: calls the workflow function, and finds out how that ended."""
+"""One pass: calls the workflow function, and finds out how the function ended."""
 
 from durable_core._engine.passes.active_pass import BUDGET, ActivePass, PassResult
 from durable_core._engine.passes.restart import prepare_restart

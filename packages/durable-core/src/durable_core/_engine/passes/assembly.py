@@ -1,4 +1,4 @@
-"""Builds the parts of one pass, each from those before it."""
+"""Builds the parts of one pass, each from the earlier parts."""
 
 from durable_core._engine.added.ahead import HistoryAhead
 from durable_core._engine.added.failing import AddedFailures

@@ -1,4 +1,4 @@
-"""What has to happen before `Again` removes the records of an iteration.
+"""The work to do before `Again` removes the records of an iteration.
 
     await run.receive("requests", int, after=None)  # and never replies
     return Again(state)
@@ -24,7 +24,7 @@ async def prepare_restart(
 ) -> None:
     """Cancels the children, and answers the requests up to `after`, which the restart removes.
 
-    It comes before `Again` removes the records, and can be repeated.
+    This work comes before `Again` removes the records, and can be repeated.
 
     Clauses: [RUN-CHILD-ORPHAN] [RUN-ASK-DROPPED]
     """

@@ -1,4 +1,4 @@
-"""The records of a workflow, as one pass knows them and adds to them."""
+"""The records of a workflow, as known to one pass, and the pass's additions."""
 
 from durable_core._engine.records.claim import Claim
 from durable_core._engine.records.copies import copy_of

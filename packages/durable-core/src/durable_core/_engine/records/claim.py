@@ -21,7 +21,8 @@ _LATER_CLAIM_POLL = 0.02
 class ShutdownGate(Protocol):
     """Lets a worker that shuts down stop a pass between two steps. [RUN-WORK-BOUNDARY]
 
-    This is not the gate of a cancelled workflow. It has that name because `Claim.gate` is public.
+    This is not the gate of a cancelled workflow. The class has this name because `Claim.gate` is
+    public.
     """
 
     def admits(self, within: timedelta | None) -> bool:
@@ -32,7 +33,7 @@ class ShutdownGate(Protocol):
         """Makes a step that was not admitted wait until the pass is cancelled."""
 
     def note(self, began: float) -> None:
-        """Notes that a step has ended. `began` is its start, by `time.monotonic`."""
+        """Notes that a step has ended. `began` is the step's start, by `time.monotonic`."""
 
     def would_excuse(self, step: str, error: BaseException) -> bool:
         """Returns what `excuse` would return now."""
@@ -81,11 +82,11 @@ class Claim:
         self.store: object = None  # the whole store, where the pass has more than a checkpointer
 
     def continue_as(self, later: "Claim") -> None:
-        """Becomes a later claim of the same workflow, for all that refer to this one."""
+        """Becomes a later claim of the same workflow, for all that refer to this claim."""
         vars(self).update(vars(later), store=self.store)
 
     def _write_under(self, later: "Claim") -> None:
-        """Lets the steps that still run record under a later claim. The budget stays as it was."""
+        """Lets the steps that still run record under a later claim. The budget is unchanged."""
         self.holder = later.holder
         self._arrived = later._arrived
         self._last = later._last
@@ -149,7 +150,7 @@ class Claim:
         self.confirm(sent - self._window / 3)
 
     async def ready(self, checkpointer: Checkpointer, key: str, within: timedelta | None) -> None:
-        """Extends the claim if needed, so that it covers the step that is about to run."""
+        """Extends the claim if needed, to cover the step that is about to run."""
         if within is not None and self.gate is not None:
             self._leave_to_heartbeat(within)
         while self._is_short(within):
@@ -164,7 +165,7 @@ class Claim:
         """Has the worker's next heartbeat extend the claim, if the budget surely lasts until then.
 
         Every job has a `within` of a day, and most have ended by then. A heartbeat counts only
-        after its extension, so the claim lasts exactly as long as if it were extended now. See
+        after the extension, so the claim lasts exactly as long as if extended now. See
         `test_worker_long_steps.py`.
         """
         now = self.monotonic()
@@ -192,7 +193,8 @@ class Claim:
 
         Clauses: [RUN-STEP-BUDGET]
 
-        The heartbeat calls this, so that only slow steps cost a store call, and none waits for it.
+        The heartbeat calls this, so that only slow steps cost a store call, and no step waits for
+        the call.
         """
         sent = self.monotonic()
         promised = self._promised
@@ -213,9 +215,9 @@ class Claim:
             then requeues the workflow, or counts a failed attempt if the store accepts all other
             requests.
 
-        Why not raise what the store raises: the workflow would mistake it for a failure of its
-        step, and what its function did should not be done again. Errors of this library,
-        `ValueError` and `TypeError` are not retried: they would only come again.
+        Why not raise the store's error: the workflow would mistake the error for a failure of the
+        step, and the step function's work should not be done again. Errors of this library,
+        `ValueError` and `TypeError` would only recur, and are not retried.
         """
         failures = 0
         until = math.inf

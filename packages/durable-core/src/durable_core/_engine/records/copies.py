@@ -1,4 +1,4 @@
-"""Copies recorded values, so that a workflow cannot change what a pass has loaded.
+"""Copies recorded values, so that a workflow cannot change the records that a pass has loaded.
 
     order = await run.awaiting("order", dict)
     order["items"].pop()  # must not change the record that the pass has loaded
@@ -20,7 +20,7 @@ from durable_core.contract import T
 
 
 def copy_of(stored: object) -> object:
-    """Returns a decoded value that shares nothing mutable with this one. It keeps its metadata."""
+    """Returns a copy of a decoded value, with the metadata, that shares nothing mutable."""
     return stored if type(stored) in SCALARS else _copy(stored, {})
 
 

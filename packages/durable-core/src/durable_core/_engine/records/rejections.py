@@ -25,10 +25,10 @@ class Rejections(Generic[E_contra]):
 
     A rejection is recorded only if the pass fails before the workflow makes another call. A
     workflow that caught the error and continued has acted on the result, so later passes have to
-    see the same one.
+    see the same result.
 
-    The record is the one that begins a new round of attempts, so this is only for steps without
-    `retry`.
+    The rejection's record also begins a new round of attempts, so rejections are only for steps
+    without `retry`.
     """
 
     def __init__(self, records: Records[E_contra]) -> None:
@@ -42,7 +42,7 @@ class Rejections(Generic[E_contra]):
         return any(records[record] is None for record in history.attempt_keys(records, key))
 
     def add(self, key: str, attempt: int) -> None:
-        """Rejects the result of a step, which was this attempt to get a usable one."""
+        """Rejects the result of a step, which was this attempt to get a usable result."""
         self.pending[key] = attempt
 
     @property

@@ -1,10 +1,10 @@
-"""Records the result of a step, and checks it against the type that the step declares.
+"""Records the result of a step, and checks the result against the type that the step declares.
 
 Clauses: [RUN-VALUE-STEP]
 
-A result that would come back as something else is recorded anyway, or its step would run
-again. Its record has the refusal as metadata, so that a later pass, which no longer has the object
-to compare with, refuses it too.
+A result that would come back as something else is recorded anyway, or the step would run again. The
+record has the refusal as metadata, so that a later pass, which no longer has the object to compare
+with, refuses the result too.
 """
 
 from collections.abc import Awaitable
@@ -52,7 +52,7 @@ class Planned(Recorded):
 def record_result(
     records: Destination[E_contra], key: str, value: object, parse: object, took: timedelta
 ) -> Awaitable[Recorded]:
-    """Records what a step function returned.
+    """Records a step function's result.
 
     Raises: `NotEncodable`; `NotParsed` where the record cannot hold the refusal.
     """
@@ -97,7 +97,7 @@ async def _record_typed(
         await run.step("bill", bill, returns=lambda stored: stored["total"])
 
     `bill` returns an `Invoice` that its own class cannot read back. The parser of the step can read
-    the plain form, so that is recorded.
+    the plain form, so the plain form is recorded.
     Test: `test_a_step_with_a_parser_of_its_own_is_not_held_to_its_class`.
     """
     workflow, declared = records.claim.holder.workflow, declared_type(parse)
@@ -127,8 +127,8 @@ async def _record_typed(
 def _may_plan(records: Destination[E_contra], key: str, value: object) -> bool:
     """Returns whether the store refuses the plain form of a result just as it would the result.
 
-    A value that repeats a part must be measured before it is copied, and a write under a reserved
-    key is exempt from the size limit.
+    A value that repeats a part must be measured before copying, and a write under a reserved key is
+    exempt from the size limit.
 
         return [[line] * 100_000] * 100_000  # in a step function: small in memory, huge as a copy
 
@@ -146,8 +146,8 @@ async def _record_refused(
 ) -> Recorded:
     """Records a result that would come back as another value, together with the refusal.
 
-    The step raises `NotParsed` on every pass, also after a revival, and its function does not run
-    again. Test: `test_a_step_that_would_change_runs_once_and_stays_refused`.
+    The step raises `NotParsed` on every pass, also after a revival, and the step function does not
+    run again. Test: `test_a_step_that_would_change_runs_once_and_stays_refused`.
     """
     recorded = await records.record(key, with_metadata(stored, {"refusal": refusal}), took)
     # a custom codec may keep no metadata

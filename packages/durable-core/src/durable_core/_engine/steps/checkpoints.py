@@ -1,4 +1,4 @@
-"""Saves the progress of a running step, which its next attempt reads.
+"""Saves the progress of a running step, for the step's next attempt.
 
 [RUN-CHECKPOINT] The next attempt of a step reads the step's last stored checkpoint, also after a
     crash. A step's first hundred checkpoints are stored immediately. Then the time between two
@@ -22,7 +22,7 @@ _GROWTH = 1.02
 
 
 class StepCheckpoints(Generic[E_contra]):
-    """Writes the checkpoints of one attempt of a step. Only the event loop's thread uses it."""
+    """Writes the checkpoints of one attempt of a step. Only for the event loop's thread."""
 
     def __init__(self, records: Records[E_contra], step: str) -> None:
         self._records = records
@@ -43,7 +43,7 @@ class StepCheckpoints(Generic[E_contra]):
                 await checkpoint(row)
             await upload()  # takes an hour, and no checkpoint follows
 
-        The last checkpoint comes too soon for a write, so a timer writes it.
+        The last checkpoint comes too soon for a write, so a timer writes the checkpoint.
         Test: `test_a_checkpoint_that_was_too_soon_is_stored_while_the_step_runs`.
         """
         self._unwritten = [value]
@@ -85,7 +85,7 @@ class StepCheckpoints(Generic[E_contra]):
                 self._count += 1
 
     async def close(self) -> None:
-        """Ends the attempt. What is unwritten is stored, unless the step has a result.
+        """Ends the attempt. An unwritten checkpoint is stored, unless the step has a result.
 
         A worker that drains may stop the step that `add` shows before the timer fires. The next
         attempt still has to read the last checkpoint. Test: `test_a_deploy_loses_no_checkpoint`.

@@ -4,8 +4,8 @@ Clauses: [RUN-VALUE-DECLARED]
 
     await run.transact("claim", claim_rows, returns=set[int])
 
-The store encodes the result itself, inside its transaction, and does not know the type. So it
-would refuse the set. Test: `test_a_transaction_may_return_such_a_value`.
+The store encodes the result itself, inside the transaction, and does not know the type. So the
+store would refuse the set. Test: `test_a_transaction_may_return_such_a_value`.
 """
 
 import inspect
@@ -21,7 +21,7 @@ E = TypeVar("E")
 
 
 def returning_declared(effect: E, parse: object) -> E:
-    """Returns the effect, or a function of the same kind that returns the stored form."""
+    """Returns the operation, or a function of the same kind that returns the stored form."""
     declared = parse.parse if isinstance(parse, OrNone) else parse
     if not callable(effect) or not needs_conversion(declared):
         return effect

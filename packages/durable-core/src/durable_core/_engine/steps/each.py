@@ -1,4 +1,4 @@
-"""The steps of one `run.each`: which items it has, and when the step of each one begins.
+"""The steps of one `run.each`: the items, and when the step of each item begins.
 
 [RUN-EACH-LAZY] Steps begin in the order of the items, and only a few hundred steps have a task at a
     time, or twice `at_once`. Steps waiting for a retry do not count.
@@ -78,9 +78,9 @@ class Window(Generic[A]):
         self._context = Context()
 
     async def run(self) -> list[object]:
-        """Returns what each step has returned or raised.
+        """Returns each step's result or exception.
 
-        Once a step is interrupted, as by a suspension, those that have not begun are left out.
+        Once a step is interrupted, as by a suspension, the steps that have not begun are left out.
         """
         if len(self._names) <= self._size:
             steps = map(self._step, self._names, self._items)
@@ -97,7 +97,7 @@ class Window(Generic[A]):
             self._ended = []  # avoids a reference cycle through the tracebacks of errors
 
     def make_room(self, name: str) -> None:
-        """Lets another step begin instead of one that has ended, or waits for its next attempt."""
+        """Lets another step begin instead of a step that has ended, or waits for a retry."""
         self._begun.discard(name)
         task = asyncio.current_task()
         if task is not None and not task.cancelling():

@@ -1,4 +1,4 @@
-"""Warns of a step whose retry makes the steps beside it start over.
+"""Warns of a step whose retry makes parallel steps start over.
 
     await asyncio.gather(run.step("upload", upload), run.step("mail", mail))  # "mail" raises
 
@@ -20,7 +20,7 @@ from durable_core.contract import E_contra
 
 @dataclass(frozen=True, slots=True)
 class _Failure:
-    """The last failure of a step. `earlier` is how many steps had been interrupted before it."""
+    """The last failure of a step. `earlier` is how many steps had been interrupted earlier."""
 
     line: str
     earlier: int
@@ -39,7 +39,7 @@ class Neighbours(Generic[E_contra]):
         self._failures[key] = _Failure(self._replay.line_of_call(), len(self._interrupted))
 
     def note_cancelled(self, key: str) -> None:
-        """Notes that a step was cancelled while its function ran. That may have returned anyway."""
+        """Notes that a step was cancelled while running. The function may have returned anyway."""
         if self._failures and self._replay.records.result_of(key) is None:
             self._interrupted.append(key)
 

@@ -33,8 +33,9 @@ class _Deadline(NamedTuple):
 class Dormant:
     """Sets calls aside where no check for idleness has to look at them, and finds those to wake.
 
-    A call moves here from `awake` when its workflow is cached, and back when its wait ends. Its
-    *cause* is the key of the record that ends the wait, or another name for a group of calls.
+    A call moves here from `awake` when the workflow is cached, and back when the wait ends. A
+    call's *cause* is the key of the record that ends the wait, or another name for a group of
+    calls.
     """
 
     def __init__(self, awake: dict[Call, None], clock: Callable[[], datetime], lane: Lane) -> None:
@@ -51,7 +52,7 @@ class Dormant:
         self._timer: asyncio.TimerHandle | None = None
 
     def add(self, call: Call, wait: Wait, cause: str) -> None:
-        """Takes over a call that waits, with its timer."""
+        """Takes over a waiting call, with the timer."""
         del self._awake[call]
         self.calls[call] = wait
         self.tasks[call.task] = self._lane.set_aside(call.task)
@@ -66,7 +67,7 @@ class Dormant:
             heapq.heappush(self._deadlines, deadline)
 
     def restore(self, call: Call) -> None:
-        """Gives a call back, if it is here. Its deadline still ends its wait."""
+        """Gives a call back, if dormant. The call's deadline still ends the wait."""
         if self.calls.pop(call, None) is None:
             return
         self._awake[call] = None

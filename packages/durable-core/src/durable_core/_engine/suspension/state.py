@@ -13,28 +13,30 @@ class Ended(asyncio.CancelledError):
 
 @dataclass(slots=True, eq=False)
 class PassState:
-    """Whether a pass still runs, and what has ended it. `Calls` acts on each change.
+    """Whether a pass still runs, and what has ended the pass. `Calls` acts on each change.
 
         running -> suspended, lost, aborted, cancelled -> closed
         running -> kept -> running again, or suspended
         running -> closed
 
-    The four endings do not exclude each other: a pass may suspend, be cancelled while its `finally`
-    runs, and then lose its claim. No single ranking serves all readers either. A cancellation comes
-    second for `raise_if_over`, but it is no outcome of a pass.
+    The four endings do not exclude each other: a pass may suspend, be cancelled while a `finally`
+    runs, and then lose the claim. No single ranking serves all readers either. A cancellation comes
+    second for `raise_if_over`, but is no outcome of a pass.
 
     Attributes:
-        is_over: Whether the pass may begin nothing more. Each call reads it, so it is stored.
+        is_over: Whether the pass may begin nothing more. Each call reads this flag, so the flag is
+            stored.
         suspended: What the pass waits for. Once the calls are closed, the stages that end the pass
             may assign other waits. Only the methods here assign the other attributes.
-        is_kept: Whether the pass is suspended, but its waits have not raised. [RUN-CACHE]
+        is_kept: Whether the pass is suspended, but the waits have not raised. [RUN-CACHE]
         lost: The error, if another pass may have the workflow.
         aborted: The error, if the workflow has left the recorded path.
         is_cancelled: Whether the owner has cancelled the pass, as at a shutdown. A cancelled
             workflow is another matter: see `cancellation`.
         is_draining: Whether that cancellation spares running `at_most_once` steps.
         is_closed: Whether the run accepts no more calls.
-        has_returned: Whether the workflow function has returned. Its calls may still be running.
+        has_returned: Whether the workflow function has returned. The function's calls may still be
+            running.
         is_return_ignored: Whether the function has only returned by swallowing the suspension.
     """
 
@@ -69,7 +71,7 @@ class PassState:
             raise Ended(str(self.aborted))
 
     def note_return(self) -> None:
-        """Notes that the workflow function has returned. A call that fails later still fails it."""
+        """Notes that the workflow function has returned. A later failing call fails the pass."""
         self.has_returned = True
         self.is_return_ignored = bool(self.suspended)
 
@@ -89,7 +91,7 @@ class PassState:
         self.is_kept = self.is_over = False
 
     def note_not_kept(self) -> None:
-        """Notes that the pass cannot resume. If it was kept, it stays suspended."""
+        """Notes that the pass cannot resume. A kept pass stays suspended."""
         self.is_kept = False
 
     def note_lost(self, lost: Fenced) -> None:

@@ -1,11 +1,11 @@
-"""Special case: the workflow has read an answer, and no other record shows it. [RUN-PATCHED]
+"""Special case: the workflow has read an answer, and no other record shows the read. [RUN-PATCHED]
 
     await run.patched("review")  # added, and must be `False` once "approved" was read
     await run.awaiting("approved", bool)
     await run.awaiting("shipped", bool)
 
 A client writes the record of an answer, perhaps long before the workflow asks. So that record does
-not show how far the workflow has got, and the pass adds one that does.
+not show how far the workflow has got, and the pass adds a record that does.
 Test: `test_an_answer_that_was_read_counts`.
 """
 
@@ -21,7 +21,7 @@ _OF_PASS = (keys.UNTIL, keys.ANSWERED, keys.SLEEP, keys.CLOCK, keys.READ, keys.C
 
 
 class ReadAnswers(Generic[E_contra]):
-    """The answers that one pass has read. `questions` are the names of its waits for answers."""
+    """The answers that one pass has read. `questions` are the names of the waits for answers."""
 
     def __init__(self, records: Records[E_contra], questions: Container[str]) -> None:
         self._records = records
@@ -30,14 +30,14 @@ class ReadAnswers(Generic[E_contra]):
         self._unrecorded: dict[str, int] = {}
 
     def add(self, key: str, calls: int) -> None:
-        """Takes an answer that the workflow gets after it has made so many calls."""
+        """Takes an answer that the workflow gets after making so many calls."""
         if not self._has_record_of_pass(key):
             self._unrecorded[key] = calls
 
     async def record(self, calls: Collection[str]) -> None:
         """Notes the answers after which the workflow has made no call that has a record.
 
-        `calls` are the names of its calls, in the order in which it made them.
+        `calls` are the names of the workflow's calls, in order.
         """
         if not self._unrecorded:
             return
