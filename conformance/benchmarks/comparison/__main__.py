@@ -47,6 +47,9 @@ CONTENDERS = {
     "floor, Postgres": Contender("with_bare_writes", "postgres"),
     "durable, SQLite": Contender("with_durable", "sqlite"),
     "Temporal dev server, SQLite": Contender("with_temporal", "sqlite", "temporalio", "temporal"),
+    "Temporal local activities, SQLite": Contender(
+        "with_temporal_local", "sqlite", "temporalio", "temporal"
+    ),
     "floor, SQLite": Contender("with_bare_writes", "sqlite"),
     "durable, Redis": Contender("with_durable", "redis"),
     "floor, Redis": Contender("with_bare_writes", "redis"),

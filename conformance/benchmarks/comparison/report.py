@@ -14,7 +14,7 @@ from conformance.benchmarks.tables import format_number, format_rounds, format_t
 Figures: TypeAlias = Mapping[str, Mapping[str, Sequence[float]]]
 
 _CHARTED = (WORKLOADS[4], WORKLOADS[0])
-_WIDTH, _LABELS, _BARS, _ROW = 720, 190, 440, 24  # pixels
+_WIDTH, _LABELS, _BARS, _ROW = 720, 220, 410, 24  # pixels
 _STYLE = "text{font:13px sans-serif;fill:#1f2328} .title{font-weight:bold}"
 
 

@@ -1,7 +1,8 @@
 """Temporal's development server on an SQLite file, which says nothing about a production cluster.
 
-Steps are ordinary activities. The workflow sandbox and the server's throttle on task polling are
-off, which favours it.
+Steps are ordinary activities, or local ones in `with_temporal_local`. The workflow sandbox and the
+server's throttle on task polling are off, which favours it. The server listens on a free loopback
+port, has no UI, and does not look for a newer version.
 """
 
 from __future__ import annotations
@@ -30,6 +31,7 @@ from conformance.benchmarks.comparison.workloads import (
 _SERVER_OPTIONS = [
     *("--sqlite-pragma", "journal_mode=WAL", "--sqlite-pragma", "synchronous=FULL"),
     *("--dynamic-config-value", "history.transferProcessorMaxPollRPS=10000"),
+    *("--dynamic-config-value", "frontend.enableServerVersionCheck=false"),
 ]
 _TIMEOUT = timedelta(minutes=1)
 _began = list[float]()
@@ -49,12 +51,10 @@ async def typed_step() -> Receipt:
 @workflow.defn
 class Steps:
     @workflow.run
-    async def run(self, count: int, shape: str) -> None:
+    async def run(self, count: int, shape: str, is_local: bool) -> None:
         function = typed_step if shape == "typed" else step
-        calls = (
-            workflow.execute_activity(function, start_to_close_timeout=_TIMEOUT)
-            for _ in range(count)
-        )
+        execute = workflow.execute_local_activity if is_local else workflow.execute_activity
+        calls = (execute(function, start_to_close_timeout=_TIMEOUT) for _ in range(count))
         if shape == "gathered":
             await asyncio.gather(*calls)
         else:
@@ -63,12 +63,13 @@ class Steps:
 
 
 class Temporal:
-    def __init__(self, client: Client) -> None:
+    def __init__(self, client: Client, *, is_local: bool) -> None:
         self._client = client
+        self._is_local = is_local
 
     async def run(self, steps: int, shape: Shape) -> None:
         await self._client.execute_workflow(
-            Steps.run, args=[steps, shape], id=new_id(), task_queue="steps"
+            Steps.run, args=[steps, shape, self._is_local], id=new_id(), task_queue="steps"
         )
 
     async def first_step(self) -> float:
@@ -82,8 +83,10 @@ class Temporal:
 
 
 @asynccontextmanager
-async def opened(url: str) -> AsyncGenerator[System]:
+async def opened(url: str, *, is_local: bool = False) -> AsyncGenerator[System]:
     environment = await WorkflowEnvironment.start_local(
+        ip="127.0.0.1",
+        ui=False,
         dev_server_existing_path=which("temporal"),
         dev_server_database_filename=url.removeprefix("sqlite:///"),
         dev_server_log_level="error",
@@ -97,4 +100,4 @@ async def opened(url: str) -> AsyncGenerator[System]:
             activities=[step, typed_step],
             workflow_runner=UnsandboxedWorkflowRunner(),
         ):
-            yield Temporal(environment.client)
+            yield Temporal(environment.client, is_local=is_local)

@@ -128,6 +128,8 @@ async def measure(system: System, scale: float) -> dict[str, float | None]:
     """Warms a system up, and returns the figure of each workload."""
     await _throughput("flat", system, 0.1 * scale)
     await system.first_step()
+    # A single workflow runs other statements than many do, and a server compiles each at first.
+    await _ten_steps(system, scale)
     figures = dict[str, float | None]()
     for workload in WORKLOADS:
         gc.collect()
