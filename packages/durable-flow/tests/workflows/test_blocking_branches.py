@@ -1,6 +1,7 @@
 """A plain workflow function beside a task that its async part has left behind."""
 
 import asyncio
+import threading
 import time
 
 import pytest
@@ -59,3 +60,44 @@ async def test_the_task_does_not_run_while_the_thread_does(wait):
         await Worker(store).settle(order)
         assert await order.result(store, 1) == Finished(["thread", "task"])
         assert await replay(store, "order/1", order)
+
+
+async def test_no_sibling_begins_at_a_shutdown_while_the_thread_unwinds():
+    """RUN-CLOSED: "mail" gets the lock as "ship" raises, and waits to see where the error goes."""
+    loop = asyncio.get_running_loop()
+    is_unwinding, may_end = asyncio.Event(), threading.Event()
+    outages = [ConnectionError()]
+
+    async def ship() -> None:
+        if outages:
+            raise outages.pop()
+
+    async def one_at_a_time(run):
+        lock = asyncio.Lock()
+
+        async def one(name, function):
+            async with lock:
+                await run.step(name, function)
+
+        await asyncio.gather(one("ship", ship), one("mail", nothing))
+
+    @workflow
+    def order(run: BlockingRun) -> None:
+        try:
+            run.call(one_at_a_time)
+        finally:
+            loop.call_soon_threadsafe(is_unwinding.set)
+            may_end.wait()
+
+    async with MemoryDurable() as store:
+        await order.start(store, 1)
+        settling = asyncio.create_task(Worker(store).settle(order))
+        await is_unwinding.wait()
+        settling.cancel()
+        for _ in range(100):  # rounds of the event loop, in which "mail" may decide
+            await asyncio.sleep(0)
+        may_end.set()
+        await asyncio.wait([settling])
+        assert "mail" not in await store.checkpointer.load("order/1")
+        await Worker(store).settle(order)
+        assert await order.result(store, 1) == Finished(None)

@@ -90,3 +90,22 @@ async def test_an_eager_branch_that_waits_outside_the_run_is_waited_for(probe):
     prepared.set_result(None)
     await running
     assert mail.runs == 1
+
+
+async def test_a_callback_that_spins_does_not_keep_the_pass_from_suspending(probe):
+    """RUN-LOOP: otherwise the pass would keep a core busy for a lease duration."""
+    rounds = 0
+
+    def spin():
+        nonlocal rounds
+        rounds += 1
+        if rounds < ENDLESS:
+            asyncio.get_running_loop().call_soon(spin)
+
+    async def body(run):
+        spin()
+        await run.awaiting("paid", bool)
+
+    await probe.advance(body)
+    until_suspended, rounds = rounds, ENDLESS
+    assert until_suspended < ENDLESS

@@ -336,3 +336,23 @@ async def test_cancellable_steps_look_once_a_second(monkeypatch, can_search):
         world.reads.clear()
         await until(2.7)
         assert world.reads == ({"having": 2} if can_search else {"load": 240})
+
+
+@in_virtual_time
+async def test_a_cancellable_step_of_the_cleanup_does_not_look(monkeypatch):
+    """RUN-LISTEN-COST, RUN-STEP-CANCELLABLE: the pass knows of the cancellation already."""
+    world = World(monkeypatch)
+
+    async def body(run):
+        try:
+            await answered(run)
+        except Cancelled:
+            world.reads.clear()
+            await run.step("undo", take, 5, cancellable=True)
+            return dict(world.reads)
+
+    async with world.working(body) as store:
+        await until(1)
+        await cancel(store, W, "enough")
+        await until(10)
+        assert await world.result() == Finished({})

@@ -3,6 +3,8 @@
 import asyncio
 from datetime import timedelta
 
+import pytest
+
 from durable_conformance.passes import Completed
 from durable_core import keys
 from probe import Effect, Held
@@ -165,3 +167,32 @@ async def test_a_loser_that_ended_inline_does_so_again_before_the_race_of_anothe
     for _ in range(2):
         await probe.advance(body)
     assert counts == [[1, 2]] * 2
+
+
+async def test_a_wait_is_named_before_a_step_begins_beside_it(probe):
+    """RUN-ORDER-CHANGED: the pass does not suspend, and the answer comes before its retry."""
+    ship, vetoed = Effect(ConnectionError(), "shipped"), []
+
+    async def quote_after_a_timer(run):
+        quote = Held(1)
+        quoting = asyncio.create_task(run.step("quote", quote, returns=int))
+        await asyncio.sleep(0.001)
+        quote.go.set()
+        await quoting
+
+    async def before_the_deploy(run):
+        await quote_after_a_timer(run)
+        await run.sleep("end", HOUR)
+
+    async def body(run):
+        veto = asyncio.create_task(run.awaiting("veto", bool))
+        await quote_after_a_timer(run)
+        vetoed.append(veto.done())
+        await run.step("ship", ship, returns=str)
+
+    await probe.advance(before_the_deploy)
+    with pytest.raises(ConnectionError):
+        await probe.advance(body)
+    await probe.supply_now("veto", True)
+    await probe.advance(body)
+    assert vetoed == [False, False]

@@ -77,6 +77,30 @@ async def test_a_replay_that_gets_no_slot_suspends_and_keeps_the_order(probe, ca
     assert await probe.advance(quoting(slots)) == Completed(["quick", "last", "slow"])
 
 
+async def test_a_step_is_not_skipped_if_no_task_shows_who_holds_its_lock(probe, caplog):
+    """RUN-SUSPEND-SHARED, RUN-ORDER: a walk finds only the holders that use `async with`."""
+    lock = asyncio.Lock()
+
+    async def body(run):
+        async def fetch():
+            async with lock:
+                await run.step("fetch", Effect("fetched"), returns=str)
+
+        fetching = asyncio.create_task(fetch())
+        await run.awaiting("paid", bool)
+        return "fetched" if fetching.done() else "skipped"
+
+    await probe.advance(body)
+    await probe.supply_now("paid", True)
+    before = list(await probe.inner.load("w"))
+    await lock.acquire()
+    assert isinstance(await probe.advance(body, alive=timedelta(seconds=0.05)), Sleeping)
+    assert "may diverge" not in caplog.text
+    assert list(await probe.inner.load("w")) == before
+    lock.release()
+    assert await probe.advance(body) == Completed("fetched")
+
+
 async def test_a_removed_step_is_skipped_when_the_pass_holds_all_slots(probe):
     """RUN-ORDER-CHANGED: nobody else could give a slot back."""
     await probe.advance(quoting(asyncio.Semaphore(2)))
@@ -222,6 +246,9 @@ async def test_a_replay_waits_for_a_slot_before_it_looks_for_the_holder(probe, m
 
     other = asyncio.create_task(other_workflow())
     with monkeypatch.context() as patch:
+        # Without these two lines the pass has other reasons to wait.
+        heap.HEAP.settle(slots)  # so it is shared beyond doubt
+        patch.setattr(outside, "_SLOT", 0)
         patch.setattr(heap, "_WALK", HOUR.total_seconds())
         patch.setattr(outside.Waiters, "_contended", noted)
         patch.setattr(asyncio, "all_tasks", lambda: walks.append(1) or set())
