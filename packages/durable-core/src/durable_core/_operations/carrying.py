@@ -15,10 +15,11 @@ Capture: TypeAlias = Callable[[str], Carried]
 
 
 class Attempting:
-    """One attempt of a step. It refers to no pass: a task that the step leaves behind keeps it.
+    """One attempt of a step. Refers to no pass, because a leftover task may keep the attempt.
 
     Attributes:
-        raised: What the step function is raising, and the context variables that it had bound.
+        raised: The exception that the step function is raising, and the context variables that the
+            function had bound.
     """
 
     __slots__ = ("context", "number", "raised", "step", "workflow")

@@ -1,4 +1,4 @@
-"""Frees the slots of holders that have ended without freeing them.
+"""Frees the slots that ended holders have left taken.
 
 [RUN-HOLD-ABANDONED] A workflow that has waited for half a minute frees the slots that ended holders
     have left taken, as under an older worker or after the store's own `delete`.
@@ -47,7 +47,7 @@ async def free_abandoned(store: object, waiter: Pass, wanted: Slot) -> None:
     """Frees the slots of a limit whose holders have ended, and logs them. [RUN-HOLD-ABANDONED]
 
     Args:
-        store: The whole store. Nothing happens unless it has `KeptSlots`.
+        store: The whole store. Nothing happens unless the store has `KeptSlots`.
         waiter: The pass that waits.
         wanted: The slot of a concurrency limit that it waits for.
     """
@@ -87,7 +87,7 @@ async def _drop_if_ended(store: Durable[E], limit: str, slot: KeptSlot) -> bool:
 
 
 def _has_ended(records: Mapping[str, object], slot: KeptSlot) -> bool:
-    """Returns whether the hold of a slot is over. Its id may have been deleted and started again.
+    """Returns whether the hold of a slot is over. The id may have been deleted and started again.
 
     Test: `test_an_id_that_is_started_again_does_not_inherit_the_slot`.
     """

@@ -8,9 +8,9 @@
     inside the block have ended, and also any children that a failed child has left running. A child
     waiting for the same limit, directly or through its own children, does not keep the slot taken.
 
-The start of a child names the holds above it. A failed holder names its children in its history.
-One that is deleted, or ends as cancelled, leaves a *bequest*: that list, under an id of its own,
-until the slot is freed.
+The start of a child names the holds above the child. A failed holder names the children in the
+holder's history. A holder that is deleted, or ends as cancelled, leaves a *bequest*: the list of
+children, under a separate id, until the slot is freed.
 """
 
 from collections.abc import Iterable, Sequence
@@ -123,7 +123,7 @@ async def has_failed(store: Durable[E], workflow: str) -> bool:
 async def bequeath(
     store: Durable[E], workflow: str, holds: Sequence[Held], *parts: History
 ) -> None:
-    """Notes the children of a holder, before it is deleted or gets its outcome."""
+    """Notes the children of a holder, before a deletion or an outcome."""
     if holds and (children := [child for part in parts for child in open_children(part)]):
         for held in holds:
             for slot in await slots_of(store, workflow, held):

@@ -19,14 +19,15 @@ _DEFAULT = SizeLimits()
 def set_limits(store: object, limits: SizeLimits, /) -> None:
     """Sets the size limits of a store that was not made by `open`.
 
-    They apply to what this store object writes, so pass the same ones to workers and clients.
+    The limits apply to the writes of this store object, so pass the same limits to workers and
+    clients.
 
     Args:
         store: The store.
         limits: The limits.
 
     Raises:
-        Misconfigured: The store does not encode its values with `durable_core.codec.Coding`.
+        Misconfigured: The store does not encode values with `durable_core.codec.Coding`.
 
     Example:
         ```python
@@ -45,7 +46,7 @@ def set_limits(store: object, limits: SizeLimits, /) -> None:
 
 
 def limits_of(store: object) -> SizeLimits:
-    """Returns the limits of a store or a checkpointer, or else the default ones."""
+    """Returns the limits of a store or a checkpointer, or else the defaults."""
     coding = coding_of(store)
     return _DEFAULT if coding is None else coding.limits
 
@@ -67,7 +68,7 @@ def last_read(records: History) -> str:
 
 
 def count_unread(records: History) -> int:
-    """Returns how many messages come after the last one that was read."""
+    """Returns how many messages come after the last message read."""
     last = last_read(records)
     later = (key for key in records if key.startswith(keys.INBOX) and key > last)
     return sum(not (keys.REFUSED + key in records or holds_signals(records, key)) for key in later)

@@ -1,6 +1,7 @@
 """Finds the open transactions of whoever calls a store, so that no call waits for its caller.
 
-They are kept in context variables, which a call takes along to a blocking client's thread.
+The transactions are kept in context variables, which a call takes along to a blocking client's
+thread.
 """
 
 import asyncio
@@ -38,7 +39,7 @@ class _Noted(Generic[T]):
 
 
 class OpenTransactions(Generic[T]):
-    """For each thread and task, the transactions that it has open. Make it a module global.
+    """For each thread and task, the transactions open there. Make this a module global.
 
     Args:
         may_be_open: Returns false for a transaction that has ended, which is then forgotten.
@@ -93,9 +94,9 @@ def _current_task() -> asyncio.Task[object] | None:
 
 @dataclass(frozen=True, slots=True)
 class OrmConnection:
-    """A connection of Django, or one that SQLAlchemy's pool has handed out.
+    """A connection of Django, or a connection that SQLAlchemy's pool has handed out.
 
-    It is held weakly: a connection that the application drops has to release its locks.
+    The connection is held weakly: a connection that the application drops has to release its locks.
     """
 
     holder: ref[object]
@@ -118,8 +119,8 @@ _is_watching = False
 def watch_sqlalchemy() -> None:
     """If SQLAlchemy is loaded, adds the connections that it uses to `sqlite_connections`.
 
-    It does so at each statement, because a session may have got its connection in another thread,
-    as in a dependency of FastAPI.
+    The connections are added at each statement, because a session may have got its connection in
+    another thread, as in a dependency of FastAPI.
     """
     global _is_watching
     if _is_watching or "sqlalchemy" not in sys.modules:
@@ -148,7 +149,7 @@ class _AtomicBlock(Protocol):
 
 
 class DjangoConnection(Protocol):
-    """What is used of Django's connection."""
+    """The used part of Django's connection."""
 
     alias: str
     vendor: str

@@ -1,4 +1,4 @@
-"""What every store needs for `NameCatalog` and `Roster`."""
+"""Helpers that every store needs for `NameCatalog` and `Roster`."""
 
 from collections import Counter
 from collections.abc import Sequence
@@ -21,7 +21,7 @@ def name_of(workflow: str) -> str:
 
 
 def storable_names(names: Sequence[str] | None) -> tuple[str, ...] | None:
-    """Returns the names of a worker's functions as every store can hold them."""
+    """Returns the names of a worker's functions in a form that every store can hold."""
     return None if names is None else tuple(map(storable, names))
 
 

@@ -1,4 +1,4 @@
-"""Starts threads for an event loop, which must not wait for that.
+"""Starts threads for an event loop, which must not wait for a start.
 
 `Thread.start` waits until the new thread has run. Both threads then queue for the GIL, behind every
 thread that uses the CPU. `ThreadPoolExecutor.submit` starts threads too, under a lock that all

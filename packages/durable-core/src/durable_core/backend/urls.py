@@ -1,4 +1,4 @@
-"""The one parser for store URLs, as people type and paste them."""
+"""The one parser for store URLs, as typed and pasted by people."""
 
 import os
 from collections.abc import Mapping, Sequence
@@ -61,21 +61,21 @@ StoreUrl: TypeAlias = str | os.PathLike[str] | _PydanticUrl | _AlchemyUrl
 
 
 def normalize(url: StoreUrl, /) -> str:
-    """Returns the URL in the spelling that its store takes.
+    """Returns the URL in the spelling that the store takes.
 
-    It removes surrounding whitespace and quotation marks, and SQLAlchemy's driver suffix. It
-    writes the scheme in lower case, expands `~`, and turns a path into an `sqlite:///` URL. The
-    URL of a third-party store is only trimmed. No file is created.
+    The function removes surrounding whitespace and quotation marks, and SQLAlchemy's driver suffix.
+    The function also writes the scheme in lower case, expands `~`, and turns a path into an
+    `sqlite:///` URL. The URL of a third-party store is only trimmed. No file is created.
 
     Args:
         url: A URL, also as an object of pydantic or SQLAlchemy, or the path of an SQLite file.
 
     Returns:
-        A URL. Normalizing it again changes nothing.
+        A URL. Normalizing again changes nothing.
 
     Raises:
         Misconfigured: The text is neither a URL nor clearly a path, such as `localhost:5432/db`.
-            The message does not repeat it, because it may hold a password.
+            The message does not repeat the text, which may hold a password.
 
     Example:
         ```python

@@ -1,12 +1,13 @@
-"""Which run a *call* belongs to: a message with `start=`, which may begin one.
+"""Which run a *call* belongs to: a message with `start=`, which may begin a run.
 
 The keys of the inbox rise through all runs of an id, so the key of a call says which came first.
 
-A workflow has one record `cancel:`, and its position says which messages it covers. A further
-`cancel` leaves a *mark*: a signal, which outlasts a restart as the messages before it do.
+A workflow has one record `cancel:`, and the record's position says which messages are covered. A
+further `cancel` leaves a *mark*: a signal, which outlasts a restart as the earlier messages do.
 
-A job with a `waiting_key` records under `read:joined` the last call that shares its run. If another
-run follows, a signal keeps the end of this one. Its origin is the last call that has that end.
+A job with a `waiting_key` records under `read:joined` the last call that shares the run. If another
+run follows, a signal keeps the end of the ended run. The signal's origin is the last call that has
+that end.
 """
 
 from itertools import takewhile
@@ -81,7 +82,7 @@ def has_waiting_key(workflow: str) -> bool:
 
 
 def last_joined(records: History) -> str:
-    """Returns the last call that shares the run. Until that begins it has only its first call."""
+    """Returns the last call that shares the run. Before beginning, a run has only one call."""
     for read in (keys.READ + _JOINED_LATER, keys.READ + JOINED):
         if read in records:
             return str(records[read])
@@ -91,8 +92,8 @@ def last_joined(records: History) -> str:
 def waiting_calls(records: History) -> list[str]:
     """Returns the calls for which a failed job with a `waiting_key` runs again, in order.
 
-    The id does not prove that it is one: only a job records its bad end, and only if a call has
-    started it can another one replace its run.
+    The id does not prove that the workflow is such a job: only a job records a bad end, and only if
+    a call has started the job can another call replace the run.
     """
     if open_bad_end(records) is None or not start_note(records).by_message:
         return []
@@ -100,7 +101,7 @@ def waiting_calls(records: History) -> list[str]:
 
 
 def keep_end(ended: Finished[object] | Failed, last_call: str) -> Signal:
-    """Returns the signal that keeps the end of a run during the next one."""
+    """Returns the signal that keeps the end of a run during the next run."""
     return Signal(LAST_END, end_record(ended), has_id=True, origin=last_call)
 
 

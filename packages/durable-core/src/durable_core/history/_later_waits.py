@@ -1,7 +1,8 @@
 """The names of the waits for one signal. [RUN-AWAIT-AGAIN]
 
-A key has one record, and the first wait has taken it. So each *later wait* for the same signal has
-a name of its own, such as `approved (durable:wait 2)`. `durable_signal` in SQL knows this form too.
+A key has one record, and the first wait has taken the record. So each *later wait* for the same
+signal has a separate name, such as `approved (durable:wait 2)`. `durable_signal` in SQL knows this
+form too.
 """
 
 import re
@@ -32,7 +33,7 @@ def signal_of(name: str) -> str:
 
 
 def ended_waits(records: Container[str], key: str) -> list[str]:
-    """Returns the names of the waits for a signal that have a record, in their order."""
+    """Returns the names of the waits for a signal that have a record, in order."""
     return list(takewhile(records.__contains__, wait_names(key)))
 
 

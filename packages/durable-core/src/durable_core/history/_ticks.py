@@ -4,7 +4,7 @@
     order. The size of the change does not depend on the number of timers, except for a few bits per
     tick if several loops take turns.
 
-The names of a loop's timers differ in their last number. So the change has each loop's first name:
+The names of a loop's timers differ in the last number. So the change has each loop's first name:
 
     {"ticks": ["sleep in poll#2"], "count": 2000}
 
@@ -32,7 +32,7 @@ class Ticks:
     """Timers that have fired one after the other, and are not recorded yet.
 
     Attributes:
-        at: The index at which the first was inserted, or `None` if it was appended.
+        at: The index at which the first was inserted, or `None` if appended.
     """
 
     def __init__(self, index: int, *, is_appended: bool) -> None:
@@ -66,9 +66,9 @@ class Ticks:
 
 
 def names_of(change: StoredTicks) -> Iterator[str]:
-    """Returns the timers of a stored change, in the order in which they fired.
+    """Returns the timers of a stored change, in firing order.
 
-    Raises: `ValueError` or `LookupError` if it is damaged.
+    Raises: `ValueError` or `LookupError` if the change is damaged.
     """
     names = list(change["ticks"])
     if (turns := change.get("turns")) is None:

@@ -1,7 +1,7 @@
 """How a bad end is stored for a failure handler, such as `on_failure` of a job.
 
-A *bad end* is a permanent failure, or the end of a cancelled workflow. The worker notes it under
-`life:bad end:<n>`, and starts the handler: a workflow of its own. A pass that runs the workflow
+A *bad end* is a permanent failure, or the end of a cancelled workflow. The worker notes a bad end
+under `life:bad end:<n>`, and starts the handler: a separate workflow. A pass that runs the workflow
 again after that failure notes `life:bad end:<n>, revived`. `durable_core.worker._failure_handler`
 has the other half.
 """
@@ -33,7 +33,7 @@ class BadEnd(Value):
 
 
 def bad_end_key(number: int) -> str:
-    """Returns the key of a bad end. They count from 1."""
+    """Returns the key of a bad end. Bad ends count from 1."""
     return f"{keys.LIFE}bad end:{number}"
 
 

@@ -1,11 +1,12 @@
-"""How a message that asks for a reply or may start a run is stored, and where its reply is.
+"""How a message that asks for a reply or may start a run is stored, and where the reply is.
 
 Such a message is wrapped in a dict in the inbox. For the engine and for tools that read a history.
 `durable_core.client._message` has the other half: how a message is sent.
 
-A reply is the outcome of a finished workflow of its own, which never runs. So it outlives `Again`
-and the stream, is read in constant time, wakes whoever waits for it, and expires as others do. The
-outcome is `{value}`, or from the engine `{refused}` with a reason or `{dropped}` with an ending.
+A reply is the outcome of a separate, finished workflow, which never runs. So a reply outlives
+`Again` and the stream, is read in constant time, wakes the waiting caller, and expires like other
+workflows. The outcome is `{value}`, or from the engine `{refused}` with a reason or `{dropped}`
+with an ending.
 """
 
 from typing import Final
@@ -43,7 +44,7 @@ class Envelope(Value):
     request: str = ""
 
     def as_record(self) -> dict[str, object]:
-        """Returns what the inbox holds."""
+        """Returns the entry for the inbox."""
         record = {_MESSAGE: self.message}
         if self.start is not NO_START:
             record["start"] = self.start

@@ -1,6 +1,6 @@
 """Finds the application's own exception in the stored reason of a failure, to show it first.
 
-The reason keeps its form, because programs read it. A store has no fields for its parts.
+The reason keeps its form, because programs read the reason. A store has no fields for the parts.
 """
 
 import re
@@ -8,7 +8,7 @@ import re
 __all__ = ["JOB_STEP", "split_reason"]
 
 JOB_STEP = "run"
-"""The name of the only step of a job. Its author has not written it, so messages leave it out."""
+"""The name of a job's only step. The job's author has not chosen it, so messages omit it."""
 
 _NAME = r"""'(?:[^'\\]|\\.)*'|"(?:[^"\\]|\\.)*\""""
 _FAILED = re.compile(rf"StepFailed: step ({_NAME}) of workflow (?:{_NAME}) failed: ")
@@ -17,7 +17,7 @@ _OF_CHILD = "Failed: "
 
 
 def split_reason(reason: str) -> tuple[str, str]:
-    """Returns the step that a reason names, or "", and the error with which it has failed.
+    """Returns the step that a reason names, or "", and the error of the failure.
 
     The error of a child is the one with which the child has failed.
 
