@@ -1,7 +1,8 @@
-"""What `durable-flow` and `durable-console` need from core beyond its public names.
+"""Hooks that `durable-flow` and `durable-console` need beyond core's public names.
 
-Both pin core's minor version, so a name here may change with each one. Nobody else may import this
-module: a store, the conformance kit and `durable-ai` work with every later core below 1.0.
+Both pin core's minor version, so a name here may change with each minor version. Nobody else may
+import this module: a store, the conformance kit and `durable-ai` work with every later core below
+1.0.
 """
 
 from contextlib import AbstractContextManager
@@ -99,14 +100,14 @@ def check_factory(given: object) -> "Factory":
 
 
 def add_step_context(factory: "Factory") -> None:
-    """Gives the later steps of the calling workflow a step context, unless they have it."""
+    """Gives the later steps of the calling workflow a step context, unless already given."""
     from durable_core._engine.functions import step_contexts
 
     step_contexts.add_step_context(factory)
 
 
 def entered(factories: "tuple[Factory, ...]") -> AbstractContextManager[None]:
-    """Returns a block inside step contexts, which cannot suppress its exception."""
+    """Returns a block inside step contexts, which cannot suppress the block's exception."""
     from durable_core._engine.functions import step_contexts
 
     return step_contexts.entered(factories)

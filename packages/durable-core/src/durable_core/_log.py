@@ -65,7 +65,8 @@ def _escape_arguments(record: logging.LogRecord) -> bool:
 def _escape_traceback(record: logging.LogRecord) -> bool:
     """Escapes control characters in a traceback, except line breaks and tabs.
 
-    A terminal would obey them. Without any, the handler's formatter writes the traceback its way.
+    A terminal would obey such characters. Without any, the handler's formatter writes the traceback
+    as usual.
     """
     if record.exc_info and record.exc_info[1] is not None and not record.exc_text:
         with suppress(Exception):  # of the exception's own code; `logging` reports that

@@ -15,7 +15,7 @@ _CAN_AWAIT = CO_COROUTINE | CO_ASYNC_GENERATOR | CO_GENERATOR
 
 
 current_frame = inspect.currentframe
-"""Returns the frame of its caller, or `None` on a Python without frames."""
+"""Returns the frame of the caller, or `None` on a Python without frames."""
 
 
 def is_called_by_asyncio() -> bool:
@@ -50,7 +50,7 @@ class Setters:
     Attributes:
         inner: The innermost of asyncio.
         outer: The innermost of the application.
-        former_outer: What version 0.3 took for `outer`: it may be a wrapper of the task.
+        former_outer: The `outer` of version 0.3, which may be a wrapper of the task.
     """
 
     inner: str
@@ -63,11 +63,11 @@ def setters_of_timer() -> Setters:
 
         asyncio.create_task(asyncio.sleep(1))  # "sleep in a task", also under a tool's wrapper
 
-    A worker with a monitoring tool has to replay what one without has recorded.
+    A worker with a monitoring tool has to replay the history of a worker without the tool.
     Test: `test_timers_have_the_same_names`.
 
     The event loop is told only the callback. A name that is not found is empty. Timers are then
-    told apart by their numbers alone, and a replay waits for those that old histories do not name.
+    told apart by number alone, and a replay waits for the timers that old histories do not name.
     """
     frame_at: Callable[[int], FrameType] | None = getattr(sys, "_getframe", None)
     frame = None if frame_at is None else frame_at(1)

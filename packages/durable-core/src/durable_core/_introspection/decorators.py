@@ -1,4 +1,4 @@
-"""Finds the plain decorators that run an async function in an event loop of their own.
+"""Finds the plain decorators that run an async function in a separate event loop.
 
 Clauses: [RUN-STEP-WRAPPED]
 
@@ -51,7 +51,7 @@ class _Uses(NamedTuple):
 
 
 def starts_event_loop(function: object) -> bool:
-    """Returns whether a plain decorator around an async function runs it to its end.
+    """Returns whether a plain decorator around an async function runs the function to the end.
 
     Such a decorator calls `asyncio.run` or the like, so the function needs a thread without a loop.
     """

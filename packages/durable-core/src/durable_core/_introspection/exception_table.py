@@ -21,5 +21,5 @@ class ExceptionTable:
         return len(self._entries)
 
     def handler_at(self, offset: int) -> int | None:
-        """Returns the offset of the innermost handler around an instruction, if it has one."""
+        """Returns the offset of the innermost handler around an instruction, if any."""
         return next((one.target for one in self._entries if one.start <= offset < one.end), None)

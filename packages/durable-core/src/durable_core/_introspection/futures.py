@@ -1,4 +1,4 @@
-"""The exception of a future, and the `gather`, `wait` or `shield` that it is in."""
+"""The exception of a future, and the `gather`, `wait` or `shield` around the future."""
 
 from __future__ import annotations
 
@@ -19,12 +19,12 @@ def has_unretrieved_error(future: object) -> bool:
 
 
 def error_in(future: object) -> BaseException | None:
-    """Returns the exception of a future without retrieving it; `None` if it does not say."""
+    """Returns the exception of a future without retrieving it; `None` if not visible."""
     return getattr(future, "_exception", None)
 
 
 def futures_around(future: object) -> Iterator[asyncio.Future[object]]:
-    """Returns the `gather`s and `shield`s that a future is in; none if it does not show them."""
+    """Returns the `gather`s and `shield`s that a future is in; none if not visible."""
     for callback, _ in getattr(future, "_callbacks", None) or ():
         if getattr(callback, "__qualname__", "") in PASS_OUTWARDS:
             outer = _closure_of(callback).get("outer")
@@ -87,8 +87,8 @@ def pending_in(future: object) -> list[object]:
 
         await asyncio.shield(run.awaiting("paid", bool))
 
-    The task awaits the shield's own future. That would count as something outside the workflow, and
-    keep the pass from suspending. Test: `test_suspend_settle_through_a_shield`.
+    The task awaits the shield's own future. The shield's future would count as something outside
+    the workflow, and keep the pass from suspending. Test: `test_suspend_settle_through_a_shield`.
     """
     if not asyncio.isfuture(future):
         return [future]
@@ -104,8 +104,8 @@ def pending_in(future: object) -> list[object]:
 
 
 def has_shield(future: object) -> bool:
-    """Returns whether `shield` is around a task, or around the `gather` that it is part of.
+    """Returns whether `shield` is around a task, or around the `gather` of the task.
 
-    Without the detail no task counts as shielded: it gets `Cancelled` like any other.
+    Without the detail no task counts as shielded: the task gets `Cancelled` like any other.
     """
     return any(_SHIELD in callback_names(one) for one in (future, *futures_around(future)))

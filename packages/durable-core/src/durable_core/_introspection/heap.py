@@ -53,7 +53,7 @@ _NOT_FOLLOWED = (asyncio.Future, asyncio.AbstractEventLoop, FrameType, CodeType,
 
 
 class Heap:
-    """What the walks of this process have found, and what they have cost."""
+    """What the walks of this process have found, and their cost."""
 
     def __init__(self) -> None:
         # shared according to a search, though perhaps only with garbage
@@ -66,12 +66,12 @@ class Heap:
 
     @property
     def search_after(self) -> float:
-        """The seconds that a pass waits at an object before it is worth a search."""
+        """The seconds that a pass waits at an object before a search is worthwhile."""
         return max(_SEARCH, _WAIT_FACTOR * self._search_cost)
 
     @property
     def collect_after(self) -> float:
-        """The seconds that a pass waits at an object before it is worth a collection."""
+        """The seconds that a pass waits at an object before a collection is worthwhile."""
         return max(_COLLECT, _WAIT_FACTOR * self._collection_cost)
 
     def has_confirmed(self, one: int) -> bool:
@@ -125,7 +125,7 @@ HEAP = Heap()
 
 
 class TaskWalks:
-    """When this process has last gone through all tasks, and what that has cost."""
+    """When this process has last gone through all tasks, and the walk's cost."""
 
     def __init__(self) -> None:
         self._walked_at = -math.inf

@@ -20,7 +20,8 @@ def resolved(found: object) -> object:
 def import_if_postponed(module: str) -> None:
     """Performs the lazy imports of a module's package, until that module is loaded.
 
-    It imports only what the application has named, because `module` may come from a record.
+    The function imports only modules that the application has named, because `module` may come from
+    a record.
     """
     if module in sys.modules:
         return

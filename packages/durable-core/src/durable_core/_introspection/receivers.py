@@ -2,9 +2,10 @@
 
 `cancellation/readers.py` has the workflow that needs this. Tests: `test_cancel_seen.py`.
 
-asyncio has one flag for that, which `cancel`, `shield` and `gather` also clear, although no code
-of the application has seen the exception. So this looks at who asks the task, and at the traceback.
-On a Python that names asyncio's callbacks differently, each of their reads counts, as the flag's.
+asyncio has one flag for receipt, which `cancel`, `shield` and `gather` also clear, although no code
+of the application has seen the exception. So this module looks at who asks the task, and at the
+traceback. On a Python that names asyncio's callbacks differently, each read by a callback counts,
+as the flag's.
 """
 
 from __future__ import annotations
@@ -80,9 +81,9 @@ def first_frame_id(task: Task) -> int | None:
 
 
 def has_reached_awaiter(error: BaseException, first_frame: int | None) -> bool:
-    """Returns whether the exception of a task was raised in another one; `True` if unknown.
+    """Returns whether the exception of a task was raised in another task; `True` if unknown.
 
-    Its traceback begins with the frame that it has reached last. `first_frame` is the task's own.
+    The traceback begins with the frame reached last. `first_frame` is the task's own.
     """
     entry = error.__traceback__
     while entry is not None:

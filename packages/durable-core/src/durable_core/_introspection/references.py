@@ -1,4 +1,4 @@
-"""What refers to an object. That tells whether a lock or a queue belongs to one pass."""
+"""The references to an object, which tell whether a lock or a queue belongs to one pass."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ Without reference counts every object seems to be referred to from elsewhere.
 
 
 def containers_in(holder: object) -> Iterator[object]:
-    """Returns the objects that one refers to directly, if they can refer to others."""
+    """Returns the objects that an object refers to directly, if those can refer to others."""
     if type(holder) is ModuleType:
         # On Python 3.12 `_asyncio` also shows its list of freed objects: to hold one is a crash.
         # Test: `test_a_module_leads_only_to_its_namespace`.
@@ -32,7 +32,7 @@ def containers_in(holder: object) -> Iterator[object]:
 
 
 def holders_of(targets: list[object]) -> list[object]:
-    """Returns the objects that refer to any of some others. It searches the whole heap."""
+    """Returns the objects that refer to any of some others, by searching the whole heap."""
     return gc.get_referrers(*targets)
 
 
@@ -44,7 +44,7 @@ def collect_cycles() -> None:
 def is_part_of_context(one: object) -> bool:
     """Returns whether an object is a context, a token, or a node of the tree behind a context.
 
-    If the nodes have other names, what a context holds counts as shared.
+    If the nodes have other names, a context's contents count as shared.
 
         STATE.set(State(event=asyncio.Event()))  # as an agent framework does
         context = contextvars.copy_context()  # as for each thread

@@ -35,7 +35,7 @@ def _package_of(frame: FrameType) -> str:
 
 
 def innermost_file(error: BaseException) -> str:
-    """Returns the file in which an exception was raised, or `""` if it has no traceback."""
+    """Returns the file in which an exception was raised, or `""` without a traceback."""
     files = [frame.f_code.co_filename for frame, _ in traceback.walk_tb(error.__traceback__)]
     return files[-1] if files else ""
 
@@ -43,7 +43,8 @@ def innermost_file(error: BaseException) -> str:
 def entry_into_application(error: BaseException) -> str:
     """Returns the outermost function that has no part in building values, or else `""`.
 
-    That is the application's constructor or validator, as in `Order.__post_init__, shop.py:8`.
+    The function is the application's constructor or validator, as in
+    `Order.__post_init__, shop.py:8`.
     """
     for frame, line in traceback.walk_tb(error.__traceback__):
         code = frame.f_code
@@ -57,7 +58,7 @@ def entry_into_application(error: BaseException) -> str:
 def location_of(error: BaseException) -> str:
     """Returns the application's innermost line in the traceback, such as `shop.py:8`.
 
-    Without one, it is that of an installed package, or else that of the standard library.
+    Without such a line, the line is in an installed package, or else in the standard library.
     """
     innermost_first = list(traceback.walk_tb(error.__traceback__))[::-1]
     for origin in _Origin:

@@ -12,17 +12,17 @@ T = TypeVar("T")
 
 
 class until_done:
-    """Waits until a task has ended; what came of it is then read from the task.
+    """Waits until a task has ended; the outcome is then read from the task.
 
     `functions/threads.py` has a workflow that needs this.
     Test: `test_until_done_outlasts_a_cancellation_and_raises_it_afterwards`.
 
     When the waiting task is cancelled meanwhile, `when_cancelled` is called, and the wait
-    continues. The cancellation is raised at its end, with its message: anyio knows by that whether
-    it was a timeout of its own.
+    continues. The cancellation is raised after the wait, with the original message, by which anyio
+    recognizes its own timeouts.
 
     To asyncio this is a future that cannot be cancelled. Why not a plain future that the task sets
-    when it ends: every step would take one more round of the event loop. It needs no fallback:
+    on ending: every step would take one more round of the event loop. No fallback is needed:
     `asyncio.isfuture` documents the attribute by which asyncio knows a future.
     """
 

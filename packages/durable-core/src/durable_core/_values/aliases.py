@@ -1,4 +1,4 @@
-"""Renames the keys of a stored pydantic model to the ones that it validates.
+"""Renames the keys of a stored pydantic model to the keys that the model validates.
 
 A model is stored under its serialization aliases, and reads its validation aliases. Where the two
 differ, a field would be missing or fall back to its default. Computed fields are stored too, and
@@ -36,9 +36,7 @@ def config_of(kind: type[object]) -> Mapping[str, object]:
 
 
 def input_paths(kind: type[object], name: str) -> list[KeyPath]:
-    """Returns the places in its input where a pydantic class looks for a field, in the order in
-    which it does.
-    """
+    """Returns the places in the input where a pydantic class looks for a field, in order."""
     config, alias = (
         config_of(kind),
         getattr(pydantic_fields(kind).get(name), "validation_alias", None),

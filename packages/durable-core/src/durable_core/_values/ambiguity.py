@@ -1,9 +1,10 @@
-"""Warns of a record that may have been written from another type than the one that reads it.
+"""Warns of a record that may have been written from another type than the reader's.
 
 Clauses: [RUN-VALUE-AMBIGUOUS]
 
-A record does not name its class, so a reader can only suspect this. It does not refuse: reading a
-subclass as its base may be meant, and the first member of a union may be the right one.
+A record does not name its class, so a reader can only suspect a mismatch. The reader does not
+refuse: reading a subclass as its base may be meant, and the first member of a union may be the
+right member.
 """
 
 from collections.abc import Iterable, Iterator, Mapping

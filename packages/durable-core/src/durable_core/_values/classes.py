@@ -58,27 +58,27 @@ def is_set(value: object) -> TypeGuard[Collection[object]]:
 
 
 def is_model(kind: type[object]) -> bool:
-    """Returns whether it is a pydantic model."""
+    """Returns whether this is a pydantic model."""
     return hasattr(kind, "__pydantic_validator__") and hasattr(kind, "model_validate")
 
 
 def is_root_model(kind: type[object]) -> bool:
-    """Returns whether it is a pydantic model that is stored as its only field."""
+    """Returns whether this is a pydantic model that is stored as its only field."""
     return getattr(kind, "__pydantic_root_model__", False)
 
 
 def is_struct(kind: type[object]) -> bool:
-    """Returns whether it is a msgspec struct."""
+    """Returns whether this is a msgspec struct."""
     return hasattr(kind, "__struct_fields__")
 
 
 def is_named_tuple(kind: type[object]) -> bool:
-    """Returns whether it is a named tuple, which is stored as a list."""
+    """Returns whether this is a named tuple, which is stored as a list."""
     return kind.__bases__[:1] == (tuple,) and isinstance(getattr(kind, "_fields", None), tuple)
 
 
 def is_typed_dict(kind: type[object]) -> bool:
-    """Returns whether it is a `TypedDict`, of `typing` or of `typing_extensions`."""
+    """Returns whether this is a `TypedDict`, of `typing` or of `typing_extensions`."""
     return hasattr(kind, "__required_keys__") and issubclass(kind, dict)
 
 

@@ -1,6 +1,6 @@
 """Compares a value that was given with what a reader builds from its record. [RUN-VALUE]
 
-`==` does not do for that. It overlooks a lost time zone, and it tells apart what is harmless:
+`==` is unsuitable: the operator overlooks a lost time zone, and reports harmless differences:
 instances of a class without `__eq__`, private attributes, excluded fields, a tuple that comes back
 as a list.
 """
@@ -57,7 +57,7 @@ class Changed(Exception):
 class Comparison:
     """Compares one value of a `declared` type, and collects what comes back in a plainer form.
 
-    A class that stands for its own type has no type arguments: its reader may still name them.
+    A class that stands for its own type has no type arguments: the reader may still name some.
     """
 
     def __init__(self, declared: object, *, has_type_arguments: bool = True) -> None:
@@ -218,7 +218,7 @@ class Comparison:
     def _annotations_at(self, path: Path) -> list[object]:
         """Returns what is declared for a part.
 
-        It is looked up only for a part that differs, which is rare.
+        The annotation is looked up only for a part that differs, which is rare.
         """
         if path.outer is None:
             return [self._declared]
@@ -261,13 +261,13 @@ def _first_difference(again: object, stored: object, may_add_fields: bool) -> st
 
 
 def _origin(kind: type[object]) -> type[object]:
-    """Returns `Page` for pydantic's `Page[int]`, which is a class of its own."""
+    """Returns `Page` for pydantic's `Page[int]`, which is a separate class."""
     origin: type[object] | None = getattr(kind, "__pydantic_generic_metadata__", {}).get("origin")
     return origin or kind
 
 
 def _has_rules(moment: datetime | time) -> bool:
-    """Returns whether its zone is more than a fixed offset."""
+    """Returns whether the zone is more than a fixed offset."""
     zone = moment.tzinfo
     return zone is not None and not isinstance(zone, timezone) and zone.utcoffset(None) is None
 

@@ -11,7 +11,7 @@ Clauses: [RUN-VALUE-CONSTRUCTOR]
             self.size = self.path.stat().st_size
 
 This passes the check at the write, and has another size once the file has grown. The reader does
-not refuse it, because constructors also upgrade old values.
+not refuse the value, because constructors also upgrade old values.
 Test: `test_a_changed_field_is_logged_once`.
 """
 
@@ -60,7 +60,7 @@ _search_once = lru_cache(maxsize=1024)(_search)
 
 
 def _names_in(kind: type[object]) -> Iterable[str]:
-    """Returns the fields to search. The schema of a pydantic class has all that is inside it."""
+    """Returns the fields to search. The schema of a pydantic class has all nested classes."""
     if classes.is_typed_dict(kind) or classes.is_named_tuple(kind):
         return hints.written_annotations(kind)
     return [] if _has_schema(kind) else [field.name for field in classes.fields_of(kind) or ()]
@@ -132,7 +132,7 @@ def _changed_fields(read: object, stored: object) -> list[tuple[type[object], st
 
 
 def _differs(read: object, stored: object, found: list[tuple[type[object], str]]) -> bool:
-    """Returns whether a part differs. An instance does not: it adds its fields to `found`."""
+    """Returns whether a part differs. An instance only adds fields to `found`."""
     if type(read) is type(stored) and type(read) in classes.SCALARS:
         return read != stored
     if read is None or stored is None:

@@ -1,10 +1,10 @@
-"""Remembers which dates, Decimals and the like this process has written in their plain form.
+"""Remembers which dates, Decimals and the like this process has written in plain form.
 
 Clauses: [RUN-VALUE-ANY]
 
-The writer of a bare dict knows its values but not the type that is declared for it, and the reader
-knows only that type. Where one process does both, it can tell that a part has lost its type. The
-record says nothing about it: metadata would lengthen every record that holds a date.
+The writer of a bare dict knows the values but not the declared type, and the reader knows only that
+type. Where one process does both, the process can tell that a part has lost its type. The record
+says nothing about the loss: metadata would lengthen every record that holds a date.
 """
 
 from collections.abc import Sequence
@@ -21,7 +21,7 @@ _ABSENT = object()
 
 
 class Conversion(NamedTuple):
-    """A part of a value that was written in its plain form."""
+    """A part of a value that was written in plain form."""
 
     path: Path
     kind: type[object]
@@ -39,7 +39,7 @@ unread: dict[tuple[str, str], Sequence[Conversion]] = {}
 
 
 def remember(workflow: str, key: str, conversions: Sequence[Conversion]) -> None:
-    """Keeps the conversions in a record until it is read."""
+    """Keeps the conversions in a record until the record is read."""
     if len(unread) >= _MOST_RECORDS:  # other processes read what this one writes
         unread.clear()
     unread[_record(workflow, key)] = conversions
@@ -56,7 +56,7 @@ def not_undone(workflow: str, key: str, read: object) -> list[Conversion]:
 
 
 def _record(workflow: str, key: str) -> tuple[str, str]:
-    """Returns what names a record. A message gets its number only when the store has it."""
+    """Returns a record's name. A message gets a number only once stored."""
     return workflow, _INBOX if key.startswith(_INBOX) else key
 
 

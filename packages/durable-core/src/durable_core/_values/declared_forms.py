@@ -2,8 +2,8 @@
 
 Clauses: [RUN-VALUE-DECLARED]
 
-A codec refuses these values, because only a declared type brings them back. So whoever knows the
-type converts them before the codec sees them: `declared`.
+A codec refuses these values, because only a declared type brings the values back. So whoever knows
+the type converts the values first: `declared`.
 
 | Value | Stored form |
 | --- | --- |
@@ -30,7 +30,7 @@ SETS: Mapping[object, Callable[[list[object]], object]] = {
     abc.Set: set,
     abc.MutableSet: set,
 }
-"""What builds the value of each annotation."""
+"""The function that builds the value of each annotation."""
 DICTS: frozenset[object] = frozenset({dict, abc.Mapping, abc.MutableMapping})
 
 _INTEGER = re.compile("0|-?[1-9][0-9]*")

@@ -1,8 +1,8 @@
 """Turns a pydantic model or a msgspec struct into a deterministic plain form, with metadata.
 
-The libraries write a set in the order of its hashes, which differs between processes, and keep
-neither zones nor unset fields. So the object and its dump are walked side by side. Where a custom
-serializer has changed the structure, the dump stays as it is.
+The libraries write a set in the order of the hashes, which differs between processes, and keep
+neither zones nor unset fields. So the object and the dump are walked side by side. Where a custom
+serializer has changed the structure, the dump is unchanged.
 """
 
 import sys

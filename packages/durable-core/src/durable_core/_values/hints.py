@@ -82,12 +82,12 @@ def written_annotations(owner: object) -> Mapping[str, object]:
 def signature_of(
     function: Callable[..., object], *, follow_wrapped: bool = True
 ) -> inspect.Signature:
-    """Returns what `inspect.signature` does, also if an annotation names something undefined.
+    """Returns the result of `inspect.signature`, also if an annotation names something undefined.
 
     Since Python 3.14 an annotation may name a later class, or one under `if TYPE_CHECKING`, without
-    quotes. Such a name is a `ForwardRef` in the signature. `annotation_of` evaluates it.
+    quotes. Such a name is a `ForwardRef` in the signature. `annotation_of` evaluates the reference.
 
-    Raises: `TypeError` for what is not callable, `ValueError` for what has no signature.
+    Raises: `TypeError` for an object that is not callable, `ValueError` without a signature.
     """
     read = inspect.signature  # noqa: TID251 this is the helper
     if sys.version_info >= (3, 14):
@@ -99,9 +99,9 @@ def signature_of(
 
 
 def return_annotation(function: object) -> object:
-    """Returns what a function says it returns. Its parameters are not looked at.
+    """Returns a function's return annotation, and ignores the parameters.
 
-    Raises: `KeyError` if it says nothing, `NameError`.
+    Raises: `KeyError` without an annotation, `NameError`.
     """
     return annotation_of(function, "return")
 
@@ -241,7 +241,7 @@ def is_alias(annotation: object) -> bool:
 def unwrap(annotation: object, metadata: list[object] | None = None) -> object:
     """Returns the type inside aliases, `NewType`, `Annotated` and qualifiers.
 
-    What `Annotated` says is added to `metadata`.
+    The extras of `Annotated` are added to `metadata`.
     """
     while True:
         origin = get_origin(annotation)
@@ -289,5 +289,5 @@ def class_of(annotation: object) -> type[object]:
 
 
 def name_of(annotation: object) -> str:
-    """Returns an annotation as an error message shows it."""
+    """Returns an annotation as shown in an error message."""
     return annotation.__name__ if isinstance(annotation, type) else repr(annotation)

@@ -2,20 +2,20 @@
 
 Clauses: [RUN-VALUE-NOTES]
 
-In the store the metadata is white space after the JSON text. JSON allows it there, so every other
-reader, earlier releases included, sees the plain value alone. Value and metadata are one record:
-they are written, compared, copied and encrypted together. A record of its own could not be written
-atomically with a message or with the input of `Again`.
+In the store the metadata is white space after the JSON text. JSON allows white space there, so
+every other reader, earlier releases included, sees the plain value alone. Value and metadata are
+one record, and are written, compared, copied and encrypted together. A separate record could not be
+written atomically with a message or with the input of `Again`.
 
 The white space is a sequence of bytes, eight characters each, with a space for 0 and a tab for 1.
-The bytes are a magic number and then JSON, compressed if it is long: a list of `[path, metadata]`,
-such as `[[["due"], {"zone": "Europe/Berlin"}]]`.
+The bytes are a magic number and then JSON, compressed if long: a list of `[path, metadata]`, such
+as `[[["due"], {"zone": "Europe/Berlin"}]]`.
 
-In memory a part with metadata is an instance of `Noted`, and so is every list and dict around it.
-So the type of a value alone says whether it has metadata, and a value without any costs nothing.
+In memory a part with metadata is an instance of `Noted`, and so is every enclosing list and dict.
+So the type of a value alone says whether there is metadata, and a value without any costs nothing.
 
-A custom codec may pickle these classes. So their names, this module's path and the attribute `note`
-are part of the stored form.
+A custom codec may pickle these classes. So the class names, this module's path and the attribute
+`note` are part of the stored form.
 """
 
 import json
@@ -38,7 +38,7 @@ class Refusal(TypedDict):
 
 
 class Metadata(TypedDict, total=False):
-    """What is known about one part of a value. A reader ignores keys that it does not know."""
+    """The facts about one part of a value. A reader ignores unknown keys."""
 
     zone: str
     unset: list[str]
@@ -49,7 +49,7 @@ class Metadata(TypedDict, total=False):
 
 
 class Noted:
-    """A plain value that has metadata, or a part with some. It is equal to the value without."""
+    """A plain value that has metadata, or a part with some. Equal to the value without."""
 
     note: Metadata
     plain_type: type[object]
@@ -82,7 +82,7 @@ _NOTED: Mapping[object, Callable[..., Noted]] = {
 
 
 def type_of(value: object) -> type[object]:
-    """Returns the type of a value, as it would be without metadata."""
+    """Returns the type of a value, ignoring metadata."""
     return value.plain_type if isinstance(value, Noted) else type(value)
 
 
@@ -94,7 +94,7 @@ def metadata_of(value: object) -> Metadata:
 def with_metadata(value: object, metadata: Metadata) -> object:
     """Returns a shallow copy of a plain value with metadata added.
 
-    `None` and a bool cannot have any, and stay as they are.
+    `None` and a bool cannot have any, and are unchanged.
     """
     make = _NOTED.get(type_of(value))
     if make is None:
@@ -105,7 +105,7 @@ def with_metadata(value: object, metadata: Metadata) -> object:
 
 
 def without_own_metadata(value: Noted) -> object:
-    """Returns a shallow copy of the plain type. Its parts keep their metadata."""
+    """Returns a shallow copy of the plain type. The parts keep their metadata."""
     # each of the five copies its argument
     return cast("Callable[[object], object]", value.plain_type)(value)
 

@@ -27,7 +27,7 @@ class Mismatch(ValueError):
 
 
 def explain(error: Exception, stored: object) -> str:
-    """Returns what is wrong with a stored value, and where in it."""
+    """Returns what is wrong with a stored value, and where."""
     if _is_of_pydantic(error):
         reason = _explain_validation(cast("ValidationError", error))
     elif isinstance(error, Mismatch):
@@ -139,7 +139,7 @@ def _redact(message: str, stored: object) -> str:
 def _leaves(value: object) -> Iterator[str]:
     """Yields the texts and numbers in a value.
 
-    One that could not be encoded may be any object, and may contain itself.
+    A value that could not be encoded may be any object, and may contain itself.
     """
     pending = [value]
     seen: dict[int, object] = {}

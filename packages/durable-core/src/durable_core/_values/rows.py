@@ -1,6 +1,6 @@
 """Rows of SQLModel: pydantic models with `table=True`, which SQLAlchemy maps.
 
-Such a class validates nothing when it is built, so its fields would keep their plain form. They are
+Such a class validates nothing when built, so the fields would keep the plain form. The fields are
 converted here, without the constraints and validators that the row itself has never passed.
 
 Clauses: [RUN-VALUE-ROW]
@@ -40,9 +40,9 @@ def is_row(kind: type[object]) -> bool:
 
 
 def check_loaded(row: object) -> None:
-    """Refuses a row whose columns are still in the database: pydantic would leave them out.
+    """Refuses a row whose columns are still in the database: pydantic would omit those.
 
-    To load them here would use the application's session outside its thread.
+    To load the columns here would use the application's session outside its thread.
     """
     held = vars(row)
     state = cast("_State", held.get("_sa_instance_state"))

@@ -4,7 +4,7 @@ an answer.
 Clauses: [RUN-ANSWER-FIELDS]
 
 A shape errs on the side of accepting: where only code can decide, as with a validator that runs
-before the type is checked, it says "any".
+before the type is checked, the shape says "any".
 """
 
 import dataclasses
@@ -37,7 +37,7 @@ if TYPE_CHECKING:
 
 
 class FieldShape(TypedDict):
-    """A field of a class. It may be given under any of `keys`, and the first one is shown."""
+    """A field of a class. May be given under any of `keys`, and the first key is shown."""
 
     keys: list[str]
     shape: "Shape"
@@ -45,7 +45,7 @@ class FieldShape(TypedDict):
 
 
 class Shape(TypedDict, total=False):
-    """What a value may be. A client accepts anything for a `type` that it does not know."""
+    """What a value may be. A client accepts anything for an unknown `type`."""
 
     # any, null, bool, int, float, str, date, datetime, time, decimal, uuid, base64, choice, list,
     # tuple, dict, class, union
@@ -184,7 +184,7 @@ def _of_dict(annotation: object, reader: _Reader) -> Shape:
 def is_closed_enum(kind: type[Enum]) -> bool:
     """Returns whether an enum takes the values of its members alone.
 
-    One with a `_missing_` of its own takes others too.
+    An enum that defines `_missing_` takes other values too.
     """
     return getattr_static(kind, "_missing_") is vars(Enum)["_missing_"]
 

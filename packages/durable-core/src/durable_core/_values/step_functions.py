@@ -29,7 +29,7 @@ _return_types: dict[ref[FunctionType], Callable[[object], object]] = {}
 
 
 def function_of(effect: object) -> object:
-    """Returns what a step function calls, without `functools.partial` around it."""
+    """Returns the function that a step calls, without `functools.partial` around."""
     while isinstance(effect, partial):
         effect = effect.func
     return effect
@@ -54,8 +54,8 @@ def is_plain_def(function: object) -> bool:
 def is_async(step_function: object) -> bool:
     """Returns whether a step function returns an awaitable, and so is called in the event loop.
 
-    A decorator may wrap a plain function in an async one, or the other way round. A plain one
-    that starts an event loop makes the function plain. [RUN-STEP-WRAPPED]
+    A decorator may wrap a plain function in an async function, or the other way round. A plain
+    decorator that starts an event loop makes the function plain. [RUN-STEP-WRAPPED]
     """
     function = function_of(step_function)
     if is_async_def(function):
@@ -84,10 +84,9 @@ def _promises_awaitable(function: object) -> bool:
 
 
 def returned_by(effect: object) -> Callable[[object], object]:
-    """Returns the type that a step function's own annotation says it returns.
+    """Returns the result type in a step function's own annotation.
 
-    Raises: `Misconfigured`, saying what to write, when it says none or when the annotation cannot
-    be read.
+    Raises: `Misconfigured`, saying what to write, when the annotation is missing or cannot be read.
     """
     function = effect if type(effect) is FunctionType else _annotated_function(effect)
     if type(function) is not FunctionType:

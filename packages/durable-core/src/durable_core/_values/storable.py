@@ -1,7 +1,7 @@
 """Finds the types of which no value can be stored, though their class can be a parser.
 
-A class reads its fields only when it gets a value, which for a step is after its function has run.
-Where some value might do, such as an empty list or `None`, the type is not refused.
+A class reads its fields only on getting a value, which for a step is after the step function has
+run. Where some value might do, such as an empty list or `None`, the type is not refused.
 
 Clauses: [RUN-VALUE-UNSTORABLE]
 """

@@ -1,9 +1,8 @@
 """Writes and reads `Wait.type`, which says what an answer may be. [RUN-ANSWER-FIELDS]
 
-It lists plain types and certain values, with `|` between them. A type that has fields, items or a
-format adds its shape as a last alternative, in the form of a text: `str|"shape:{...}"`. A client
-that knows no shapes sees one more value that it may answer with, and checks the rest as it always
-does.
+`Wait.type` lists plain types and certain values, with `|` as separator. A type that has fields,
+items or a format adds a shape as a last alternative, in the form of a text: `str|"shape:{...}"`. A
+client that knows no shapes sees one more value to answer with, and checks the rest as usual.
 """
 
 import json
@@ -83,14 +82,14 @@ def _plain_types(declared: object) -> str:
 
 
 def as_choice(value: object) -> str:
-    """Returns one value that an answer may have, as `Wait.type` has it."""
+    """Returns one value that an answer may have, as in `Wait.type`."""
     # so all spaces are in texts
     text = json.dumps(plain(value), ensure_ascii=False, separators=(",", ":"), sort_keys=True)
     return text.replace(" ", r"\u0020").replace("|", r"\u007c")
 
 
 def split_type(wait_type: str) -> tuple[str, Shape | None]:
-    """Returns the plain types and values of a `Wait.type`, and its shape if it has one."""
+    """Returns the plain types and values of a `Wait.type`, and the shape, if any."""
     plain_types, bar, last = wait_type.rpartition("|")
     if not (bar and last.startswith(f'"{_SHAPE}{{\\"type\\":')):
         return wait_type, None
