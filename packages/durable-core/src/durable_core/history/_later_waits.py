@@ -32,7 +32,7 @@ def signal_of(name: str) -> str:
     return name if later is None else later[1]
 
 
-def ended_waits(records: Container[str], key: str) -> list[str]:
+def ended_waits(records: History | Container[str], key: str) -> list[str]:
     """Returns the names of the waits for a signal that have a record, in order."""
     return list(takewhile(records.__contains__, wait_names(key)))
 
