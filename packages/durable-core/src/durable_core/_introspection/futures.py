@@ -11,6 +11,8 @@ WAIT_CALLBACK = "_wait.<locals>._on_completion"  # with which a task tells an `a
 # The callbacks with which a task ends the future of a `gather` or a `shield`.
 _SHIELD = "shield.<locals>._inner_done_callback"
 PASS_OUTWARDS = ("gather.<locals>._done_callback", _SHIELD)
+# Since Python 3.14 a cancelled `shield` leaves this callback on its task. It awaits nothing.
+_SHIELD_LOG = getattr(asyncio.tasks, "_log_on_exception", None)
 
 
 def has_unretrieved_error(future: object) -> bool:
@@ -65,7 +67,8 @@ def callback_names(future: object) -> list[str]:
     return [
         getattr(callback, "__qualname__", "")
         for callback, _ in callbacks
-        if not type(callback).__module__.startswith("durable_core._engine.lane.")
+        if callback is not _SHIELD_LOG
+        and not type(callback).__module__.startswith("durable_core._engine.lane.")
     ]
 
 
@@ -73,6 +76,8 @@ def is_awaited(future: object) -> bool:
     """Returns whether a branch waits for a future. A task group does once its block has ended."""
     callbacks: list[tuple[object, Context]] = getattr(future, "_callbacks", None) or []
     for callback, _ in callbacks:
+        if callback is _SHIELD_LOG:
+            continue
         owner = getattr(callback, "__self__", None)
         if isinstance(owner, asyncio.TaskGroup):
             if getattr(owner, "_exiting", True):
@@ -109,3 +114,15 @@ def has_shield(future: object) -> bool:
     Without the detail no task counts as shielded: the task gets `Cancelled` like any other.
     """
     return any(_SHIELD in callback_names(one) for one in (future, *futures_around(future)))
+
+
+def remove_shield_log(future: asyncio.Future[object]) -> None:
+    """Keeps a cancelled `shield` around a future from logging the future's exception.
+
+        await asyncio.wait_for(asyncio.shield(run.child("hotel", ...)), 2)  # times out
+
+    Python 3.14 would log each suspension of the child's task as an error.
+    Test: `test_a_shield_says_that_the_child_is_meant_to_go_on`.
+    """
+    if _SHIELD_LOG is not None:
+        future.remove_done_callback(_SHIELD_LOG)
