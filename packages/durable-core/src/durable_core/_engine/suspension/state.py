@@ -35,8 +35,8 @@ class PassState:
             workflow is another matter: see `cancellation`.
         is_draining: Whether that cancellation spares running `at_most_once` steps.
         is_closed: Whether the run accepts no more calls.
-        has_returned: Whether the workflow function has returned. The function's calls may still be
-            running.
+        has_returned: Whether the workflow function has returned, or has raised and left other
+            branches to clean up after a cancellation. The function's calls may still be running.
         is_return_ignored: Whether the function has only returned by swallowing the suspension.
     """
 
