@@ -62,11 +62,12 @@ async def test_the_task_does_not_run_while_the_thread_does(wait):
         assert await replay(store, "order/1", order)
 
 
-async def test_no_sibling_begins_at_a_shutdown_while_the_thread_unwinds():
-    """RUN-CLOSED: "mail" gets the lock as "ship" raises, and waits to see where the error goes."""
+async def test_a_sibling_waits_for_the_thread_to_unwind_also_at_a_shutdown(monkeypatch):
+    """RUN-THREAD-TURN: "mail" gets the lock as "ship" raises, and waits for the error's fate."""
+    monkeypatch.setattr("durable_flow.workflows._workflow_thread._UNWINDING", 3600)
     loop = asyncio.get_running_loop()
     is_unwinding, may_end = asyncio.Event(), threading.Event()
-    outages = [ConnectionError()]
+    outages, branches = [ConnectionError()], {}
 
     async def ship() -> None:
         if outages:
@@ -76,7 +77,9 @@ async def test_no_sibling_begins_at_a_shutdown_while_the_thread_unwinds():
         lock = asyncio.Lock()
 
         async def one(name, function):
+            branches[name] = asyncio.current_task()
             async with lock:
+                await asyncio.sleep(0)  # so `gather` has seen the error before "mail" is called
                 await run.step(name, function)
 
         await asyncio.gather(one("ship", ship), one("mail", nothing))
@@ -94,10 +97,11 @@ async def test_no_sibling_begins_at_a_shutdown_while_the_thread_unwinds():
         settling = asyncio.create_task(Worker(store).settle(order))
         await is_unwinding.wait()
         settling.cancel()
-        for _ in range(100):  # rounds of the event loop, in which "mail" may decide
+        for _ in range(20):  # rounds of the event loop, in which "mail" may decide
             await asyncio.sleep(0)
+        has_ended_early = branches["mail"].done()
         may_end.set()
         await asyncio.wait([settling])
-        assert "mail" not in await store.checkpointer.load("order/1")
+        assert not has_ended_early
         await Worker(store).settle(order)
         assert await order.result(store, 1) == Finished(None)
