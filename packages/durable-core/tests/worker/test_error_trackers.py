@@ -12,6 +12,7 @@ from datetime import timedelta
 
 import pytest
 import sentry_sdk
+from sentry_sdk.integrations.asyncio import patch_asyncio
 from sentry_sdk.integrations.logging import LoggingIntegration
 from sentry_sdk.transport import Transport
 
@@ -103,6 +104,19 @@ async def test_every_failed_attempt_can_be_reported(body, attempts, levels):
         await fail(body, attempts=attempts)
     assert [event["level"] for event in events] == levels
     assert all("decline" in functions_in(event) for event in events[:3])
+
+
+async def test_a_failure_is_not_located_in_the_tracker(caplog):
+    """Sentry wraps each task, and the library's own error has no other line."""
+
+    def parse(run: Run):
+        return run.input(int)
+
+    with sentry(event_level=logging.ERROR):
+        patch_asyncio()
+        await fail(parse)
+    assert "NotParsed" in caplog.messages[-1]
+    assert ".py:" not in caplog.messages[-1]
 
 
 request = ContextVar("request", default=None)

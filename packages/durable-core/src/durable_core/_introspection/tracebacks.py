@@ -10,6 +10,7 @@ from durable_core._log import LIBRARY_PACKAGES
 
 _PYTHON = os.path.dirname(os.__file__)
 _BUILDING_VALUES = frozenset({*LIBRARY_PACKAGES, *sys.stdlib_module_names, "pydantic", "msgspec"})
+_MONITORING = frozenset({"sentry_sdk", "opentelemetry", "ddtrace"})
 
 
 def without_library_frames(trace: TracebackType | None) -> TracebackType | None:
@@ -59,13 +60,20 @@ def location_of(error: BaseException) -> str:
     """Returns the application's innermost line in the traceback, such as `shop.py:8`.
 
     Without such a line, the line is in an installed package, or else in the standard library.
+    A monitoring tool's wrapper never counts, although this library's errors may have no other line.
+    Test: `test_a_failure_is_not_located_in_the_tracker`.
     """
-    innermost_first = list(traceback.walk_tb(error.__traceback__))[::-1]
+    entries = traceback.walk_tb(error.__traceback__)
+    innermost_first = [(frame, line) for frame, line in entries if not _is_monitoring(frame)][::-1]
     for origin in _Origin:
         for frame, line in innermost_first:
             if _origin_of(frame) is origin:
                 return f"{os.path.basename(frame.f_code.co_filename)}:{line}"
     return ""
+
+
+def _is_monitoring(frame: FrameType) -> bool:
+    return _package_of(frame) in _MONITORING
 
 
 class _Origin(Enum):
