@@ -8,7 +8,7 @@ from datetime import timedelta
 import pytest
 
 from durable_conformance.testing import Ended, crash_everywhere
-from durable_core import Cancelled, Failed, Finished, Retry, Run, StepFailed
+from durable_core import Again, Cancelled, Failed, Finished, Retry, Run, StepFailed
 from durable_flow import workflow
 from durable_flow.blocking import BlockingRun
 
@@ -202,3 +202,17 @@ async def test_it_warns_once_of_a_cancelled_that_gather_has_hidden_and_passes(ac
     (warning,) = caught
     for part in ("'tickets'", "test_check.py:", "return_exceptions", "return_failures"):
         assert part in str(warning.message)
+
+
+@pytest.mark.parametrize(("page", "expected"), [(0, Again(1)), (2, timedelta(hours=2))])
+async def test_a_workflow_may_return_again_or_its_declared_result(page, expected):
+    @workflow
+    async def export(run: Run, page: int) -> Again[int] | timedelta:
+        await run.step("write", do)
+        return Again(page + 1) if page < 2 else page * HOUR
+
+    def check(ended: Ended) -> bool:
+        return ended.result in (Finished(expected), CANCELLED)
+
+    survived = await crash_everywhere(export, value=page, check=check)
+    assert survived.value == expected
