@@ -32,13 +32,14 @@ def connections_of(store, text):
     return list(store.checkpointer.connections._direct[text].runs)
 
 
+def let_others_come_back_after(store, connection):
+    store.checkpointer.connections.pool._spares.sort(key=lambda spare: spare[0] is not connection)
+
+
 async def test_a_statement_stays_on_the_connection_that_has_compiled_it(store):
-    connections = store.checkpointer.connections
     (first,) = connections_of(store, _sql.BEGIN)
-    for _ in range(3):
-        async with connections.connection(), connections.connection():
-            pass  # they come back in the other order
-        await begin(store)
+    let_others_come_back_after(store, first)
+    await begin(store)
     assert connections_of(store, _sql.BEGIN) == [first]
 
 
@@ -51,10 +52,8 @@ async def test_another_statement_leaves_that_connection_to_begin(store):
 
 
 async def test_a_preferred_connection_that_is_broken_is_replaced(store, operator):
-    connections = store.checkpointer.connections
     (first,) = connections_of(store, _sql.BEGIN)
-    spares = connections.pool._spares
-    spares.sort(key=lambda spare: spare[0] is not first)  # it is the last that `getconn` would lend
+    let_others_come_back_after(store, first)
     operator.execute("SELECT pg_terminate_backend(%s, 60000)", [first.info.backend_pid])
     await begin(store)
     assert first.closed
