@@ -7,6 +7,7 @@ import subprocess
 import sys
 import threading
 import time
+import traceback
 import weakref
 from concurrent.futures import ThreadPoolExecutor
 from contextvars import ContextVar
@@ -106,6 +107,7 @@ async def test_an_exception_arrives_as_from_any_executor(pool, kind):
         await asyncio.wait([usual, ours])
     assert type(ours.exception()) is type(usual.exception())
     assert ours.exception().args == ("why",)
+    assert traceback.extract_tb(ours.exception().__traceback__)[-1].name == "throw"
 
 
 async def test_a_cancelled_call_does_not_hold_up_the_others(pool):
