@@ -18,6 +18,11 @@ from durable_flow.worker._collector import _BUSY, _DEFAULTS, _RAISED
 DEFAULT = _DEFAULTS[0]
 
 
+class Cycle:
+    def __init__(self):
+        self.itself = self
+
+
 @pytest.fixture(autouse=True)
 def default_thresholds(monkeypatch):
     monkeypatch.setattr(_collector, "_TICK", 0)
@@ -76,7 +81,7 @@ async def test_only_a_busy_command_raises_the_threshold(count, work, expected):
     assert (meanwhile, gc.get_threshold()[0]) == (expected, DEFAULT[0])
 
 
-@pytest.mark.parametrize("chosen", [(0,), (701,), (_RAISED,), (DEFAULT[0], 20)])
+@pytest.mark.parametrize("chosen", [(0,), (701,), (50_000,), (DEFAULT[0], 20)])
 async def test_thresholds_that_the_application_has_set_stay(chosen):
     gc.set_threshold(*chosen)
     before = gc.get_threshold()
@@ -85,26 +90,53 @@ async def test_thresholds_that_the_application_has_set_stay(chosen):
     assert gc.get_threshold() == before
 
 
-async def test_a_threshold_that_the_application_sets_meanwhile_stays():
+@pytest.mark.parametrize("chosen", [9000, 50_000])
+async def test_a_threshold_that_the_application_sets_meanwhile_stays(chosen):
     async with running_steps(_BUSY):
-        gc.set_threshold(9000)
-    assert gc.get_threshold()[0] == 9000
+        gc.set_threshold(chosen)
+    assert gc.get_threshold()[0] == chosen
+
+
+async def test_a_raised_threshold_that_a_step_has_saved_and_sets_later_does_not_stay():
+    async with running_steps(1):
+        gc.set_threshold(_RAISED)
+        await some_turns_of_the_loop()
+        assert gc.get_threshold() == DEFAULT
+
+
+async def until_raised():
+    for _ in range(20):
+        if gc.get_threshold()[0] == _RAISED:
+            return
+        await asyncio.sleep(0)
+    pytest.fail("the threshold is not raised")
+
+
+def leave_cycles():
+    return [weakref.ref(Cycle()) for _ in range(2 * DEFAULT[0])]
 
 
 async def test_a_worker_that_stays_busy_still_frees_cycles(monkeypatch):
-    class Cycle:
-        def __init__(self):
-            self.itself = self
-
     monkeypatch.setattr(_collector, "_RAISED_FOR", 0)
     async with running_steps(_BUSY):
+        await until_raised()
         gc.collect(0)
-        if gc.get_threshold()[0] != _RAISED:  # it changes with each turn of the loop
-            await asyncio.sleep(0)
-        cycles = [weakref.ref(Cycle()) for _ in range(2 * DEFAULT[0])]
+        cycles = leave_cycles()
         assert cycles[0]() is not None
         await some_turns_of_the_loop()
         assert cycles[0]() is None
+
+
+async def test_the_threshold_is_not_raised_while_steps_leave_cycles(monkeypatch):
+    monkeypatch.setattr(_collector, "_RAISED_FOR", 0)
+    async with running_steps(_BUSY):
+        thresholds = []
+        for _ in range(12):
+            leave_cycles()
+            await asyncio.sleep(0)
+            thresholds.append(gc.get_threshold())
+        assert set(thresholds[4:]) == {DEFAULT}
+        await until_raised()
 
 
 @pytest.mark.skipif(not hasattr(os, "fork"), reason="needs fork")

@@ -4,6 +4,9 @@ A pass has hundreds of containers, which reference counting frees at the pass's 
 at a time the containers outlive the young generations, so the collector walks each pass twice,
 finds nothing, and every few hundred passes walks all imported modules too.
 
+That holds only while the steps leave no cycles. A cycle may hold a large buffer or an open file, as
+a `sqlite3` connection does, so the threshold is not raised while the collector finds garbage.
+
 The threshold belongs to the whole process. So the command raises the threshold, and `Worker` does
 not.
 """
@@ -20,34 +23,31 @@ from durable_core import Worker
 from durable_core.worker.supervision import Control
 
 _DEFAULTS = [(700, 10, 10)] if sys.version_info < (3, 13) else [(2000, 10, 10), (2000, 10, 0)]
-_RAISED = 50_000  # more containers than the passes of a worker have at a time
+# More containers than the passes of a worker have at a time. It is no round number, so that it
+# differs from a threshold that the application chooses.
+_RAISED = 50_021
 _BUSY = 10  # passes at a time
 _TICK = 0.25  # seconds between two checks whether the worker is busy
-# Seconds. Not for good: a step may leave a small cycle that holds a large buffer, and thousands of
-# those would pile up.
-_RAISED_FOR = 1.0
+_RAISED_FOR = 0.25  # seconds, and so how long cycles pile up when steps begin to leave some
+_LITTLE_GARBAGE = 50  # objects between two checks
 
 
-class _Threshold:
-    """The collector's threshold for young objects. A value set by the application stays."""
-
-    def __init__(self) -> None:
-        self._default: int | None = None  # while the threshold is raised
-
-    def raise_default(self) -> None:
-        if (thresholds := gc.get_threshold()) in _DEFAULTS:
-            self._default = thresholds[0]
-            gc.set_threshold(_RAISED)
-
-    def restore(self) -> None:
-        if self._default is not None and gc.get_threshold()[0] == _RAISED:
-            gc.set_threshold(self._default)
-        self._default = None
+def _raise_default() -> None:
+    if gc.get_threshold() in _DEFAULTS:
+        gc.set_threshold(_RAISED)
 
 
-_threshold = _Threshold()
+def _restore_default() -> None:
+    if gc.get_threshold()[0] == _RAISED:
+        gc.set_threshold(_DEFAULTS[0][0])
+
+
+def _count_collected() -> int:
+    return sum(generation["collected"] for generation in gc.get_stats())
+
+
 if hasattr(os, "register_at_fork"):  # a process that a step forks has no task to restore it
-    os.register_at_fork(after_in_child=_threshold.restore)
+    os.register_at_fork(after_in_child=_restore_default)
 
 
 @contextmanager
@@ -58,16 +58,19 @@ def collecting_rarely(worker: Worker[Never]) -> Generator[None]:
         yield
     finally:
         task.cancel()
-        _threshold.restore()
+        _restore_default()
 
 
 async def _raise_while_busy(worker: Worker[Never]) -> None:
     control = Control(worker)
+    garbage = 0
     while True:
-        if len(control.workflows) < _BUSY:
+        before = _count_collected()
+        if len(control.workflows) >= _BUSY and garbage <= _LITTLE_GARBAGE:
+            _raise_default()
+            await asyncio.sleep(_RAISED_FOR)
+        else:
             await asyncio.sleep(_TICK)
-            continue
-        _threshold.raise_default()
-        await asyncio.sleep(_RAISED_FOR)
-        _threshold.restore()
+        _restore_default()  # in any case: a step may have saved the raised threshold, and set it
         await asyncio.sleep(0)  # the overdue collection follows the next allocation
+        garbage = _count_collected() - before
