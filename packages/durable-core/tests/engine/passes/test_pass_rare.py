@@ -4,7 +4,7 @@ import asyncio
 
 from orders import ORDER, Orders
 
-from durable_core import Finished, Run, result, tell
+from durable_core import Finished, GiveUp, Run, result, tell
 from durable_core._engine.branches import branch
 from durable_flow.fork import fork
 
@@ -16,6 +16,17 @@ async def test_a_result_cannot_pass_for_a_cancellation():
     ended = await Orders().run(order)
     assert not ended.cancelled
     assert "reserved for cancelled workflows" in ended.reason
+
+
+async def test_an_exception_that_is_false_fails_the_workflow_under_its_own_name():
+    class NoRows(GiveUp):
+        def __len__(self):
+            return 0
+
+    async def order(run: Run):
+        raise NoRows("nothing to ship")
+
+    assert "NoRows: nothing to ship" in (await Orders().run(order)).reason
 
 
 async def test_an_entry_that_the_store_refuses_does_not_fail_its_step(monkeypatch):
