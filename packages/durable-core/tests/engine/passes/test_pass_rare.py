@@ -18,7 +18,7 @@ async def test_a_result_cannot_pass_for_a_cancellation():
     assert "reserved for cancelled workflows" in ended.reason
 
 
-async def test_an_exception_that_is_false_fails_the_workflow_under_its_own_name():
+async def test_an_exception_that_is_false_fails_the_workflow_with_its_message():
     class NoRows(GiveUp):
         def __len__(self):
             return 0
@@ -26,7 +26,7 @@ async def test_an_exception_that_is_false_fails_the_workflow_under_its_own_name(
     async def order(run: Run):
         raise NoRows("nothing to ship")
 
-    assert "NoRows: nothing to ship" in (await Orders().run(order)).reason
+    assert (await Orders().run(order)).reason == "nothing to ship"
 
 
 async def test_an_entry_that_the_store_refuses_does_not_fail_its_step(monkeypatch):
