@@ -245,6 +245,23 @@ async def test_a_last_attempt_is_logged_while_its_pass_goes_on(caplog, monkeypat
     assert [record.levelname for record in caplog.records] == ["WARNING", "ERROR"]
 
 
+async def test_an_exception_that_is_false_is_reported_once(caplog):
+    """RUN-WORK-ONE-REPORT"""
+
+    class NoRows(Exception):
+        def __len__(self):
+            return 0
+
+    async def select() -> None:
+        raise NoRows
+
+    async def body(run: Run) -> None:
+        await run.step("select", select, retry=Retry(attempts=1))
+
+    await fail(body)
+    assert [record.levelname for record in caplog.records] == ["ERROR"]
+
+
 class Scrambling:
     def encode(self, value):
         return b64encode(zlib.compress(JsonCodec().encode(value).encode())).decode()
