@@ -23,7 +23,8 @@ PATIENCE = 100.0  # and for the right one, however busy the machine is
 
 
 def _is_quick(item: pytest.Item) -> bool:
-    return not any(mark.name in ("slow", "nightly") for mark in item.iter_markers())
+    names = {mark.name for mark in item.iter_markers() if not mark.kwargs.get("among_all")}
+    return names.isdisjoint({"slow", "nightly"})
 
 
 def by_clause(request: pytest.FixtureRequest, *others: Path) -> Mapping[str, Sequence[pytest.Item]]:
