@@ -139,7 +139,7 @@ async def test_the_threshold_is_not_raised_while_steps_leave_cycles(monkeypatch)
         await until_raised()
 
 
-@pytest.mark.skipif(not hasattr(os, "fork"), reason="needs fork")
+@pytest.mark.skipif(not hasattr(os, "fork"), reason="this system has no os.fork")
 @pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
 async def test_a_forked_process_has_the_default_threshold():
     async with running_steps(_BUSY):
