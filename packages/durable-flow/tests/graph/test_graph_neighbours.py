@@ -39,4 +39,4 @@ async def test_a_failed_node_is_logged_with_its_compute(monkeypatch, caplog, wor
         assert await world.result() == Finished(None)
     (warning,) = (message for message in caplog.messages if "has interrupted" in message)
     assert f"{line_marked(__file__, work.__name__)} has interrupted step 'upload'" in warning
-    assert warning.endswith("To retry only 'mail', retry inside its function")
+    assert warning.endswith("or retry inside its function")

@@ -63,7 +63,7 @@ async def test_a_failure_that_interrupts_another_step_is_logged(monkeypatch, cap
     assert one.uploads == 3
     (warning,) = warnings_in(caplog)
     assert f"{line_marked(__file__, work.__name__)} has interrupted step 'upload'" in warning
-    assert warning.endswith("To retry only 'mail', give it retry=")
+    assert warning.endswith("To retry only 'mail', give it retry=, or retry inside its function")
 
 
 async def has_retry(one, run):

@@ -23,7 +23,6 @@ class _Failure:
     """The last failure of a step. `earlier` is how many steps had been interrupted earlier."""
 
     line: str
-    remedy: str
     earlier: int
 
 
@@ -36,13 +35,8 @@ class Neighbours(Generic[E_contra]):
         self._interrupted: list[str] = []
 
     def note_failure(self, key: str) -> None:
-        """Notes that such a step raises in the running task.
-
-        A node of a graph takes no `retry`. Test: `test_a_failed_node_is_logged_with_its_compute`.
-        """
-        how = "retry inside its function" if self._replay.is_called_by_graph() else "give it retry="
-        remedy = f"To retry only {key!r}, {how}"
-        self._failures[key] = _Failure(self._replay.line_of_call(), remedy, len(self._interrupted))
+        """Notes that such a step raises in the running task."""
+        self._failures[key] = _Failure(self._replay.line_of_call(), len(self._interrupted))
 
     def note_cancelled(self, key: str) -> None:
         """Notes that a step was cancelled while running. The function may have returned anyway."""
@@ -60,6 +54,6 @@ class Neighbours(Generic[E_contra]):
                     f"the failure of step {key!r} in {failure.line} has interrupted step "
                     f"{self._interrupted[failure.earlier]!r}, which starts over when the workflow "
                     "is retried",
-                    failure.remedy,
+                    f"To retry only {key!r}, give it retry=, or retry inside its function",
                 )
                 return
