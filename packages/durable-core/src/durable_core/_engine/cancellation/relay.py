@@ -13,9 +13,9 @@ Otherwise the child would confirm the booking long after `cancel`. Tests: `test_
 """
 
 import asyncio
-import contextvars
 from collections.abc import Mapping
 from contextlib import suppress
+from contextvars import Context
 from typing import Generic, Protocol
 
 from durable_core import keys
@@ -34,8 +34,11 @@ _PATIENCE = 10.0  # seconds
 _POLL = 2.0  # seconds between two looks for `give_up`
 
 
-class _Attempt(Protocol):
-    def stop(self) -> None: ...
+class Stoppable(Protocol):
+    """A running attempt of a step."""
+
+    def stop(self) -> None:
+        """Cancels the step function."""
 
 
 class Relay(Generic[E_contra]):
@@ -43,7 +46,6 @@ class Relay(Generic[E_contra]):
 
     Attributes:
         cancelled: The names of the calls whose children the relay has cancelled.
-        attempts: The running attempts by the keys of the steps, provided by `Steps`.
     """
 
     def __init__(
@@ -52,17 +54,19 @@ class Relay(Generic[E_contra]):
         records: Records[E_contra],
         cleanups: Cleanups[E_contra],
         shields: Shields[E_contra],
+        attempts: Mapping[str, Stoppable],
+        context: Context,
     ) -> None:
         self._cleanups = cleanups
         self._calls = calls
         self._records = records
         self._shields = shields
         self._workflow = records.claim.holder.workflow
-        self._context = contextvars.copy_context()  # the task is no branch of the workflow
+        self._attempts = attempts
+        self._context = context
         self._task: asyncio.Task[None] | None = None
         self._stopped: dict[str, int] = {}  # how often each one's task had been cancelled
         self.cancelled: set[str] = set()
-        self.attempts: Mapping[str, _Attempt] = {}
 
     def begin(self, durable: Durable[E_contra] | None) -> None:
         """Starts the task, for a pass that has noticed a cancellation before the choice."""
@@ -115,7 +119,7 @@ class Relay(Generic[E_contra]):
             is_to_stop = self._cleanups.is_given_up(call.key) and not call.once
             if is_to_stop and call.key not in self._stopped:
                 self._stopped[call.key] = call.task.cancelling()
-                self.attempts[call.key].stop()
+                self._attempts[call.key].stop()
 
     def has_stopped(self, call: Call) -> bool:
         """Returns whether `give_up` has cancelled the attempt of a step, and nothing else has."""
