@@ -1,6 +1,7 @@
 """Every statement of the store, named after its method, in contract order.
 
-Instants and durations are microseconds.
+Instants and durations are microseconds. A limit is written `LIMIT +?`: without the plus, a recent
+SQLite plans for the bound number, and so prepares the statement again whenever that changes.
 """
 
 import json
@@ -82,7 +83,7 @@ SELECT key, value FROM workflow_checkpoint WHERE id IN (
     SELECT id FROM workflow_checkpoint WHERE ?3 <> '[]' AND {_INBOX}
         AND EXISTS (SELECT 1 FROM texts WHERE text = '' OR instr(value, text))
     UNION ALL
-    SELECT id FROM (SELECT id FROM workflow_checkpoint WHERE {_INBOX} ORDER BY key DESC LIMIT ?4)
+    SELECT id FROM (SELECT id FROM workflow_checkpoint WHERE {_INBOX} ORDER BY key DESC LIMIT +?4)
 ) ORDER BY id
 """
 
@@ -218,7 +219,7 @@ FROM json_each(?) AS asked WHERE last IS NOT NULL
 """
 PUBLISHED = """
 SELECT number, at, step, token, value FROM workflow_stream
-WHERE workflow = ? AND number > ? ORDER BY number LIMIT ?
+WHERE workflow = ? AND number > ? ORDER BY number LIMIT +?
 """
 
 PLACES_OVER = "DELETE FROM workflow_place WHERE name = ? AND until > 0 AND until <= ?"
@@ -262,7 +263,7 @@ LEAVE_ALL = "DELETE FROM workflow_place WHERE name = ? AND until = 0 AND workflo
 
 WAITERS = """
 SELECT ticket, workflow, queue, since, asks FROM workflow_waiter
-WHERE name = ? AND ticket > ? ORDER BY ticket LIMIT ?
+WHERE name = ? AND ticket > ? ORDER BY ticket LIMIT +?
 """
 # At most so many are ahead of a workflow, or of a newcomer: tickets may have gaps.
 MOST_WAITERS_AHEAD = """
@@ -276,7 +277,7 @@ SELECT count(*) FROM (
     SELECT 1 FROM workflow_waiter
     WHERE name = ?1 AND coalesce(asks >= ?3, 1) AND ticket < coalesce(
         (SELECT ticket FROM workflow_waiter WHERE name = ?1 AND workflow = ?2), 0x7FFFFFFFFFFFFFFF)
-    LIMIT ?4
+    LIMIT +?4
 )
 """
 JOIN_WAITERS = """
@@ -311,10 +312,10 @@ LIMITS = f"""
 SELECT name, sum(taken), sum(waiting) FROM (
     SELECT name, count(*) AS taken, 0 AS waiting FROM ({_PLACES}) WHERE ends > :now GROUP BY name
     UNION ALL SELECT name, 0, count(*) FROM workflow_waiter GROUP BY name
-) GROUP BY name ORDER BY name LIMIT :limit
+) GROUP BY name ORDER BY name LIMIT +:limit
 """
 SLOT_HOLDERS = (
-    f"SELECT workflow, step FROM ({_PLACES}) WHERE name = :name AND ends > :now LIMIT :limit"
+    f"SELECT workflow, step FROM ({_PLACES}) WHERE name = :name AND ends > :now LIMIT +:limit"
 )
 # Removes expired slots, also under names that nobody uses any more. [CAT-SWEEP]
 SWEEP_PLACES = """
@@ -356,7 +357,7 @@ SELECT workflow, due, attempt, lapses, receipt, {_AHEAD.format("queue.workflow")
        EXISTS (SELECT 1 FROM workflow_priority WHERE queue = ?1 AND due <= ?2),
        {{has_returning}}
 FROM workflow_queue AS queue
-WHERE queue = ?1 AND look <= iif({_PAUSED}, NULL, ?2) AND reason IS NULL ORDER BY look LIMIT ?3
+WHERE queue = ?1 AND look <= iif({_PAUSED}, NULL, ?2) AND reason IS NULL ORDER BY look LIMIT +?3
 """
 # The due wakeups that have yet to get their position back. [LIM-POSITION]
 _RETURNING = "queue = ?1 AND due <= ?2 AND keeps_position = 1 AND reason IS NULL"
@@ -417,8 +418,8 @@ GIVEN_UP = "SELECT reason FROM workflow_queue WHERE workflow = ? AND queue = ?"
 
 # ------------------------------------------------------------------------------------------ Durable
 
-LOAD_LAST = f"SELECT key, value {_IN_ORDER} DESC LIMIT ?2"
-LOAD_SOME = f"SELECT key, value {_IN_ORDER} LIMIT ?2"
+LOAD_LAST = f"SELECT key, value {_IN_ORDER} DESC LIMIT +?2"
+LOAD_SOME = f"SELECT key, value {_IN_ORDER} LIMIT +?2"
 PUT_OFF = "UPDATE workflow_queue SET look = ? WHERE workflow = ? AND queue = ?"
 WANTED = "UPDATE workflow_claim SET wanted = 1 WHERE workflow = ?"
 # For wakeups that were postponed because of a claim, which is gone now; in all queues. [DUR-BEGIN]
@@ -441,7 +442,7 @@ WHERE EXISTS (SELECT 1 FROM workflow_checkpoint WHERE workflow = asked.value AND
 """
 FAILED_IN = "SELECT queue FROM workflow_queue WHERE workflow = ? AND reason IS NOT NULL"
 
-EXPIRED = "SELECT workflow FROM workflow_checkpoint WHERE key = 'outcome:' AND at < ? LIMIT ?"
+EXPIRED = "SELECT workflow FROM workflow_checkpoint WHERE key = 'outcome:' AND at < ? LIMIT +?"
 
 # ------------------------------------------------------------------------- Starter, Tags and Queues
 
@@ -561,19 +562,19 @@ WITH RECURSIVE found (workflow) AS (
     UNION ALL SELECT min(x'', {", ".join(looks).format("> found.workflow")}) FROM found
     WHERE found.workflow < :high
 )
-SELECT workflow FROM found WHERE workflow < :high LIMIT :limit
+SELECT workflow FROM found WHERE workflow < :high LIMIT +:limit
 """
 
 
 def _in_order(rows: str) -> str:
-    return f"SELECT DISTINCT workflow FROM {rows} AND {_RANGE} ORDER BY workflow LIMIT :limit"
+    return f"SELECT DISTINCT workflow FROM {rows} AND {_RANGE} ORDER BY workflow LIMIT +:limit"
 
 
 IDS = _next("workflow_checkpoint WHERE 1", "workflow_queue WHERE 1", _HELD)
 IDS_CONTAINING = f"""
 SELECT workflow FROM workflow_checkpoint WHERE {_RANGE}
 UNION SELECT workflow FROM workflow_queue WHERE {_RANGE}
-UNION SELECT workflow FROM {_HELD} AND {_RANGE} ORDER BY workflow LIMIT :limit
+UNION SELECT workflow FROM {_HELD} AND {_RANGE} ORDER BY workflow LIMIT +:limit
 """
 # Those that may be in `:queue`, or in none. [QUE-WORKFLOWS]
 # The inner query merges three indexes, and its LIMIT keeps its order for the outer one.
@@ -586,7 +587,7 @@ SELECT workflow FROM (
 ) AS one
 WHERE ifnull((SELECT queue FROM workflow_claim WHERE workflow = one.workflow), :queue) = :queue
     OR EXISTS (SELECT 1 FROM workflow_queue WHERE workflow = one.workflow AND queue = :queue)
-LIMIT :limit
+LIMIT +:limit
 """
 IDS_TAGGED = _in_order("workflow_tag WHERE name = :name AND value = :value")
 IDS_IN = {
@@ -597,7 +598,7 @@ IDS_IN = {
     ),
     "running": f"""
 SELECT workflow FROM workflow_queue AS one NOT INDEXED WHERE receipt IS NOT NULL AND {_RANGE}
-UNION SELECT workflow FROM {_HELD} AND {_RANGE} ORDER BY workflow LIMIT :limit
+UNION SELECT workflow FROM {_HELD} AND {_RANGE} ORDER BY workflow LIMIT +:limit
 """,
     "due": _in_order(
         f"workflow_queue AS one WHERE reason IS NULL AND due <= :now AND {_UNFINISHED}"
@@ -614,7 +615,7 @@ UNION SELECT workflow FROM {_HELD} AND {_RANGE} ORDER BY workflow LIMIT :limit
     "waiting": f"""
 SELECT workflow FROM workflow_open WHERE {_RANGE}
 EXCEPT SELECT workflow FROM workflow_queue WHERE {_RANGE}
-ORDER BY workflow LIMIT :limit
+ORDER BY workflow LIMIT +:limit
 """,
 }
 
@@ -622,7 +623,7 @@ ORDER BY workflow LIMIT :limit
 # after the other by id. `ID_AFTER` finds the id that is so many wakeups further on.
 _SCAN = f"""
 SELECT workflow FROM workflow_queue NOT INDEXED WHERE reason IS NULL AND {{}} AND {_RANGE}
-ORDER BY workflow LIMIT :limit
+ORDER BY workflow LIMIT +:limit
 """
 IDS_SCANNED = {
     "due": _SCAN.format("due <= :now"),
@@ -706,7 +707,7 @@ _NAMED = f"""
 SELECT DISTINCT workflow FROM workflow_queue {{}}
 WHERE {{}} AND workflow >= :low AND workflow < :high AND (:queue IS NULL OR queue = :queue)
     AND (:name IS NULL OR {_NAME} = :name)
-ORDER BY workflow LIMIT :limit
+ORDER BY workflow LIMIT +:limit
 """
 IDS_NAMED = {
     state: (_NAMED.format("", condition), _NAMED.format("NOT INDEXED", condition))
@@ -728,17 +729,17 @@ SELECT moved, workflow FROM (
     SELECT moved, workflow FROM (
         SELECT ended AS moved, workflow FROM workflow_claim INDEXED BY workflow_claim_ended
         WHERE ended IS NOT NULL AND held = 0 AND (ended, workflow) < (:moved, :workflow)
-        ORDER BY ended DESC, workflow DESC LIMIT :limit
+        ORDER BY ended DESC, workflow DESC LIMIT +:limit
     )
     UNION ALL SELECT began, workflow FROM workflow_claim INDEXED BY workflow_claim_held
     WHERE held = 1 AND (began, workflow) < (:moved, :workflow)
 )
-ORDER BY moved DESC, workflow DESC LIMIT :limit
+ORDER BY moved DESC, workflow DESC LIMIT +:limit
 """
 
 DUE = """
 SELECT workflow FROM workflow_queue NOT INDEXED WHERE reason IS NULL AND due <= :before
-ORDER BY due, workflow LIMIT :limit
+ORDER BY due, workflow LIMIT +:limit
 """
 
 # Skips empty minutes: it jumps to the next minute in which a workflow finished.
@@ -786,7 +787,7 @@ FAILURE = (
 SWEEP = """
 SELECT at, workflow FROM workflow_checkpoint AS outcome
 WHERE key = 'outcome:' AND (at, workflow) > (?, ?) AND at < ?
-ORDER BY at, workflow LIMIT ?
+ORDER BY at, workflow LIMIT +?
 """
 SWEEP_BUSY = "SELECT 1 FROM workflow_queue WHERE workflow = ?"
 
