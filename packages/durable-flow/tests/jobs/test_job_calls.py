@@ -33,6 +33,7 @@ def variadic(first=0, /, second=0, *rest, third=0, **others): ...
         (usual, [7, "acme"], {}),
         (usual, [7, "default"], {"dry": False}),
         (usual, [], {"user": 7, "dry": True}),
+        (usual, [7, "acme"], {"dry": True}),
         (variadic, [], {}),
         (variadic, [], {"second": 2, "first": 1}),
         (variadic, [1], {"second": 2, "other": 3}),
