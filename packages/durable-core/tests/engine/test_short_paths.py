@@ -17,10 +17,13 @@ from durable_conformance.clock import ManualClock
 from durable_conformance.memory import Memory, MemoryDurable
 from durable_core import Finished, Retry, Worker, result, start
 from durable_core._engine import versions
+from durable_core._engine.cancellation import relay, shields
 from durable_core._engine.children import children
+from durable_core._engine.failures import unread
 from durable_core._engine.functions import interception
 from durable_core._engine.records import step_events
-from durable_core._engine.steps import cancellable, steps, transactional
+from durable_core._engine.steps import cancellable, late, steps, transactional
+from durable_core._engine.waits import side_waits
 from durable_core._values.step_functions import is_async
 
 CORE = os.path.dirname(durable_core.__file__) + os.sep
@@ -91,6 +94,14 @@ async def test_a_plain_workflow_runs_nothing_of_the_features_that_it_does_not_us
     assert steps.__name__ in calls
     for feature in (cancellable, children, interception, step_events, transactional, versions):
         assert feature.__name__ not in calls
+
+
+@pytest.mark.parametrize("options", [{}, {"cancellable": True}], ids=["step", "as a job"])
+async def test_a_plain_pass_builds_no_part_that_few_workflows_need(options):
+    calls = await calls_of(3, **options)
+    assert steps.__name__ in calls
+    for part in (late, relay, shields, side_waits, unread):
+        assert part.__name__ not in calls
 
 
 @pytest.mark.skipif(sys.version_info < (3, 12), reason="functions can be marked from 3.12 on")
