@@ -14,6 +14,8 @@ from durable_postgres import _migrations
 from durable_postgres._schema import printed
 
 IN_SCHEMA = "= 'app'::regnamespace"
+# Postgres 15.20 adds `pg_attver` by itself, with another number in each database.
+OPTIONS = "ARRAY(SELECT one FROM unnest(attoptions) AS one WHERE one NOT LIKE 'pg_attver=%')"
 CATALOGS = {
     "relations": f"""
         SELECT relname, relkind, reloptions, relacl::text, obj_description(oid, 'pg_class'),
@@ -21,7 +23,7 @@ CATALOGS = {
         FROM pg_class WHERE relnamespace {IN_SCHEMA} ORDER BY 1""",
     "columns": f"""
         SELECT relname, attnum, attname, format_type(atttypid, atttypmod), attcollation,
-            attnotnull, attstorage, attidentity, attoptions, pg_get_expr(adbin, adrelid),
+            attnotnull, attstorage, attidentity, {OPTIONS}, pg_get_expr(adbin, adrelid),
             col_description(attrelid, attnum)
         FROM pg_attribute JOIN pg_class c ON c.oid = attrelid
         LEFT JOIN pg_attrdef ON (adrelid, adnum) = (attrelid, attnum)
