@@ -19,6 +19,7 @@ from durable_core._operations.carrying import (
 )
 from durable_core._operations.held_children import kept_for
 from durable_core._operations.holds import noted_lists, open_holds
+from durable_core._values.classes import SCALARS
 from durable_core._values.constructors import runs_own_code
 from durable_core._values.notes import with_metadata
 from durable_core._values.verification import verified
@@ -53,6 +54,7 @@ __all__ = [
     "FOR_ENGINE",
     "GIVE_UP",
     "JOINED",
+    "SCALARS",
     "WAITING_PREFIX",
     "Attempting",
     "HoldUp",
