@@ -35,6 +35,7 @@ from durable_ai._openai.run import AgentRun, begin, call_of, keep_outer_answer
 from durable_ai._openai.stand_ins import restore_agents, with_original_agent
 from durable_ai._provider_errors import classified
 from durable_ai._questions import Question, questions
+from durable_ai._replaced import replace_methods
 from durable_core.run import register_framework
 from durable_core.run.current import current_run
 
@@ -108,12 +109,16 @@ class _Runner(AgentRunner):
         with begun.current():
             result = self._sdk.run_streamed(begun.agent(starting_agent), input, **options)
         cast("asyncio.Task[object]", result.run_loop_task).add_done_callback(begun.end)
-        vars(result)["stream_events"] = partial(_stream_events, begun, result)
+        replace_methods(result, stream_events=partial(_stream_events, begun, result))
         return result
 
 
-async def _stream_events(begun: AgentRun, result: RunResultStreaming) -> AsyncIterator[StreamEvent]:
-    events = cast("AsyncGenerator[StreamEvent]", RunResultStreaming.stream_events(result))
+async def _stream_events(
+    begun: AgentRun, result: RunResultStreaming, *args: Any, **options: Any
+) -> AsyncIterator[StreamEvent]:
+    events = cast(
+        "AsyncGenerator[StreamEvent]", type(result).stream_events(result, *args, **options)
+    )
     async with aclosing(events):
         with begun.failing():
             async for event in events:

@@ -19,6 +19,7 @@ from langgraph.prebuilt import ToolNode
 
 from durable_ai._langgraph.interrupts import Interrupts, Unanswered
 from durable_ai._packed import packed, unpacked
+from durable_ai._replaced import replace_methods
 
 
 def with_separate_calls(node: ToolNode, interrupts: Interrupts) -> ToolNode:
@@ -26,9 +27,9 @@ def with_separate_calls(node: ToolNode, interrupts: Interrupts) -> ToolNode:
     made, positions = copy.copy(node), count()
     ended: dict[str, tuple[object, list[int]]] = {}
 
-    def start(*args: Any) -> Awaitable[object]:
+    def start(*args: Any, **options: Any) -> Awaitable[object]:
         # the position, because some providers give the calls of a response one id
-        return run_call(str(next(positions)), partial(type(node)._arun_one, made, *args))
+        return run_call(str(next(positions)), partial(type(node)._arun_one, made, *args, **options))
 
     async def run_call(call: str, work: Callable[[], Awaitable[object]]) -> object:
         if call in interrupts.finished:
@@ -39,13 +40,13 @@ def with_separate_calls(node: ToolNode, interrupts: Interrupts) -> ToolNode:
             return asked
         return output
 
-    def combine(outputs: list[Any], *args: Any) -> Any:
+    def combine(outputs: list[Any], *args: Any, **options: Any) -> Any:
         asked = next((one for one in outputs if isinstance(one, Unanswered)), None)
         if asked is None:
-            return type(node)._combine_tool_outputs(made, outputs, *args)
+            return type(node)._combine_tool_outputs(made, outputs, *args, **options)
         for call, (output, taken) in ended.items():
             interrupts.finished[call] = {"output": packed(output, interrupts.serde), "taken": taken}
         raise asked
 
-    vars(made).update(afunc=made._afunc, _arun_one=start, _combine_tool_outputs=combine)
+    replace_methods(made, afunc=made._afunc, _arun_one=start, _combine_tool_outputs=combine)
     return made

@@ -33,6 +33,7 @@ from pydantic import BaseModel, TypeAdapter
 
 from durable_ai._answers import CutOff
 from durable_ai._exact import METADATA, NoExactForm, form_of, value_of
+from durable_ai._replaced import replace_methods
 from durable_core import tell
 
 _USAGE = (
@@ -104,7 +105,7 @@ def _requiring_finish_reason(model: OpenAIChatCompletionsModel) -> Model:
         response, chunks = await cast(Any, model)._fetch_response(*args, **options)
         return response, _CheckedChunks(chunks)
 
-    vars(checking)["_fetch_response"] = fetch_response
+    replace_methods(checking, _fetch_response=fetch_response)
     return checking
 
 
@@ -117,7 +118,7 @@ class _CheckedChunks:
         self._has_ended = False
 
     def __getattr__(self, name: str) -> Any:
-        return getattr(self._chunks, name)
+        return getattr(object.__getattribute__(self, "_chunks"), name)  # a new copy has none
 
     def __aiter__(self) -> _CheckedChunks:
         return self

@@ -11,8 +11,9 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Generator, Itera
 from contextlib import contextmanager
 from contextvars import ContextVar
 from dataclasses import fields, replace
-from functools import partial
-from inspect import isawaitable
+from functools import partial, wraps
+from inspect import isawaitable, signature
+from types import MethodType
 from typing import Any, Never, TypeVar, cast  # noqa: TID251 # their signatures have `Any`
 
 from agents import (
@@ -66,10 +67,11 @@ from durable_ai._context import AllChanges, Watch, watch_of, watched_step
 from durable_ai._names import calls_tool, names_of
 from durable_ai._openai import records, responses
 from durable_ai._openai.config import Durability
-from durable_ai._openai.stand_ins import like, original_of, replace_agents_in
+from durable_ai._openai.stand_ins import like, original_of, own_agent, replace_agents_in
 from durable_ai._past import Note, has_note, has_run, make_note, was_asked
 from durable_ai._provider_errors import classified
 from durable_ai._questions import ask, together
+from durable_ai._replaced import replace_methods
 from durable_core import tell
 from durable_core.errors import Misconfigured
 from durable_core.run import Run
@@ -257,8 +259,8 @@ class AgentRun:
         """Returns the options of the run, with steps for what they do."""
         config, models = self.config, self.config.model_provider
 
-        def get_model(name: str | None) -> Model:
-            return self._model(models.get_model(name))
+        def get_model(*args: Any, **named: Any) -> Model:
+            return self._model(models.get_model(*args, **named))
 
         made = replace(
             config,
@@ -275,21 +277,9 @@ class AgentRun:
 
     def agent(self, agent: Agent[Any]) -> Agent[Any]:
         """Returns a copy of an agent, with steps for what it does."""
-        agent = original_of(agent)
+        agent = own_agent(agent)
         if (made := self._agents.get(id(agent))) is None:
-            made = self._agents[id(agent)] = copy.copy(agent)
-
-            async def get_all_tools(context: Any) -> list[Tool]:
-                return [self._tool(tool) for tool in await type(agent).get_all_tools(made, context)]
-
-            # The SDK files approvals under the public agent, so they hold for the original and for
-            # each copy.
-            made.__dict__.update(
-                _original=agent,
-                _agents_public_agent=agent,
-                _answers=self.answers,
-                get_all_tools=get_all_tools,
-            )
+            made = self._agents[id(agent)] = self._copy(agent, agent)
             if isinstance(agent.model, Model):
                 made.model = self._model(agent.model)
             made.handoffs = [
@@ -301,6 +291,49 @@ class AgentRun:
             made.mcp_servers = [self._mcp_server(one) for one in agent.mcp_servers]
         return made
 
+    def _copy(self, source: Agent[Any], original: Agent[Any]) -> Agent[Any]:
+        """Returns a copy that stands for the application's agent, and whose tools are steps."""
+
+        async def get_all_tools(made: Agent[Any], *args: Any, **named: Any) -> list[Tool]:
+            tools = await type(made).get_all_tools(made, *args, **named)
+            return [self._tool(tool) for tool in tools]
+
+        def clone(made: Agent[Any], **changes: Any) -> Agent[Any]:
+            """Keeps the steps. Sentry runs a clone in place of the agent that it is given."""
+            if changes:
+                without_steps = {name: getattr(original, name) for name in _WITH_STEPS}
+                kept = {
+                    name: value
+                    for name, value in changes.items()
+                    if name not in _WITH_STEPS or value is not getattr(made, name)
+                }
+                return self.agent(type(made).clone(made, **without_steps | kept))
+            twin = self._copy(made, original)
+            as_cloned = {one.name: getattr(twin, one.name) for one in fields(twin) if one.init}
+            vars(twin).setdefault("_as_cloned", as_cloned)
+            return twin
+
+        made = copy.copy(source)
+        # The SDK files approvals under the public agent, so they hold for the original and for
+        # each copy.
+        vars(made).update(_original=original, _agents_public_agent=original, _answers=self.answers)
+        # `deepcopy` binds a method to the copy
+        replace_methods(
+            made, get_all_tools=MethodType(get_all_tools, made), clone=MethodType(clone, made)
+        )
+        return made
+
+    def _check_tools(self, tools: Iterable[Tool]) -> None:
+        """Refuses the tools of an agent that was rebuilt from the fields of a copy."""
+        plain = {id(tool) for made in self._agents.values() for tool in made.tools}
+        for tool in tools:
+            if isinstance(tool, FunctionTool) and id(tool) in plain and current_run() is self.run:
+                raise Misconfigured(
+                    f"workflow {self.run.workflow!r}: the tool {tool.name!r} would run again on "
+                    "each replay, because something has rebuilt its agent: copy an agent with "
+                    "`agent.clone()`"
+                )
+
     def _model(self, model: Model) -> Model:
         tracing = (
             ModelTracing.ENABLED
@@ -310,6 +343,7 @@ class AgentRun:
 
         def request_of(args: tuple[Any, ...], named: dict[str, Any]) -> dict[str, Any]:
             request = named | dict(zip(_REQUEST, args, strict=False))
+            self._check_tools(request.get("tools", ()))
             return request | {
                 "tracing": ModelTracing.DISABLED if self.config.tracing_disabled else tracing
             }
@@ -319,20 +353,22 @@ class AgentRun:
         )
 
         async def get_response(*args: Any, **named: Any) -> ModelResponse:
+            request = request_of(args, named)
+
             async def step_function() -> object:
                 if self.config.tells:
-                    return responses.write_response(
-                        responses.response_of(await stream(request_of(args, named)))
-                    )
-                return responses.write_response(await model.get_response(**request_of(args, named)))
+                    return responses.write_response(responses.response_of(await stream(request)))
+                return responses.write_response(await model.get_response(**request))
 
             response = responses.read_response(await self._model_step(step_function))
             self._restore_approvals(response.output)
             return response
 
         async def stream_response(*args: Any, **named: Any) -> AsyncIterator[TResponseStreamEvent]:
+            request = request_of(args, named)
+
             async def step_function() -> object:
-                return responses.write_events(await stream(request_of(args, named)))
+                return responses.write_events(await stream(request))
 
             # The workflow may act on an event, so it gets none before the response is recorded.
             for event in responses.read_events(await self._model_step(step_function)):
@@ -444,10 +480,10 @@ class AgentRun:
         return replace(guardrail, name=guardrail.get_name(), guardrail_function=function)
 
     def _mcp_server(self, server: MCPServer) -> MCPServer:
-        async def list_tools(*args: Any) -> list[MCPTool]:
+        async def list_tools(*args: Any, **named: Any) -> list[MCPTool]:
             async def step_function() -> object:
                 return _mcp_tools.dump_python(
-                    await server.list_tools(*args), mode="json", exclude_unset=True
+                    await server.list_tools(*args, **named), mode="json", exclude_unset=True
                 )
 
             return _mcp_tools.validate_python(
@@ -467,21 +503,23 @@ class AgentRun:
             )
         known: list[Any] = []
 
-        async def get_items(limit: int | None = None) -> list[Any]:
+        # The SDK passes its context only to a session whose signatures ask for it.
+        @wraps(session.get_items)
+        async def get_items(*args: Any, **named: Any) -> list[Any]:
             async def step_function() -> object:
-                return to_jsonable_python(
-                    await (session.get_items() if limit is None else session.get_items(limit))
-                )
+                return to_jsonable_python(await session.get_items(*args, **named))
 
             known[:] = await self._step("history", step_function)
             return list(known)
 
-        async def add_items(items: list[Any]) -> None:
+        @wraps(session.add_items)
+        async def add_items(items: list[Any], *args: Any, **named: Any) -> None:
             now = known + to_jsonable_python(items)
+            context = {"wrapper": named["wrapper"]} if "wrapper" in named else {}
 
             async def step_function() -> None:
-                if to_jsonable_python(await session.get_items(len(now))) != now:
-                    await session.add_items(items)
+                if to_jsonable_python(await session.get_items(len(now), **context)) != now:
+                    await session.add_items(items, *args, **named)
 
             await self._step("history/add", step_function)
             known[:] = now
@@ -572,15 +610,8 @@ def call_of(context: ToolContext[Any]) -> object:
 
 _current: ContextVar[AgentRun | None] = ContextVar("durable_agents_run", default=None)
 _LOCAL = (ApplyPatchTool, ComputerTool, CustomTool, LocalShellTool, ShellTool)
-_REQUEST = (
-    "system_instructions",
-    "input",
-    "model_settings",
-    "tools",
-    "output_schema",
-    "handoffs",
-    "tracing",
-)
+_REQUEST = tuple(signature(Model.stream_response).parameters)[1:]
+_WITH_STEPS = ("model", "handoffs", "input_guardrails", "output_guardrails", "mcp_servers")
 _mcp_tools = TypeAdapter(list[MCPTool])
 
 

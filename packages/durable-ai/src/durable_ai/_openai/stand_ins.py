@@ -21,14 +21,21 @@ T = TypeVar("T")
 class _Like:
     """A proxy that overrides some methods of an object.
 
-    It passes for an instance of the same class.
+    It passes for an instance of the same class. A copy of it, even a deep one, stands for the same
+    object, and has the same methods.
     """
 
     def __init__(self, original: object, methods: Mapping[str, object]) -> None:
         self.__dict__.update(methods, _original=original)
 
     def __getattr__(self, name: str) -> Any:
-        return getattr(self.__dict__["_original"], name)
+        return getattr(object.__getattribute__(self, "_original"), name)
+
+    def __copy__(self) -> _Like:
+        return _Like(self._original, vars(self))
+
+    def __deepcopy__(self, memo: object) -> _Like:
+        return self.__copy__()
 
     __class__ = property(lambda self: type(self._original))  # pyright: ignore
 
@@ -41,6 +48,17 @@ def like(original: T, **methods: object) -> T:
 def original_of(one: T) -> T:
     """Returns the application's own agent or configuration for a copy."""
     return cast("T", getattr(one, "_original", one))
+
+
+def own_agent(agent: Agent[Any]) -> Agent[Any]:
+    """Returns the application's agent for a copy, with what was assigned to it if it is a clone."""
+    cloned: dict[str, object] = getattr(agent, "_as_cloned", {})
+    changes = {
+        name: getattr(agent, name)
+        for name, value in cloned.items()
+        if getattr(agent, name) is not value
+    }
+    return original_of(agent).clone(**changes) if changes else original_of(agent)
 
 
 def with_original_agent(event: StreamEvent) -> StreamEvent:

@@ -1,0 +1,44 @@
+"""Pydantic AI: puts the history around the handlers of deferred calls."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable
+from functools import cache
+from typing import Any  # noqa: TID251 # their signatures have `Any`
+
+from pydantic_ai import DeferredToolRequests, DeferredToolResults
+from pydantic_ai.tool_manager import ToolManager
+
+from durable_ai._pydantic.steps import agent_run_of
+from durable_core.run.current import current_run
+
+
+class _WithHistory(ToolManager[Any]):
+    async def resolve_deferred_tool_calls(
+        self, requests: DeferredToolRequests, *args: Any, **options: Any
+    ) -> DeferredToolResults | None:
+        """Returns what the handlers decide, except where the history has decided."""
+        resolve = super().resolve_deferred_tool_calls
+
+        def handlers(pending: DeferredToolRequests) -> Awaitable[DeferredToolResults | None]:
+            return resolve(pending, *args, **options)
+
+        if self.ctx is None or (run := current_run()) is None:
+            return await handlers(requests)
+        return await agent_run_of(run, self.ctx).approvals.resolve(self.ctx, handlers, requests)
+
+
+def obey_history(manager: ToolManager[Any]) -> None:
+    """Has a manager, and each copy of it, ask the history first.
+
+    Its class changes, because a method in its `__dict__` would stay bound to it in a copy, and
+    would make a cycle. Garbage in a cycle can make the run's events look shared with other tasks,
+    which delays the suspension of a pass.
+    """
+    if not isinstance(manager, _WithHistory):
+        manager.__class__ = _with_history(type(manager))
+
+
+@cache
+def _with_history(kind: type) -> type:
+    return type(kind.__name__, (_WithHistory, kind), {})
