@@ -1,0 +1,104 @@
+"""Imports the application in the supervisor, and takes it through each fork."""
+
+import gc
+import multiprocessing
+import os
+import threading
+from contextlib import suppress
+
+from durable_core.backend import urls
+from durable_core.errors import Misconfigured
+from durable_core.events import log
+from durable_flow.inputs._objects import make_working_directory_importable
+from durable_flow.worker._frameworks import Framework, load_framework
+from durable_flow.worker._limits import Limits
+from durable_flow.worker._logging import configure_logging
+from durable_flow.worker._preload import checks
+from durable_flow.worker._preload.descriptors import (
+    Connection,
+    list_connections,
+    reopen_files_for_reading,
+)
+from durable_flow.worker._preload.libraries import Libraries
+from durable_flow.worker._processes.child import Child
+from durable_flow.worker._serving import Settings, run_here
+from durable_flow.worker._targets import import_target, load_workflows
+
+
+class PreloadedApplication:
+    """The `Application` of `_processes.fork`, which documents the methods.
+
+    Raises:
+        Misconfigured: A target is wrong, or the application cannot be forked.
+    """
+
+    def __init__(
+        self, settings: Settings, store_options: dict[str, object], limits: Limits
+    ) -> None:
+        checks.check_platform()
+        self._settings = settings
+        self._store_options = store_options
+        self._limits = limits
+        self._supervisor = os.getpid()
+        self._connections: list[Connection] = []
+        self._threads: list[threading.Thread] = []
+        self._framework = _import_application(settings)
+        gc.unfreeze()  # the application may have frozen its objects, which hides them
+        self._libraries = Libraries()
+        self._close_connections()
+        gc.collect()  # which closes those that nothing refers to
+        checks.check_before_fork()
+        gc.freeze()  # a collection in a fork would write to each object, and so copy each page
+
+    def before_fork(self) -> None:
+        self._close_connections()  # again, because the supervisor's log may have used them
+        self._connections = list_connections()
+        self._threads = [
+            one for one in threading.enumerate() if not self._libraries.is_renewed(one)
+        ]
+
+    def _close_connections(self) -> None:
+        if self._framework:
+            self._framework.close_connections()
+        self._libraries.prepare_for_fork()
+
+    def serve(self) -> None:
+        # The application's fork hooks have run, and may have closed some and opened others.
+        inherited = [one.cut() for one in self._connections if one.is_open]
+        reopen_files_for_reading()
+        self._libraries.renew_in_fork()
+        child = Child.take(self._limits, is_fork=True)
+        with child.reporting_errors():
+            if child.is_first:
+                checks.check_connections(inherited, self._supervisor)
+                checks.warn_of_lost_threads(self._threads, self._supervisor)
+            run_here(self._settings, self._store_options, child)
+
+    def flush_files(self) -> None:
+        self._libraries.flush_files()
+
+
+def _import_application(settings: Settings) -> Framework | None:
+    """Imports what `run_here` would, and calls none of the application's factories."""
+    make_working_directory_importable()
+    framework = load_framework()
+    load_workflows(settings.targets)
+    multiprocessing.current_process().name = "supervisor"
+    configure_logging(settings.log_level, source="[%(processName)s] ")
+    app = settings.app or os.environ.get("DURABLE_APP")
+    for target in filter(None, (app, settings.observer, settings.step_context)):
+        import_target(target)
+    url = settings.store or (framework.store_url() if framework else os.environ.get("DURABLE_URL"))
+    with suppress(ImportError, Misconfigured):  # the first process says what is wrong
+        _import_store(url or "")
+    log.disabled = False  # `dictConfig` disables the loggers that exist when it is called
+    return framework
+
+
+def _import_store(url: str) -> None:
+    from importlib.metadata import entry_points, version  # slow to import
+
+    scheme = urls.normalize(url).partition(":")[0]
+    for point in entry_points(group=urls.ENTRY_POINTS, name=scheme):
+        point.load()
+    version("durable-core")  # imports the parser that each worker needs for its name

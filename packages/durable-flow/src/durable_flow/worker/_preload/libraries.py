@@ -1,0 +1,127 @@
+"""Closes or renews what well-known libraries keep, and would take through a fork unawares.
+
+Only idle connections are closed, and only those that their library opens again at the next use.
+The objects have no static types, because none of these libraries is a dependency.
+"""
+
+import logging
+import queue
+import sys
+import threading
+from collections.abc import Callable, Iterable
+from contextlib import suppress
+from typing import Any  # noqa: TID251 # see above
+
+from durable_flow.worker._preload.heap import find_instances
+
+_FILES = ("io:TextIOWrapper", "io:BufferedWriter", "io:BufferedRandom")
+
+
+def _close_store(store_thread: Any) -> None:
+    store_thread.close(repeat_reads=True)
+
+
+def _dispose_engine(engine: Any) -> None:
+    is_in_memory = engine.name == "sqlite" and (
+        ":memory:" in (engine.url.database or ":memory:")
+        or engine.url.query.get("mode") == "memory"
+    )
+    # Only its own event loop can close an async connection.
+    if not is_in_memory and not engine.dialect.is_async:
+        engine.dispose()
+
+
+def _close_idle_of_urllib3(pool: Any) -> None:
+    if (idle := pool.pool) is not None:
+        with idle.mutex:
+            for connection in filter(None, idle.queue):
+                connection.close()
+
+
+def _close_idle_of_httpcore(pool: Any) -> None:
+    for connection in pool.connections:
+        if connection.is_idle():
+            connection.close()
+
+
+def _disconnect_log_handler(handler: Any) -> None:
+    attribute = "sock" if hasattr(handler, "sock") else "socket"  # the latter is syslog's
+    with handler.lock:
+        if (connection := getattr(handler, attribute, None)) is not None:
+            setattr(handler, attribute, None)
+            connection.close()
+
+
+_CLOSERS: dict[Callable[[Any], None], tuple[str, ...]] = {
+    _close_store: ("durable_flow._bridge.store_thread:StoreThread",),
+    _dispose_engine: ("sqlalchemy.engine:Engine",),
+    _close_idle_of_urllib3: ("urllib3:HTTPConnectionPool",),  # also of requests and boto3
+    _close_idle_of_httpcore: ("httpcore:ConnectionPool", "httpcore2:ConnectionPool"),  # of httpx
+    _disconnect_log_handler: ("logging.handlers:SocketHandler", "logging.handlers:SysLogHandler"),
+}
+
+
+class Libraries:
+    """The objects of these libraries that the import has made."""
+
+    def __init__(self) -> None:
+        self._clients = {close: find_instances(*names) for close, names in _CLOSERS.items()}
+        self._files = find_instances(*_FILES)
+        self._executors = find_instances("concurrent.futures.thread:ThreadPoolExecutor")
+        self._sentry_workers = find_instances("sentry_sdk.worker:BackgroundWorker")
+        self._queue_handlers = find_instances("logging.handlers:QueueHandler")
+        self._listeners = [
+            listener
+            for listener in find_instances("logging.handlers:QueueListener")
+            if listener._thread and isinstance(listener.queue, queue.Queue | queue.SimpleQueue)
+        ]
+
+    def is_renewed(self, thread: threading.Thread) -> bool:
+        """Returns whether a fork gets another such thread, from `renew_in_fork` or from Sentry."""
+        module = getattr(getattr(thread, "_target", None), "__module__", None) or ""
+        return (
+            module.startswith("sentry_sdk.")
+            or any(thread in executor._threads for executor in self._executors)
+            or any(thread is listener._thread for listener in self._listeners)
+        )
+
+    def prepare_for_fork(self) -> None:
+        """Closes idle connections, and empties the buffers that each fork would write again."""
+        for close, clients in self._clients.items():
+            for client in clients:
+                with suppress(Exception):  # what stays open is refused, with its address
+                    close(client)
+        _flush(self._files)
+
+    def renew_in_fork(self) -> None:
+        """Replaces the threads that the fork lacks, and the queues on which they have waited."""
+        for executor in self._executors:
+            executor._threads = set()
+            executor._idle_semaphore = threading.Semaphore(0)
+            executor._work_queue = queue.SimpleQueue()
+        for worker in self._sentry_workers:  # it starts a thread, but would send old events again
+            worker._queue = type(worker._queue)(worker._queue.maxsize)
+        for listener in self._listeners:
+            self._restart(listener)
+        if numpy_random := sys.modules.get("numpy.random"):
+            numpy_random.seed()  # as Python does for `random`
+
+    def _restart(self, listener: Any) -> None:
+        records = queue.Queue[logging.LogRecord](getattr(listener.queue, "maxsize", 0))
+        for handler in self._queue_handlers:
+            if handler.queue is listener.queue:
+                handler.queue = records
+        listener.queue = records
+        listener._thread = None
+        listener.start()
+
+    def flush_files(self) -> None:
+        """Flushes all open files, as the end of an interpreter does."""
+        _flush([*self._files, *find_instances(*_FILES)])
+
+
+def _flush(files: Iterable[Any]) -> None:
+    for file in files:
+        with suppress(OSError, ValueError):  # it is closed
+            if file.writable():
+                file.flush()
