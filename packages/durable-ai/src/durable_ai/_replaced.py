@@ -25,6 +25,8 @@ REPLACED = {
     "openai-agents": {
         "agents:Agent.get_all_tools": "nothing else sees the tools of MCP servers",
         "agents:Agent.clone": "the SDK's own clone would lack `get_all_tools`",
+        "agents:Agent.__deepcopy__": "`deepcopy` would copy the workflow's run",
+        "agents:Model._reports_dispatch": "a replayed request would not count as a turn",
         "agents:OpenAIChatCompletionsModel._fetch_response": "no event shows the finish reason",
         "agents:RunResultStreaming.stream_events": "nothing else sees the error of a stream",
     },

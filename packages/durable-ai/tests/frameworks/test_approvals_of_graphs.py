@@ -7,7 +7,7 @@ import secrets
 import time
 import uuid
 from dataclasses import dataclass
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, datetime, timedelta, timezone
 from typing import Annotated, TypedDict
 
 import pytest
@@ -155,6 +155,7 @@ async def test_a_changed_question_is_asked_again(place, question, caplog):
 
     assert (len(asked), done) == (2, [500, "answer 2"])
     assert caplog.text.count("now asks something else") == 1
+    assert "make its text in an earlier node" in caplog.text
 
 
 @pytest.mark.parametrize("place", PLACES)
@@ -214,6 +215,34 @@ async def test_a_coarse_time_may_move_only_with_the_clock(shown, has_passed, mon
     asked, _ = await converse(in_node(lambda: [interrupt(shown(in_question[0]))]), reply)
 
     assert len(asked) == (1 if has_passed else 2)
+
+
+@pytest.mark.parametrize("form", ["node", "task"])
+async def test_a_text_that_moves_is_answered_once_if_it_is_made_earlier(form):
+    now = [datetime(2030, 5, 1, 12, tzinfo=timezone(timedelta(hours=9, minutes=30)))]
+    opened = now[0]
+
+    def text() -> str:
+        return f"Refund it? Open for {(now[0] - opened).seconds // 60} min, at {now[0]:%I:%M %p}"
+
+    def reply(_):
+        now[0] += timedelta(minutes=70)
+        return True
+
+    class Refund(State):
+        question: str
+
+    @entrypoint()
+    async def with_task(state: State) -> State:
+        return {"done": [interrupt(await task(text)())]}
+
+    builder = StateGraph(Refund).add_node("word", lambda state: {"question": text()})
+    builder.add_node("ask", lambda state: {"done": [interrupt(state["question"])]})
+    with_node = builder.add_edge(START, "word").add_edge("word", "ask").compile()
+
+    asked, done = await converse(with_node if form == "node" else with_task, reply)
+
+    assert (asked, done) == (["Refund it? Open for 0 min, at 12:00 PM"], [True])
 
 
 async def test_a_question_that_a_deploy_puts_in_front_does_not_take_the_answer():

@@ -43,6 +43,7 @@ _USAGE = (
     "output_tokens_details",
     "total_tokens",
 )
+_LAST_EVENTS = (ResponseCompletedEvent, ResponseIncompleteEvent)
 _responses = TypeAdapter(ModelResponse)
 
 
@@ -58,13 +59,20 @@ class _Lenient(openai.BaseModel):
 def write_response(response: ModelResponse) -> dict[str, object]:
     """Returns the record of a model's step."""
     record = _responses.dump_python(replace(response, output=[]), mode="json", exclude_unset=True)
-    return cast("dict[str, object]", record | {"output": [_dump(item) for item in response.output]})
+    # The SDK keeps a provider's updates of the configuration apart from the other items.
+    output = getattr(response, "_ordered_output", lambda: response.output)()
+    return cast("dict[str, object]", record | {"output": [_dump(item) for item in output]})
 
 
 def read_response(record: dict[str, Any]) -> ModelResponse:
     """Returns the model's response."""
     response = _responses.validate_python(record | {"output": []})
     response.output = _Lenient.construct(output=record["output"]).output
+    has_updates = any(item.get("type") == "configuration_update" for item in record["output"])
+    if has_updates and (split := getattr(ModelResponse, "_from_provider_output", None)):
+        apart = split(output=response.output, usage=response.usage, response_id=None)
+        response.output = apart.output
+        cast(Any, response)._configuration_updates = apart._configuration_updates
     return response
 
 
@@ -87,9 +95,7 @@ async def stream(
             tell({"text": event.delta})
         # the SDK's adapters keep changing items that they have sent
         events.append(event.model_copy(deep=True))
-    if not any(
-        isinstance(event, ResponseCompletedEvent | ResponseIncompleteEvent) for event in events
-    ):
+    if not any(isinstance(event, _LAST_EVENTS) for event in events):
         raise ConnectionError("the model's response was interrupted")
     return events
 
@@ -137,17 +143,19 @@ class _CheckedChunks:
 def response_of(events: list[TResponseStreamEvent]) -> ModelResponse:
     """Returns the response that the events add up to."""
     done = [event.item for event in events if isinstance(event, ResponseOutputItemDoneEvent)]
-    whole = [
-        event.response
-        for event in events
-        if isinstance(event, ResponseCompletedEvent | ResponseIncompleteEvent)
-    ][-1]
+    last = [event for event in events if isinstance(event, _LAST_EVENTS)][-1]
+    whole = last.response
     counts = {name: getattr(whole.usage, name) for name in _USAGE} if whole.usage else {}
-    output = whole.output or done  # some providers leave the last event empty
     response_id = None if whole.id == FAKE_RESPONSES_ID else whole.id
-    return ModelResponse(
-        output, Usage(requests=1, **counts), response_id, getattr(whole, "_request_id", None)
+    response = ModelResponse(
+        [], Usage(requests=1, **counts), response_id, getattr(whole, "_request_id", None)
     )
+    response.output = whole.output or done  # some providers leave the last event empty
+    # From 0.30 on, a model can ask for another turn, or for a pause.
+    if (decision := getattr(last, "_agents_control", None)) is not None:
+        response.end_turn = decision.end_turn
+        response.checkpoint_reason = decision.checkpoint_reason
+    return response
 
 
 def write_events(events: list[TResponseStreamEvent]) -> dict[str, object]:
@@ -171,8 +179,8 @@ def write_events(events: list[TResponseStreamEvent]) -> dict[str, object]:
             entries.append({"event": fields})
         previous = fields
     metadata: dict[str, object] = {"events": entries}
-    # the SDK counts usage by its private attributes
-    if isinstance(events[-1], ResponseCompletedEvent):
+    # the SDK counts usage by its private attributes, and reads the model's decision from them
+    if isinstance(events[-1], _LAST_EVENTS):
         with suppress(NoExactForm):
             metadata["last"] = form_of(events[-1])
             entries.pop()

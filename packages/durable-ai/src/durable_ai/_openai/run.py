@@ -12,8 +12,7 @@ from contextlib import contextmanager
 from contextvars import ContextVar
 from dataclasses import fields, replace
 from functools import partial, wraps
-from inspect import isawaitable, signature
-from types import MethodType
+from inspect import isawaitable
 from typing import Any, Never, TypeVar, cast  # noqa: TID251 # their signatures have `Any`
 
 from agents import (
@@ -67,13 +66,20 @@ from durable_ai._context import AllChanges, Watch, watch_of, watched_step
 from durable_ai._names import calls_tool, names_of
 from durable_ai._openai import records, responses
 from durable_ai._openai.config import Durability
-from durable_ai._openai.stand_ins import like, original_of, own_agent, replace_agents_in
+from durable_ai._openai.stand_ins import (
+    like,
+    original_of,
+    own_agent,
+    replace_agents_in,
+    without_proxy,
+)
 from durable_ai._past import Note, has_note, has_run, make_note, was_asked
 from durable_ai._provider_errors import classified
 from durable_ai._questions import ask, together
 from durable_ai._replaced import replace_methods
 from durable_core import tell
 from durable_core.errors import Misconfigured
+from durable_core.parsing import signature_of
 from durable_core.run import Run
 from durable_core.run.current import current_run
 
@@ -93,6 +99,11 @@ def begin(
     if config.sandbox is not None:
         raise Misconfigured(
             "an agent with a sandbox cannot run in a workflow function: run it in a step"
+        )
+    if getattr(config, "input_queue", None) is not None:  # from 0.30 on
+        raise Misconfigured(
+            f"workflow {run.workflow!r}: a replay would lack the messages of an `input_queue`: "
+            "receive them in the workflow function, and pass them to the next `Runner.run`"
         )
 
     outer = _current.get()
@@ -313,13 +324,23 @@ class AgentRun:
             vars(twin).setdefault("_as_cloned", as_cloned)
             return twin
 
+        def deep_copy(made: Agent[Any], memo: dict[int, Any]) -> Agent[Any]:
+            """Shares what belongs to the run, which cannot be copied."""
+            twin = clone(made)
+            for one in fields(made):
+                if one.init and one.name not in _WITH_STEPS:
+                    setattr(twin, one.name, copy.deepcopy(getattr(made, one.name), memo))
+            return twin
+
         made = copy.copy(source)
         # The SDK files approvals under the public agent, so they hold for the original and for
         # each copy.
         vars(made).update(_original=original, _agents_public_agent=original, _answers=self.answers)
-        # `deepcopy` binds a method to the copy
         replace_methods(
-            made, get_all_tools=MethodType(get_all_tools, made), clone=MethodType(clone, made)
+            made,
+            get_all_tools=partial(get_all_tools, made),
+            clone=partial(clone, made),
+            __deepcopy__=partial(deep_copy, made),
         )
         return made
 
@@ -335,6 +356,7 @@ class AgentRun:
                 )
 
     def _model(self, model: Model) -> Model:
+        model = without_proxy(model)
         tracing = (
             ModelTracing.ENABLED
             if self.config.trace_include_sensitive_data
@@ -378,7 +400,13 @@ class AgentRun:
                     self._restore_approvals(event.response.output)
                 yield event
 
-        return like(model, get_response=get_response, stream_response=stream_response)
+        return like(
+            model,
+            get_response=get_response,
+            stream_response=stream_response,
+            # A replay sends nothing, so the SDK must not wait for that to count a turn.
+            _reports_dispatch=lambda *_, **__: False,
+        )
 
     def _tool(self, tool: Tool) -> Tool:
         if isinstance(tool, _LOCAL):
@@ -480,6 +508,8 @@ class AgentRun:
         return replace(guardrail, name=guardrail.get_name(), guardrail_function=function)
 
     def _mcp_server(self, server: MCPServer) -> MCPServer:
+        server = without_proxy(server)
+
         async def list_tools(*args: Any, **named: Any) -> list[MCPTool]:
             async def step_function() -> object:
                 return _mcp_tools.dump_python(
@@ -610,7 +640,7 @@ def call_of(context: ToolContext[Any]) -> object:
 
 _current: ContextVar[AgentRun | None] = ContextVar("durable_agents_run", default=None)
 _LOCAL = (ApplyPatchTool, ComputerTool, CustomTool, LocalShellTool, ShellTool)
-_REQUEST = tuple(signature(Model.stream_response).parameters)[1:]
+_REQUEST = tuple(signature_of(Model.stream_response).parameters)[1:]
 _WITH_STEPS = ("model", "handoffs", "input_guardrails", "output_guardrails", "mcp_servers")
 _mcp_tools = TypeAdapter(list[MCPTool])
 

@@ -45,6 +45,11 @@ def like(original: T, **methods: object) -> T:
     return cast(T, _Like(original, methods))
 
 
+def without_proxy(one: T) -> T:
+    """Returns the application's object for a proxy, which a clone may have brought along."""
+    return original_of(one) if type(one) is _Like else one
+
+
 def original_of(one: T) -> T:
     """Returns the application's own agent or configuration for a copy."""
     return cast("T", getattr(one, "_original", one))
