@@ -5,6 +5,7 @@ import dataclasses
 import functools
 import pickle
 from contextlib import asynccontextmanager, contextmanager, nullcontext, suppress
+from contextvars import ContextVar
 from datetime import timedelta
 
 import pytest
@@ -198,3 +199,26 @@ async def undecorated_async():
 def test_a_step_context_that_would_fail_every_job_is_refused_at_once(wrong):
     with pytest.raises(Misconfigured, match="plain def under @contextmanager"):
         BlockingClient("sqlite:///shop.db", step_context=wrong)
+
+
+tenant = ContextVar("tenant", default="acme")
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+def test_each_attempt_has_a_copy_of_the_context_variables(either, is_async):
+    seen = []
+
+    def switch():
+        seen.append(tenant.get())
+        tenant.set("globex")
+
+    def plain():
+        switch()
+        broken()
+
+    async def awaited():
+        plain()
+
+    job = either.declare(awaited if is_async else plain, retry=Retry(attempts=2), on_failure=switch)
+    run_to_end(either, job)
+    assert [*seen, tenant.get()] == ["acme"] * 4
