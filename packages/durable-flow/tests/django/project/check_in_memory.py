@@ -13,6 +13,7 @@ from durable_core import Finished
 from durable_flow import workflow
 from durable_flow.django import client, job
 from durable_flow.django.testing import InMemoryWorker, crash_everywhere
+from durable_flow.jobs import eager
 
 pytestmark = pytest.mark.django_db
 
@@ -94,3 +95,25 @@ def test_a_path_that_leads_nowhere_fails_the_checks(settings, key):
     settings.DURABLE = {key: "ledger.context.missing"}
     (error,) = [one for one in checks.run_checks() if one.id == "durable.E001"]
     assert f"DURABLE[{key!r}] is 'ledger.context.missing'" in error.msg
+
+
+@pytest.mark.parametrize("has_setting", [False, True])
+def test_of_eager_mode_and_the_worker_the_innermost_wins(settings, has_setting):
+    def runs_at_once():
+        before = Entry.objects.count()
+        with transaction.atomic():
+            note.delay(str(before))
+        return Entry.objects.count() > before
+
+    note = job(name="note")(write)
+    settings.DURABLE = {"EAGER": has_setting}
+    with eager():
+        with InMemoryWorker():
+            assert not runs_at_once()
+            with eager():
+                with InMemoryWorker():
+                    assert not runs_at_once()
+                assert runs_at_once()
+            assert not runs_at_once()
+            assert len(client.workflows()) == 2
+        assert runs_at_once()
