@@ -13,6 +13,7 @@ from durable_core._flow import store_of_step
 from durable_core.errors import DurableError, Misconfigured
 from durable_flow._bridge.other_loop import InOtherLoop
 from durable_flow._bridge.store_thread import StoreThread, is_in_event_loop, refuse_event_loop
+from durable_flow._carry import carry_in_attempt, steps_carry
 from durable_flow.blocking import BlockingClient
 from durable_flow.jobs._current import eager_client
 from durable_flow.joining import Joiner
@@ -32,7 +33,8 @@ def current_store() -> _StoreOrClient:
 
     A step may run again, so give each signal and message `once=`, and each start a fixed key. Every
     call is a separate commit, also in a transactional step. A start goes to the worker's queue
-    unless the start has `queue=`, and inherits the step's context.
+    unless the start has `queue=`, and inherits the step's context. If that is empty, the start
+    calls the `carry` of the job's client, or Django's `CARRY`.
 
     In eager mode there is no worker, and the result is the store of the job's client.
 
@@ -58,6 +60,8 @@ def current_store() -> _StoreOrClient:
 
 def _store_for_caller() -> object:
     client = cast("BlockingClient | None", eager_client())  # as every job has
+    if is_in_event_loop():
+        carry_in_attempt(steps_carry.get())
     if client is None:
         store, loop = _of_worker()
         if is_in_event_loop() and asyncio.get_running_loop() is loop:
@@ -121,6 +125,6 @@ class _WorkersLoop(StoreThread):
 
 class _WorkersClient(BlockingClient):
     def __init__(self, thread: _WorkersLoop) -> None:
-        super().__init__("")
+        super().__init__("", carry=steps_carry.get())
         self._thread = thread
         self._joiner = Joiner(thread)

@@ -6,7 +6,8 @@ import functools
 import pickle
 from contextlib import asynccontextmanager, contextmanager, nullcontext, suppress
 from contextvars import ContextVar
-from datetime import timedelta
+from datetime import datetime, timedelta
+from zoneinfo import ZoneInfo
 
 import pytest
 from job_bench import Bench
@@ -17,7 +18,7 @@ from durable_core.execution import step_context
 from durable_flow import workflow
 from durable_flow.blocking import BlockingClient
 from durable_flow.context import current_step
-from durable_flow.jobs import current_job, own_job
+from durable_flow.jobs import current_job, job_arguments, own_job
 
 HOUR = timedelta(hours=1)
 
@@ -222,3 +223,41 @@ def test_each_attempt_has_a_copy_of_the_context_variables(either, is_async):
     job = either.declare(awaited if is_async else plain, retry=Retry(attempts=2), on_failure=switch)
     run_to_end(either, job)
     assert [*seen, tenant.get()] == ["acme"] * 4
+
+
+@dataclasses.dataclass
+class Upload:
+    pages: list[int]
+    at: datetime
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+def test_a_step_context_reads_a_copy_of_the_arguments(either, is_async):
+    upload = Upload([1, 2], datetime(2026, 1, 1, tzinfo=ZoneInfo("Asia/Tokyo")))
+    seen, got = [], []
+
+    @contextmanager
+    def around():
+        job_arguments()["upload"].pages.clear()
+        seen.append(job_arguments())
+        yield
+
+    def plain(upload: Upload, *tags: str, language: str = "de"):
+        got.append(upload.pages.pop())
+        broken()
+
+    async def awaited(upload: Upload, *tags: str, language: str = "de"):
+        plain(upload)
+
+    bench = Bench(step_context=around)
+    job = bench.declare(
+        awaited if is_async else plain, retry=Retry(attempts=2), on_failure=lambda: None
+    )
+    with suppress(OSError):
+        job.delay(upload, "tax")
+    for _ in range(2):
+        bench.settle(job, after=HOUR)
+    assert got == [2, 2]
+    assert seen == [{"upload": upload, "tags": ("tax",), "language": "de"}] * 3
+    assert {one["upload"].at.tzinfo for one in seen} == {upload.at.tzinfo}
+    assert job_arguments() is None

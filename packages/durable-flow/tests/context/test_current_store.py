@@ -2,10 +2,12 @@
 
 import asyncio
 from contextlib import nullcontext
+from contextvars import ContextVar
 from datetime import timedelta
 
 import pytest
 import sqlalchemy as sa
+from job_bench import Bench
 from sqlalchemy.orm import sessionmaker
 
 import durable_core
@@ -63,6 +65,49 @@ def test_a_job_starts_a_workflow_that_has_its_context(tmp_path, mode, function):
         settle(url, job, report)
         assert handle.result() == Finished(True)
         assert client.result(report, 1) == Finished("3 of acme")
+
+
+switched = ContextVar("switched", default=None)
+
+
+def switch_blocking() -> None:
+    store = current_store()
+    switched.set({"tenant": "globex"})
+    store.start(report, 1, 3)
+    store.signal(report, 1, "approved", True)
+
+
+async def switch_async() -> None:
+    store = current_store()
+    switched.set({"tenant": "globex"})
+    await report.start(store, 1, 3)
+    await report.signal(store, 1, "approved", True)
+
+
+@pytest.mark.parametrize("mode", [nullcontext, eager])
+@pytest.mark.parametrize("function", [switch_blocking, switch_async])
+def test_a_job_without_a_context_calls_carry(tmp_path, mode, function):
+    url = f"sqlite:///{tmp_path}/db"
+    with BlockingClient(url, carry=switched.get) as client, mode():
+        job = client.job(function, name="order")
+        job.delay()
+        settle(url, job, report)
+        assert client.result(report, 1) == Finished("3 of globex")
+
+
+def test_another_client_keeps_its_own_carry():
+    bench, other = Bench(carry=switched.get), Bench(carry=lambda: {"tenant": "initech"})
+    whose = other.declare(tenant)
+
+    @bench.declare
+    async def order() -> None:
+        await switch_async()
+        await whose.options(key=1).adelay()
+
+    order.delay()
+    bench.settle(order)
+    other.settle(whose)
+    assert whose.handle(1).result() == Finished("initech")
 
 
 def test_on_failure_has_it_too(bench):

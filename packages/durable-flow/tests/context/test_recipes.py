@@ -4,6 +4,7 @@ import contextvars
 import json
 import logging
 import re
+from contextlib import nullcontext
 from datetime import timedelta
 from pathlib import Path
 
@@ -15,7 +16,12 @@ from sentry_sdk.integrations.logging import LoggingIntegration
 from sentry_sdk.transport import Transport
 from sqlalchemy import create_engine, select
 
-from durable_core import Retry
+from durable_core import Finished, Retry, Run
+from durable_core.execution import step_context
+from durable_flow import workflow
+from durable_flow.jobs import eager
+from durable_flow.limit import Limit
+from durable_flow.store import current_store
 
 PAGE = Path(__file__).parents[4] / "docs" / "how-to" / "context.md"
 BLOCKS = re.findall(r"^```python\n(.*?)^```", PAGE.read_text(), re.DOTALL | re.MULTILINE)
@@ -113,9 +119,9 @@ def test_the_table_has_the_state_of_each_job(page, tmp_path):
             return {task.id: task for task in session.scalars(select(page["Task"]))}
 
     broken = bench.declare(charge, on_failure=page["mark_failed"])
-    watching = bench.declare(lambda: rows()["watch/1"].state, name="watch")
+    watching = bench.declare(lambda task, tries=3: rows()[task].state, name="watch")
     broken.options(key=1).delay()
-    handle = watching.options(key=1).delay()
+    handle = watching.options(key=1).delay("watch/1")
     bench.settle(broken, watching)
     tasks = rows()
     engine.dispose()
@@ -124,4 +130,85 @@ def test_the_table_has_the_state_of_each_job(page, tmp_path):
         "charge/1": ("failed", "KeyError"),
         "watch/1": ("succeeded", None),
     }
+    assert [(task.name, task.arguments) for _, task in sorted(tasks.items())] == [
+        ("charge", "{}"),
+        ("watch", "{'task': 'watch/1', 'tries': 3}"),
+    ]
     assert "in charge\n" in tasks["charge/1"].trace
+
+
+TENANTS = ["acme", "globex", "initech"]
+
+
+@pytest.fixture
+def shop(page):
+    return Bench(carry=page["capture_tenant"], step_context=page["as_tenant"])
+
+
+@pytest.mark.parametrize("mode", [nullcontext, eager])
+@pytest.mark.parametrize("is_async", [False, True])
+def test_a_job_that_switches_tenant_enqueues_for_the_new_one(page, shop, mode, is_async):
+    billed = []
+    bill = shop.declare(lambda: billed.append(page["tenant"].get()), name="bill")
+
+    def plain():
+        bill.delay()
+        for name in TENANTS[1:]:
+            with page["using"](name):
+                bill.delay()
+
+    async def awaited():
+        await bill.adelay()
+        for name in TENANTS[1:]:
+            with page["using"](name):
+                await bill.adelay()
+
+    bill_all = shop.declare(awaited if is_async else plain)
+    with mode(), page["using"]("acme"):
+        bill_all.delay()
+    shop.settle(bill_all, bill)
+    assert sorted(billed) == TENANTS
+
+
+def test_so_does_a_step_of_a_workflow(page, shop):
+    @workflow
+    def bill(run) -> str:
+        return run.step("whose", whose)
+
+    def whose() -> str:
+        return page["tenant"].get()
+
+    async def start_each() -> None:
+        for name in TENANTS:
+            with page["using"](name):
+                await bill.start(current_store(), name)
+
+    @workflow
+    async def bill_all(run: Run) -> None:
+        await run.step("start", start_each)
+
+    with page["using"]("acme"):
+        shop.start(bill_all, 1)
+    with step_context(page["as_tenant"]):
+        shop.settle(bill_all, bill)
+    assert [shop.result(bill, name) for name in TENANTS] == list(map(Finished, TENANTS))
+
+
+@pytest.mark.parametrize("option", ["key", "waiting_key"])
+def test_keys_and_limits_know_no_tenant(page, shop, option):
+    tenant = page["tenant"]
+    billed, of_limit = [], []
+
+    def limit():
+        of_limit.append(tenant.get())
+        return Limit("bills", at_once=1)
+
+    bill = shop.declare(lambda: billed.append(tenant.get()), name="bill", limit=limit)
+    for name in TENANTS:
+        with page["using"](name):
+            bill.options(**{option: 7}).delay()
+            bill.options(**{option: f"{tenant.get()}:7"}).delay()
+    of_limit.clear()
+    shop.settle(bill)
+    assert sorted(billed) == ["acme", *TENANTS]
+    assert set(of_limit) == {"public"}

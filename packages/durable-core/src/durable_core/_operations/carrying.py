@@ -18,17 +18,19 @@ class Attempting:
     """One attempt of a step. Refers to no pass, because a leftover task may keep the attempt.
 
     Attributes:
+        capture: The source of a start's context if the attempt has none. `current_store` sets it.
         raised: The exception that the step function is raising, and the context variables that the
             function had bound.
     """
 
-    __slots__ = ("context", "number", "raised", "step", "workflow")
+    __slots__ = ("capture", "context", "number", "raised", "step", "workflow")
 
     def __init__(self, workflow: str, step: str, number: int, context: Carried) -> None:
         self.workflow = workflow
         self.step = step
         self.number = number
         self.context = context
+        self.capture: Capture | None = None
         self.raised: tuple[BaseException, Context] | None = None
 
 
@@ -57,7 +59,7 @@ def current_capture() -> Capture | None:
         return block[0]
     if attempt is not None and attempt.context:
         return lambda _workflow: attempt.context
-    return None
+    return None if attempt is None else attempt.capture
 
 
 def context_for(workflow: str) -> Carried:

@@ -11,9 +11,11 @@ from ledger.workflows import book, write
 
 from durable_core import Finished
 from durable_flow import workflow
+from durable_flow.context import carrying
 from durable_flow.django import client, job
 from durable_flow.django.testing import InMemoryWorker, crash_everywhere
 from durable_flow.jobs import eager
+from durable_flow.store import current_store
 
 pytestmark = pytest.mark.django_db
 
@@ -117,3 +119,20 @@ def test_of_eager_mode_and_the_worker_the_innermost_wins(settings, has_setting):
             assert not runs_at_once()
             assert len(client.workflows()) == 2
         assert runs_at_once()
+
+
+def test_the_store_of_a_workflows_step_calls_carry(settings):
+    def start_in_german() -> None:
+        with translation.override("de"):
+            current_store().start(language, 1, {})
+
+    @workflow
+    def nightly(run) -> None:
+        run.step("start", start_in_german)
+
+    settings.DURABLE = WITH_CONTEXT
+    with InMemoryWorker(language, nightly) as worker:
+        with carrying(dict):
+            client.start(nightly, 1)
+        worker.settle()
+        assert language.handle(1).result() == Finished("de")

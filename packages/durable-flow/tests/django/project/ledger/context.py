@@ -13,5 +13,5 @@ def capture():
 
 @contextmanager
 def around():
-    with translation.override(current_step().context["language"]):
+    with translation.override(current_step().context.get("language", "en")):
         yield
