@@ -42,6 +42,7 @@ from durable_core.history.signals import _untaken_signals as untaken_signals  # 
 
 if TYPE_CHECKING:  # a client must not load the worker
     from asyncio import AbstractEventLoop
+    from contextvars import ContextVar
 
     from durable_core._engine.functions.step_contexts import Factory
     from durable_core.contract import E
@@ -59,7 +60,6 @@ __all__ = [
     "Attempting",
     "HoldUp",
     "LateSignal",
-    "add_step_context",
     "attempting",
     "calls_in",
     "check_factory",
@@ -81,6 +81,7 @@ __all__ = [
     "runs_own_code",
     "signal_of",
     "starts_carry",
+    "step_factories",
     "store_of_step",
     "unparsed",
     "untaken_signals",
@@ -101,11 +102,11 @@ def check_factory(given: object) -> "Factory":
     return step_contexts.check_factory(given)
 
 
-def add_step_context(factory: "Factory") -> None:
-    """Gives the later steps of the calling workflow a step context, unless already given."""
+def step_factories() -> "ContextVar[tuple[Factory, ...]]":
+    """Returns the variable that has the step contexts for the steps that begin from here on."""
     from durable_core._engine.functions import step_contexts
 
-    step_contexts.add_step_context(factory)
+    return step_contexts._factories  # pyright: ignore[reportPrivateUsage]
 
 
 def entered(factories: "tuple[Factory, ...]") -> AbstractContextManager[None]:

@@ -261,3 +261,21 @@ def test_a_step_context_reads_a_copy_of_the_arguments(either, is_async):
     assert seen == [{"upload": upload, "tags": ("tax",), "language": "de"}] * 3
     assert {one["upload"].at.tzinfo for one in seen} == {upload.at.tzinfo}
     assert job_arguments() is None
+
+
+def test_a_schedule_has_no_step_context_and_its_runs_have_it(bench, around):
+    job = bench.declare(lambda: None, name="job", cron="@hourly", overlap="skip")
+    with step_context(around.context):
+        bench.start_worker(job)
+        for _ in range(2):
+            bench.settle(job, after=HOUR)
+    assert [name for name, *_ in around] == ["run", "run"]
+
+
+def test_of_the_handler_of_a_waiting_key_only_on_failure_has_the_step_context(around):
+    bench = Bench()
+    job = bench.declare(broken, on_failure=lambda: None)
+    job.options(waiting_key=1).delay()
+    with step_context(around.context):
+        bench.settle(job)
+    assert [name for name, *_ in around] == ["run", "on_failure"]
