@@ -64,7 +64,8 @@ def test_the_console_can_require_permissions(database):
 
 
 def test_open_transactions(database):
-    run("pytest", "check_transactions.py", database=database)
+    only_postgres = ["check_deadlocks.py"] if "postgres" in database["ENGINE"] else []
+    run("pytest", "check_transactions.py", *only_postgres, database=database)
 
 
 FIRST_REQUEST = """
@@ -87,7 +88,8 @@ def test_the_first_start_of_a_process_needs_no_second_connection(own_postgres):
 
 
 def test_the_helper_needs_no_file():
-    run("pytest", "check_in_memory.py", database=django_database("sqlite:///unused.db"))
+    files = "check_in_memory.py", "check_schedules.py"
+    run("pytest", *files, database=django_database("sqlite:///unused.db"))
 
 
 @pytest.mark.skipif(django.VERSION < (6,), reason="django.tasks needs Django 6 and Python 3.12")

@@ -1,0 +1,91 @@
+"""The setting `SCHEDULES`, through deploys that switch an entry off, or remove it."""
+
+import shlex
+
+import pytest
+from django.core import checks
+from django.core.management import call_command
+
+from durable_core import Worker
+from durable_flow.django import client, job
+from durable_flow.django._schedules import apply_schedules
+from durable_flow.django.testing import InMemoryWorker
+from durable_flow.schedule import pause
+
+pytestmark = pytest.mark.django_db
+
+
+@job(name="purge")
+def purge(): ...
+
+
+@job(name="digest", cron="@daily")
+def digest(): ...
+
+
+@pytest.fixture
+def deploy(settings, caplog):
+    """Starts a worker with these schedules, and returns its warnings."""
+
+    def deploy(schedules, queue=None):
+        settings.DURABLE = {"SCHEDULES": schedules}
+        caplog.clear()
+        client.call(lambda store: apply_schedules(store, queue))
+        client.call(lambda store: Worker(store).settle([purge, digest]))
+        return caplog.messages
+
+    with InMemoryWorker():
+        yield deploy
+
+
+def names():
+    return [one.name for one in client.schedules()]
+
+
+@pytest.mark.parametrize("rest", [{}, {"cron": "@yearly"}, {"cron": "disable"}])
+def test_an_entry_can_be_switched_off_and_on(deploy, rest):
+    client.schedule(purge, "@yearly")  # without the mark of the settings, as under 0.5
+    off = {"purge": {"enabled": False, **rest}}
+    assert (deploy(off, queue="other"), names()) == ([], ["purge"])
+    (warning,) = deploy(off)
+    assert warning.startswith("schedule:purge is deleted")
+    assert (deploy(off), names()) == ([], [])
+    assert deploy({"purge": {"enabled": True, "cron": "@yearly"}}) == []
+    assert client.schedules()[0].next_run is not None
+
+
+def test_a_removed_entry_keeps_running_until_the_command_of_the_warning(deploy):
+    name = 'purge/o\'brien "$HOME"'
+    client.schedule(purge, "@yearly", key="by hand")
+    assert deploy({name: "@yearly", "purge": "@yearly"}) == []
+    assert deploy({}, queue="other") == []
+    (warning,) = deploy({"purge": "@yearly"})
+    assert f"schedule:{name} is no longer in DURABLE['SCHEDULES'], and keeps running" in warning
+    assert [one.next_run is not None for one in client.schedules()] == [True] * 3
+    call_command(*shlex.split(warning.partition("python manage.py")[2]))
+    assert names() == ["purge", "purge/by hand"]
+    client.call(lambda store: pause(store, purge))
+    (warning,) = deploy({})
+    assert "schedule:purge is no longer in DURABLE['SCHEDULES'], and stays paused" in warning
+
+
+def test_the_cron_of_a_job_takes_over_from_an_entry(deploy):
+    deploy({"digest": "@yearly"})
+    assert deploy({}) == []
+    (warning,) = deploy({"digest": {"enabled": False}})
+    assert "remove cron= or every= from its job" in warning
+    assert names() == ["digest"]
+
+
+@pytest.mark.parametrize(
+    ("entry", "message"),
+    [
+        ({"cron": "@daily", "enabled": "0"}, "['enabled'] is '0': write True or False"),
+        ({"enabled": True}, "it needs 'cron'"),
+        ({"enabled": False, "corn": "@daily"}, "has the keys"),
+    ],
+)
+def test_the_checks_refuse_a_wrong_switch(settings, entry, message):
+    settings.DURABLE = {"SCHEDULES": {"purge": entry}}
+    (error,) = [one for one in checks.run_checks() if one.id == "durable.E002"]
+    assert message in error.msg
