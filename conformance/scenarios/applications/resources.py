@@ -1,6 +1,7 @@
 """Workflows that hold a machine or a lock, and have to give it back."""
 
-from contextlib import asynccontextmanager, contextmanager
+import asyncio
+from contextlib import asynccontextmanager, contextmanager, suppress
 
 from conformance.scenarios.applications.application import (
     DAY,
@@ -72,6 +73,75 @@ def plain_training(run):
     run.sleep("review", DAY)
     run.step("publish", service.publish)
     return "trained"
+
+
+async def stop_heartbeat():
+    beating = asyncio.create_task(asyncio.sleep(DAY.total_seconds()))
+    beating.cancel()
+    with suppress(asyncio.CancelledError):
+        await beating
+
+
+async def wait_until_drained():
+    with suppress(TimeoutError):
+        await asyncio.wait_for(asyncio.Event().wait(), 0.5)
+
+
+async def give_back_after(pause, run):
+    """Its task is resumed with an exception, which changes what Python shows of its callers."""
+    await pause()
+    await run.step("give back", service.give_back)
+
+
+async def with_a_helper(pause, run):
+    try:
+        await run.step("train", service.train)
+    finally:
+        await give_back_after(pause, run)
+
+
+class Machine:
+    def __init__(self, pause, run):
+        self._pause = pause
+        self._run = run
+
+    async def __aenter__(self):
+        pass
+
+    async def __aexit__(self, *raised):
+        await give_back_after(self._pause, self._run)
+
+
+async def with_an_exit(pause, run):
+    async with Machine(pause, run):
+        await run.step("train", service.train)
+
+
+async def with_a_generator(pause, run):
+    async def given_back():
+        yield await give_back_after(pause, run)
+
+    try:
+        await run.step("train", service.train)
+    finally:
+        async for _ in given_back():
+            pass
+
+
+def declare_training(train, pause) -> None:
+    async def function(run):
+        await run.step("rent", service.rent)
+        await train(pause, run)
+        await run.step("publish", service.publish)
+        return "trained"
+
+    function.__name__ = f"training_{train.__name__}_after_{pause.__name__}"
+    application(machine_is_given_back, cleanups=["give_back"])(function)
+
+
+for train in (with_a_helper, with_an_exit, with_a_generator):
+    for pause in (stop_heartbeat, wait_until_drained):
+        declare_training(train, pause)
 
 
 def given_back_or_warned(story: Story) -> None:

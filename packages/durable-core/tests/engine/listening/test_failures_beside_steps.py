@@ -1,6 +1,7 @@
 """A child or a waiting branch fails while a step runs beside it."""
 
 import asyncio
+from contextlib import suppress
 
 import anyio
 import pytest
@@ -152,14 +153,21 @@ async def test_a_failure_that_is_handled_beside_a_step_does_not_wait(handle):
 
 
 @pytest.mark.parametrize("remedy", [None, "await", "cancel"])
+@pytest.mark.parametrize("after_a_throw", [False, True])
 @in_virtual_time
-async def test_a_compensation_that_overtakes_its_step_is_logged(remedy, caplog):
+async def test_a_compensation_that_overtakes_its_step_is_logged(after_a_throw, remedy, caplog):
     """RUN-LISTEN-OVERTAKING: nothing shows beforehand that the branch will raise."""
     shop = TimedOrders()
 
     async def approval(run):
         if not await run.awaiting("approved", bool):
             raise PermissionError
+
+    async def undo(run):
+        if after_a_throw:
+            with suppress(TimeoutError):
+                await asyncio.wait_for(asyncio.sleep(60), 0.1)
+        await shop.step(run, "undo")
 
     async def order(run: Run):
         booking = asyncio.ensure_future(shop.step(run, "book", 5))
@@ -170,7 +178,7 @@ async def test_a_compensation_that_overtakes_its_step_is_logged(remedy, caplog):
                 await booking
             elif remedy == "cancel":
                 booking.cancel()
-            await shop.step(run, "undo")
+            await undo(run)
             await shop.step(run, "apologize")
 
     async def reject():

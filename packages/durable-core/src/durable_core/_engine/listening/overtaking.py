@@ -12,18 +12,17 @@ Test: `test_a_compensation_that_overtakes_its_step_is_logged`.
     cancelled.
 """
 
-import sys
-
 from durable_core._engine.cancellation import tasks_awaited_by
 from durable_core._engine.suspension import Calls
 from durable_core._introspection.futures import error_in, futures_around
+from durable_core._introspection.tasks import handled_exceptions
 from durable_core._log import log
 from durable_core.errors import Cancelled
 
 
 def report_overtaking(calls: Calls, workflow: str, key: str) -> bool:
     """Looks at a step that the running task begins, and returns whether a warning was logged."""
-    handled = sys.exception()
+    handled = next(iter(handled_exceptions(calls.current_task())), None)
     if not isinstance(handled, Exception) or isinstance(handled, Cancelled):
         return False
     for branch in {*calls.lane.branches(), *calls.callers}:
