@@ -1,6 +1,6 @@
 """Task factories that wrap each coroutine, as monitoring tools do.
 
-As a plugin, `pytest -p wrapping`, it runs every async test under the first of them.
+As a plugin, `pytest -p wrapping`, it runs every async test under the last of them.
 """
 
 import asyncio
@@ -65,6 +65,22 @@ def wrap_in_proxy(loop, coroutine, **options):
     return asyncio.Task(Proxy(coroutine), loop=loop, **options)
 
 
+def read_exception(future):
+    if not future.cancelled():
+        future.exception()
+
+
+def report_failures(loop, coroutine, **options):
+    """Gives each task a callback that reads its exception."""
+    task = asyncio.Task(coroutine, loop=loop, **options)
+    task.add_done_callback(read_exception)
+    return task
+
+
+def wrap_and_report(loop, coroutine, **options):
+    return report_failures(loop, monitored(coroutine), **options)
+
+
 @pytest.fixture(autouse=True)
 async def _wrapped_tasks():
-    asyncio.get_running_loop().set_task_factory(wrap_in_blocks)
+    asyncio.get_running_loop().set_task_factory(wrap_and_report)

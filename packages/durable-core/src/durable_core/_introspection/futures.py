@@ -3,16 +3,20 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterator
+from collections.abc import Callable, Generator, Iterator
+from contextlib import contextmanager
 from contextvars import Context
 from types import FunctionType
+
+from durable_core._introspection.owners import TOOLS
 
 WAIT_CALLBACK = "_wait.<locals>._on_completion"  # with which a task tells an `asyncio.wait`
 # The callbacks with which a task ends the future of a `gather` or a `shield`.
 _SHIELD = "shield.<locals>._inner_done_callback"
 PASS_OUTWARDS = ("gather.<locals>._done_callback", _SHIELD)
-# Since Python 3.14 a cancelled `shield` leaves this callback on its task. It awaits nothing.
+# On Python 3.14 a cancelled `shield` leaves these callbacks on its task.
 _SHIELD_LOG = getattr(asyncio.tasks, "_log_on_exception", None)
+_LEFT_BY_SHIELD = ("_log_on_exception", "shield.<locals>._clear_awaited_by_callback")
 
 
 def has_unretrieved_error(future: object) -> bool:
@@ -23,6 +27,46 @@ def has_unretrieved_error(future: object) -> bool:
 def error_in(future: object) -> BaseException | None:
     """Returns the exception of a future without retrieving it; `None` if not visible."""
     return getattr(future, "_exception", None)
+
+
+@contextmanager
+def peeking(future: asyncio.Future[object]) -> Generator[None]:
+    """Lets the block read the exception of a future, which does not count as retrieved."""
+    error = error_in(future)
+    if error is None:
+        yield
+        return
+
+    def raise_error() -> None:
+        raise error
+
+    before = {name: getattr(future, name) for name in ("exception", "result")}
+    for name, method in zip(before, (lambda: error, raise_error), strict=True):
+        setattr(future, name, method)
+    try:
+        yield
+    finally:
+        for name, method in before.items():
+            delattr(future, name)
+            if getattr(future, name) != method:  # it was an attribute of the instance too
+                setattr(future, name, method)
+
+
+def callbacks_of(future: object) -> list[tuple[FunctionType, Context]]:
+    """Returns the done callbacks of a future, each with its context; none if not visible."""
+    return list(getattr(future, "_callbacks", None) or ())
+
+
+def is_onlooker(callback: Callable[..., object]) -> bool:
+    """Returns whether a callback is a monitoring tool's, or is left over from a `shield`."""
+    if type(callback) is not FunctionType:
+        return False
+    return callback.__qualname__ in _LEFT_BY_SHIELD or str(callback.__module__).startswith(TOOLS)
+
+
+def is_shield_log(callback: object) -> bool:
+    """Returns whether a callback only logs the exception behind a cancelled `shield`."""
+    return callback is _SHIELD_LOG
 
 
 def futures_around(future: object) -> Iterator[asyncio.Future[object]]:
@@ -47,10 +91,9 @@ def has_error_gathered(future: object) -> bool:
 
 def waits_around(future: object) -> list[asyncio.Future[object]]:
     """Returns a future for each `asyncio.wait` that a future is in, which ends when that wakes."""
-    callbacks: list[tuple[FunctionType, Context]] = getattr(future, "_callbacks", None) or []
     waiters = [
         _closure_of(callback).get("waiter")
-        for callback, _ in callbacks
+        for callback, _ in callbacks_of(future)
         if getattr(callback, "__qualname__", "") == WAIT_CALLBACK
     ]
     return [waiter for waiter in waiters if asyncio.isfuture(waiter)]
@@ -62,27 +105,24 @@ def _closure_of(function: FunctionType) -> dict[str, object]:
 
 
 def callback_names(future: object) -> list[str]:
-    """Returns the names of a future's done callbacks, except the lane's; none if unknown."""
-    callbacks: list[tuple[object, Context]] = getattr(future, "_callbacks", None) or []
+    """Returns the names of a future's done callbacks, except the lane's and those of onlookers."""
     return [
         getattr(callback, "__qualname__", "")
-        for callback, _ in callbacks
-        if callback is not _SHIELD_LOG
+        for callback, _ in callbacks_of(future)
+        if not is_onlooker(callback)
         and not type(callback).__module__.startswith("durable_core._engine.lane.")
     ]
 
 
 def is_awaited(future: object) -> bool:
     """Returns whether a branch waits for a future. A task group does once its block has ended."""
-    callbacks: list[tuple[object, Context]] = getattr(future, "_callbacks", None) or []
-    for callback, _ in callbacks:
-        if callback is _SHIELD_LOG:
-            continue
+    for callback, _ in callbacks_of(future):
         owner = getattr(callback, "__self__", None)
+        is_own = str(getattr(callback, "__module__", "")).startswith("durable_core.")
         if isinstance(owner, asyncio.TaskGroup):
             if getattr(owner, "_exiting", True):
                 return True
-        elif not str(getattr(callback, "__module__", "")).startswith("durable_core."):
+        elif not is_own and not is_onlooker(callback):
             return True
     return False
 

@@ -6,6 +6,7 @@ import gc
 import sys
 
 import pytest
+from wrapping import wrap_eagerly, wrap_in_blocks
 
 from durable_conformance.memory import MemoryDurable
 from durable_conformance.passes import Completed, Waiting
@@ -98,6 +99,25 @@ async def test_the_task_factory_makes_the_body_and_its_branches(probe):
 
     asyncio.get_running_loop().set_task_factory(factory)
     assert await probe.advance(body) == Completed([True, True])
+    asyncio.get_running_loop().set_task_factory(None)
+
+
+@pytest.mark.skipif(sys.version_info < (3, 12), reason="tasks start eagerly from 3.12 on")
+@pytest.mark.parametrize(
+    ("factory", "is_eager"), [(None, False), (wrap_in_blocks, False), (wrap_eagerly, True)]
+)
+async def test_a_wait_starts_as_eagerly_as_the_tasks_of_the_factory(probe, factory, is_eager):
+    """RUN-LOOP"""
+
+    async def body(run):
+        approval = asyncio.create_task(run.awaiting("approved", bool))
+        is_done_at_once = approval.done()
+        await approval
+        return is_done_at_once
+
+    await probe.supply_now("approved", True)
+    asyncio.get_running_loop().set_task_factory(factory)
+    assert await probe.advance(body) == Completed(is_eager)
     asyncio.get_running_loop().set_task_factory(None)
 
 

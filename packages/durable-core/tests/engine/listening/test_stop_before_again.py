@@ -1,10 +1,12 @@
 """A loop tests for a stop before each step and ends in `Again`. The stop comes in the last step."""
 
 import asyncio
+import sys
 from contextlib import suppress
 
 import pytest
 from timed_world import CACHES, WAYS, W, World, answered, in_virtual_time, seconds, take, until
+from wrapping import wrap_and_report, wrap_eagerly, wrap_in_proxy
 
 from durable_core import Again, Finished, send, signal
 from durable_core.backend import sizes
@@ -54,6 +56,32 @@ async def test_a_stop_during_the_last_step_reaches_the_next_iteration(
         await WAYS[way][1](store, W)
         assert await world.result() == Finished("stopped in batch 1")
     assert not warnings_in(caplog)
+
+
+FACTORIES = [wrap_and_report, wrap_in_proxy]
+if sys.version_info >= (3, 12):
+    FACTORIES += [asyncio.eager_task_factory, wrap_eagerly]
+
+
+@pytest.mark.parametrize("factory", FACTORIES)
+@pytest.mark.parametrize("way", WAITS)
+@in_virtual_time
+async def test_it_does_so_under_a_task_factory(monkeypatch, caplog, way, factory):
+    """RUN-SIGNAL-UNSEEN, RUN-LOOP"""
+    world = World(monkeypatch)
+    loop = asyncio.get_running_loop()
+    loop.set_task_factory(factory)
+
+    async def body(run):
+        stop = asyncio.create_task(WAITS[way](run))
+        return await mails(run, stop.done)
+
+    async with world.working(body) as store:
+        await until(4.5)
+        await WAYS[way][1](store, W)
+        assert await world.result() == Finished("stopped in batch 1")
+    assert not warnings_in(caplog)
+    assert loop.get_task_factory() is factory
 
 
 async def by_await(task):

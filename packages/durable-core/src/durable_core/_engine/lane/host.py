@@ -1,9 +1,10 @@
 """Wraps six methods of the application's event loop while a pass runs on the loop.
 
 [RUN-LOOP] A workflow function runs on the application's event loop, and the workflow's tasks come
-    from the loop's task factory. Work scheduled by the application or a step function passes
-    through unchanged. When the last pass on a loop has ended, also in the cache, the loop's
-    original methods are restored.
+    from the loop's task factory. Only a task that is nothing but a `run.awaiting` or `run.receive`
+    bypasses the factory, and starts as eagerly as the others. Work scheduled by the application or
+    a step function passes through unchanged. When the last pass on a loop has ended, also in the
+    cache, the loop's original methods are restored.
 """
 
 from __future__ import annotations

@@ -9,6 +9,7 @@ unread. Test: `test_a_stop_during_the_last_step_reaches_the_next_iteration`.
 from __future__ import annotations
 
 import asyncio
+import sys
 from collections.abc import Callable, Generator
 from contextvars import Context
 from dataclasses import dataclass
@@ -103,16 +104,19 @@ def is_wait(coroutine: object) -> bool:
     return getattr(coroutine, "__qualname__", "") in _WAITS
 
 
-def create_wait_task(loop: asyncio.AbstractEventLoop, create: Callable[[], Task]) -> Task:
-    """Has `create` make a `WaitTask`, unless the application has its own task factory."""
-    if loop.get_task_factory() is not None:
-        return create()
+def create_wait_task(
+    loop: asyncio.AbstractEventLoop, create: Callable[[], Task], is_eager: bool
+) -> Task:
+    """Has `create` make a `WaitTask`. `is_eager` is how the loop's own factory would start it."""
+    own_factory = loop.get_task_factory()
     looks = Looks(first_line_of(running_frames(asyncio.current_task())))
 
     def factory(
         loop: asyncio.AbstractEventLoop, coroutine: AnyCoroutine, /, **options: object
     ) -> Task:
-        loop.set_task_factory(None)  # a task that starts eagerly may create others
+        loop.set_task_factory(own_factory)  # a task that starts eagerly may create others
+        if is_eager and sys.version_info >= (3, 12):
+            options.setdefault("eager_start", True)
         task = WaitTask.__new__(WaitTask)
         task.looks = looks
         initialize = cast("Function", WaitTask.__init__)  # its options depend on the version
@@ -124,4 +128,4 @@ def create_wait_task(loop: asyncio.AbstractEventLoop, create: Callable[[], Task]
     try:
         return create()
     finally:
-        loop.set_task_factory(None)
+        loop.set_task_factory(own_factory)
