@@ -65,10 +65,10 @@ class PreloadedApplication:
     def serve(self) -> None:
         # The application's fork hooks have run, and may have closed some and opened others.
         inherited = [one.cut() for one in self._connections if one.is_open]
-        reopen_files_for_reading()
-        self._libraries.renew_in_fork()
         child = Child.take(self._limits, is_fork=True)
         with child.reporting_errors():
+            reopen_files_for_reading()
+            self._libraries.renew_in_fork()
             if child.is_first:
                 checks.check_connections(inherited, self._supervisor)
                 checks.warn_of_lost_threads(self._threads, self._supervisor)

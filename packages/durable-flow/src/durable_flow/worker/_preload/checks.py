@@ -31,6 +31,11 @@ def check_before_fork() -> None:
         for pool in pools
         if not pool.closed
     ]
+    # Even before its first use it has pipes, on which a process would get the results of another.
+    executors = find_instances("concurrent.futures.process:ProcessPoolExecutor")
+    found += ["a ProcessPoolExecutor" for one in executors if not one._shutdown_thread]
+    pools = find_instances("multiprocessing.pool:Pool")
+    found += [f"a multiprocessing {type(one).__name__}" for one in pools if one._state == "RUN"]
     _refuse(found)
 
 
@@ -80,7 +85,7 @@ def _refuse(found: Collection[str]) -> None:
     if found:
         raise Misconfigured(
             f"--preload cannot fork, because importing the application leaves open "
-            f"{' and '.join(found)}, which processes cannot share: connect at first use, close "
+            f"{' and '.join(found)}, which processes cannot share: open it at first use, close "
             "it at the end of the import, or run the command without --preload"
         )
 

@@ -6,6 +6,7 @@ The objects have no static types, because none of these libraries is a dependenc
 
 import logging
 import queue
+import selectors
 import sys
 import threading
 from collections.abc import Callable, Iterable
@@ -61,14 +62,49 @@ _CLOSERS: dict[Callable[[Any], None], tuple[str, ...]] = {
 }
 
 
+def _renew_executor(executor: Any) -> None:
+    executor._threads = set()
+    executor._idle_semaphore = threading.Semaphore(0)
+    executor._work_queue = queue.SimpleQueue()
+
+
+def _renew_sentry_queue(worker: Any) -> None:
+    """Sentry starts another thread, which would send the supervisor's events again."""
+    worker._queue = type(worker._queue)(worker._queue.maxsize)
+
+
+def _renew_event_loop(loop: Any) -> None:
+    """With a common `epoll` and self-pipe, one process would get the events of another."""
+    if not loop.is_closed():
+        for shared in (loop._selector, loop._ssock, loop._csock):
+            shared.close()
+        loop._selector = selectors.DefaultSelector()
+        loop._make_self_pipe()
+
+
+def _disconnect_redis(connection: Any) -> None:
+    """Its pool notices a fork, but a `PubSub` or a client with a single connection does not."""
+    connection.disconnect()
+
+
+_RENEWERS: dict[Callable[[Any], None], tuple[str, ...]] = {
+    _renew_executor: ("concurrent.futures.thread:ThreadPoolExecutor",),
+    _renew_sentry_queue: ("sentry_sdk.worker:BackgroundWorker",),
+    _renew_event_loop: ("asyncio.selector_events:BaseSelectorEventLoop",),
+    _disconnect_redis: (
+        "redis.connection:AbstractConnection",
+        "valkey.connection:AbstractConnection",
+    ),
+}
+
+
 class Libraries:
     """The objects of these libraries that the import has made."""
 
     def __init__(self) -> None:
         self._clients = {close: find_instances(*names) for close, names in _CLOSERS.items()}
         self._files = find_instances(*_FILES)
-        self._executors = find_instances("concurrent.futures.thread:ThreadPoolExecutor")
-        self._sentry_workers = find_instances("sentry_sdk.worker:BackgroundWorker")
+        self._renewable = {renew: find_instances(*names) for renew, names in _RENEWERS.items()}
         self._queue_handlers = find_instances("logging.handlers:QueueHandler")
         self._listeners = [
             listener
@@ -81,7 +117,7 @@ class Libraries:
         module = getattr(getattr(thread, "_target", None), "__module__", None) or ""
         return (
             module.startswith("sentry_sdk.")
-            or any(thread in executor._threads for executor in self._executors)
+            or any(thread in executor._threads for executor in self._renewable[_renew_executor])
             or any(thread is listener._thread for listener in self._listeners)
         )
 
@@ -94,13 +130,10 @@ class Libraries:
         _flush(self._files)
 
     def renew_in_fork(self) -> None:
-        """Replaces the threads that the fork lacks, and the queues on which they have waited."""
-        for executor in self._executors:
-            executor._threads = set()
-            executor._idle_semaphore = threading.Semaphore(0)
-            executor._work_queue = queue.SimpleQueue()
-        for worker in self._sentry_workers:  # it starts a thread, but would send old events again
-            worker._queue = type(worker._queue)(worker._queue.maxsize)
+        """Replaces the threads that the fork lacks, their queues, and what it would share."""
+        for renew, found in self._renewable.items():
+            for one in found:
+                renew(one)
         for listener in self._listeners:
             self._restart(listener)
         if numpy_random := sys.modules.get("numpy.random"):
