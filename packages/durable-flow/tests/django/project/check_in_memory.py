@@ -136,3 +136,13 @@ def test_the_store_of_a_workflows_step_calls_carry(settings):
             client.start(nightly, 1)
         worker.settle()
         assert language.handle(1).result() == Finished("de")
+
+
+def test_an_async_job_in_eager_mode_has_the_store_in_memory():
+    @job(name="order")
+    async def order():
+        await book.start(current_store(), 1, "a")
+
+    with InMemoryWorker(), eager():
+        order.delay()
+        assert client.status(book, 1).state == "due"
