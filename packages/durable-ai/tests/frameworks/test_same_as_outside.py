@@ -19,6 +19,7 @@ import agents
 import ormsgpack
 import pydantic_ai
 import pytest
+import sentry_sdk
 from agents.testing import ScriptedModel, assistant_message, function_call
 from langchain_core.messages import AIMessage
 from langgraph.graph import START, MessagesState, StateGraph
@@ -98,6 +99,13 @@ VALUES = [
 ]
 
 
+def is_own(found, agent):
+    """Returns whether it is no copy of the adapter's. Sentry runs a clone, in a workflow or not."""
+    if sentry_sdk.get_client().get_integration("openai_agents") is None:
+        return found is agent
+    return found.model is agent.model
+
+
 def scripted(*turns) -> ScriptedModel:
     """A model that makes these calls, turn by turn, and then says "done"."""
     answers = [[function_call(name, {}, call_id=name) for name in turn.split()] for turn in turns]
@@ -142,7 +150,7 @@ async def test_the_results_of_openai_tools_and_guardrails_keep_their_types(passe
                 item.output,
                 item.raw_item,
                 done.output_guardrail_results[0].output,
-                done.last_agent is agent,
+                is_own(done.last_agent, agent),
             ]
         )
 
@@ -503,7 +511,7 @@ async def test_openai_streams_the_same_events(provider, passes) -> None:
         return [
             [event.type for event in seen],
             raw,
-            seen[0].new_agent is agent,
+            is_own(seen[0].new_agent, agent),
             streamed.final_output,
             streamed.raw_responses,
         ]
