@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from enum import IntEnum
 from functools import cached_property
-from itertools import chain, compress, count, repeat
+from itertools import chain, compress, count, repeat, takewhile
 from operator import eq
 from typing import Generic, NamedTuple
 
@@ -17,7 +17,9 @@ from durable_core import keys
 from durable_core._engine.branches import Task
 from durable_core._engine.order.recorded import OrderLog
 from durable_core._engine.records import Records
+from durable_core.codec import is_same_value
 from durable_core.contract import E_contra
+from durable_core.history._later_waits import ended_waits, signal_of
 from durable_core.history._order import Event
 
 _FAILURES = (keys.FAILED, keys.AGAIN)
@@ -90,11 +92,16 @@ class Ranking(Generic[E_contra]):
 
     A sleep whose return is in the order is over, even if the store's clock has gone back since.
     Test: `test_a_sleep_that_returned_inline_does_so_again_when_the_clock_goes_back`.
+
+    Attributes:
+        cursors: By the name of a read: the entry of the inbox after which the read begins.
     """
 
     def __init__(self, records: Records[E_contra], order: OrderLog[E_contra]) -> None:
         self._order = order
         self._records = records
+        self._of_reads: dict[str, Rank | None] = {}
+        self.cursors: dict[str, str | None] = {}
 
     @cached_property
     def _positions(self) -> dict[str, int]:
@@ -131,6 +138,48 @@ class Ranking(Generic[E_contra]):
         if record is None:
             return LIVE
         return Rank(Source.LOADED, self._positions.get(record, len(self._positions)))
+
+    def of_arrival(self, record: str) -> Rank:
+        """Returns the rank of a record among the entries of the inbox, by when it was stored."""
+        earlier = list(takewhile(record.__ne__, self._records))
+        entries = (keys.inbox_number(one) for one in earlier if one.startswith(keys.INBOX))
+        return Rank(Source.FOUND, max(entries, default=0) + len(earlier) / len(self._records))
+
+    def by_inbox(self, parked: Parked) -> Rank:
+        """Returns the rank of a parked call, and for a recorded wait that of what it has read."""
+        key = parked.ticket.key
+        if parked.rank.source is not Source.LOADED or not parked.ticket.overlaps:
+            return parked.rank
+        if key not in self._of_reads:
+            self._of_reads[key] = self._of_read(key)
+        return self._of_reads[key] or parked.rank
+
+    def _of_read(self, key: str) -> Rank | None:
+        """Returns where in the inbox a wait has ended, or `None` for an answer or another call."""
+        records = self._records
+        if key in self.cursors and records.get(keys.READ + key) is not None:
+            entries = records.entries(self.cursors[key])
+            entry = next((one for one in entries if keys.REFUSED + one not in records), None)
+        else:
+            entry = self._origin_of_copy(key)
+        if entry is not None:
+            return Rank(Source.FOUND, keys.inbox_number(entry))
+        is_overdue = self._of_sleep(key, records.get(keys.UNTIL + key)) is not LIVE
+        return self.of_arrival(records.result_of(key) or key) if is_overdue else None
+
+    def _origin_of_copy(self, name: str) -> str | None:
+        """Returns the entry of the signal that a wait has recorded, if any."""
+        records = self._records
+        waits = ended_waits(records, signal_of(name)) if records.has_signals else []
+        if name not in waits:
+            return None
+        # as the wait has seen them: only the values of the earlier waits count
+        before = {key: records[key] if key in waits else None for key in records if key != name}
+        later = records.after(name)
+        signals = (one for one in records.signals.for_wait(before, name) if one.entry not in later)
+        return next(
+            (one.origin for one in signals if is_same_value(one.value, records[name])), None
+        )
 
     def _of_sleep(self, key: str, due: object) -> Rank:
         try:
