@@ -1,12 +1,14 @@
 """Workflows with a branch or a child that has to run to its end after `cancel`."""
 
 import asyncio
+from contextlib import suppress
 
 from conformance.scenarios.applications.application import (
     HOUR,
     MINUTE,
     Applications,
     Setting,
+    Signal,
     Story,
 )
 from conformance.scenarios.applications.branches import do
@@ -33,6 +35,48 @@ async def shielded_transfer(run):
     await run.sleep("end of day", HOUR)
     await do(run, "send_receipt")
     return "transferred"
+
+
+@application(both_sides_or_neither, cleanups=["debit", "credit"])
+async def shielded_transfer_with_a_time_limit(run):
+    async def both_sides():
+        await do(run, "debit")
+        await run.sleep("clearing", MINUTE)
+        await do(run, "credit")
+
+    await do(run, "check")
+    await asyncio.wait_for(asyncio.shield(both_sides()), HOUR.total_seconds())
+    await run.sleep("end of day", HOUR)
+    await do(run, "send_receipt")
+    return "transferred"
+
+
+async def approval(run):
+    await do(run, "request")
+    return await run.awaiting("approved", bool)
+
+
+def only_an_approved_order_ships(story: Story) -> None:
+    """Above all it ends after `cancel`, although the approval may never come."""
+    assert story.ended("ship") >= story.came("approved")
+    assert story.is_cancelled or story.did("ship") != story.did("decline")
+
+
+@application(
+    only_an_approved_order_ships,
+    Setting("approved", signals=[Signal(10 * MINUTE, "approved", to="approval/1")]),
+    Setting("nobody answers"),
+    cleanups=["request"],
+    children=[approval],
+)
+async def order_with_a_shielded_approval(run):
+    approved = asyncio.create_task(run.child("approval", "approval/1", returns=bool))
+    outcome = "decline"
+    with suppress(TimeoutError):
+        await asyncio.wait_for(asyncio.shield(approved), HOUR.total_seconds())
+        outcome = "ship"
+    await do(run, outcome)
+    return outcome
 
 
 async def on_host(run):

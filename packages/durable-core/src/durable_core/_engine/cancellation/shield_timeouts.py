@@ -1,0 +1,93 @@
+"""Finds the timeouts that limit how long a cancellation waits for a shield.
+
+    await asyncio.wait_for(asyncio.shield(run.child("approval", ...)), 5)  # nobody approves
+
+`Cancelled` waits for the shield, and a timer yields to `Cancelled`, so each would wait for the
+other. Tests: `test_cancel_shield_timeouts.py`. [RUN-CANCEL-SHIELD-TIMEOUT]
+"""
+
+from collections.abc import Collection, Container, Iterable
+from typing import Protocol
+from weakref import WeakSet
+
+from durable_core._engine.branches import Task
+from durable_core._engine.cancellation.background import tasks_awaited_by
+from durable_core._engine.cancellation.strays import Strays
+from durable_core._engine.lane import Lane, Timer
+from durable_core._engine.suspension import Call
+from durable_core._introspection.cleanup_blocks import waiting_frames
+from durable_core._introspection.single_await import awaits_only_once
+from durable_core.history.waiters import AWAITED_END
+
+
+class _Deadlines(Protocol):
+    around_shields: Container[Timer]
+
+    def is_over_after_end(self, timer: Timer) -> bool: ...
+
+
+class TimedOrder(Protocol):
+    """What `Order` has beyond `Ordering`. `order.deadlines` has the details."""
+
+    deadlines: _Deadlines
+
+
+class ShieldTimeouts:
+    """The timers around the shielded calls of one pass.
+
+    Attributes:
+        below: For each timer, the tasks that the timer's task has awaited. A timer stays after its
+            end, because a function that has ended still waits for some shields.
+        with_steps: The tasks in which, or below which, a step was called.
+    """
+
+    def __init__(self, lane: Lane, strays: Strays) -> None:
+        self._timers = lane.timers
+        self._strays = strays
+        self.below: dict[Timer, WeakSet[Task]] = {}
+        self.with_steps: WeakSet[Task] = WeakSet()
+
+    def note_pending(self) -> None:
+        """Notes the timers of an idle workflow."""
+        for timer in self._timers.pending.values():
+            self._note(timer)
+
+    def note_above(self, task: Task) -> None:
+        """Notes the timers above a task now, as a replay may end them before it is idle."""
+        for above in self._strays.lineage(task):
+            for timer in self._timers.set_by(above):
+                if task not in self.below.get(timer, ()):
+                    self._note(timer)
+
+    def _note(self, timer: Timer) -> None:
+        self.below[timer] = WeakSet(tasks_awaited_by(timer.task) - {timer.task})
+
+    def limiting(self, calls: Collection[Call]) -> dict[Timer, list[Call]]:
+        """Returns the timers that may end all the calls that they are around, with those calls."""
+        around = {timer: self._inside(timer, calls) for timer in self.below}
+        return {
+            timer: inside
+            for timer, inside in around.items()
+            if inside and all(self._may_end(timer, call) for call in inside)
+        }
+
+    def _inside(self, timer: Timer, calls: Iterable[Call]) -> list[Call]:
+        below = self.below[timer]
+        return [call for call in calls if call.task is timer.task or call.task in below]
+
+    def _may_end(self, timer: Timer, call: Call) -> bool:
+        """Returns whether a call might wait forever, and a timer would cut no branch in half.
+
+            await asyncio.wait_for(asyncio.shield(both_sides()), 5)  # "debit", a child, "credit"
+
+        The timeout would end the shield, and "credit" would raise `Cancelled`.
+        Test: `test_twin_a_shielded_branch_with_steps_runs_to_its_end`.
+        """
+        wait = call.wait
+        if wait is None or (wait.kind == "time" and wait.type != AWAITED_END):
+            return False
+        strays, below = self._strays, self.below[timer]
+        lineage = strays.lineage(call.task)
+        exposed = [task for task in lineage if not below.isdisjoint(strays.shielded_tasks(task))]
+        frames = (frame for task in exposed for frame in waiting_frames(task))
+        return self.with_steps.isdisjoint(exposed) and all(map(awaits_only_once, frames))
