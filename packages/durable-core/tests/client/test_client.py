@@ -284,9 +284,7 @@ async def test_a_workflow_that_was_given_up_has_failed(
     assert await client.result(durable, "w", str) == Failed("no such shop")
     assert not caplog.messages
     assert await client.result(durable, "w", str, wait=MINUTE) == Failed("no such shop")
-    assert caplog.messages == [
-        "w had failed before, and does not run again until revive(store, 'w')"
-    ]
+    assert caplog.messages == ["w has failed, and does not run again until revive(store, 'w')"]
 
 
 async def test_a_waiting_result_comes_when_the_workflow_finishes() -> None:
