@@ -37,12 +37,15 @@ from durable_core.history._calls import (
 from durable_core.history._cancellation import GIVE_UP, HoldUp, open_hold_up
 from durable_core.history._context import CONTEXT, context_of, with_context
 from durable_core.history._later_waits import ended_waits, signal_of
+from durable_core.history._records import unnoted_losses
 from durable_core.history.signals import _LateSignal as LateSignal  # pyright: ignore[reportPrivateUsage]
 from durable_core.history.signals import _untaken_signals as untaken_signals  # pyright: ignore[reportPrivateUsage]
 
 if TYPE_CHECKING:  # a client must not load the worker
     from asyncio import AbstractEventLoop
+    from collections.abc import Sequence
     from contextvars import ContextVar
+    from types import TracebackType
 
     from durable_core._engine.functions.step_contexts import Factory
     from durable_core.contract import E
@@ -61,6 +64,7 @@ __all__ = [
     "HoldUp",
     "LateSignal",
     "attempting",
+    "bare_traceback",
     "calls_in",
     "check_factory",
     "context_for",
@@ -83,6 +87,7 @@ __all__ = [
     "starts_carry",
     "step_factories",
     "store_of_step",
+    "unnoted_losses",
     "unparsed",
     "untaken_signals",
     "verified",
@@ -122,6 +127,13 @@ def keep_bound(run: "Run[E]", error: BaseException) -> None:
 
     if (on_raised := run._records.on_raised) is not None:  # pyright: ignore[reportPrivateUsage]
         on_raised(error, step_contexts.bound_at(error))
+
+
+def bare_traceback(stack: "Sequence[tuple[str, int, str, str]]") -> "TracebackType | None":
+    """Returns a traceback without variables, of each line's file, number, function and module."""
+    from durable_core._engine import stacks
+
+    return stacks.bare_traceback(stack)
 
 
 def store_of_step(call: str) -> "tuple[object, AbstractEventLoop] | None":

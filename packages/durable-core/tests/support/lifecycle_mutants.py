@@ -1,6 +1,9 @@
 """Wrong engines for shutdown, signals, cancellation and readers."""
 
+from contextlib import nullcontext
+
 from durable_core import Recorded
+from durable_core._engine.functions.sentry import sentry_scope
 from replacing import Mutants
 
 MUTANTS = Mutants()
@@ -162,3 +165,40 @@ def _(_real, waits):
 @breaks("RUN-SIGNAL-UNSEEN", f"{SIDE_WAITS}.log_doubtful", "a listener takes it in silence")
 def _(_real, _waits, _timed_out):
     return None
+
+
+@breaks("RUN-STEP-HUNG", "durable_core._engine.stacks:thread_of", "no thread is found")
+def _(*_):
+    return [], None
+
+
+@breaks("RUN-STEP-HUNG", "durable_core._engine.stacks:keep_bare", "the workflow's variables show")
+def _(*_):
+    pass
+
+
+@breaks(
+    "RUN-WORK-SENTRY",
+    "durable_core._engine.functions.sentry:scope_of_turn",
+    "a turn has a copy of the worker's scope",
+)
+def _(_real, _workflow):
+    return (sentry_scope() or nullcontext)()
+
+
+@breaks(
+    "RUN-WORK-LOST",
+    "durable_core.worker._crash_loops:CrashLoopDetector._note_loss",
+    "the first loss leaves no trace",
+)
+async def _(*_):
+    pass
+
+
+@breaks(
+    "RUN-WORK-LOST",
+    "durable_core.worker._finalization:Finalizer._prepare_requeue",
+    "a shutdown after a loss is another loss",
+)
+async def _(*_):
+    pass

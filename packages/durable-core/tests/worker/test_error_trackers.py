@@ -13,8 +13,7 @@ from datetime import timedelta
 import pytest
 import sentry_sdk
 from sentry_sdk.integrations.asyncio import patch_asyncio
-from sentry_sdk.integrations.logging import LoggingIntegration
-from sentry_sdk.transport import Transport
+from tracking import functions_in, sentry
 
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable
@@ -24,30 +23,6 @@ from durable_core.errors import StepFailed
 from durable_core.execution import step_context
 
 HOUR = timedelta(hours=1)
-
-
-class InMemory(Transport):
-    def __init__(self):
-        super().__init__()
-        self.events = []
-
-    def capture_envelope(self, envelope):
-        if (event := envelope.get_event()) is not None:
-            self.events.append(event)
-
-
-@contextmanager
-def sentry(**options):
-    """Yields the events that Sentry would get from the log."""
-    transport = InMemory()
-    integrations = [LoggingIntegration(**options)]
-    client = sentry_sdk.Client(
-        transport=transport, default_integrations=False, integrations=integrations
-    )
-    with sentry_sdk.new_scope() as scope:
-        scope.set_client(client)
-        yield transport.events
-    client.close()
 
 
 def decline(card: str) -> None:
@@ -71,11 +46,6 @@ async def fail(body, *, workflows=1, attempts=1, codec=None, **options):
         await Worker(store, retry=Retry(attempts=attempts), **options).settle({"payment": body})
         clock.advance(HOUR)
     assert isinstance(await result(store, "payment/0"), Failed)
-
-
-def functions_in(event):
-    stacks = [one.get("stacktrace", {}) for one in event["exception"]["values"]]
-    return {frame["function"] for stack in stacks for frame in stack.get("frames", ())}
 
 
 async def test_each_failed_workflow_has_its_traceback(caplog):
@@ -196,6 +166,34 @@ async def test_what_a_workflow_function_binds_is_on_no_report_of_another(fails):
         await start(store, "payment/1", "card")
         await worker.settle({"payment": payment})
     assert [event.get("user") for event in events] == [{"id": "ada"}] * fails + [None]
+
+
+@pytest.mark.parametrize("is_in_span", [False, True])
+async def test_events_name_their_workflow_and_share_nothing_with_others(is_in_span):
+    """RUN-WORK-SENTRY: also the application's own, and in a worker that a span surrounds."""
+
+    def render() -> None:
+        sentry_sdk.capture_message("low on space")
+        raise OSError
+
+    async def body(run: Run) -> None:
+        await run.step("render", render)
+
+    with sentry_sdk.isolation_scope(), sentry(event_level=logging.ERROR) as events:
+        sentry_sdk.add_breadcrumb(message="settings are loaded")
+        sentry_sdk.set_tag("region", "eu")
+        with sentry_sdk.start_span(name="command") if is_in_span else nullcontext():
+            await fail(body, workflows=2)
+    traces = {
+        (one["tags"]["durable_workflow"], one["contexts"]["trace"]["trace_id"]) for one in events
+    }
+    assert len(events) == 4
+    assert sorted(workflow for workflow, _ in traces) == ["payment/0", "payment/1"]
+    assert len({trace for _, trace in traces}) == 2
+    for event in events:
+        assert event["transaction"] == event["tags"]["durable_name"] == "payment"
+        assert event["tags"]["region"] == "eu"
+        assert "settings are loaded" not in repr(event["breadcrumbs"])
 
 
 async def test_the_timeout_error_of_a_thread_has_its_traceback():

@@ -113,6 +113,7 @@ def test_kill_after_fails_each_attempt_and_requeues_a_neighbour(project):
     assert "TimeoutError" in failed.reason
     assert len(set(project.pids("late"))) == 2
     assert "hangs_twice/late: step 'run' is still running 0.1 s after its timeout" in running.log
+    assert ", in hangs_twice\n" in project.client.failure("hangs_twice/late").trace
 
 
 def test_kill_after_gives_a_neighbour_the_grace_period_and_ends_a_cancelled_job(project):
@@ -180,6 +181,7 @@ def test_kill_after_ends_a_job_that_holds_the_gil(project):
     assert "--kill-after has killed its process" in failed.reason
     assert len(project.runs) == 1
     assert "is blocked, in freezes/late (step 'run')" in running.log
+    assert ", in freezes\n" in project.client.failure("freezes/late").trace
 
 
 def test_a_job_that_is_killed_in_every_shutdown_is_not_suspected(project):

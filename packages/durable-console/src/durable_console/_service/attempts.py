@@ -5,7 +5,9 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 from dataclasses import replace
+from datetime import UTC, datetime
 
+from durable_console._service import lost_workers
 from durable_console._service.timeline import Row, Timeline
 from durable_core.history.reasons import JOB_STEP
 
@@ -16,7 +18,9 @@ _NO_CALLS = {
     "limit of the workflow",
     "running",
     "last failure",
+    lost_workers.ROW,
 }
+_NEVER = datetime.max.replace(tzinfo=UTC)
 _CHECKPOINT = f"{JOB_STEP}: checkpoint"
 _END_OF_TRACE = re.compile(
     r"(\n(The above exception was|During handling of) [^\n]*\n\n)?"
@@ -36,26 +40,48 @@ def is_job(timeline: Timeline) -> bool:
     return not has_steps(timeline) and any(row.name == JOB_STEP for row in timeline.rows)
 
 
+def has_attempts(timeline: Timeline) -> bool:
+    """Returns whether a workflow is a job, or may be one whose attempts were all lost."""
+    is_lost = any(row.kind == "lost" for row in timeline.rows)
+    return is_job(timeline) or (is_lost and not has_steps(timeline))
+
+
 def by_attempts(timeline: Timeline) -> Timeline:
     """Returns the timeline of a job with a row for each attempt, and any other one as it is."""
-    if not is_job(timeline):
+    if not has_attempts(timeline):
         return timeline
-    own = [row for row in timeline.rows if row.name in (JOB_STEP, "running")]
+    steps = [row for row in timeline.rows if row.name in (JOB_STEP, "running")]
+    lost = [row for row in timeline.rows if row.kind == "lost" and _was_attempt(row, steps)]
+    own = steps + lost
     others = [
         replace(row, name="checkpoint") if row.name == _CHECKPOINT else row
         for row in timeline.rows
         if row not in own
     ]
     attempts = [
-        replace(row, name=f"attempt {number}") for number, row in enumerate(_attempt_rows(own), 1)
+        replace(row, name=f"attempt {number}")
+        for number, row in enumerate(_attempt_rows(steps, lost), 1)
     ]
+    if not is_job(timeline):  # its last failure follows from the attempts
+        return replace(timeline, rows=(*attempts, *others), passes=())
     return replace(timeline, rows=(*others, *attempts), passes=(), failed_step="")
 
 
-def _attempt_rows(rows: list[Row]) -> Iterator[Row]:
+def _was_attempt(lost: Row, steps: list[Row]) -> bool:
+    """Returns false for a worker that was lost after the job's result, or in a backoff."""
+    noticed = lost.ended or _NEVER
+    if any(row.written is not None and row.written.at < noticed for row in steps):
+        return False
+    failed = (attempt for row in steps for attempt in row.attempts)
+    return not any(one.due is not None and one.ended < noticed < one.due for one in failed)
+
+
+def _attempt_rows(rows: list[Row], lost: list[Row]) -> Iterator[Row]:
     failed = [attempt for row in rows for attempt in row.attempts]
-    for one in failed:
-        yield Row("", "step", one.began, one.ended, has_failed=True, attempts=(one,))
+    ended = [
+        Row("", "step", one.began, one.ended, has_failed=True, attempts=(one,)) for one in failed
+    ]
+    yield from sorted(lost + ended, key=lambda row: row.ended or _NEVER)
     # the attempt that has finished, runs, waits for a limit, or has failed without a record
     latest = [row for row in rows if row.written is not None or not row.attempts]
     if latest:

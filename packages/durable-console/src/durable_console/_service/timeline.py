@@ -10,7 +10,7 @@ from datetime import datetime, timedelta
 from itertools import pairwise
 from typing import Literal, TypeAlias
 
-from durable_console._service import activity
+from durable_console._service import activity, lost_workers
 from durable_console._service.formatting import error_line, is_declared_limit
 from durable_core import keys
 from durable_core._flow import FOR_ENGINE, ended_waits, untaken_signals
@@ -38,7 +38,9 @@ from durable_core.history.signals import is_signal, signals_in
 from durable_core.history.starts import start_note
 from durable_core.history.waiters import awaited_by, read_end
 
-Kind: TypeAlias = Literal["step", "answer", "message", "sleep", "limit", "child", "work", "failure"]
+Kind: TypeAlias = Literal[
+    "step", "answer", "message", "sleep", "limit", "child", "work", "failure", "lost"
+]
 
 _KIND_OF_WAIT: Mapping[str, Kind] = {
     "time": "sleep",
@@ -61,7 +63,7 @@ class Attempt:
 
 @dataclass(frozen=True, slots=True)
 class Row:
-    """One call of the workflow, its current work, or its last failure.
+    """One call of the workflow, its current work, a lost worker, or its last failure.
 
     `began` is `None` where the store does not have it. Without `ended` the call is pending, until
     `due` if there is a deadline. `child` is the workflow that the call has started, and `awaited`
@@ -162,6 +164,8 @@ def build_timeline(
     wakeups += [written.at for written in messages]
 
     recorded = {row.name for row in rows}
+    losses = lost_workers.losses(one, history, now)
+    rows[:0] = [Row(lost_workers.ROW, "lost", ended=at, has_failed=True) for at in losses]
     rows += [reader.wait_row(wait) for wait in _open_waits(one) if wait.key not in recorded]
     failed_step = find_failed_step(failure)
     if one.state == "running":

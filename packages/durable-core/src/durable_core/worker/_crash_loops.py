@@ -9,6 +9,8 @@
     crashes within five leases of starting fails no workflow permanently.
 [RUN-WORK-KILLED] A pass that is running when a signal stops the worker is no crash, also if the
     process is then killed: the count of crashes starts over.
+[RUN-WORK-LOST] From the first expiry on, the next pass logs and records that a worker was lost.
+    That record is for operators, and changes no count of crashes, also for a worker of 0.5.
 """
 
 import math
@@ -20,6 +22,8 @@ from typing import Generic
 from durable_core import history
 from durable_core.contract import E, Pass, Turn
 from durable_core.errors import Fenced
+from durable_core.events import log
+from durable_core.history._records import unnoted_losses
 from durable_core.worker._decisions import Fail, HandBack
 from durable_core.worker._outage import Outage
 from durable_core.worker._settings import WorkerSettings
@@ -53,6 +57,8 @@ class CrashLoopDetector(Generic[E]):
         """Returns `None` if the workflow may run now, and otherwise the decision."""
         lapses = turn.delivery.lapses
         if lapses < _MIN_LAPSES:
+            if lapses:
+                await self._note_loss(turn, records)
             return None
         crashes = self._count_crashes(lapses, records)
         if crashes >= self._settings.crashes:
@@ -61,6 +67,7 @@ class CrashLoopDetector(Generic[E]):
                 "was blocked for longer than the lease duration, and nothing was recorded: the "
                 "workflow kills its process"
             )
+            await self._note_loss(turn, records)
             return Fail(reason, None)
         holder = turn.holder
         expects_no_crash = self._settling or self._outage.is_recent
@@ -69,11 +76,27 @@ class CrashLoopDetector(Generic[E]):
             requeue = self._quarantine(crashes) or self._join_group(holder)
             if requeue is not None:
                 return requeue
-        marker = history.CrashCount(lapses, crashes).as_record()
-        checkpointer = self._settings.durable.checkpointer
-        await checkpointer.record(holder, history.began_key(holder.token), marker)
+        await self._mark(turn, records, history.CrashCount(lapses, crashes).as_record())
         self._marked.add(holder)
         return None
+
+    async def _note_loss(self, turn: Turn, records: Mapping[str, object]) -> None:
+        """Writes a marker that repeats the last count of crashes, which it would void otherwise."""
+        last = history.crash_count(records)
+        count = {} if last is None else last.as_record()
+        await self._mark(turn, records, count | {"lost": turn.delivery.lapses})
+
+    async def _mark(self, turn: Turn, records: Mapping[str, object], marker: object) -> None:
+        holder, lapses = turn.holder, turn.delivery.lapses
+        checkpointer = self._settings.durable.checkpointer
+        await checkpointer.record(holder, history.began_key(holder.token), marker)
+        if unnoted_losses(records, lapses):
+            log.warning(
+                "%s: an attempt was lost%s: its worker crashed, was killed or stalled",
+                holder.workflow,
+                f" ({lapses} in a row)" if lapses > 1 else "",
+                extra={"durable_workflow": holder.workflow},
+            )
 
     async def excuse(self, holder: Pass) -> None:
         """Voids the marker of a pass whose process is likely to be killed for another reason."""

@@ -77,7 +77,7 @@ class StallDetector:
         self._observer = observer
         self.is_stalled = False
 
-    def check(self, steps: Sequence[RunningStep]) -> None:
+    def check(self, steps: Sequence[RunningStep], advice: str) -> None:
         """Reports the start or the end of a stall."""
         expired_before = time.monotonic() - _STOPPING
         overdue = [one for one in steps if one.timeout_at < expired_before or one.is_past_budget]
@@ -86,9 +86,10 @@ class StallDetector:
         if self.is_stalled and not was_stalled:
             log.error(
                 "the worker is stalled: all its %d slots are held by steps past their timeout or "
-                "budget: %s. Give their blocking calls a timeout, or use --kill-after",
+                "budget: %s. %s",
                 self._limit,
                 describe(overdue),
+                advice,
             )
             workflows = dict.fromkeys(step.workflow for step in overdue)
             notify(self._observer, Stalled(tuple(workflows)))

@@ -1,8 +1,12 @@
-"""Keeps what Sentry knows of one workflow or attempt from the events of another."""
+"""Keeps what Sentry knows of one workflow or attempt from the events of another.
+
+[RUN-WORK-SENTRY] Each turn has a trace of its own, and no breadcrumb from before. Its events have
+    the workflow's name as their transaction, and the name and the id as tags.
+"""
 
 import sys
-from collections.abc import Callable
-from contextlib import AbstractContextManager
+from collections.abc import Callable, Generator
+from contextlib import AbstractContextManager, contextmanager
 
 
 def sentry_scope() -> Callable[[], AbstractContextManager[object]] | None:
@@ -12,3 +16,23 @@ def sentry_scope() -> Callable[[], AbstractContextManager[object]] | None:
         return None
     factory: Callable[[], AbstractContextManager[object]] = sentry.isolation_scope
     return factory
+
+
+@contextmanager
+def scope_of_turn(workflow: str) -> Generator[None]:
+    """Gives the tasks that are made in the block a scope of Sentry for one turn of a workflow."""
+    if sentry_scope() is None:
+        yield
+        return
+    with sys.modules["sentry_sdk"].isolation_scope() as scope:  # it copies the current scope too
+        name = workflow.partition("/")[0]
+        scope.clear_breadcrumbs()
+        scope.set_new_propagation_context()
+        scope.set_transaction_name(name, source="task")
+        scope.set_tag("durable_name", name)
+        scope.set_tag("durable_workflow", workflow)
+        # A span or a trace that surrounds the worker would take precedence. No public call removes
+        # the latter, and a new trace here would hide that of a later `continue_trace`.
+        current = scope.get_current_scope()
+        current.span = current._propagation_context = current._transaction = None
+        yield

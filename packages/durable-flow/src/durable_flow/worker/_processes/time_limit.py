@@ -11,16 +11,20 @@ A thread that an async step has left behind has the same limit, but no attempt t
 
 import math
 import time
+import traceback
 from contextlib import AbstractContextManager, nullcontext
 from contextvars import ContextVar
 from typing import Never
 
 from durable_core import Worker
-from durable_core._flow import left_threads_of
+from durable_core._flow import bare_traceback, left_threads_of
 from durable_core.events import PassBegan, StepBegan, log
 from durable_core.worker.supervision import Control, RunningStep
 from durable_flow.worker._hung_threads import hung_at
+from durable_flow.worker._processes.last_stacks import LastStacks, take_stacks
 from durable_flow.worker._processes.messages import Channel, Deadline, Overdue, Resumed, Retire
+
+_ADVICE = "Give each blocking call a timeout. Until then --kill-after replaces the process"
 
 # in the task of a step whose last attempt was killed
 _killed: ContextVar[Overdue | None] = ContextVar("durable_killed_step", default=None)
@@ -32,6 +36,8 @@ class TimeLimit:
     def __init__(self, worker: Worker[Never], channel: Channel, kill_after: float) -> None:
         self._control = Control(worker)
         self._left_threads = left_threads_of(worker)
+        self._left_threads.advice = _ADVICE
+        self._last_stacks = LastStacks(lambda: self._control.workflows)
         self._channel = channel
         self._kill_after = kill_after
         self._grace = worker.grace.total_seconds()
@@ -59,9 +65,11 @@ class TimeLimit:
         if self._grace_ends == math.inf and (late := overdue + self.overdue_threads):
             self._retire(late)
         self.publish()
-        if time.monotonic() >= self._grace_ends:
-            return True
-        return bool(overdue) and not self._has_neighbours(overdue)
+        is_alone = bool(overdue) and not self._has_neighbours(overdue)
+        must_exit = is_alone or time.monotonic() >= self._grace_ends
+        if must_exit:
+            self._last_stacks.write_now()
+        return must_exit
 
     def _retire(self, overdue: list[RunningStep]) -> None:
         for step in overdue:
@@ -89,6 +97,7 @@ class TimeLimit:
         if messages != self._published:
             self._published = messages
             self._channel.send(*messages)
+            self._last_stacks.write_at(messages[0].at, messages[1:])
 
     def _plan(self) -> tuple[Deadline, *tuple[Overdue, ...]]:
         if self._grace_ends < math.inf:
@@ -139,8 +148,19 @@ class KilledSteps:
 def fail_killed_step() -> AbstractContextManager[None]:
     """A step context that raises in place of a step function whose attempt was killed."""
     if (step := _killed.get()) is not None:
-        raise TimeoutError(
-            f"step {step.key!r} of workflow {step.workflow!r} took longer than its timeout, and "
-            "--kill-after has killed its process"
-        )
+        raise _error_of(step)
     return nullcontext()
+
+
+def _error_of(step: Overdue) -> TimeoutError:
+    error = TimeoutError(
+        f"step {step.key!r} of workflow {step.workflow!r} took longer than its timeout, and "
+        "--kill-after has killed its process"
+    )
+    stacks = take_stacks(step)
+    if len(stacks) == 1:
+        return error.with_traceback(bare_traceback(stacks[0]))
+    for stack in stacks:  # nothing tells which is that of this step
+        lines = "".join(traceback.format_tb(bare_traceback(stack))).rstrip()
+        error.add_note(f"One of the steps in that process was at:\n{lines}")
+    return error

@@ -1,0 +1,82 @@
+"""Each lost worker is an attempt of a job, and a row of a workflow."""
+
+from datetime import timedelta
+
+import pytest
+
+from asking import ask
+from durable_conformance.clock import ManualClock
+from durable_conformance.memory import MemoryDurable
+from durable_console import console
+from durable_console._cli import tables
+from durable_console._service.timeline import build_timeline
+from durable_core import Retry, Run, Worker, start, status
+from durable_flow.blocking import BlockingClient
+from durable_flow.jobs import current_job
+
+HOUR = timedelta(hours=1)
+LOST = "its worker crashed, was killed or stalled"
+
+
+class Desk:
+    def __init__(self):
+        self.clock = ManualClock()
+        self.store = MemoryDurable(clock=self.clock)
+
+    async def lose_worker(self):
+        assert await self.store.begin(timedelta(0), HOUR)
+        self.clock.advance(2 * HOUR)
+
+    async def settle(self, function, **options):
+        await Worker(self.store, **options).settle({"ingest": function})
+        self.clock.advance(HOUR)
+
+    async def shown(self):
+        """Returns the rows of `durable show`, after comparing its lost ones with the page's."""
+        store = self.store
+        one, now = await status(store, "ingest/1"), await store.scheduler.now()
+        failure = await store.failure("ingest/1")
+        timeline = build_timeline(one, await store.checkpointer.history("ingest/1"), failure, now)
+        text = tables.workflow(one, timeline, failure, now, values=False)
+        page = (await ask(console(store), "/workflow?id=ingest/1")).text
+        assert page.count(">worker lost<") == text.count(LOST)
+        rows = text.partition("WORKER")[2].strip().split("\n\n")[0].splitlines()
+        return [(row.split("  ")[0], LOST in row) for row in rows]
+
+
+@pytest.fixture
+async def desk():
+    desk = Desk()
+    await start(desk.store, "ingest/1", {})
+    return desk
+
+
+async def test_lost_attempts_stand_between_the_failed_ones_and_use_up_no_retry(desk):
+    numbers = []
+
+    @BlockingClient("sqlite:///unused.db").job(name="ingest", retry=Retry(attempts=2))
+    def ingest():
+        numbers.append(current_job().attempt)
+        raise OSError
+
+    await desk.lose_worker()
+    assert await desk.shown() == [("attempt 1", True)]  # before any worker has noted it
+    await desk.lose_worker()
+    await desk.settle(ingest.workflow)
+    await desk.lose_worker()
+    await desk.settle(ingest.workflow)
+    is_lost = [True, True, False, True, False]
+    assert await desk.shown() == [(f"attempt {n}", lost) for n, lost in enumerate(is_lost, 1)]
+    assert numbers == [1, 2]
+
+
+async def test_a_workflow_has_a_row_for_a_lost_worker(desk):
+    def store() -> None:
+        pass
+
+    async def ingest(run: Run) -> None:
+        await run.step("store", store)
+
+    await desk.lose_worker()
+    await desk.settle(ingest)
+    assert await desk.shown() == [("lost worker", True), ("store", False)]

@@ -1,0 +1,78 @@
+"""Each lost worker is logged and recorded once, and that changes no count."""
+
+import asyncio
+from datetime import timedelta
+
+from durable_conformance.clock import ManualClock
+from durable_conformance.memory import MemoryDurable
+from durable_core import Run, Worker, history, start
+
+HOUR = timedelta(hours=1)
+
+
+async def lose_worker(store, clock):
+    assert await store.begin(timedelta(0), HOUR)
+    clock.advance(2 * HOUR)
+
+
+async def markers(store):
+    records = await store.checkpointer.load("nap/1")
+    return [value for key, value in records.items() if key.startswith("began:")]
+
+
+async def nap(run: Run) -> None:
+    for name in "abc":
+        await run.sleep(name, HOUR)
+
+
+async def test_each_loss_is_noted_and_a_pass_without_one_writes_nothing(caplog):
+    """RUN-WORK-LOST"""
+    store = MemoryDurable(clock=(clock := ManualClock()))
+    await start(store, "nap/1")
+    for losses, is_lost in [(0, False), (1, True), (2, True), (2, False)]:
+        if is_lost:
+            await lose_worker(store, clock)
+        await Worker(store).settle({"nap": nap})
+        clock.advance(HOUR)
+        assert await markers(store) == [{"lost": 1}] * losses
+        assert caplog.text.count("nap/1: an attempt was lost") == losses
+
+
+async def test_a_shutdown_after_a_loss_is_no_further_loss(caplog):
+    """RUN-WORK-LOST: the requeued workflow keeps its count of lapses."""
+    store = MemoryDurable(clock=(clock := ManualClock()))
+    running = asyncio.Event()
+
+    async def wait() -> None:
+        running.set()
+        await asyncio.Event().wait()
+
+    async def waits(run: Run) -> None:
+        await run.step("wait", wait)
+
+    await start(store, "nap/1")
+    await lose_worker(store, clock)
+    async with Worker(store, grace=timedelta(0)).running({"nap": waits}):
+        await running.wait()
+    await Worker(store).settle({"nap": nap})
+    assert caplog.text.count("an attempt was lost") == 1
+    clock.advance(HOUR)
+    await lose_worker(store, clock)
+    await Worker(store).settle({"nap": nap})
+    assert caplog.text.count("an attempt was lost") == 2
+
+
+async def test_the_note_of_a_loss_keeps_the_count_of_crashes():
+    """RUN-WORK-LOST: so a workflow fails neither sooner nor later after it is revived."""
+    store = MemoryDurable(clock=(clock := ManualClock()))
+    await start(store, "nap/1")
+    for _ in range(2):
+        await lose_worker(store, clock)
+    (turn,) = await store.begin(timedelta(0), HOUR)
+    count = history.CrashCount(2, 1)
+    await store.checkpointer.record(turn.holder, "began:3", count.as_record())
+    clock.advance(2 * HOUR)
+    await Worker(store, crashes=2).settle({"nap": nap})
+    assert "kills its process" in (await store.result("nap/1")).reason
+    assert (await markers(store))[-1]["lost"] == 3
+    assert history.crash_count(await store.checkpointer.load("nap/1")) == count

@@ -1,0 +1,148 @@
+"""`on_failure` runs before the jobs that were enqueued after its own, on each store."""
+
+import asyncio
+from datetime import timedelta
+
+import pytest
+
+import durable_core
+from durable_conformance.memory import MemoryDurable
+from durable_core import Retry, Worker, cancel, revive
+from durable_flow.blocking import BlockingClient
+
+HOUR = timedelta(hours=1)
+LATER = Retry(attempts=2, first=HOUR, most=HOUR)
+ON_SERVERS = [pytest.param(name, marks=pytest.mark.slow) for name in ("psycopg", "redis")]
+
+
+@pytest.fixture(params=["memory", "pysqlite", *ON_SERVERS])
+def url(request):
+    if request.param == "memory":
+        return None
+    if request.param == "redis":
+        return request.getfixturevalue("own_redis").url
+    return request.getfixturevalue("url_for")(request.param)
+
+
+class Shop:
+    """One slot, a job `convert/1` that ends badly, and uploads that are enqueued after it."""
+
+    def __init__(self, store):
+        self.store = store
+        self.events = []
+        self.while_running = None
+        self._client = BlockingClient("sqlite:///unused.db")
+        self._uploads = 0
+
+    async def enqueue(self, retry=None, **options):
+        async def convert():
+            if self.while_running is not None:
+                await self.while_running()
+            raise OSError
+
+        async def handler():
+            self.events.append("handler")
+
+        async def upload():
+            self.events.append("upload")
+
+        own = {} if retry is None else {"retry": retry}
+        self._jobs = [
+            self._client.job(convert, name="convert", on_failure=handler, **own),
+            self._client.job(upload, name="upload"),
+        ]
+        await durable_core.start(self.store, "convert/1", {}, **options)
+
+    async def add_backlog(self, **options):
+        await asyncio.sleep(0.06)  # later than the job by more than any store's tolerance
+        for _ in range(3):
+            self._uploads += 1
+            await durable_core.start(self.store, f"upload/{self._uploads}", {}, **options)
+
+    async def settle(self):
+        self.events.clear()
+        await Worker(self.store, limit=1).settle(self._jobs)
+        return self.events
+
+
+async def after_failure_before_urgent_jobs(shop):
+    shop.while_running = lambda: shop.add_backlog(ahead=24 * HOUR)
+    await shop.enqueue()
+
+
+async def after_revival(shop):
+    await shop.enqueue()
+    await shop.settle()
+    await revive(shop.store, "convert/1")
+    await shop.add_backlog()
+
+
+async def cancelled_in_the_queue(shop):
+    await shop.enqueue()
+    await shop.add_backlog()
+    await cancel(shop.store, "convert/1")
+
+
+async def cancelled_in_its_delay(shop):
+    await shop.enqueue(delay=HOUR, ahead=HOUR)
+    await shop.add_backlog(ahead=HOUR)
+    await cancel(shop.store, "convert/1")
+
+
+async def cancelled_in_its_backoff(shop):
+    await shop.enqueue(LATER)
+    await shop.settle()
+    await shop.add_backlog()
+    await cancel(shop.store, "convert/1")
+
+
+async def cancelled_as_it_fails(shop, retry=None):
+    async def interfere():
+        await shop.add_backlog()
+        await cancel(shop.store, "convert/1")
+
+    shop.while_running = interfere
+    await shop.enqueue(retry)
+
+
+async def cancelled_as_an_attempt_fails(shop):
+    await cancelled_as_it_fails(shop, LATER)
+
+
+async def after_its_deadline_in_a_backoff(shop):
+    deadline = await shop.store.scheduler.now() + timedelta(seconds=0.3)
+    await shop.enqueue(LATER, deadline=deadline)
+    if await shop.settle():  # the machine is busy, and the deadline came before the backoff
+        await shop.store.delete("convert/1")
+        await shop.enqueue(deadline=deadline)
+    await shop.add_backlog()
+    while await shop.store.scheduler.now() <= deadline:  # noqa: ASYNC110
+        await asyncio.sleep(0.02)
+
+
+async def assert_handler_is_first(store, arrange):
+    shop = Shop(store)
+    await arrange(shop)
+    assert await shop.settle() == ["handler", "upload", "upload", "upload"]
+
+
+@pytest.mark.parametrize(
+    "arrange",
+    [
+        after_failure_before_urgent_jobs,
+        after_revival,
+        cancelled_in_the_queue,
+        cancelled_in_its_delay,
+        cancelled_in_its_backoff,
+        cancelled_as_it_fails,
+        cancelled_as_an_attempt_fails,
+        after_its_deadline_in_a_backoff,
+    ],
+)
+async def test_the_handler_does_not_wait_behind_the_backlog(url, arrange):
+    """RUN-WORK-HANDLER-FIRST"""
+    if url is None:
+        await assert_handler_is_first(MemoryDurable(), arrange)
+    else:
+        async with durable_core.open(url) as store:
+            await assert_handler_is_first(store, arrange)
