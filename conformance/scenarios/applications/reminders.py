@@ -1,6 +1,7 @@
 """Workflows that remind people and wait again, or wait for a quorum of them."""
 
 import asyncio
+from contextlib import suppress
 
 from conformance.scenarios.applications.application import (
     DAY,
@@ -11,11 +12,13 @@ from conformance.scenarios.applications.application import (
     Story,
 )
 from conformance.scenarios.applications.branches import beside, do
+from conformance.scenarios.applications.world import Refused, service
 from durable_core import Again
 
 APPLICATIONS = Applications()
 application = APPLICATIONS.add
 ON_THE_THIRD_DAY = Setting(signals=[Signal(2 * DAY + HOUR, "approved")])
+CHARGES = [f"charge {day}" for day in range(3)]
 BOARD = ("ada", "bob", "eve")
 
 
@@ -71,6 +74,32 @@ async def request_with_asyncio_timeouts(run):
         await do(run, "pay")
         return "paid"
     return "gave up"
+
+
+def each_charge_follows_a_grace_period(story: Story) -> None:
+    assert story.is_cancelled or story.did("activate") != story.did("suspend")
+    assert not story.did("activate") or story.came("card") < story.began("activate")
+    assert not story.did("suspend") or story.began("suspend") >= 3 * DAY
+    assert not story.did("suspend") or story.came("card") > 3 * DAY
+    for day in range(3):
+        assert story.began(f"charge {day}") >= day * DAY
+
+
+@application(
+    each_charge_follows_a_grace_period,
+    Setting("no new card", refused=CHARGES),
+    Setting("a new card", refused=CHARGES, signals=[Signal(2 * DAY + HOUR, "card")]),
+)
+async def dunning(run):
+    for day in range(3):
+        with suppress(Refused, ConnectionError):
+            await run.step(f"charge {day}", service.charge, day)
+            return "paid"
+        if await run.awaiting("card", bool, timeout=DAY, default=False):
+            await do(run, "activate")
+            return "active"
+    await do(run, "suspend")
+    return "suspended"
 
 
 def two_votes_decide(story: Story) -> None:

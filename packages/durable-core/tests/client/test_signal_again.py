@@ -6,7 +6,18 @@ from dataclasses import dataclass
 from datetime import date
 
 import pytest
-from timed_world import CACHES, W, World, beside_step, in_virtual_time, now, seconds, take, until
+from timed_world import (
+    CACHES,
+    W,
+    World,
+    beside_step,
+    in_virtual_time,
+    now,
+    race,
+    seconds,
+    take,
+    until,
+)
 
 from durable_conformance.testing import replay
 from durable_core import (
@@ -21,7 +32,6 @@ from durable_core import (
     signal,
     status,
 )
-from durable_core.backend import sizes
 
 
 def warnings_in(caplog):
@@ -185,32 +195,32 @@ async def test_a_later_wait_has_a_name_of_its_own_and_can_be_cancelled(monkeypat
         assert await world.result() == Finished("withdrawn")
 
 
-@pytest.mark.parametrize("has_remedy", [False, True])
+@pytest.mark.parametrize("cache", CACHES)
+@pytest.mark.parametrize("mishap", ["none", "failure", "race", "timeout"])
 @in_virtual_time
-async def test_a_wait_that_is_repeated_after_a_failure_is_logged(monkeypatch, caplog, has_remedy):
+async def test_a_wait_waits_again_whatever_has_happened(monkeypatch, mishap, cache):
     """RUN-AWAIT-AGAIN"""
     world = World(monkeypatch)
-    monkeypatch.setattr(sizes, "_warned", set())
 
     async def remind() -> None:
-        raise ConnectionError
+        if mishap == "failure":
+            raise ConnectionError
 
     async def body(run):
-        for number in range(3):
-            timeout = seconds(10 + number * has_remedy)
-            if await run.awaiting("ok", bool, timeout=timeout, default=False):
+        for number in range(4):
+            rivals = [run.awaiting("withdrawn", bool)] if mishap == "race" else []
+            if await race(run.awaiting("ok", bool, timeout=seconds(10), default=False), *rivals):
                 return number
-            with suppress(ConnectionError):
+            with suppress(ConnectionError, TimeoutError):
                 await run.step(f"remind {number}", remind)
+                if mishap == "timeout":
+                    await asyncio.wait_for(run.awaiting("seen", bool), 1)
         return "gave up"
 
-    async with world.working(body):
-        assert await world.result() == Finished("gave up")
-        assert (now() > 30) is has_remedy
-    logged = [
-        line for line in warnings_in(caplog) if "vary the timeout" in line and __file__ in line
-    ]
-    assert len(logged) == (not has_remedy)
+    async with world.working(body, cache=cache) as store:
+        await until(27)
+        await signal(store, W, "ok", True)
+        assert await world.result() == Finished(2)
 
 
 async def expense(run):

@@ -108,7 +108,8 @@ async def test_an_answered_wait_keeps_its_name():
     assert "for two calls" in (await work()).reason
 
 
-async def test_a_retry_loop_repeats_a_wait_that_has_timed_out():
+@pytest.mark.parametrize("is_answered", [False, True])
+async def test_a_retry_loop_around_a_wait_ends(is_answered):
     """RUN-AWAIT-AGAIN"""
     errors = [ConnectionError()]
 
@@ -123,5 +124,7 @@ async def test_a_retry_loop_repeats_a_wait_that_has_timed_out():
                 await run.step("ship", ship)
                 return is_gift
 
-    _, work = await begun(body)
-    assert await work(1) == Finished(False)
+    store, work = await begun(body)
+    if is_answered:
+        await signal(store, "w", "gift", True)
+    assert await work(0 if is_answered else 2) == Finished(is_answered)

@@ -119,6 +119,19 @@ def _(_real, _waits, key, _returns, _timeout):
     return key
 
 
+IS_REPEATED = "durable_core._engine.waits.later_waits:LaterWaits._is_repeated"
+
+
+@breaks("RUN-AWAIT-AGAIN", IS_REPEATED, "after a failure a wait returns at once")
+def _(_real, _waits, _key, _name):
+    return True
+
+
+@breaks("RUN-AWAIT-REPEATED", IS_REPEATED, "a replay waits where 0.5 went on")
+def _(_real, _waits, _key, _name):
+    return False
+
+
 @breaks(
     "RUN-AWAIT-AGAIN",
     "durable_core.client._signal:_keep_late",
