@@ -13,6 +13,7 @@ from pathlib import Path
 import django
 import pytest
 
+from conformance.compatibility.releases import RELEASES
 from durable_conformance import servers
 from durable_core import Finished
 from durable_core.backend.urls import normalize
@@ -142,11 +143,10 @@ def test_the_worker_says_to_migrate_first(database):
 
 
 def test_migrate_upgrades_the_tables_of_an_earlier_release(url_for):
-    fixtures = Path(__file__).parents[4] / "conformance/compatibility/fixtures"
     url = url_for("pysqlite")
     database = django_database(url)
     with closing(sqlite3.connect(database["NAME"])) as connection:
-        connection.executescript((fixtures / "a24a3ba/sqlite.sql").read_text())
+        connection.executescript((RELEASES["a24a3ba"].fixtures / "sqlite.sql").read_text())
     run("django", "migrate", database=database)
     with BlockingClient(url, create=False) as client:
         client.start("tagged", tags={"needs": "a table of a later migration"})
