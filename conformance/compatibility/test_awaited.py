@@ -8,13 +8,13 @@ import pytest
 
 import durable_core
 from conformance.compatibility import awaited
-from conformance.compatibility.cases import case
+from conformance.compatibility.cases import case_in_turn
 from conformance.compatibility.releases import OF_CURRENT_FORMAT, ROOT
 from durable_core import Finished, Run, Worker
 from durable_flow.waiting import result_of
 
 CASES = [
-    case(release, f"ended by {ender}", ender)
+    case_in_turn(release, f"ended by {ender}", ender)
     for release in OF_CURRENT_FORMAT
     if release.version.startswith("0.3.")
     for ender in ("old", "current")

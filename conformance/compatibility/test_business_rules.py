@@ -2,7 +2,7 @@
 
 import pytest
 
-from conformance.compatibility.releases import RELEASES
+from conformance.compatibility.releases import LAST, RELEASES
 from conformance.scenarios.applications.comparison import (
     Released,
     find_breaks,
@@ -11,7 +11,6 @@ from conformance.scenarios.applications.comparison import (
 )
 from conformance.scenarios.applications.sweep import AGENTS, APPLICATIONS, INTERACTIVE
 
-PREVIOUS = list(RELEASES.values())[-1]
 DISTRIBUTIONS = ("durable-core", "durable-flow", "durable-conformance", "durable-ai")
 BROKEN_IN_BOTH = "order_whose_refund_keeps_failing"  # under 0.3 and 0.4, so it is no regression
 # The applications, and the pairs of faults in each setting. For those without a known break,
@@ -51,9 +50,9 @@ def test_nor_does_a_run_whose_steps_take_time(released):
 
 
 def assert_no_regression(released, breaks):
-    regressions = breaks and released(PREVIOUS).call(find_kept, breaks)
+    regressions = breaks and released(LAST).call(find_kept, breaks)
     shown = "\n".join(map(str, regressions[:10]))
-    assert not regressions, f"{len(regressions)} runs were right in {PREVIOUS.version}:\n{shown}"
+    assert not regressions, f"{len(regressions)} runs were right in {LAST.version}:\n{shown}"
 
 
 @pytest.mark.parametrize(

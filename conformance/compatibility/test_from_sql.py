@@ -8,12 +8,14 @@ import pytest
 
 import durable_core
 from conformance.compatibility import from_sql
-from conformance.compatibility.cases import case
+from conformance.compatibility.cases import case_in_turn
 from conformance.compatibility.releases import OF_CURRENT_FORMAT, ROOT
 from durable_conformance import servers
 from durable_conformance.servers.fixtures import or_say_so
 
-CASES = [case(one, "postgres") for one in OF_CURRENT_FORMAT if one.version.startswith("0.3.")]
+CASES = [
+    case_in_turn(one, "postgres") for one in OF_CURRENT_FORMAT if one.version.startswith("0.3.")
+]
 
 
 @pytest.fixture

@@ -9,13 +9,13 @@ import pytest
 
 import durable_core
 from conformance.compatibility import holds
-from conformance.compatibility.cases import case
+from conformance.compatibility.cases import case_in_turn
 from conformance.compatibility.releases import OF_CURRENT_FORMAT, ROOT
 from durable_core import Failed, Finished, Run, Worker
 from durable_flow.limit import _slots
 
 CASES = [
-    case(release, end, end)
+    case_in_turn(release, end, end)
     for release in OF_CURRENT_FORMAT
     if release.version.startswith("0.3.")
     for end in ("finishes", "fails")

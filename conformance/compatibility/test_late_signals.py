@@ -8,13 +8,13 @@ from subprocess import PIPE
 import pytest
 
 from conformance.compatibility import dumps, late_signals
-from conformance.compatibility.cases import case
+from conformance.compatibility.cases import case_in_turn
 from conformance.compatibility.layouts import LAYOUTS
 from conformance.compatibility.releases import OF_CURRENT_FORMAT, ROOT
 from durable_core import Finished, Recorded, result, send, signal, start, status
 
 CASES = [
-    case(release, store, store)
+    case_in_turn(release, store, store)
     for release in OF_CURRENT_FORMAT
     if release.version.startswith("0.4.")
     for store in ("sqlite", "postgres", "redis")

@@ -9,12 +9,12 @@ import pytest
 
 import durable_core
 from conformance.compatibility import new_paths
-from conformance.compatibility.cases import case
+from conformance.compatibility.cases import case_in_turn
 from conformance.compatibility.releases import OF_CURRENT_FORMAT, ROOT
 from durable_core import Finished, Worker
 
 CASES = [
-    case(release, path, path)
+    case_in_turn(release, path, path)
     for release in OF_CURRENT_FORMAT
     if release.version.startswith("0.2.")
     for path in new_paths.PATHS

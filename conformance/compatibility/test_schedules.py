@@ -9,13 +9,15 @@ import pytest
 
 import durable_core
 from conformance.compatibility import reports
-from conformance.compatibility.cases import case
+from conformance.compatibility.cases import case_in_turn
 from conformance.compatibility.releases import OF_CURRENT_FORMAT, ROOT
 from durable_core import Finished, Worker
 from durable_flow.schedule import schedule, schedules, trigger
 
 CASES = [
-    case(release, "sqlite") for release in OF_CURRENT_FORMAT if release.version.startswith("0.4.")
+    case_in_turn(release, "sqlite")
+    for release in OF_CURRENT_FORMAT
+    if release.version.startswith("0.4.")
 ]
 DECADE = timedelta(days=3650)
 

@@ -306,7 +306,11 @@ async def test_only_an_early_answer_costs_a_record(world, is_early):
 
 
 @pytest.mark.parametrize(
-    "seed", [0, 1, *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(2, 150))]
+    "seed",
+    [
+        *range(2),
+        *(pytest.param(n, marks=[pytest.mark.slow, pytest.mark.in_turns]) for n in range(2, 150)),
+    ],
 )
 async def test_signals_are_queues_whatever_the_body_reads(world, monkeypatch, seed):
     """RUN-SIGNAL: each life reads a random key and perhaps a message, and restarts fail at

@@ -192,7 +192,11 @@ async def test_a_fork_tells_copied_results_from_answers(shop):
 
 
 @pytest.mark.parametrize(
-    "seed", [0, 1, *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(2, 150))]
+    "seed",
+    [
+        *range(2),
+        *(pytest.param(n, marks=[pytest.mark.slow, pytest.mark.in_turns]) for n in range(2, 150)),
+    ],
 )
 async def test_a_fork_of_random_races_reaches_its_step_on_the_same_path(shop, seed):
     """RUN-FORK-ORDER: for every step that follows a race, with all answers there before the fork
