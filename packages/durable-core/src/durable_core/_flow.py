@@ -83,6 +83,7 @@ __all__ = [
     "open_holds",
     "prefers",
     "runs_own_code",
+    "scope_of_turn",
     "signal_of",
     "starts_carry",
     "step_factories",
@@ -134,6 +135,13 @@ def bare_traceback(stack: "Sequence[tuple[str, int, str, str]]") -> "TracebackTy
     from durable_core._engine import stacks
 
     return stacks.bare_traceback(stack)
+
+
+def scope_of_turn(workflow: str) -> AbstractContextManager[None]:
+    """Returns a block whose events for Sentry name a workflow."""
+    from durable_core._engine.functions import sentry
+
+    return sentry.scope_of_turn(workflow)
 
 
 def store_of_step(call: str) -> "tuple[object, AbstractEventLoop] | None":

@@ -1,7 +1,11 @@
 """Each lost worker is logged and recorded once, and that changes no count."""
 
 import asyncio
+import logging
 from datetime import timedelta
+
+import sentry_sdk
+from tracking import sentry
 
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable
@@ -76,3 +80,16 @@ async def test_the_note_of_a_loss_keeps_the_count_of_crashes():
     assert "kills its process" in (await store.result("nap/1")).reason
     assert (await markers(store))[-1]["lost"] == 3
     assert history.crash_count(await store.checkpointer.load("nap/1")) == count
+
+
+async def test_a_loss_shows_the_tracker_no_record():
+    store = MemoryDurable(clock=(clock := ManualClock()))
+    await start(store, "nap/1", "".join(["hunter", "2"]))
+    await lose_worker(store, clock)
+    with sentry(event_level=logging.WARNING) as events:
+        sentry_sdk.get_client().options["attach_stacktrace"] = True
+        await Worker(store).settle({"nap": nap})
+    assert [event["tags"]["durable_workflow"] for event in events] == ["nap/1"]
+    assert "threads" in events[0]
+    assert "hunter2" not in repr(events)
+    assert "_crash_loops" not in repr(events[0]["threads"])

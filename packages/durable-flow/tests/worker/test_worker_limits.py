@@ -147,6 +147,7 @@ def test_kill_after_ends_a_thread_that_an_async_job_has_left_but_not_its_neighbo
     project.enqueue("leaves_thread", "late")
     with project.worker("--kill-after 0.1 --grace 600", time_to_exit=600) as running:
         running.wait_for("leaves_thread/late: step 'run' is still running 0.1 s after its timeout")
+        running.wait_for("cannot be stopped. Give each blocking call a timeout. Until then --kill")
         old = project.wait_for_run("neighbour")
         project.release()
         assert project.outcome("slow/neighbour") == Finished("neighbour")

@@ -13,6 +13,7 @@
     That record is for operators, and changes no count of crashes, also for a worker of 0.5.
 """
 
+import asyncio
 import math
 from collections.abc import Mapping
 from contextlib import suppress
@@ -91,12 +92,12 @@ class CrashLoopDetector(Generic[E]):
         checkpointer = self._settings.durable.checkpointer
         await checkpointer.record(holder, history.began_key(holder.token), marker)
         if unnoted_losses(records, lapses):
-            log.warning(
-                "%s: an attempt was lost%s: its worker crashed, was killed or stalled",
-                holder.workflow,
-                f" ({lapses} in a row)" if lapses > 1 else "",
-                extra={"durable_workflow": holder.workflow},
-            )
+            in_a_row = f" ({lapses} in a row)" if lapses > 1 else ""
+            message = "%s: an attempt was lost%s: its worker crashed, was killed or stalled"
+            # An error tracker may send the variables of all callers, and they hold the records.
+            # Test: `test_a_loss_shows_the_tracker_no_record`.
+            asyncio.get_running_loop().call_soon(log.warning, message, holder.workflow, in_a_row)
+            await asyncio.sleep(0)  # before the workflow can end this process too
 
     async def excuse(self, holder: Pass) -> None:
         """Voids the marker of a pass whose process is likely to be killed for another reason."""

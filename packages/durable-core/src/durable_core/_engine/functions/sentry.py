@@ -20,7 +20,7 @@ def sentry_scope() -> Callable[[], AbstractContextManager[object]] | None:
 
 @contextmanager
 def scope_of_turn(workflow: str) -> Generator[None]:
-    """Gives the tasks that are made in the block a scope of Sentry for one turn of a workflow."""
+    """Gives the block, and the tasks that are made in it, a new scope of Sentry for a workflow."""
     if sentry_scope() is None:
         yield
         return

@@ -17,7 +17,7 @@ from contextvars import ContextVar
 from typing import Never
 
 from durable_core import Worker
-from durable_core._flow import bare_traceback, left_threads_of
+from durable_core._flow import bare_traceback, left_threads_of, scope_of_turn, step_factories
 from durable_core.events import PassBegan, StepBegan, log
 from durable_core.worker.supervision import Control, RunningStep
 from durable_flow.worker._hung_threads import hung_at
@@ -73,15 +73,16 @@ class TimeLimit:
 
     def _retire(self, overdue: list[RunningStep]) -> None:
         for step in overdue:
-            log.error(
-                "%s: step %r is still running %g s after its %s: this process is killed once its "
-                "other steps have ended, in %g s at the latest",
-                step.workflow,
-                step.key,
-                self._kill_after,
-                "timeout" if step.timeout_at <= step.cancelled_at else "cancellation",
-                self._grace,
-            )
+            with scope_of_turn(step.workflow):
+                log.error(
+                    "%s: step %r is still running %g s after its %s: this process is killed once "
+                    "its other steps have ended, in %g s at the latest",
+                    step.workflow,
+                    step.key,
+                    self._kill_after,
+                    "timeout" if step.timeout_at <= step.cancelled_at else "cancellation",
+                    self._grace,
+                )
         self._grace_ends = time.monotonic() + self._grace
         self._control.retire()
         self._channel.send(Retire())
@@ -142,7 +143,11 @@ class KilledSteps:
 
     def begin_step(self, began: StepBegan) -> None:
         """Prepares `fail_killed_step`, in the task of the step."""
-        _killed.set(self._to_fail.pop((began.workflow, began.token, began.key), None))
+        killed = self._to_fail.pop((began.workflow, began.token, began.key), None)
+        _killed.set(killed)
+        if killed is not None:  # inside the application's contexts, which bind the attempt's user
+            others = [one for one in step_factories().get() if one is not fail_killed_step]
+            step_factories().set((*others, fail_killed_step))
 
 
 def fail_killed_step() -> AbstractContextManager[None]:
