@@ -1,0 +1,138 @@
+"""What is kept of a failed step says nothing about who else uses a queue, a lock or an event."""
+
+import asyncio
+from contextlib import asynccontextmanager, suppress
+from datetime import timedelta
+from functools import partial
+from types import SimpleNamespace
+
+import pytest
+
+from durable_conformance.memory import MemoryDurable
+from durable_core import Retry, StepFailed, Worker, start
+from durable_core._introspection import heap
+
+
+class Declined(Exception):
+    pass
+
+
+async def decline(holder) -> None:
+    raise Declined(holder)
+
+
+def decline_in_a_thread(holder) -> None:
+    raise Declined
+
+
+async def succeed() -> None:
+    pass
+
+
+async def declared(run, holder, function=decline):
+    with suppress(StepFailed):
+        await run.step("charge", function, holder, failures=(Declined,))
+
+
+async def in_a_thread(run, holder):
+    await declared(run, holder, decline_in_a_thread)
+
+
+async def last_attempt(run, holder):
+    with suppress(StepFailed):
+        await run.step("charge", decline, holder, retry=Retry(attempts=1))
+
+
+async def caught(run, holder):
+    with suppress(Declined):
+        await run.step("charge", decline, holder)
+    await run.step("note", succeed)
+
+
+async def in_background(run, holder):
+    await run.step("charge", decline, holder)
+
+
+async def in_except(run, holder):
+    try:
+        await run.step("charge", decline, None, failures=(Declined,))
+    except StepFailed:
+        await run.step("note", decline, holder)
+
+
+async def in_each(run, holder):
+    async def charge(_) -> None:
+        await decline(holder)
+
+    await run.each("charge", charge, range(3), failures=(Declined,), return_failures=True)
+
+
+def at_queue():
+    return asyncio.Queue().get
+
+
+def at_event():
+    return asyncio.Event().wait
+
+
+def at_semaphore():
+    return asyncio.Semaphore(0).acquire
+
+
+@asynccontextmanager
+async def working(body):
+    store = MemoryDurable()
+    await start(store, "w/1")
+    async with asyncio.timeout(30), Worker(store, grace=timedelta(0)).running({"w": body}):
+        yield
+
+
+async def beside_a_failure(failing, make_wait, ended, run):
+    holder = SimpleNamespace(wait=make_wait())
+    tasks = [asyncio.create_task(failing(run, holder)), asyncio.create_task(holder.wait())]
+    try:
+        await run.awaiting("approved", bool)
+    finally:
+        ended.set()
+        for task in tasks:
+            task.cancel()
+
+
+@pytest.fixture
+def searched(monkeypatch):
+    """Is set once a pass takes an object for shared, and so searches the heap."""
+    event = asyncio.Event()
+    search = heap.holders_of
+    monkeypatch.setattr(heap, "holders_of", lambda targets: event.set() or search(targets))
+    for name, value in vars(heap.Heap()).items():
+        monkeypatch.setattr(heap.HEAP, name, value)
+    return event
+
+
+async def suspends_before_a_search(failing, make_wait, searched):
+    ended = asyncio.Event()
+    async with working(partial(beside_a_failure, failing, make_wait, ended)):
+        waits = [asyncio.create_task(event.wait()) for event in (ended, searched)]
+        await asyncio.wait(waits, return_when=asyncio.FIRST_COMPLETED)
+        for wait in waits:
+            wait.cancel()
+        return not searched.is_set()
+
+
+FAILURES = [declared, in_a_thread, last_attempt, caught, in_background, in_except, in_each]
+
+
+@pytest.mark.parametrize(
+    ("failing", "make_wait"),
+    [*((one, at_queue) for one in FAILURES), (declared, at_event), (declared, at_semaphore)],
+)
+async def test_a_failed_step_does_not_make_a_queue_look_shared(failing, make_wait, searched):
+    """RUN-SUSPEND-REPORTS"""
+    assert await suspends_before_a_search(failing, make_wait, searched)
+
+
+@pytest.mark.parametrize("failing", [declared, in_background])
+async def test_twin_a_queue_of_the_application_stays_shared(failing, searched):
+    """RUN-SUSPEND-REPORTS"""
+    application = SimpleNamespace(queue=asyncio.Queue())
+    assert not await suspends_before_a_search(failing, lambda: application.queue.get, searched)
