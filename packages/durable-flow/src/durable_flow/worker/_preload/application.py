@@ -5,6 +5,7 @@ import multiprocessing
 import os
 import threading
 from contextlib import suppress
+from importlib import import_module
 
 from durable_core.backend import urls
 from durable_core.errors import Misconfigured
@@ -101,4 +102,6 @@ def _import_store(url: str) -> None:
     scheme = urls.normalize(url).partition(":")[0]
     for point in entry_points(group=urls.ENTRY_POINTS, name=scheme):
         point.load()
-    version("durable-core")  # imports the parser that each worker needs for its name
+    # Python would import these late, in each process: for the worker's name, and the store's files.
+    version("durable-core")
+    import_module("importlib.readers")
