@@ -23,7 +23,7 @@ class Attempting:
             function had bound.
     """
 
-    __slots__ = ("capture", "context", "number", "raised", "step", "workflow")
+    __slots__ = ("capture", "context", "has_ended", "number", "raised", "step", "workflow")
 
     def __init__(self, workflow: str, step: str, number: int, context: Carried) -> None:
         self.workflow = workflow
@@ -31,6 +31,7 @@ class Attempting:
         self.number = number
         self.context = context
         self.capture: Capture | None = None
+        self.has_ended: bool = False
         self.raised: tuple[BaseException, Context] | None = None
 
 
