@@ -38,6 +38,24 @@ def _(_real, *_arguments):
     return 1
 
 
+@breaks(
+    "RUN-WORK-SURVIVED",
+    "durable_core.worker._suspects:Suspects._holds_back",
+    "a long step keeps the others waiting",
+)
+def _(_real, *_arguments):
+    return True
+
+
+@breaks(
+    "RUN-WORK-SURVIVED",
+    "durable_core.worker._suspects:Suspects._is_last_chance",
+    "a healthy workflow fails with a late crash beside it",
+)
+def _(_real, *_arguments):
+    return False
+
+
 @breaks("RUN-WORK-WAITS", "durable_core.worker._running:ShutdownLog.begin", "it waits in silence")
 def _(_real, *_arguments):
     return None

@@ -5,6 +5,8 @@ from collections import defaultdict
 from contextlib import asynccontextmanager
 from datetime import timedelta
 
+import pytest
+
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable
 from durable_core import result, start
@@ -119,19 +121,61 @@ async def test_work_neighbours_run_alone_if_another_crash_would_fail_them():
         assert len(crowd.running) == 1
 
 
-def test_work_neighbours_do_not_wait_for_a_long_one_without_limit():
-    """RUN-WORK-NEIGHBOURS: and they are requeued less often, the longer they wait."""
+def minutes_until_it_begins(running: int, waiting: int, backoffs=None) -> int | None:
+    """Returns for how many leases a suspect that keeps running holds back another, by crashes."""
     clock = ManualClock()
     suspects = Suspects(Worker(MemoryDurable(clock=clock)))
-    long, waiting = (Pass(workflow, 1, clock.now()) for workflow in ("long", "waiting"))
-    suspects.note("long", 0)
-    assert suspects.try_to_begin(long)
-    backoffs = []
-    for _ in range(22):
-        suspects.note("waiting", 0)
-        assert not suspects.try_to_begin(waiting)
-        backoffs.append(suspects.backoff("waiting").total_seconds())
+    suspects.note("long", running)
+    assert suspects.try_to_begin(Pass("long", 1, clock.now()))
+    for minute in range(100):
+        suspects.note("waiting", waiting)
+        if suspects.try_to_begin(Pass("waiting", 1, clock.now())):
+            return minute
+        if backoffs is not None:
+            backoffs.append(suspects.backoff("waiting").total_seconds())
         clock.advance(MINUTE)
-    suspects.note("waiting", 0)
-    assert suspects.try_to_begin(waiting)
+    return None
+
+
+@pytest.mark.parametrize(("running", "waiting"), [(0, 0), (1, 1), (2, 2), (2, 0), (0, 2)])
+def test_work_survived_suspect_holds_nobody_back(running, waiting):
+    """RUN-WORK-SURVIVED"""
+    assert minutes_until_it_begins(running, waiting) == 3
+
+
+@pytest.mark.parametrize(("running", "waiting"), [(3, 3), (3, 0), (3, 2), (1, 3), (2, 3)])
+def test_work_survived_is_no_reason_to_share_a_last_chance(running, waiting):
+    """RUN-WORK-SURVIVED: either may run out of memory after ten minutes."""
+    assert minutes_until_it_begins(running, waiting) is None
+
+
+def test_work_survived_last_chance_waits_only_so_long_for_one_that_has_never_crashed():
+    """RUN-WORK-SURVIVED: and it is requeued less often, the longer it waits."""
+    backoffs = []
+    assert minutes_until_it_begins(0, 3, backoffs) == 22
     assert backoffs[:6] == [1, 6, 12, 18, 20, 20]
+
+
+def test_work_survived_job_that_runs_out_of_memory_late_fails_alone():
+    """RUN-WORK-SURVIVED: it ends its process after ten minutes, and the others take an hour."""
+    crashes, failed = {f"video/{number}": 0 for number in range(8)}, []
+    while crashes:
+        clock = ManualClock()
+        suspects = Suspects(Worker(MemoryDurable(clock=clock)))
+        running = {}
+        while crashes and running.get("video/5", (None, 0))[1] < 10:
+            for workflow in sorted(crashes.keys() - running.keys()):
+                suspects.note(workflow, crashes[workflow])
+                if suspects.try_to_begin(holder := Pass(workflow, 1, clock.now())):
+                    running[workflow] = holder, 0
+            clock.advance(MINUTE)
+            running = {name: (holder, age + 1) for name, (holder, age) in running.items()}
+            for workflow in [name for name, (_, age) in running.items() if age == 60]:
+                suspects.release(running.pop(workflow)[0])
+                del crashes[workflow]
+        for workflow in running:
+            crashes[workflow] += 1
+            if crashes[workflow] == 4:
+                failed.append(workflow)
+                del crashes[workflow]
+    assert failed == ["video/5"]

@@ -3,9 +3,11 @@
 [RUN-WORK-NEIGHBOURS] A workflow whose lease has expired twice in a row is a suspect. A worker runs
     only suspects with the same number of crashes together, a quarter at a time, so another crash
     tells the suspects apart. Once the worker knows a suspect with more crashes, the other suspects
-    run all together. A suspect that another crash would fail permanently runs without other
-    suspects. A suspect without a counted crash keeps others waiting for 64 thirds of a lease at
-    most.
+    run all together.
+[RUN-WORK-SURVIVED] A suspect that has run for three leases no longer keeps others waiting. But a
+    suspect that another crash would fail permanently runs without other suspects, however long
+    either of them takes. There, only a suspect without a counted crash is waited for no longer
+    than 64 thirds of a lease.
 """
 
 import math
@@ -18,6 +20,7 @@ from durable_core.contract import E, Pass
 from durable_core.worker._settings import WorkerSettings
 
 _GROUPS = 4  # more would repeat fewer healthy workflows, and keep them waiting for longer
+_SURVIVED = 3  # leases
 _PATIENCE = 64 / 3  # leases
 _BACKOFF = 0.1  # of the time that a suspect has waited: when it comes again
 
@@ -50,10 +53,7 @@ class Suspects(Generic[E]):
     def try_to_begin(self, holder: Pass) -> bool:
         """Returns whether a suspect just noted may run, and if so counts the suspect as running."""
         suspect = self._known[holder.workflow]
-        now = suspect.last_seen
-        running = [
-            one for one in self._running.values() if one.crashes or self._is_recent(one, now)
-        ]
+        running = [one for one in self._running.values() if self._holds_back(one, suspect)]
         if any(one.crashes != suspect.crashes for one in running):
             return False
         if len(running) >= self._group_size(suspect.crashes):
@@ -72,11 +72,20 @@ class Suspects(Generic[E]):
         if self._running and (suspect := self._running.pop(holder, None)) is not None:
             suspect.has_survived = True
 
+    def _holds_back(self, running: _Suspect, due: _Suspect) -> bool:
+        now = due.last_seen
+        if self._is_last_chance(max(running.crashes, due.crashes)):
+            return running.crashes > 0 or self._is_recent(running, now)
+        return now - running.last_seen < self._settings.lease.total_seconds() * _SURVIVED
+
+    def _is_last_chance(self, crashes: int) -> bool:
+        return crashes + 1 >= self._settings.crashes
+
     def _is_recent(self, suspect: _Suspect, now: float) -> bool:
         return now - suspect.last_seen < self._patience
 
     def _group_size(self, crashes: int) -> float:
-        if crashes + 1 >= self._settings.crashes:
+        if self._is_last_chance(crashes):
             return 1
         known = self._known.values()
         if any(one.crashes > crashes and not one.has_survived for one in known):
