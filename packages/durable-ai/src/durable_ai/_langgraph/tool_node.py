@@ -13,7 +13,7 @@ import copy
 from collections.abc import Awaitable, Callable
 from functools import partial
 from itertools import count
-from typing import Any  # noqa: TID251 # their signatures have `Any`
+from typing import Any, cast  # noqa: TID251 # their signatures have `Any`
 
 from langgraph.prebuilt import ToolNode
 
@@ -25,11 +25,12 @@ from durable_ai._replaced import replace_methods
 def with_separate_calls(node: ToolNode, interrupts: Interrupts) -> ToolNode:
     """Returns a copy of the node that lets all calls end, and then raises the first question."""
     made, positions = copy.copy(node), count()
+    kind = cast(Any, type(node))  # LangGraph types its methods in part
     ended: dict[str, tuple[object, list[int]]] = {}
 
     def start(*args: Any, **options: Any) -> Awaitable[object]:
         # the position, because some providers give the calls of a response one id
-        return run_call(str(next(positions)), partial(type(node)._arun_one, made, *args, **options))
+        return run_call(str(next(positions)), partial(kind._arun_one, made, *args, **options))
 
     async def run_call(call: str, work: Callable[[], Awaitable[object]]) -> object:
         if call in interrupts.finished:
@@ -43,7 +44,7 @@ def with_separate_calls(node: ToolNode, interrupts: Interrupts) -> ToolNode:
     def combine(outputs: list[Any], *args: Any, **options: Any) -> Any:
         asked = next((one for one in outputs if isinstance(one, Unanswered)), None)
         if asked is None:
-            return type(node)._combine_tool_outputs(made, outputs, *args, **options)
+            return kind._combine_tool_outputs(made, outputs, *args, **options)
         for call, (output, taken) in ended.items():
             interrupts.finished[call] = {"output": packed(output, interrupts.serde), "taken": taken}
         raise asked

@@ -400,12 +400,14 @@ class AgentRun:
                     self._restore_approvals(event.response.output)
                 yield event
 
+        def reports_dispatch(*args: object, **named: object) -> bool:
+            return False  # a replay sends nothing, so the SDK must count the turn by itself
+
         return like(
             model,
             get_response=get_response,
             stream_response=stream_response,
-            # A replay sends nothing, so the SDK must not wait for that to count a turn.
-            _reports_dispatch=lambda *_, **__: False,
+            _reports_dispatch=reports_dispatch,
         )
 
     def _tool(self, tool: Tool) -> Tool:

@@ -36,7 +36,8 @@ def obey_history(manager: ToolManager[Any]) -> None:
     which delays the suspension of a pass.
     """
     if not isinstance(manager, _WithHistory):
-        manager.__class__ = _with_history(type(manager))
+        kind: type = type(manager)
+        manager.__class__ = _with_history(kind)
 
 
 @cache
