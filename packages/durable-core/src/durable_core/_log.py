@@ -1,7 +1,9 @@
 """The library's logger, whose records reach the application's handlers and error trackers."""
 
 import logging
+import math
 import traceback
+from collections import defaultdict
 from contextlib import suppress
 
 LIBRARY_PACKAGES = tuple(
@@ -15,6 +17,23 @@ log: logging.Logger = logging.getLogger("durable_core")
 # Nothing logs here. If it is disabled, a configuration has disabled all loggers that it does not
 # name, as `dictConfig` and `fileConfig` do by default: nobody meant this library in particular.
 _witness = logging.getLogger("durable_core.witness")
+
+_MOST_REMEMBERED = 10_000  # subjects of one warning
+_logged: defaultdict[str, set[tuple[object, ...]]] = defaultdict(set)
+
+
+def is_first(warning: str, *subject: object, most: float = math.inf) -> bool:
+    """Returns whether this process has yet to log a warning about a subject, and remembers it.
+
+    After `most` subjects the warning is not logged again.
+    """
+    subjects = _logged[warning]
+    if subject in subjects or len(subjects) >= most:
+        return False
+    if len(subjects) == _MOST_REMEMBERED:
+        subjects.clear()
+    subjects.add(subject)
+    return True
 
 
 def enable_loggers() -> None:

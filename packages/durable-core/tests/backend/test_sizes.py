@@ -200,7 +200,6 @@ async def test_large_things_get_one_warning_each(monkeypatch, caplog):
     """RUN-SIZE: and are accepted."""
     for name, number in ("LARGE_VALUE", 50), ("LONG_HISTORY", 5), ("FULL_INBOX", 3):
         monkeypatch.setattr(sizes, name, number)
-    monkeypatch.setattr(sizes, "_warned", set())
     store = MemoryDurable()
     await start(store, "w/1")
     for number in range(4):
@@ -215,7 +214,6 @@ async def test_large_things_get_one_warning_each(monkeypatch, caplog):
 @pytest.mark.parametrize(("key", "name"), [("outcome:", "the result"), ("inbox:1", "a message")])
 def test_a_warning_names_no_reserved_key(monkeypatch, caplog, key, name):
     monkeypatch.setattr(sizes, "LARGE_VALUE", 50)
-    monkeypatch.setattr(sizes, "_warned", set())
     Coding(None, str).encode("w/1", key, "x" * 60)
     assert f"w/1: {name} has 62 bytes" in caplog.text
 

@@ -87,8 +87,7 @@ def consumes_a_function(function):
     return wrapper
 
 
-async def test_a_call_that_is_valid_keeps_its_meaning(caplog, monkeypatch):
-    monkeypatch.setattr("durable_core._compat.steps._looked_at", set())
+async def test_a_call_that_is_valid_keeps_its_meaning(caplog):
     assert await stepped(apply, repr, "a") == "applied 'a'"
     assert await stepped(consumes_a_function(greet), str.upper, "Ada") == "HELLO ADA"
     assert await stepped(apply, str) == "applied 1"

@@ -18,10 +18,10 @@ from generated_types import Colour, Types, fingerprint
 from near_misses import STRAYS, NearMisses
 from special_classes import SPECIAL_CLASSES
 
-from durable_core import JsonCodec, NotEncodable, NotParsed, TooLarge, codec
+from durable_core import JsonCodec, NotEncodable, NotParsed, TooLarge, _log, codec
 from durable_core._engine.records.results import Planned, record_result
 from durable_core._operations.store_calls import as_stored
-from durable_core._values import ambiguity, conversions, plans, verification
+from durable_core._values import conversions, plans
 from durable_core._values.plans import planned_form
 from durable_core._values.small import Inexact
 from durable_core.backend.sizes import SizeLimits
@@ -147,8 +147,7 @@ def general_path():
 
 async def observe(entry, coding, declared, value, caplog):
     """Returns all that a program can see of a value's way into a store and back."""
-    verification._warnings_of.cache_clear()
-    ambiguity._warn_once.cache_clear()
+    _log._logged.clear()
     conversions.unread.clear()
     caplog.clear()
     seen = []

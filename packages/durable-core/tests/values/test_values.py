@@ -39,7 +39,6 @@ from durable_core import (
     tell,
     told,
 )
-from durable_core._values import verification
 from durable_core.parsing import parsed
 
 if TYPE_CHECKING:
@@ -49,12 +48,6 @@ if TYPE_CHECKING:
 BERLIN = ZoneInfo("Europe/Berlin")
 NINE = datetime(2027, 3, 24, 9, tzinfo=BERLIN)
 T = TypeVar("T")
-
-
-@pytest.fixture(autouse=True)
-def nothing_was_warned_of():
-    """A process logs each warning once."""
-    verification._warnings_of.cache_clear()
 
 
 def returning(value, declared):

@@ -14,19 +14,11 @@ import pytest
 
 from durable_conformance.memory import MemoryDurable
 from durable_core import Again, JsonCodec, Worker, answer, result, send, signal, start
-from durable_core._values import ambiguity, verification
 from durable_core.parsing import moment, optional, parsed
 
 NINE = datetime(2027, 3, 24, 9, tzinfo=ZoneInfo("Europe/Berlin"))
 T = TypeVar("T")
 ENTRY_POINTS = ["input", "answer", "signal", "message", "child", "again", "result"]
-
-
-@pytest.fixture(autouse=True)
-def nothing_was_warned_of():
-    """A process logs each warning once."""
-    verification._warnings_of.cache_clear()
-    ambiguity._warn_once.cache_clear()
 
 
 async def through(entry_point, value, declared, store=None):

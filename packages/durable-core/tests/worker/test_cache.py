@@ -30,7 +30,6 @@ from durable_core import (
     tell,
 )
 from durable_core._engine.lane import Lane
-from durable_core.backend import sizes
 from durable_core.contract import Turn
 from durable_core.events import PassEnded, StepRecorded
 from durable_core.run.caching import never_cache
@@ -388,7 +387,6 @@ async def test_a_body_that_would_not_notice_is_kept(body):
 
 async def test_the_log_suggests_the_option_once(monkeypatch, caplog):
     monkeypatch.setattr("durable_core._engine.passes.keeping._EXPENSIVE", 1)
-    monkeypatch.setattr(sizes, "_warned", set())
     async with caching(lambda run: in_finally(run, [])) as world:
         await world.answer("a")
     assert caplog.text.count("defer_cleanup=True") == 1

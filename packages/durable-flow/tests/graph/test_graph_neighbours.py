@@ -6,7 +6,6 @@ import pytest
 from timed_world import World, in_virtual_time, line_marked, take
 
 from durable_core import Finished
-from durable_core.backend import sizes
 from durable_flow.graph import Node, compute
 
 
@@ -22,7 +21,6 @@ async def gathers(run, output):
 @in_virtual_time
 async def test_a_failed_node_is_logged_with_its_compute(monkeypatch, caplog, work):
     """RUN-STEP-NEIGHBOURS"""
-    monkeypatch.setattr(sizes, "_warned", set())
     outages = [ConnectionError()]
 
     async def mail() -> None:

@@ -9,7 +9,6 @@ import pytest
 
 from durable_conformance.memory import MemoryDurable
 from durable_core import Finished, Worker, result, start
-from durable_core._engine.functions import workflow_functions
 from durable_flow import workflow
 from durable_flow.blocking import BlockingClient
 from durable_flow.limit import Limit
@@ -72,7 +71,6 @@ def job():
     ids=["bare", "decorated", "partial", "workflow", "plain"],
 )
 async def test_a_compiled_workflow_runs_with_one_warning(function, caplog):
-    workflow_functions._log_compiled_once.cache_clear()
     store = MemoryDurable()
     for key in "12":
         await start(store, f"order/{key}")

@@ -12,7 +12,7 @@ from types import FunctionType
 from typing import TypeVar, cast
 
 from durable_core._compat.parsers import is_former_parser
-from durable_core._log import log
+from durable_core._log import is_first, log
 from durable_core._values.hints import signature_of
 from durable_core._values.mocks import is_mock
 from durable_core.backend.deprecation import warn
@@ -24,7 +24,6 @@ Arguments = TypeVar("Arguments", bound=tuple[object, ...])
 _ANY_NUMBER = range(sys.maxsize)
 # an annotation may be text that cannot be evaluated
 _TAKES_CALLABLE = re.compile(r"\b(Callable|Parser|[tT]ype)\b")
-_looked_at: set[str] = set()
 
 
 def take_parser(step_function: object, args: Arguments) -> tuple[Parser[object] | None, Arguments]:
@@ -105,9 +104,8 @@ def _log_ambiguity(step_function: object, argument: object) -> None:
     """
     function = function_of(step_function)
     name = str(getattr(function, "__qualname__", type(function).__qualname__))
-    if name in _looked_at:
+    if not is_first("parser or argument", name):
         return
-    _looked_at.add(name)
     first = next(iter(_signature_of(step_function).parameters.values()))
     is_annotated = first.annotation is not first.empty
     is_expected = (

@@ -9,10 +9,9 @@ right member.
 
 from collections.abc import Iterable, Iterator, Mapping
 from enum import Enum
-from functools import lru_cache
 from typing import Literal, get_args, get_origin
 
-from durable_core._log import log
+from durable_core._log import is_first, log
 from durable_core._values.classes import fields_of, is_model
 from durable_core._values.hints import class_of, members_of, name_of
 from durable_core._values.plain_form import is_dict
@@ -83,6 +82,6 @@ def _keeps_extra_fields(kind: type[object]) -> bool:
     return is_model(kind) and getattr(kind, "model_config", {}).get("extra") == "allow"
 
 
-@lru_cache(maxsize=1024)
 def _warn_once(message: str) -> None:
-    log.warning("%s", message)
+    if is_first("ambiguous", message):
+        log.warning("%s", message)

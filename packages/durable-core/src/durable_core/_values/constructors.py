@@ -21,7 +21,7 @@ from contextlib import suppress
 from functools import lru_cache
 from typing import cast, get_args
 
-from durable_core._log import log
+from durable_core._log import is_first, log
 from durable_core._values import classes, hints
 from durable_core._values.comparison import difference_from_record
 from durable_core._values.notes import type_of
@@ -105,9 +105,10 @@ def _calls_application(node: Mapping[object, object]) -> bool:
 def warn_of_changed_fields(workflow: str, key: str, read: object, stored: object) -> None:
     """Logs each field that differs from its record, once for its class."""
     with suppress(Exception):  # of a property or an `__eq__`: the value is good all the same
-        for kind, name in _changed_fields(read, stored):
-            if name not in (logged := _logged_fields(kind)):
-                logged.add(name)
+        changed: list[tuple[type[object], str]] = []
+        _differs(read, stored, changed)
+        for kind, name in changed:
+            if is_first("changed field", kind, name):
                 log.warning(
                     "%r of workflow %r: a constructor or validator has changed the stored field "
                     "%s.%s. It runs at each read, so a retry or a replay may get yet another "
@@ -118,17 +119,6 @@ def warn_of_changed_fields(workflow: str, key: str, read: object, stored: object
                     kind.__name__,
                     name,
                 )
-
-
-@classes.cached_by_class
-def _logged_fields(_kind: type[object]) -> set[str]:
-    return set()
-
-
-def _changed_fields(read: object, stored: object) -> list[tuple[type[object], str]]:
-    found: list[tuple[type[object], str]] = []
-    _differs(read, stored, found)
-    return found
 
 
 def _differs(read: object, stored: object, found: list[tuple[type[object], str]]) -> bool:

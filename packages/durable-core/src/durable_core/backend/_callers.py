@@ -11,6 +11,7 @@ from collections.abc import Awaitable, Callable, Generator, Iterable
 from contextlib import contextmanager
 from contextvars import ContextVar
 from dataclasses import dataclass
+from functools import cache
 from importlib import import_module
 from typing import Generic, Protocol, TypeVar
 from weakref import ref
@@ -47,8 +48,7 @@ class OpenTransactions(Generic[T]):
 
     def __init__(self, may_be_open: Callable[[T], bool]) -> None:
         self._may_be_open = may_be_open
-        self._noted: ContextVar[tuple[_Noted[T], ...]]
-        self._noted = ContextVar("durable_open_transactions", default=())
+        self._noted = ContextVar[tuple[_Noted[T], ...]]("durable_open_transactions", default=())
 
     def __bool__(self) -> bool:
         return bool(self._noted.get()) and bool(self._open())
@@ -113,8 +113,6 @@ sqlite_connections: OpenTransactions[OrmConnection] = OpenTransactions(
 )
 """The caller's connections to SQLite through an ORM. Any of them may have a write lock."""
 
-_is_watching = False
-
 
 def watch_sqlalchemy() -> None:
     """If SQLAlchemy is loaded, adds the connections that it uses to `sqlite_connections`.
@@ -122,13 +120,16 @@ def watch_sqlalchemy() -> None:
     The connections are added at each statement, because a session may have got its connection in
     another thread, as in a dependency of FastAPI.
     """
-    global _is_watching
-    if _is_watching or "sqlalchemy" not in sys.modules:
-        return
-    _is_watching = True
-    dialect = import_module("sqlalchemy.dialects.sqlite.base").SQLiteDialect
+    if "sqlalchemy" in sys.modules:
+        listen_to_statements("sqlite", "SQLiteDialect", _note_statement)
+
+
+@cache
+def listen_to_statements(database: str, dialect: str, listener: Callable[..., None]) -> None:
+    """Makes a dialect of SQLAlchemy call a listener at each statement. Safe to repeat."""
+    target = getattr(import_module(f"sqlalchemy.dialects.{database}.base"), dialect)
     for name in ("do_execute", "do_executemany", "do_execute_no_params"):
-        import_module("sqlalchemy.event").listen(dialect, name, _note_statement)
+        import_module("sqlalchemy.event").listen(target, name, listener)
 
 
 def _note_statement(*args: object) -> None:

@@ -5,13 +5,11 @@ may be about work outside the database.
 """
 
 import sys
-from functools import cache, lru_cache
-from importlib import import_module
 from typing import Protocol
 from weakref import ref
 
-from durable_core._log import log
-from durable_core.backend._callers import OpenTransactions
+from durable_core._log import is_first, log
+from durable_core.backend._callers import OpenTransactions, listen_to_statements
 
 
 class _Transaction(Protocol):
@@ -29,14 +27,7 @@ _writing: OpenTransactions[ref[_Transaction]] = OpenTransactions(_is_active)
 def watch_writes() -> None:
     """Notes the writes from now on. Only a process that uses checkpoints pays the cost."""
     if "sqlalchemy.dialects.postgresql.base" in sys.modules:
-        _listen()
-
-
-@cache
-def _listen() -> None:
-    dialect = import_module("sqlalchemy.dialects.postgresql.base").PGDialect
-    for name in ("do_execute", "do_executemany", "do_execute_no_params"):
-        import_module("sqlalchemy.event").listen(dialect, name, _note_statement)
+        listen_to_statements("postgresql", "PGDialect", _note_statement)
 
 
 def _note_statement(_cursor: object, statement: str, *args: object) -> None:
@@ -52,16 +43,10 @@ def _note_statement(_cursor: object, statement: str, *args: object) -> None:
 def warn_of_uncommitted_writes(workflow: str, step: str) -> None:
     """Logs once for each kind of workflow, if the caller's open transaction has written."""
     watch_writes()
-    if _writing and not (warned := _warned_steps(workflow.partition("/")[0])):
-        warned.append(step)
+    if _writing and is_first("uncommitted", workflow.partition("/")[0]):
         log.warning(
             "%s: step %r calls checkpoint() before its transaction commits, so after a rollback "
             "the next attempt would skip those writes: call it after the commit",
             workflow,
             step,
         )
-
-
-@lru_cache(maxsize=1024)
-def _warned_steps(_kind: str) -> list[str]:
-    return []

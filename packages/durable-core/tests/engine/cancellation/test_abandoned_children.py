@@ -16,7 +16,6 @@ from durable_core import (
     cancel,
     start,
 )
-from durable_core.backend import sizes
 from durable_flow.waiting import result_of
 
 
@@ -49,11 +48,6 @@ class Trip(World):
         worker = Worker(self.store, grace=seconds(0), **options)
         async with worker.running({"w": body, "hotel": self.hotel, "flight": self.flight}):
             yield self.store
-
-
-@pytest.fixture(autouse=True)
-def _no_earlier_warnings(monkeypatch):
-    monkeypatch.setattr(sizes, "_warned", set())
 
 
 def warnings_in(caplog):

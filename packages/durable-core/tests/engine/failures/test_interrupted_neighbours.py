@@ -7,7 +7,6 @@ import pytest
 from timed_world import W, World, in_virtual_time, line_marked, seconds, take, until
 
 from durable_core import Failed, Finished, GiveUp, Retry, cancel
-from durable_core.backend import sizes
 
 
 class Publication(World):
@@ -26,11 +25,6 @@ class Publication(World):
         await take(1)
         if self.mails <= 2:
             raise ConnectionError
-
-
-@pytest.fixture(autouse=True)
-def _no_earlier_warnings(monkeypatch):
-    monkeypatch.setattr(sizes, "_warned", set())
 
 
 def warnings_in(caplog):

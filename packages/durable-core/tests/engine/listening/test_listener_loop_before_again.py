@@ -7,12 +7,6 @@ import pytest
 from timed_world import CACHES, W, World, in_virtual_time, line_marked, seconds, take, until
 
 from durable_core import Again, Finished, send
-from durable_core.backend import sizes
-
-
-@pytest.fixture(autouse=True)
-def _no_earlier_warnings(monkeypatch):
-    monkeypatch.setattr(sizes, "_warned", set())
 
 
 def warnings_in(caplog):

@@ -9,14 +9,8 @@ from timed_world import CACHES, WAYS, W, World, answered, in_virtual_time, secon
 from wrapping import wrap_and_report, wrap_eagerly, wrap_in_proxy
 
 from durable_core import Again, Finished, send, signal
-from durable_core.backend import sizes
 
 WAITS = {"signal": answered, "message": lambda run: run.receive("go", int, after=None)}
-
-
-@pytest.fixture(autouse=True)
-def no_earlier_warnings(monkeypatch):
-    monkeypatch.setattr(sizes, "_warned", set())
 
 
 def warnings_in(caplog):

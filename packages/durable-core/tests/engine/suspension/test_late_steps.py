@@ -7,12 +7,6 @@ from timed_world import CACHES, W, World, in_virtual_time, line_marked, seconds,
 
 from durable_conformance.testing import replay
 from durable_core import Again, Cancelled, Failed, Finished, cancel
-from durable_core.backend import sizes
-
-
-@pytest.fixture(autouse=True)
-def _no_earlier_warnings(monkeypatch):
-    monkeypatch.setattr(sizes, "_warned", set())
 
 
 def warnings_in(caplog):

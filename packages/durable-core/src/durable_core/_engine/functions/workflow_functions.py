@@ -2,7 +2,7 @@
 
 import inspect
 from collections.abc import Awaitable, Callable
-from functools import cache, partial
+from functools import partial
 from types import FunctionType
 from typing import TYPE_CHECKING, Protocol, TypeVar, cast, get_args, get_origin
 
@@ -10,7 +10,7 @@ from durable_core._engine.again import Again
 from durable_core._engine.functions.unawaited import NotAwaited as NotAwaited
 from durable_core._engine.functions.unawaited import check_all_awaited as check_all_awaited
 from durable_core._introspection.compiled import compiled_function_in
-from durable_core._log import log
+from durable_core._log import is_first, log
 from durable_core._values.classes import SCALARS
 from durable_core._values.hints import members_of, return_annotation, written_annotations
 from durable_core._values.step_functions import is_async_def
@@ -137,19 +137,17 @@ def _warn_if_compiled(function: object) -> None:
         return
     compiled = compiled_function_in(function)
     module = getattr(compiled, "__module__", None) or ""
-    if compiled is not None and not module.startswith(("durable_core.", "durable_flow.")):
-        _log_compiled_once(f"{module}.{getattr(compiled, '__qualname__', '')}")
-
-
-@cache
-def _log_compiled_once(name: str) -> None:
-    log.warning(
-        "the workflow function %s is compiled, so its `finally`, `except` and `with` blocks cannot "
-        "be seen: a cancellation may skip their cleanup steps, and a step that fails once inside "
-        "`try` or `with` may fail the workflow without a retry. Leave the modules of workflow "
-        "functions uncompiled; steps and jobs may be compiled",
-        name,
-    )
+    if compiled is None or module.startswith(("durable_core.", "durable_flow.")):
+        return
+    name = f"{module}.{getattr(compiled, '__qualname__', '')}"
+    if is_first("compiled", name):
+        log.warning(
+            "the workflow function %s is compiled, so its `finally`, `except` and `with` blocks "
+            "cannot be seen: a cancellation may skip their cleanup steps, and a step that fails "
+            "once inside `try` or `with` may fail the workflow without a retry. Leave the modules "
+            "of workflow functions uncompiled; steps and jobs may be compiled",
+            name,
+        )
 
 
 def call_workflow_function(
