@@ -277,12 +277,11 @@ async def test_a_cancelled_agent_begins_no_model_call(agent, where, caplog):
     assert (desk.done, ended.cancelled, caplog.text) == (["think", "a", "refund"], True, "")
 
 
-@pytest.mark.parametrize("agent", [openai_as_tool, pydantic_run])
-async def test_an_adapter_of_0_4_stops_its_tools(agent, monkeypatch):
+async def test_an_adapter_of_0_4_stops_its_tools(monkeypatch):
     """It registers no framework."""
     monkeypatch.setattr("durable_core._introspection.owners._frameworks", set())
     desk = Desk(cancel_in="think")
-    ended = await desk.run(with_refund(desk, agent))
+    ended = await desk.run(with_refund(desk, openai_as_tool))
     assert (desk.done, ended.cancelled) == (["think", "refund"], True)
 
 

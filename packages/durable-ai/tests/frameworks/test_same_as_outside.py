@@ -99,11 +99,14 @@ VALUES = [
 ]
 
 
+def runs_clones():
+    """Returns whether Sentry runs a clone in place of each agent, in a workflow or not."""
+    return sentry_sdk.get_client().get_integration("openai_agents") is not None
+
+
 def is_own(found, agent):
-    """Returns whether it is no copy of the adapter's. Sentry runs a clone, in a workflow or not."""
-    if sentry_sdk.get_client().get_integration("openai_agents") is None:
-        return found is agent
-    return found.model is agent.model
+    """Returns whether it is no copy of the adapter's."""
+    return found.model is agent.model if runs_clones() else found is agent
 
 
 def scripted(*turns) -> ScriptedModel:
@@ -550,7 +553,8 @@ async def test_a_run_goes_on_durably_from_a_state_that_was_saved_as_json(passes)
     async def ask():
         first = await Runner.run(agent, "go", run_config=RunOptions(waits=False))
         state = await agents.RunState.from_json(agent, first.to_state().to_json())
-        state.approve(first.interruptions[0])
+        # the SDK files an approval under the agent of its item
+        state.approve((state.get_interruptions() if runs_clones() else first.interruptions)[0])
         return (await Runner.run(agent, state, run_config=RunOptions(waits=False))).final_output
 
     assert await passes(ask) == ["done"] * 2
