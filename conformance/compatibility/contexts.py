@@ -32,7 +32,9 @@ INPUT = {"to": "naïve ☃", "pages": [1, 2]}
 
 
 def _read_context() -> dict[str, object]:
-    return dict(current_step().context)
+    step = current_step()
+    assert step is not None
+    return dict(step.context)
 
 
 async def request(run: Run) -> object:

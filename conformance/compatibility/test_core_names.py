@@ -7,6 +7,7 @@ distribution of 0.2 imported from another public module.
 
 import ast
 import json
+import re
 import subprocess
 import sys
 import warnings
@@ -49,11 +50,16 @@ def public_definitions(tree):
     }
 
 
+def admits_later_core(project):
+    """Since 0.5 flow and the console pin core's minor version."""
+    return re.search(r'"durable-core>=[\d.]+,<1"', (project / "pyproject.toml").read_text())
+
+
 def imported_from_core(tree):
     return {
         (node.module, alias.name)
-        for file in tree.glob("packages/*/src/**/*.py")
-        if not file.is_relative_to(tree / "packages/durable-core")
+        for project in filter(admits_later_core, tree.glob("packages/*"))
+        for file in project.glob("src/**/*.py")
         for node in ast.walk(ast.parse(file.read_text()))
         if isinstance(node, ast.ImportFrom) and node.module.startswith("durable_core")
         for alias in node.names
