@@ -191,8 +191,8 @@ class _Psycopg2:
 
     def _cursor(self) -> _Psycopg2Cursor:
         # `driver.cursor()` may make one that gives dicts
-        plain_cursor: Callable[[object], _Psycopg2Cursor]
-        plain_cursor = sys.modules["psycopg2.extensions"].cursor
+        extensions = sys.modules["psycopg2.extensions"]
+        plain_cursor: Callable[[object], _Psycopg2Cursor] = extensions.cursor
         return plain_cursor(self.driver)
 
 

@@ -59,8 +59,9 @@ def start_thread(run: Callable[[], None], name: str) -> Callable[[float], object
 def _unpatched(name: str) -> Callable[..., object]:
     """Returns a function of `_thread`, and not gevent's replacement."""
     monkey = sys.modules.get("gevent.monkey")
-    function: Callable[..., object]
-    function = getattr(_thread, name) if monkey is None else monkey.get_original("_thread", name)
+    function: Callable[..., object] = (
+        getattr(_thread, name) if monkey is None else monkey.get_original("_thread", name)
+    )
     return function
 
 
