@@ -18,7 +18,7 @@ Each pass would search the heap to learn again that `READY` is shared. Tests:
     search takes, the later any pass makes the next, but each pass gets a search after half a lease
     duration.
 [RUN-SUSPEND-REPORTS] The exception of a step, which the worker or the engine keeps with its frames,
-    makes no object of the workflow seem shared, and so causes no search.
+    makes no object of the workflow seem shared.
 """
 
 import asyncio

@@ -119,7 +119,7 @@ async def suspends_before_a_search(failing, make_wait, searched):
         return not searched.is_set()
 
 
-FAILURES = [declared, in_a_thread, last_attempt, caught, in_background, in_except, in_each]
+FAILURES = [declared, last_attempt, caught, in_background, in_except, in_each]
 
 
 @pytest.mark.parametrize(
@@ -129,6 +129,14 @@ FAILURES = [declared, in_a_thread, last_attempt, caught, in_background, in_excep
 async def test_a_failed_step_does_not_make_a_queue_look_shared(failing, make_wait, searched):
     """RUN-SUSPEND-REPORTS"""
     assert await suspends_before_a_search(failing, make_wait, searched)
+
+
+@pytest.mark.parametrize("failing", [in_a_thread])
+async def test_nor_does_a_step_that_is_still_referred_to_for_a_moment(failing):
+    """RUN-SUSPEND-REPORTS: the pass may search the heap, but does not wait for a lease duration."""
+    ended = asyncio.Event()
+    async with working(partial(beside_a_failure, failing, at_queue, ended)):
+        assert await ended.wait()
 
 
 @pytest.mark.parametrize("failing", [declared, in_background])
