@@ -4,7 +4,6 @@ unset VIRTUAL_ENV UV_PROJECT_ENVIRONMENT PYTHONDONTWRITEBYTECODE
 export CI="${CI:-true}" PY_COLORS=0 NO_COLOR=1 UV_PYTHON_DOWNLOADS=never PIP_DISABLE_PIP_VERSION_CHECK=1
 room=$(mktemp -d)
 trap 'rm -rf "$room"' EXIT
-failures=()
 
 bounded() { timeout --kill-after=20 "$((END - SECONDS > 10 ? END - SECONDS : 10))" "$@"; }
 
@@ -15,23 +14,18 @@ stage() { # name, command …; it ends when the command does, whoever else still
     : >"$log"
     "$@" </dev/null >"$log" 2>&1 &
     running=$!
-    tail -n +1 -f --pid="$running" "$log"
-    wait "$running" || { verdict=FAILED; failures+=("$name"); }
-    printf '==> %s: %s, %d s\n' "$name" "$verdict" "$((SECONDS - began))"
+    tail -n +1 -f -s 0.2 --pid="$running" "$log"
+    wait "$running" || { verdict=FAILED; echo "$name" >>"$room/failures"; }
+    printf '==> %s: %s, %d s (from %d s to %d s)\n' "$name" "$verdict" "$((SECONDS - began))" "$began" "$SECONDS" | tee -a "$room/times"
 }
 
-begin_beside() { # name, command …; a stage for the other core, which prints at `end_beside`
-    beside_name=$1
-    (
-        failures=()
-        stage "$@"
-        exit "${#failures[@]}"
-    ) >"$room/beside.out" 2>&1 &
+begin_beside() { # command …; its stages run beside the next ones, and print at `end_beside`
+    "$@" >"$room/beside.out" 2>&1 &
     beside=$!
 }
 
 end_beside() {
-    wait "$beside" || failures+=("$beside_name")
+    wait "$beside" || echo "the stages beside the others" >>"$room/failures"
     cat "$room/beside.out"
 }
 
@@ -52,12 +46,10 @@ count() { # the tests of all stages that had one of these outcomes, by the closi
 
 finish() {
     printf '\n'
+    cat "$room/times"
     grep -h '^NOT TESTED: ' "$room"/*.log
-    if [ "${#failures[@]}" -gt 0 ]; then
-        printf 'failed: %s\n' "${failures[@]}"
-    else
-        echo "all stages passed"
-    fi
+    sed 's/^/failed: /' "$room/failures" 2>/dev/null || echo "all stages passed"
     echo "$(count passed) passed, $(count 'failed|error') failed, $(count skipped) skipped"
-    exit "$((${#failures[@]} > 0))"
+    [ ! -e "$room/failures" ]
+    exit
 }

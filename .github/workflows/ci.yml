@@ -49,7 +49,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        python: ["3.11", "3.12", "3.13", "3.14"]
+        python: ["3.11", "3.12", "3.13", "3.14", "3.15"]
     steps:
       - uses: actions/checkout@v7.0.1
       - uses: astral-sh/setup-uv@v8.2.0
@@ -73,7 +73,7 @@ jobs:
           python-version: ${{ matrix.python }}
       - run: sudo apt-get update && sudo apt-get install --yes pgbouncer uwsgi-core uwsgi-plugin-python3
       # As root, because the faults `power` and `disk` mount a disk. sudo would reset the PATH.
-      - run: sudo --preserve-env env "PATH=$PATH" .ci/slow
+      - run: sudo --preserve-env env "PATH=$PATH" .ci/slow --turn="$(git rev-list --count HEAD)"
 
   readme: # the two commands, on a machine that has Python and pip and no uv
     runs-on: ubuntu-latest
@@ -94,6 +94,17 @@ jobs:
           python-version: "3.11"
       - run: .ci/wheels
 
+  newest: # the wheels with the newest version of each dependency
+    runs-on: ubuntu-latest
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v7.0.1
+      - uses: astral-sh/setup-uv@v8.2.0
+        with:
+          python-version: "3.14"
+      - run: uv python install 3.14
+      - run: .ci/newest
+
   compatibility:
     runs-on: ubuntu-latest
     timeout-minutes: 60
@@ -104,4 +115,4 @@ jobs:
       - uses: astral-sh/setup-uv@v8.2.0
         with:
           python-version: "3.11"
-      - run: .ci/compatibility
+      - run: .ci/compatibility --turn="$(git rev-list --count HEAD)"

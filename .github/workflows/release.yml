@@ -53,7 +53,7 @@ jobs:
       - uses: astral-sh/setup-uv@v8.2.0
         with:
           python-version: "3.11"
-      - run: .ci/compatibility
+      - run: .ci/compatibility # without `--turn`: every release
 
   publish:
     needs: [plan, build, compatibility]
