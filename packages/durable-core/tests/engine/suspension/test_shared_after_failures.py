@@ -67,6 +67,15 @@ async def in_each(run, holder):
     await run.each("charge", charge, range(3), failures=(Declined,), return_failures=True)
 
 
+async def timed_out(run, holder):
+    async def hang(_) -> None:
+        await asyncio.Event().wait()
+
+    timeout = timedelta(milliseconds=1)
+    with suppress(StepFailed):
+        await run.step("charge", hang, holder, timeout=timeout, failures=(TimeoutError,))
+
+
 def at_queue():
     return asyncio.Queue().get
 
@@ -131,7 +140,7 @@ async def test_a_failed_step_does_not_make_a_queue_look_shared(failing, make_wai
     assert await suspends_before_a_search(failing, make_wait, searched)
 
 
-@pytest.mark.parametrize("failing", [in_a_thread])
+@pytest.mark.parametrize("failing", [in_a_thread, timed_out])
 async def test_nor_does_a_step_that_is_still_referred_to_for_a_moment(failing):
     """RUN-SUSPEND-REPORTS: the pass may search the heap, but does not wait for a lease duration."""
     ended = asyncio.Event()
