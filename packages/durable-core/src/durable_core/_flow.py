@@ -132,7 +132,7 @@ def keep_bound(run: "Run[E]", error: BaseException) -> None:
 
 def bare_traceback(stack: "Sequence[tuple[str, int, str, str]]") -> "TracebackType | None":
     """Returns a traceback without variables, of each line's file, number, function and module."""
-    from durable_core._engine import stacks
+    from durable_core._introspection import stacks
 
     return stacks.bare_traceback(stack)
 

@@ -180,12 +180,14 @@ def _(_real, _waits, _timed_out):
     return None
 
 
-@breaks("RUN-STEP-HUNG", "durable_core._engine.stacks:thread_of", "no thread is found")
+@breaks("RUN-STEP-HUNG", "durable_core._introspection.stacks:thread_of", "no thread is found")
 def _(*_):
     return [], None
 
 
-@breaks("RUN-STEP-HUNG", "durable_core._engine.stacks:keep_bare", "the workflow's variables show")
+@breaks(
+    "RUN-STEP-HUNG", "durable_core._introspection.stacks:keep_bare", "the workflow's variables show"
+)
 def _(*_):
     pass
 

@@ -9,13 +9,14 @@ Tests: `test_hung_steps.py`.
 """
 
 import sys
+import threading
 import traceback
 from collections.abc import Generator, Iterable, Sequence
-from contextvars import Context
+from contextvars import Context, ContextVar
 from types import FrameType, FunctionType, TracebackType
-from typing import NamedTuple
+from typing import NamedTuple, TypeVar
 
-from durable_core._operations.carrying import attempting
+T = TypeVar("T")
 
 # These call a function in a thread for a step, whose context variables they have as `context`.
 _CALLERS = {
@@ -34,7 +35,7 @@ class Line(NamedTuple):
     module: str
 
 
-def lines_of(entries: Iterable[tuple[FrameType, int]]) -> list[Line]:
+def _lines_of(entries: Iterable[tuple[FrameType, int]]) -> list[Line]:
     """Returns the stack of frames and their line numbers, such as those of `walk_tb`."""
     return [
         Line(frame.f_code.co_filename, number or 0, frame.f_code.co_name, _module_of(frame))
@@ -42,22 +43,34 @@ def lines_of(entries: Iterable[tuple[FrameType, int]]) -> list[Line]:
     ]
 
 
+def lines_behind(error: BaseException) -> list[Line]:
+    """Returns the stack through which an error has propagated."""
+    return _lines_of(traceback.walk_tb(error.__traceback__))
+
+
+def lines_awaiting(frames: Iterable[FrameType]) -> list[Line]:
+    """Returns the lines at which some frames stand."""
+    return _lines_of((frame, frame.f_lineno) for frame in frames)
+
+
 def _module_of(frame: FrameType) -> str:
     return str(frame.f_globals.get("__name__"))
 
 
-def thread_of(step: Context) -> tuple[list[Line], Context | None]:
+def thread_of(step: Context, attempt: ContextVar[T]) -> tuple[list[Line], Context | None]:
     """Returns the stack and the context variables of a thread that runs for an attempt, if any.
 
     The threads are searched, so that a step that ends in time pays nothing.
     """
-    for innermost in sys._current_frames().values():  # pyright: ignore[reportPrivateUsage]
+    threads = sys._current_frames()  # pyright: ignore[reportPrivateUsage]
+    del threads[threading.get_ident()]  # avoids a reference cycle through this frame
+    for innermost in threads.values():
         entries = list(traceback.walk_stack(innermost))
         for depth, (frame, _) in enumerate(entries):
             is_caller = (_module_of(frame), frame.f_code.co_name) in _CALLERS
             context: Context | None = frame.f_locals.get("context") if is_caller else None
-            if context is not None and context.get(attempting) is step.get(attempting):
-                return lines_of(reversed(entries[:depth])), context.copy()
+            if context is not None and context.get(attempt) is step.get(attempt):
+                return _lines_of(reversed(entries[:depth])), context.copy()
     return [], None
 
 
@@ -80,4 +93,4 @@ def keep_bare(error: BaseException) -> None:
     """Takes the variables from the frames through which the error of a timeout has propagated."""
     entries = list(traceback.walk_tb(error.__traceback__))
     if entries and _BARE in entries[-1][0].f_globals:
-        error.__traceback__ = bare_traceback(lines_of(entries))
+        error.__traceback__ = bare_traceback(_lines_of(entries))
