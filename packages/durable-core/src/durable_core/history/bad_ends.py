@@ -9,7 +9,7 @@ has the other half.
 from durable_core import keys
 from durable_core._values.plain_form import is_dict
 from durable_core.contract import Value
-from durable_core.history._records import History
+from durable_core.history._records import History, count_numbered
 
 __all__ = ["BadEnd", "bad_end_key", "count_bad_ends", "open_bad_end", "revival_key"]
 
@@ -44,10 +44,7 @@ def revival_key(number: int) -> str:
 
 def count_bad_ends(records: History) -> int:
     """Returns how often the workflow has ended badly."""
-    count = 0
-    while bad_end_key(count + 1) in records:
-        count += 1
-    return count
+    return count_numbered(records, f"{keys.LIFE}bad end:")
 
 
 def open_bad_end(records: History) -> BadEnd | None:
