@@ -8,7 +8,7 @@ import sys
 from collections import deque
 from collections.abc import Callable, Collection, Mapping
 from functools import lru_cache
-from typing import TYPE_CHECKING, NamedTuple, TypeGuard, TypeVar, cast, get_args
+from typing import TYPE_CHECKING, NamedTuple, ParamSpec, TypeGuard, TypeVar, cast, get_args
 
 from durable_core._values.hints import (
     class_of,
@@ -24,6 +24,7 @@ if TYPE_CHECKING:
     from pydantic.fields import FieldInfo
 
 T = TypeVar("T")
+P = ParamSpec("P")
 
 SCALARS: frozenset[object] = frozenset({str, int, float, bool, type(None)})
 
@@ -40,6 +41,19 @@ def cached_by_class(function: Callable[[type[object]], T]) -> Callable[[type[obj
     """Caches what a function finds out about a class."""
     # mypy takes no class for hashable
     return cast("Callable[[type[object]], T]", lru_cache(maxsize=1024)(function))
+
+
+def cached_by_annotation(function: Callable[P, T]) -> Callable[P, T]:
+    """Caches what a function finds out about an annotation, if that has a hash."""
+    cached = cast("Callable[P, T]", lru_cache(maxsize=1024)(function))  # with the same parameters
+
+    def call(*args: P.args, **kwargs: P.kwargs) -> T:
+        try:
+            return cached(*args, **kwargs)
+        except TypeError:  # `Annotated` may hold something that has no hash
+            return function(*args, **kwargs)
+
+    return call
 
 
 def is_mapping(value: object) -> TypeGuard[Mapping[object, object]]:

@@ -18,7 +18,6 @@ Test: `test_a_changed_field_is_logged_once`.
 import dataclasses
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
-from functools import lru_cache
 from typing import cast, get_args
 
 from durable_core._log import is_first, log
@@ -35,12 +34,10 @@ _MOST_TYPES = 1_000  # a generic alias may contain ever new forms of itself
 def runs_own_code(parse: object) -> bool:
     """Returns whether a declared type may call a constructor or validator of the application."""
     declared = declared_type(parse)  # a workflow may make a new function or `optional` on each pass
-    try:
-        return declared is not None and _search_once(declared)
-    except TypeError:  # `Annotated` may hold something that has no hash
-        return _search(declared)
+    return declared is not None and _search(declared)
 
 
+@classes.cached_by_annotation
 def _search(declared: object) -> bool:
     seen: list[object] = []
     pending = [declared]
@@ -54,9 +51,6 @@ def _search(declared: object) -> bool:
                 pending += get_args(annotation)
                 pending += [hints.field_annotation(kind, name) for name in _names_in(kind)]
     return bool(pending)
-
-
-_search_once = lru_cache(maxsize=1024)(_search)
 
 
 def _names_in(kind: type[object]) -> Iterable[str]:

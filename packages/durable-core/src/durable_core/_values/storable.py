@@ -9,7 +9,6 @@ Clauses: [RUN-VALUE-UNSTORABLE]
 import dataclasses
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
-from functools import lru_cache
 from typing import TypeAlias, cast, get_args
 
 from durable_core._values import classes, hints
@@ -28,14 +27,11 @@ def check_storable(parse: object) -> None:
     """Raises `Misconfigured`, naming the field, if a parser is a type that no record can have."""
     if isinstance(parse, OrNone) or not is_type(parse):
         return
-    try:
-        obstacle = _cached_obstacle(parse)
-    except TypeError:  # `Annotated` may hold something that has no hash
-        obstacle = _obstacle(parse)
-    if obstacle:
+    if obstacle := _obstacle(parse):
         raise Misconfigured(f"no value of {hints.name_of(parse)} can be stored: {obstacle}")
 
 
+@classes.cached_by_annotation
 def _obstacle(declared: object, seen: _Seen = ()) -> str:
     """Returns why no value of a type can be stored, or `""`."""
     if declared in seen or len(seen) > _DEEPEST:
@@ -63,9 +59,6 @@ def _obstacle(declared: object, seen: _Seen = ()) -> str:
         _within(kind.__name__, name, _obstacle(part, seen)) for name, part in fields.items()
     )
     return in_fields or _in_constructor(kind, fields)
-
-
-_cached_obstacle = lru_cache(maxsize=1024)(_obstacle)
 
 
 def _first(obstacles: Iterable[str]) -> str:

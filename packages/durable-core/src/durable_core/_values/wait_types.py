@@ -7,10 +7,10 @@ client that knows no shapes sees one more value to answer with, and checks the r
 
 import json
 from enum import Enum
-from functools import lru_cache
 from types import NoneType
 from typing import cast, get_args
 
+from durable_core._values.classes import cached_by_annotation
 from durable_core._values.hints import is_union, name_of, unwrap
 from durable_core._values.plain_form import plain
 from durable_core._values.readers import OrNone, declared_type, form_of
@@ -27,12 +27,10 @@ def type_stored(parse: object) -> str:
     declared = declared_type(parse)
     if declared is None:
         return ""
-    try:
-        return _cached_type(declared, isinstance(parse, OrNone))
-    except TypeError:  # `Annotated` may hold something that has no hash
-        return _type(declared, isinstance(parse, OrNone))
+    return _type(declared, isinstance(parse, OrNone))
 
 
+@cached_by_annotation
 def _type(declared: object, is_optional: bool) -> str:
     plain_types = "" if is_optional else _plain_types(declared)
     for depth in range(_DEEPEST, 0, -1):
@@ -44,9 +42,6 @@ def _type(declared: object, is_optional: bool) -> str:
         if len(text := json.dumps(shape, ensure_ascii=False, separators=(",", ":"))) <= _LONGEST:
             return f"{plain_types}|{as_choice(_SHAPE + text)}"
     return plain_types
-
-
-_cached_type = lru_cache(maxsize=1024)(_type)
 
 
 def _takes_anything(shape: Shape) -> bool:
