@@ -8,7 +8,7 @@ import pytest
 
 import durable_core
 from conformance.compatibility import dumps
-from conformance.compatibility.cases import case
+from conformance.compatibility.cases import case_in_turn
 from conformance.compatibility.layouts import LAYOUTS
 from conformance.compatibility.releases import RELEASES, ROOT
 from durable_console._service.lost_workers import losses
@@ -16,9 +16,9 @@ from durable_console._service.lost_workers import losses
 RELEASE = RELEASES["3ea11f41"]
 ATTEMPTS = 4  # as with only workers of 0.5: two lapses, and then two counted crashes
 CASES = [
-    case(RELEASE, "lost-sqlite", "sqlite", ["old", "new", "old", "old", "new"]),
-    case(RELEASE, "lost-postgres", "postgres", ["new", "new", "old", "new", "old"]),
-    case(RELEASE, "lost-redis", "redis", ["new", "new", "new", "old", "new"]),
+    case_in_turn(RELEASE, "lost-sqlite", "sqlite", ["old", "new", "old", "old", "new"]),
+    case_in_turn(RELEASE, "lost-postgres", "postgres", ["new", "new", "old", "new", "old"]),
+    case_in_turn(RELEASE, "lost-redis", "redis", ["new", "new", "new", "old", "new"]),
 ]
 
 
