@@ -11,15 +11,13 @@ from durable_console._service import lost_workers
 from durable_console._service.timeline import Row, Timeline
 from durable_core.history.reasons import JOB_STEP
 
-# the rows that `build_timeline` adds to the calls of a workflow
-_NO_CALLS = {
-    "delayed start",
-    "deadline of the workflow",
-    "limit of the workflow",
-    "running",
-    "last failure",
-    lost_workers.ROW,
-}
+DELAYS = ("delayed start",)
+"""The rows that keep a run from being due."""
+
+OF_ENGINE = {*DELAYS, "deadline of the workflow", "limit of the workflow"}
+"""The rows of what a run was enqueued or declared with."""
+
+_NO_CALLS = {*OF_ENGINE, "running", "last failure", lost_workers.ROW}
 _NEVER = datetime.max.replace(tzinfo=UTC)
 _CHECKPOINT = f"{JOB_STEP}: checkpoint"
 _END_OF_TRACE = re.compile(

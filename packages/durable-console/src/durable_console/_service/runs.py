@@ -6,7 +6,6 @@ found by their keys or among the latest changes of the store. `Coverage` says wh
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
@@ -17,7 +16,8 @@ from durable_console._service import other_queues, queries, timed_keys
 from durable_console._service.concurrency import together
 from durable_console._service.formatting import count, distance, grouped
 from durable_console._service.names import NameTable, count_one_name
-from durable_console._service.run_details import Run, ended_at, read_run
+from durable_console._service.run_details import Run, read_runs
+from durable_console._service.run_times import ended_at
 from durable_console._service.search import WorkflowFilter
 from durable_console._service.timed_keys import GENERATED, SCHEDULED, KeyForm
 from durable_core import Store, keys, status
@@ -28,7 +28,6 @@ MOST_RUNS = 100
 
 _MOST_LISTED = 500  # runs of a name in one state, and latest changes of the store
 _MOST_IN_FLIGHT = 10  # of each state
-_AT_ONCE = 10  # histories that are read concurrently
 _ENDED: tuple[State, ...] = ("finished", "failed")
 _IN_FLIGHT: tuple[State, ...] = ("running", "retrying")
 
@@ -68,6 +67,11 @@ class NameHistory:
         return sum(run.state == state for run in self.ended)
 
     @property
+    def is_job(self) -> bool:
+        """Whether the name is known to be that of a job."""
+        return any(run.is_job for run in (*self.ended, *self.in_flight))
+
+    @property
     def failed_share(self) -> float | None:
         """The share of the ended runs that have failed, from 0 to 1."""
         return self.number("failed") / len(self.ended) if self.ended else None
@@ -77,6 +81,18 @@ class NameHistory:
         """The median duration of the ended runs that have one."""
         seconds = [run.took.total_seconds() for run in self.ended if run.took is not None]
         return timedelta(seconds=median(seconds)) if seconds else None
+
+    @property
+    def median_wait(self) -> timedelta | None:
+        """The median of how long the ended runs have waited."""
+        seconds = [run.waited.total_seconds() for run in self.ended if run.waited is not None]
+        return timedelta(seconds=median(seconds)) if seconds else None
+
+    @property
+    def longest_wait(self) -> Run | None:
+        """The ended run that has waited longest."""
+        timed = [run for run in self.ended if run.waited is not None]
+        return max(timed, key=lambda run: run.waited or timedelta(0), default=None)
 
     @property
     def slowest(self) -> Run | None:
@@ -112,8 +128,8 @@ async def read_name_history(store: Store, name: str) -> NameHistory:
     choice, (unended, in_flight) = await together(_choose(store, name), _find_unended(store, name))
     return NameHistory(
         name,
-        await _read_runs(store, choice.runs),
-        await _read_runs(store, in_flight),
+        await read_runs(store, choice.runs),
+        await read_runs(store, in_flight),
         choice.coverage,
         choice.complete_since,
         choice.total,
@@ -217,14 +233,3 @@ def _last_ended(runs: Iterable[Listed]) -> list[Listed]:
         return ended_at(one) is not None, ended_at(one), one.workflow
 
     return sorted(runs, key=by_end, reverse=True)[:MOST_RUNS]
-
-
-async def _read_runs(store: Store, runs: Sequence[Listed]) -> list[Run]:
-    now = await store.scheduler.now()
-    slots = asyncio.Semaphore(_AT_ONCE)
-
-    async def read(one: Listed) -> Run:
-        async with slots:
-            return await read_run(store, one, now)
-
-    return list(await together(*map(read, runs)))

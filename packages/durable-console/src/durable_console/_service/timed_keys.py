@@ -19,7 +19,7 @@ from durable_core import Store
 from durable_core.contract import Listed, State
 
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
-_EARLIEST = datetime(2020, 1, 1, tzinfo=UTC)
+EARLIEST = datetime(2020, 1, 1, tzinfo=UTC)
 _AHEAD = timedelta(days=2)  # of the store's clock: a key may have the local time of any zone
 _FIRST_WINDOW = timedelta(minutes=1)
 _GROWTH = 4
@@ -91,10 +91,10 @@ async def last_by_key(
             has_others = has_others or len(timed) < len(window)
             found += timed
             end = since
-            if len(found) >= wanted or end <= _EARLIEST:
+            if len(found) >= wanted or end <= EARLIEST:
                 return Found(found, are_last=not has_others)
         if crowded is None:
-            since = max(now - (now - since) * _GROWTH, _EARLIEST)
+            since = max(now - (now - since) * _GROWTH, EARLIEST)
         else:
             since = crowded + (end - crowded) / 2
     return Found(found, are_last=False)

@@ -94,7 +94,7 @@ async function look() {
     took = Date.now() - began;
   } catch {
     failures += 1;
-    if (failures > 1) asOf.classList.add("lost"); // the time stands still, and turns orange
+    if (failures > 1) asOf.classList.add("lost"); // the time stands still, and takes the colour of trouble
   }
 }
 

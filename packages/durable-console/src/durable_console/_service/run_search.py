@@ -1,0 +1,145 @@
+"""Searches the arguments and the context of a name's runs, through the codec and without index."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator, Mapping, Sequence
+from contextlib import aclosing
+from dataclasses import dataclass
+from datetime import datetime
+from time import monotonic
+
+from durable_console._service import encoded, other_queues
+from durable_console._service.concurrency import together
+from durable_console._service.formatting import count, grouped, relative, shortened
+from durable_console._service.latest_first import Position, Stop, walk
+from durable_console._service.run_details import Run, context_in, read_runs
+from durable_console._service.search_text import SearchText
+from durable_core import NotParsed, Store, keys
+from durable_core._flow import prefers
+from durable_core.contract import Excerpts, Listed
+from durable_core.history.sealing import CODEC_NOTE
+from durable_core.history.starts import start_note
+
+_SECONDS = 1.0  # from the first run on
+_MOST_READ = 10_000
+_AT_ONCE = 25
+_MOST_SHOWN = 120  # characters of the field that matches
+
+
+@dataclass(frozen=True, slots=True)
+class Findings:
+    """What one stretch of a search has found, the latest first.
+
+    Attributes:
+        matches: The field that matches, by the id of the run.
+        searched: How many runs this stretch has read.
+        unreadable: How many of those the codec could not decode.
+        rest: Where the search can go on, or `None` if no run is left.
+        is_continued: Whether another stretch came before.
+    """
+
+    text: str
+    runs: Sequence[Run]
+    matches: Mapping[str, str]
+    searched: int
+    unreadable: int
+    rest: Position | None
+    is_continued: bool
+
+    @property
+    def back_to(self) -> datetime | None:
+        """No run that was enqueued after this is left, if that can be said."""
+        return None if self.rest is None or self.rest.is_in_parts else self.rest.time
+
+    def describe(self, now: datetime) -> str:
+        """Says what was found, and how far back the search has looked."""
+        found = count(len(self.runs), "match", "matches") if self.runs else "No match"
+        runs = count(self.searched, "more run" if self.is_continued else "run")
+        if self.rest is None:
+            return f"{found} in {runs}, back to the first."
+        if self.back_to is None:
+            return f"{found} in {runs}. Later ones may be left: too many keys do not sort by time."
+        moment = f"{self.back_to:%d %b %Y, %H:%M:%S} UTC"
+        return f"{found} in {runs}, back to {moment} ({relative(self.back_to, now)})."
+
+    @property
+    def warning(self) -> str:
+        """Says which runs could not be searched, or is empty."""
+        return _cannot_search(f"{grouped(self.unreadable)} of them") if self.unreadable else ""
+
+
+async def search_runs(
+    store: Store, name: str, typed: str, *, limit: int, after: str | None = None
+) -> Findings:
+    """Searches for about a second, or until `limit` runs match. `after` is the token of a `rest`.
+
+    Raises:
+        ValueError: The text or the token is invalid, or the codec can decode none of the runs.
+    """
+    text = SearchText(typed)
+    found: list[Listed] = []
+    matches: dict[str, str] = {}
+    searched = unreadable = 0
+    reached = rest = None
+    began: float | None = None
+    stops = walk(store, name, Position.parse(after) if after else None)
+    async with aclosing(stops), aclosing(_match_each(store, stops, text)) as outcomes:
+        async for stop, match in outcomes:
+            began = began or monotonic()
+            is_late = searched and monotonic() - began > _SECONDS
+            if is_late or searched == _MOST_READ or len(found) == limit:
+                rest = reached
+                break
+            reached = stop.position
+            searched += 1
+            if match is None:
+                unreadable += 1
+            elif match:
+                found.append(stop.listed)
+                matches[stop.listed.workflow] = shortened(match, _MOST_SHOWN)
+    # Runs from before a change of the codec must not bar the way to others.
+    if unreadable and unreadable == searched and not after:
+        raise ValueError(_cannot_search(f"the runs of {name}"))
+    located = await other_queues.locate_backlog(store, await other_queues.locate(store, found))
+    runs = await read_runs(store, located)
+    return Findings(text.typed, runs, matches, searched, unreadable, rest, bool(after))
+
+
+def _cannot_search(runs: str) -> str:
+    return f"cannot search {runs}, which this codec does not decode: {encoded.ADVICE}"
+
+
+async def _match_each(
+    store: Store, stops: AsyncGenerator[Stop], text: SearchText
+) -> AsyncGenerator[tuple[Stop, str | None]]:
+    """Yields each run with what `_match` returns. Several are read concurrently."""
+    while True:
+        batch: list[Stop] = []
+        while len(batch) < _AT_ONCE and (stop := await anext(stops, None)):
+            batch.append(stop)
+        if not batch:
+            return
+        matches = await together(*(_match(store, stop.listed.workflow, text) for stop in batch))
+        for outcome in zip(batch, matches, strict=True):
+            yield outcome
+
+
+async def _match(store: Store, workflow: str, text: SearchText) -> str | None:
+    """Returns the field that matches, "" if none does, and `None` if the run is unreadable."""
+    try:
+        records = await _read_start(store, workflow)
+    except NotParsed:
+        return None
+    if records.get(CODEC_NOTE) is not None:  # another codec wrote it
+        return None
+    return text.find_in(records.get(keys.INPUT)) or text.find_in(context_in(workflow, records))
+
+
+async def _read_start(store: Store, workflow: str) -> Mapping[str, object]:
+    """Returns at least the records that have the input and the context."""
+    checkpointer = store.checkpointer
+    if prefers(checkpointer, Excerpts, to="load"):
+        records = await checkpointer.excerpt(workflow, [keys.INPUT, keys.STARTED, CODEC_NOTE])
+        if not start_note(records).by_message:  # whose context may be in the inbox
+            return records
+    return await checkpointer.load(workflow)

@@ -1,0 +1,78 @@
+"""The times of a run, which mean the same on every page and in every command."""
+
+from __future__ import annotations
+
+from datetime import datetime, timedelta
+from typing import NamedTuple
+
+from durable_console._service import attempts
+from durable_console._service.timeline import Timeline
+from durable_core.contract import Listed
+
+_ZERO = timedelta(0)
+
+
+class RunTimes(NamedTuple):
+    """Each is `None` where it is unknown.
+
+    Attributes:
+        waited: From the enqueue, or the end of a delay, until it first began, or until now.
+        took: The time in all attempts of a job, or from the enqueue to the end of a workflow. A run
+            that has not ended or was cancelled has none.
+    """
+
+    waited: timedelta | None = None
+    took: timedelta | None = None
+
+
+def times_of(one: Listed, timeline: Timeline, now: datetime) -> RunTimes:
+    """Returns the times of a run, from its timeline as `build_timeline` returns it."""
+    return RunTimes(_waited(one, timeline, now), _took(one, timeline))
+
+
+def ended_at(one: Listed) -> datetime | None:
+    """Returns when a workflow finished, was cancelled, or failed permanently."""
+    if one.state == "finished":
+        return one.last or one.moved
+    return one.failed_at if one.state == "failed" else None
+
+
+def time_to_end(one: Listed) -> timedelta | None:
+    """Returns the time from the enqueue to the end."""
+    ended = ended_at(one)
+    return None if ended is None or one.first is None else ended - one.first
+
+
+def _took(one: Listed, timeline: Timeline) -> timedelta | None:
+    if timeline.was_cancelled or ended_at(one) is None:
+        return None
+    if attempts.is_job(timeline):
+        rows = attempts.by_attempts(timeline).rows
+        times = [row.took for row in rows if row.kind == "step" and row.took is not None]
+        return sum(times, _ZERO) if times else None
+    # a job that has failed before its first attempt has only waited
+    may_be_job = one.state == "failed" and not attempts.has_steps(timeline)
+    return None if may_be_job else time_to_end(one)
+
+
+def _waited(one: Listed, timeline: Timeline, now: datetime) -> timedelta | None:
+    began = _first_began(one, timeline, now)
+    if began is None or one.first is None:
+        return None
+    if any(row.kind == "lost" and row.ended and row.ended <= began for row in timeline.rows):
+        return None  # nothing shows when the lost attempt began
+    delays = [row.due for row in timeline.rows if row.name in attempts.DELAYS and row.due]
+    due = max([one.first, *delays])
+    return None if due > now else max(began - due, _ZERO)
+
+
+def _first_began(one: Listed, timeline: Timeline, now: datetime) -> datetime | None:
+    rows = attempts.by_attempts(timeline).rows
+    worked = [row for row in rows if row.kind in ("step", "work")]
+    moments = [row.began for row in worked if row.began and row.name not in attempts.OF_ENGINE]
+    moments += [attempt.began for row in worked for attempt in row.attempts]
+    if attempts.has_steps(timeline):
+        moments += [row.began for row in rows if row.began and row.name not in attempts.OF_ENGINE]
+    if moments:
+        return min(moments)
+    return None if ended_at(one) or one.state == "retrying" else now

@@ -1,0 +1,167 @@
+"""A text in the arguments or the context leads to its run."""
+
+import asyncio
+import html
+import json
+import re
+import unicodedata
+from dataclasses import dataclass
+from datetime import timedelta
+from urllib.parse import urlencode
+from uuid import UUID
+
+import pytest
+import vault
+from desk import Desk, text_of
+
+import durable_core
+from asking import ask
+from durable_console import console
+from durable_console._service import latest_first, run_search
+from durable_console._service.run_search import search_runs
+from durable_console._service.search_text import SearchText
+from durable_core import Worker, start
+from durable_flow.blocking import BlockingClient
+
+OWNER = UUID("6f1c0b52-8f0e-4d3a-9a57-0c1d2e3f4a5b")
+STORED = {
+    "upload": {"path": unicodedata.normalize("NFD", "C:\\temp\\Größe été.PDF"), "folder": None},
+    "notes": ['say "hi"', "100%_done", {"a.txt": 1}],
+    "owner": str(OWNER),
+    "user": 4217,
+}
+
+
+@pytest.fixture
+def desk(monkeypatch):
+    return Desk(monkeypatch)
+
+
+@pytest.mark.parametrize(
+    "typed",
+    [
+        *("  été.pdf ", "GRÖSSE", "c:\\temp\\g", "C:\\\\temp", '"Größe été.pdf"', 'say "hi"'),
+        *('say \\"hi', "%_", "a.txt", "4217", "user = 4217", 'path="été"', OWNER.hex.upper()),
+    ],
+)
+def test_a_text_is_found_as_people_type_it(typed):
+    assert SearchText(typed).find_in(STORED)
+
+
+@pytest.mark.parametrize(
+    "typed", [".*", "1%e", "a_txt", "null", "folder", "upload", "user=421", "owner=4217", '""']
+)
+def test_a_text_is_no_pattern_and_matches_no_syntax(typed):
+    assert not SearchText(typed).find_in(STORED)
+
+
+def generated(desk, rank):
+    milliseconds = int(desk.clock.now().timestamp() * 1000)
+    return str(UUID(int=milliseconds << 80 | 7 << 76 | 2 << 62 | rank))
+
+
+async def in_stretches(desk, limit):
+    """Returns all that a search finds, while more runs are enqueued between its stretches."""
+    ids, after = [], None
+    while True:
+        found = await search_runs(desk.store, "scan", "pdf", limit=limit, after=after)
+        ids += [run.listed.workflow for run in found.runs]
+        if found.rest is None:
+            return ids
+        after = found.rest.token
+        desk.clock.advance(timedelta(seconds=1))
+        for key in generated(desk, 0), f"1 new {len(ids)}":
+            await start(desk.store, f"scan/{key}", "new.txt")
+
+
+@pytest.mark.parametrize("gap", [timedelta(0), timedelta(milliseconds=3), timedelta(days=9)])
+@pytest.mark.parametrize("own_every", [1, 3, 100])
+async def test_going_on_has_each_run_once_and_the_latest_first(desk, monkeypatch, gap, own_every):
+    monkeypatch.setattr(latest_first, "_WINDOW", 6)
+    ids = []
+    for rank in range(1, 31):
+        ids.insert(0, f"scan/{generated(desk, rank) if rank % own_every else 97 * rank % 31}")
+        await start(desk.store, ids[0], "a.pdf")
+        if gap:
+            desk.clock.advance(gap)
+    await start(desk.store, "scan.other/1", "a.pdf")
+    found = await in_stretches(desk, 7)
+    assert found == ids if gap else sorted(found) == sorted(ids)
+
+
+async def test_very_many_own_keys_are_searched_in_parts(desk, monkeypatch):
+    monkeypatch.setattr(latest_first, "_MOST_SORTED", 5)
+    keys = [generated(desk, 1), "018 among generated ones", "ü\n", *map(str, range(12))]
+    await durable_core.start_many(desk.store, {f"scan/{key}": "a.pdf" for key in keys})
+    assert "Later ones may be left" in await desk.cli("runs", "scan", "--search=pdf", "--limit=1")
+    assert sorted(await in_stretches(desk, 2)) == sorted(f"scan/{key}" for key in keys)
+
+
+@pytest.mark.parametrize(("bound", "value"), [("_MOST_READ", 1), ("_SECONDS", -1)])
+async def test_a_search_says_how_far_it_has_looked_and_goes_on(desk, monkeypatch, bound, value):
+    monkeypatch.setattr(run_search, bound, value)
+    typed = '<b a="&">\x1b[2J'
+    for key, given in ("old", typed), ("new", "other"):
+        await start(desk.store, f"scan/{key}", {"path": given})
+        desk.clock.advance(timedelta(hours=2))
+
+    page = await desk.page(f"runs?{urlencode({'name': 'scan', 'search': typed})}")
+    assert re.search(r"No match in 1 run, back to .* \(2 h ago\)", text_of(page))
+    page = await desk.page(html.unescape(re.search(r'id="go-on" href="([^"]*)"', page)[1]))
+    assert "1 match in 1 more run, back to the first." in page
+    assert "workflow?id=scan/old" in page
+    assert "<b a" not in page
+
+    after = (await desk.cli("runs", "scan", "--search", typed)).split()[-1]
+    printed = await desk.cli("runs", "scan", "--search", typed, "--after", after)
+    assert "scan/old" in printed
+    assert "\x1b" not in printed
+    assert "search again" in await desk.cli("runs", "scan", "--search=a", "--after=ü")
+    assert "is empty" in await desk.cli("runs", "scan", "--search= ")
+
+
+async def test_json_has_the_match_and_the_reach(desk):
+    await start(desk.store, "scan/1", {"path": "a.pdf", "folder": None})
+    found = json.loads(await desk.cli("runs", "scan", "--search", "A.PDF", "--json"))
+    assert (found["searched"], found["after"]) == (1, None)
+    assert [(run["state"], run["match"]) for run in found["runs"]] == [("due", 'path="a.pdf"')]
+
+
+@pytest.mark.parametrize("codec", [vault.Encrypting(), vault.Envelope()])
+async def test_an_encrypted_store_is_searched_only_with_its_codec(tmp_path, codec):
+    url, address = f"sqlite:///{tmp_path}/vault.db", f"/runs?name=payout&search={vault.SECRET}"
+    async with durable_core.open(url, codec=codec) as store:
+        await start(store, "payout/1", vault.SECRET)
+        await vault.work(store)
+        assert "workflow?id=payout/1" in (await ask(console(store), address)).text
+    async with durable_core.open(url) as store:
+        page = (await ask(console(store), address)).text
+    assert "cannot search the runs of payout" in page
+    assert "payout/1" not in page
+
+
+@dataclass
+class Upload:
+    path: str
+    folder: int | None = None
+
+
+@pytest.mark.slow
+async def test_each_store_finds_jobs_in_any_state_by_arguments_and_context(url):
+    with BlockingClient(url, carry=lambda: {"user": "Zoë"}) as client:
+
+        @client.job(name="ingest")
+        def ingest(upload: Upload) -> None:
+            assert upload.path != "bad.pdf"
+
+        async with durable_core.open(url) as store:
+            for path in "good.pdf", "bad.pdf":
+                await ingest.adelay(Upload(path))
+            await Worker(store).settle(ingest.workflow)
+            for options in {}, {"queue": "other"}, {"waiting_key": "k"}:
+                await asyncio.to_thread(ingest.options(**options).delay, Upload("next.pdf"))
+            for typed in "PDF", "user=zoë":
+                found = await search_runs(store, "ingest", typed, limit=9)
+                assert [run.state for run in found.runs] == [*["due"] * 3, "failed", "finished"]
+            found = await search_runs(store, "ingest", "bad", limit=9)
+            assert list(found.matches.values()) == ['path="bad.pdf"']
