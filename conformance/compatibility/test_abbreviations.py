@@ -80,4 +80,14 @@ def test_an_abbreviation_of_two_flags_of_one_age_is_refused(capsys):
 def test_the_extra_flags_can_be_added_to_a_group():
     parser = argparse.ArgumentParser()
     worker.add_extra_arguments(parser.add_argument_group("worker"))
+    parser.add_argument("--prefix")
     assert parser.parse_args(["--proc", "2"]).processes == 2
+    parsed = parser.parse_args(["--pre", "shop", "--preload"])
+    assert (parsed.prefix, parsed.preload) == ("shop", True)
+
+
+@pytest.mark.parametrize("abbreviation", ["--p", "--pr"])
+def test_in_a_group_a_new_flag_takes_no_abbreviation_from_another(abbreviation):
+    parser = argparse.ArgumentParser()
+    worker.add_extra_arguments(parser.add_argument_group("worker"))
+    assert parser.parse_args([abbreviation, "2"]).processes == 2

@@ -6,7 +6,7 @@ matching flag, and is ambiguous only among flags of one age. See `test_abbreviat
 
 from argparse import Action, ArgumentParser
 from collections.abc import Callable, Collection
-from typing import TypeAlias, cast
+from typing import SupportsIndex, TypeAlias, cast
 
 # The flags of `add_extra_arguments` that each release added, oldest first. Its other flags are not
 # released yet. Those of `add_arguments`, of Django and of the application count as older than all.
@@ -14,10 +14,27 @@ _RELEASED = (
     ("--processes", "--budget", "--step-context", "--observer"),  # 0.3
     ("--max-runs", "--max-memory", "--kill-after"),  # 0.4
 )
+_ABBREVIATED_IN_GROUPS = (*_RELEASED[0], *_RELEASED[1])
 
 # What else argparse puts behind the action and the flag depends on the version of Python.
 _Match: TypeAlias = tuple[Action, str, *tuple[object, ...]]
 _FIND_MATCHES = "_get_option_tuples"  # argparse has no public hook
+
+
+class _Unabbreviated(str):
+    """A flag that argparse finds only by its whole name."""
+
+    __slots__ = ()
+
+    def startswith(self, prefix: str | tuple[str, ...], /, *bounds: SupportsIndex | None) -> bool:
+        is_abbreviation = isinstance(prefix, str) and bool(prefix.strip("-")) and prefix != self
+        return not is_abbreviation and super().startswith(prefix, *bounds)
+
+
+def flag_for(parser: ArgumentParser, flag: str) -> str:
+    """Returns a flag to add. In a group nothing can prefer older flags, so a new one is exact."""
+    is_group = not hasattr(parser, _FIND_MATCHES)
+    return _Unabbreviated(flag) if is_group and flag not in _ABBREVIATED_IN_GROUPS else flag
 
 
 def prefer_older_flags(parser: ArgumentParser, extra_flags: Collection[str]) -> None:
