@@ -4,6 +4,7 @@ import asyncio
 from datetime import timedelta
 
 import pytest
+import sqlalchemy
 
 import durable_core
 from durable_conformance.memory import MemoryDurable
@@ -47,7 +48,7 @@ class Shop:
             self.events.append("upload")
 
         own = {} if retry is None else {"retry": retry}
-        self._jobs = [
+        self.jobs = [
             self._client.job(convert, name="convert", on_failure=handler, **own),
             self._client.job(upload, name="upload"),
         ]
@@ -61,7 +62,7 @@ class Shop:
 
     async def settle(self):
         self.events.clear()
-        await Worker(self.store, limit=1).settle(self._jobs)
+        await Worker(self.store, limit=1).settle(self.jobs)
         return self.events
 
 
@@ -146,3 +147,65 @@ async def test_the_handler_does_not_wait_behind_the_backlog(url, arrange):
     else:
         async with durable_core.open(url) as store:
             await assert_handler_is_first(store, arrange)
+
+
+@pytest.fixture(params=["pysqlite", pytest.param("psycopg", marks=pytest.mark.slow)])
+def sql_url(request, url_for):
+    return url_for(request.param)
+
+
+async def test_also_if_the_job_is_cancelled_in_a_transaction(sql_url):
+    async def cancelled_in_a_transaction(shop):
+        await shop.enqueue(LATER)
+        await shop.settle()
+        await shop.add_backlog()
+        engine = sqlalchemy.create_engine(sql_url, poolclass=sqlalchemy.NullPool)
+        with engine.begin() as connection:
+            await cancel(durable_core.joined(shop.store, connection), "convert/1")
+
+    async with durable_core.open(sql_url) as store:
+        await assert_handler_is_first(store, cancelled_in_a_transaction)
+
+
+async def test_also_with_a_waiting_key_whose_next_run_gets_no_priority(tmp_path):
+    url = f"sqlite:///{tmp_path / 'shop.db'}"
+
+    async def note_next_run():
+        shop.events.append("next run")
+
+    with BlockingClient(url) as client:
+        caller = client.job(lambda: None, name="convert").options(waiting_key="inbox")
+        async with durable_core.open(url) as store:
+            shop = Shop(store)
+            await shop.enqueue(LATER)
+            await store.delete("convert/1")
+            handle = await caller.adelay()
+            await shop.settle()
+            await shop.add_backlog()
+            await cancel(store, handle.id)
+            await caller.adelay()
+            shop.while_running = note_next_run
+            assert await shop.settle() == ["handler", "upload", "upload", "upload", "next run"]
+
+
+async def test_a_handler_that_waits_does_not_make_its_queue_look_old(sql_url):
+    async with durable_core.open(sql_url) as store:
+        shop = Shop(store)
+        worker = Worker(store, limit=1)
+
+        async def stop():
+            await shop.add_backlog()
+            worker.drain()
+
+        shop.while_running = stop
+        await shop.enqueue()
+        await worker.run(shop.jobs)
+        upload, *_, handler = await store.due(await store.scheduler.now())
+        assert upload.workflow == "upload/1"
+        assert handler.workflow.startswith("convert:on_failure/")
+        assert await store.due(upload.due - HOUR) == []
+        assert await store.due(upload.due, limit=1) == [upload]
+        (queue,) = await store.queues()
+        assert abs(queue.oldest - upload.due) < timedelta(milliseconds=50)
+        oldest = {one.name: one.oldest for one in await store.counts_by_name()}
+        assert oldest["convert:on_failure"] == handler.due

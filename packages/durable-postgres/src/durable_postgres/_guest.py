@@ -45,6 +45,10 @@ _IDENTIFIED = "SELECT called.*, pg_current_xact_id()::text FROM ({call}) AS call
 # wakeup, so a caller who has waited for the workflow may need one that a later caller has locked.
 # The store's own calls back off. Those of the application would deadlock, so they take turns.
 _TAKE_TURN = "SELECT true FROM pg_advisory_xact_lock(hashtextextended(%s, 0))"
+_AGE = """
+SELECT extract(epoch FROM clock_timestamp() - at)::text FROM {schema}workflow_checkpoint
+WHERE workflow = %s AND position = 1
+"""
 _LAST_RECORDS = """
 SELECT key, value FROM {schema}workflow_checkpoint
 WHERE workflow = %s AND position > 0 ORDER BY position DESC LIMIT %s
@@ -363,6 +367,13 @@ class JoinedClient(PostgresClient):
         rows = await guest.read(self._connection, _LAST_RECORDS, (workflow, count))
         stored = {text(key): text(value) for key, value in reversed(rows)}
         return self._checkpointer.coding.decode_all(workflow, stored)
+
+    async def age_of(self, workflow: str, /) -> timedelta:
+        """For `cancel`: returns the age of a workflow's first record, or zero."""
+        check_workflow(workflow)
+        guest = await self._guest()
+        rows = await guest.read(self._connection, _AGE, (workflow,))
+        return timedelta(seconds=float(text(rows[0][0])) if rows else 0)
 
     async def _call(self, statement: str, params: Call, *, locks: bool) -> Rows:
         guest = await self._guest()

@@ -8,6 +8,7 @@ import sys
 import time
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
+from datetime import timedelta
 from functools import partial
 from typing import TypeVar, TypeVarTuple
 
@@ -213,6 +214,11 @@ class JoinedClient(ClientHalf):
         check_workflow(workflow)
         stored = await self._write(_records.load_last, workflow, count)
         return self._coding.decode_all(workflow, stored)
+
+    async def age_of(self, workflow: str, /) -> timedelta:
+        """For `cancel`: returns the age of a workflow's first record, or zero."""
+        check_workflow(workflow)
+        return timedelta(microseconds=await self._write(_records.age, workflow))
 
     async def _write(self, work: Callable[[Tx, *Ts], T], *args: *Ts) -> T:
         borrowed = await Borrowed.of(self._connection)

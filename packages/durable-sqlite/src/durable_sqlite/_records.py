@@ -33,6 +33,12 @@ def load_last(tx: Tx, workflow: str, count: int) -> dict[str, Stored]:
     return dict(reversed(tx.execute(_sql.LOAD_LAST, (workflow, count)).fetchall()))
 
 
+def age(tx: Tx, workflow: str) -> int:
+    """Returns the age of the first record in microseconds, or zero."""
+    rows: list[tuple[int]] = tx.execute(_sql.FIRST_WRITTEN, (workflow,)).fetchall()
+    return tx.now - rows[0][0] if rows else 0
+
+
 def having(tx: Tx, key: str, workflows: Sequence[str]) -> list[str]:
     """Returns those of the workflows that have a record under a key."""
     return [workflow for (workflow,) in tx.execute(_sql.HAVING, (key, json.dumps(list(workflows))))]

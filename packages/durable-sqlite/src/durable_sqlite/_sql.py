@@ -68,6 +68,7 @@ LOAD = (
     f"SELECT key, value FROM workflow_checkpoint WHERE id BETWEEN {_LOWEST} + ?2 AND {_HIGHEST} "
     "ORDER BY id"
 )
+FIRST_WRITTEN = f"SELECT at {_IN_ORDER} LIMIT 1"
 HAVING = """
 SELECT record.workflow FROM json_each(?2) AS wanted CROSS JOIN workflow_checkpoint AS record
 WHERE record.workflow = wanted.value AND record.key = ?1
