@@ -210,11 +210,17 @@ def test_a_timeout_ends_an_async_job_and_a_plain_one_that_asks(bench):
             raise_if_cancelled()
             time.sleep(0.001)
 
+    traces = []
     for function in (waits, asks):
-        job = bench.declare(function, timeout=timedelta(milliseconds=50))
+        job = bench.declare(
+            function,
+            timeout=timedelta(milliseconds=50),
+            on_failure=lambda failed: traces.append(failed.trace),
+        )
         handle = job.delay()
         bench.settle(job)
         assert "TimeoutError" in handle.result().reason
+    assert ", in waits\n" in traces[0]
 
 
 @pytest.mark.parametrize(("options", "budget"), [({}, DAY), ({"within": 3 * DAY}, 3 * DAY)])

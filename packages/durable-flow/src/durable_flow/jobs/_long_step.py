@@ -44,11 +44,18 @@ def parse_within(given: object, what: str) -> timedelta:
 
 def raise_if_interrupted(workflow: str, error: BaseException) -> None:
     """Raises an exception meant for the worker or the pass, and no failure of the function."""
-    if isinstance(error, asyncio.CancelledError):
-        raise_if_cancelled()
+    is_stopped = isinstance(error, asyncio.CancelledError) and _is_step_cancelled()
     ends_pass = isinstance(error, Interruption) and getattr(error, "workflow", None) == workflow
-    if ends_pass or isinstance(error, KeyboardInterrupt):
-        raise error
+    if is_stopped or ends_pass or isinstance(error, KeyboardInterrupt):
+        raise error  # no new one: its traceback says where a function hung at its timeout
+
+
+def _is_step_cancelled() -> bool:
+    try:
+        raise_if_cancelled()
+    except asyncio.CancelledError:
+        return True
+    return False
 
 
 def path_of(kind: type) -> str:
