@@ -128,13 +128,11 @@ async def test_other_keys_are_called_latest_only_if_they_are(desk, few, key):
 
 
 @pytest.mark.parametrize("key", [random_key, "0{}".format, "z{}".format])
-async def test_one_other_key_among_generated_ones_makes_a_sample(desk, few, key):
+async def test_one_other_key_among_generated_ones_makes_no_sample(desk, few, key):
     ids = await run_all(desk, "mail", 15)
-    await run_all(desk, "mail", 1, key)
+    ids = await run_all(desk, "mail", 1, key) + ids
     await run_all(desk, "other", 10)
-    coverage, sample = await shown(desk.store, "mail")
-    assert coverage == "sample"
-    assert set(ids[:3]) <= set(sample)
+    assert await shown(desk.store, "mail") == ("enqueued last", ids[:4])
 
 
 async def test_the_runs_of_a_schedule_are_found_by_their_keys(desk, few):

@@ -78,6 +78,7 @@ async def in_stretches(desk, limit):
 @pytest.mark.parametrize("own_every", [1, 3, 100])
 async def test_going_on_has_each_run_once_and_the_latest_first(desk, monkeypatch, gap, own_every):
     monkeypatch.setattr(latest_first, "_WINDOW", 6)
+    monkeypatch.setattr(latest_first, "_PROBE", 3)
     ids = []
     for rank in range(1, 31):
         ids.insert(0, f"scan/{generated(desk, rank) if rank % own_every else 97 * rank % 31}")

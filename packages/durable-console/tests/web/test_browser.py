@@ -22,7 +22,9 @@ import little_shop
 from browser import MISSING, Browser, chromium
 from durable_conformance.memory import MemoryDurable
 from durable_console import console
-from durable_core import Worker, start
+from durable_console._service import run_search
+from durable_core import Worker, start, start_many
+from durable_flow.jobs._long_step import new_key
 from little_shop import BODIES, fill
 
 T = TypeVar("T")
@@ -285,3 +287,20 @@ def test_an_operator_starts_finds_and_deletes_and_pauses(browser: Browser) -> No
         shop.do(Worker(shop.store).settle(busy_shop.BODIES))
         assert len(shop.do(shop.store.workflows(prefix="report/"))) == 3
         assert browser.complaints() == []
+
+
+@pytest.mark.slow
+def test_a_file_name_leads_to_its_run(window: Browser, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(run_search, "_MOST_READ", 200)
+    monkeypatch.setattr(run_search, "_SECONDS", 600)
+    uploads = {f"scan/{new_key()}": {"path": f"/in/Größe {rank}.pdf"} for rank in range(300)}
+    with served() as shop:
+        shop.do(start_many(shop.store, uploads))
+        window.open(f"{shop.url}/runs?name=scan")
+        window.type("[name=search]", f" größe 7.PDF{ENTER}")
+        window.wait_for("#reach", "No match in 200 runs")
+        window.click("#go-on")
+        window.wait_for("#reach", "1 match in 100 more runs")
+        window.click(".history li > a")
+        window.wait_for(".value", "/in/Größe 7.pdf")
+        assert window.text("h1") == list(uploads)[7]

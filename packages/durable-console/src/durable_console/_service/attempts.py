@@ -8,13 +8,11 @@ from dataclasses import replace
 from datetime import UTC, datetime
 
 from durable_console._service import lost_workers
-from durable_console._service.timeline import Row, Timeline
+from durable_console._service.formatting import in_words_of_jobs
+from durable_console._service.timeline import DELAYED_START, Row, Timeline
 from durable_core.history.reasons import JOB_STEP
 
-DELAYS = ("delayed start",)
-"""The rows that keep a run from being due."""
-
-OF_ENGINE = {*DELAYS, "deadline of the workflow", "limit of the workflow"}
+OF_ENGINE = {DELAYED_START, "deadline of the workflow", "limit of the workflow"}
 """The rows of what a run was enqueued or declared with."""
 
 _NO_CALLS = {*OF_ENGINE, "running", "last failure", lost_workers.ROW}
@@ -90,4 +88,4 @@ def _attempt_rows(rows: list[Row], lost: list[Row]) -> Iterator[Row]:
 
 def own_trace(trace: str) -> str:
     """Returns a traceback without the `StepFailed` that has ended a job."""
-    return _END_OF_TRACE.sub("", trace)
+    return in_words_of_jobs(_END_OF_TRACE.sub("", trace))

@@ -25,7 +25,8 @@ from durable_core.contract import Listed
 _MOST_SORTED = 20_000  # runs with other keys, in one part
 _PAGE = 1_000
 _WINDOW = 250  # runs
-_PROBE = 20  # runs that show whether a name has generated keys
+_FILLED = 0.8  # of a window: each read costs a whole page, also what lies beyond the window
+_PROBE = 20  # runs of a first read
 _TICK = timedelta(milliseconds=1)
 _FIRST_SPAN = timedelta(minutes=1)
 _LATEST = datetime(2200, 1, 1, tzinfo=UTC)
@@ -177,8 +178,7 @@ async def _walk_generated(store: Store, name: str, position: Position) -> AsyncG
             if _key_of(one) < position.place:
                 yield _Placed(_key_of(one), one)
         last, end = first, since
-        if len(window) < _WINDOW // 3:
-            span *= 2
+        span = max(span * min(_FILLED * _WINDOW / (len(window) or 1), 2), _TICK)
 
 
 async def _read_window(
@@ -188,12 +188,13 @@ async def _read_window(
     prefix = f"{name}/{commonprefix([first, last])}"  # noqa: RUF071 - compared by character
     found: list[Listed] = []
     after = f"{name}/{first}"
+    size = _PROBE  # many windows are empty
     while True:
-        page = await store.workflows(prefix=prefix, after=after, limit=_WINDOW)
+        page = await store.workflows(prefix=prefix, after=after, limit=size)
         within = [one for one in page if _key_of(one) <= last]
         found += within
-        if len(within) < _WINDOW:
+        if len(within) < size:
             return found
-        if not must_be_whole:
+        if len(found) > _WINDOW and not must_be_whole:
             return None
-        after = page[-1].workflow
+        after, size = page[-1].workflow, _WINDOW

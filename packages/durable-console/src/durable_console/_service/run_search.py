@@ -12,8 +12,9 @@ from durable_console._service import encoded, other_queues
 from durable_console._service.concurrency import together
 from durable_console._service.formatting import count, grouped, relative, shortened
 from durable_console._service.latest_first import Position, Stop, walk
-from durable_console._service.run_details import Run, context_in, read_runs
+from durable_console._service.run_details import Run, read_runs
 from durable_console._service.search_text import SearchText
+from durable_console._service.timeline import context_in
 from durable_core import NotParsed, Store, keys
 from durable_core._flow import prefers
 from durable_core.contract import Excerpts, Listed
@@ -23,6 +24,7 @@ from durable_core.history.starts import start_note
 _SECONDS = 1.0  # from the first run on
 _MOST_READ = 10_000
 _AT_ONCE = 25
+_MOST_LOADED = 6  # records: a job that has run once costs less to load than to excerpt
 _MOST_SHOWN = 120  # characters of the field that matches
 
 
@@ -119,27 +121,27 @@ async def _match_each(
             batch.append(stop)
         if not batch:
             return
-        matches = await together(*(_match(store, stop.listed.workflow, text) for stop in batch))
+        matches = await together(*(_match(store, stop.listed, text) for stop in batch))
         for outcome in zip(batch, matches, strict=True):
             yield outcome
 
 
-async def _match(store: Store, workflow: str, text: SearchText) -> str | None:
+async def _match(store: Store, one: Listed, text: SearchText) -> str | None:
     """Returns the field that matches, "" if none does, and `None` if the run is unreadable."""
     try:
-        records = await _read_start(store, workflow)
+        records = await _read_start(store, one)
     except NotParsed:
         return None
     if records.get(CODEC_NOTE) is not None:  # another codec wrote it
         return None
-    return text.find_in(records.get(keys.INPUT)) or text.find_in(context_in(workflow, records))
+    return text.find_in(records.get(keys.INPUT)) or text.find_in(context_in(one.workflow, records))
 
 
-async def _read_start(store: Store, workflow: str) -> Mapping[str, object]:
+async def _read_start(store: Store, one: Listed) -> Mapping[str, object]:
     """Returns at least the records that have the input and the context."""
     checkpointer = store.checkpointer
-    if prefers(checkpointer, Excerpts, to="load"):
-        records = await checkpointer.excerpt(workflow, [keys.INPUT, keys.STARTED, CODEC_NOTE])
+    if one.records > _MOST_LOADED and prefers(checkpointer, Excerpts, to="load"):
+        records = await checkpointer.excerpt(one.workflow, [keys.INPUT, keys.STARTED, CODEC_NOTE])
         if not start_note(records).by_message:  # whose context may be in the inbox
             return records
-    return await checkpointer.load(workflow)
+    return await checkpointer.load(one.workflow)

@@ -6,7 +6,7 @@ from datetime import datetime, timedelta
 from typing import NamedTuple
 
 from durable_console._service import attempts
-from durable_console._service.timeline import Timeline
+from durable_console._service.timeline import DELAYED_START, Timeline
 from durable_core.contract import Listed
 
 _ZERO = timedelta(0)
@@ -23,6 +23,12 @@ class RunTimes(NamedTuple):
 
     waited: timedelta | None = None
     took: timedelta | None = None
+
+    @property
+    def known(self) -> list[tuple[str, timedelta]]:
+        """Those that are known, with their names."""
+        spans = ("waited", self.waited), ("took", self.took)
+        return [(name, span) for name, span in spans if span is not None]
 
 
 def times_of(one: Listed, timeline: Timeline, now: datetime) -> RunTimes:
@@ -61,7 +67,7 @@ def _waited(one: Listed, timeline: Timeline, now: datetime) -> timedelta | None:
         return None
     if any(row.kind == "lost" and row.ended and row.ended <= began for row in timeline.rows):
         return None  # nothing shows when the lost attempt began
-    delays = [row.due for row in timeline.rows if row.name in attempts.DELAYS and row.due]
+    delays = [row.due for row in timeline.rows if row.name == DELAYED_START and row.due]
     due = max([one.first, *delays])
     return None if due > now else max(began - due, _ZERO)
 

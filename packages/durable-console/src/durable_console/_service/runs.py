@@ -19,7 +19,7 @@ from durable_console._service.names import NameTable, count_one_name
 from durable_console._service.run_details import Run, read_runs
 from durable_console._service.run_times import ended_at
 from durable_console._service.search import WorkflowFilter
-from durable_console._service.timed_keys import GENERATED, SCHEDULED, KeyForm
+from durable_console._service.timed_keys import GENERATED, SCHEDULED, Found, KeyForm
 from durable_core import Store, keys, status
 from durable_core.contract import Listed, State
 
@@ -181,37 +181,41 @@ async def _choose_among_many(
                 await timed_keys.last_by_key(store, name, state, form, now, MOST_RUNS)
                 for form in forms
             ]
+            searches.append(await _find_other_keys(store, name, state, forms, page, now))
             seen += [one for search in searches for one in search.workflows]
             are_last = are_last and all(search.are_last for search in searches)
-            are_last = are_last and await _has_only(store, name, state, forms, page, now)
     if are_last:
         enqueued = sorted(_distinct(seen), key=lambda one: (one.first or now, one.workflow))
         return _Choice(_last_ended(enqueued[-MOST_RUNS:]), "enqueued last")
     return await _choose_by_latest_changes(store, name, seen)
 
 
-async def _has_only(
+async def _find_other_keys(
     store: Store,
     name: str,
     state: State,
     forms: Sequence[KeyForm],
     first_page: Sequence[Listed],
     now: datetime,
-) -> bool:
-    """Returns whether no other key sorts before, between or after the keys of these forms."""
-    checked = list(first_page)
-    for form in forms:
-        after = f"{name}/{form.end(now)}"
-        checked += await store.workflows(prefix=f"{name}/", state=state, after=after, limit=1)
-    if not all(any(form.fits(one.workflow) for form in forms) for one in checked):
-        return False
-    # such as a UUID with a time far ahead, which no window has covered
-    ahead = (
-        form.fits(one.workflow) and one.workflow > f"{name}/{form.end(now)}"
-        for one in checked
-        for form in forms
-    )
-    return not any(ahead)
+) -> Found:
+    """Returns the runs before, between and after the keys of these forms, if they are few."""
+    found: list[Listed] = []
+    page = first_page
+    while True:
+        found += [one for one in page if _end_of_form(one, forms, now) is None]
+        if len(found) > _MOST_LISTED or len(page) <= _MOST_LISTED:
+            return Found(found, are_last=len(found) <= _MOST_LISTED)
+        after = _end_of_form(page[-1], forms, now) or page[-1].workflow
+        page = await store.workflows(
+            prefix=f"{name}/", state=state, after=after, limit=_MOST_LISTED + 1
+        )
+
+
+def _end_of_form(one: Listed, forms: Sequence[KeyForm], now: datetime) -> str | None:
+    """Returns where the ids of a run's form end. A key with a time far ahead has no form."""
+    name = queries.name_of(one.workflow)
+    ends = (f"{name}/{form.end(now)}" for form in forms if form.fits(one.workflow))
+    return next((end for end in ends if one.workflow <= end), None)
 
 
 async def _choose_by_latest_changes(store: Store, name: str, seen: Sequence[Listed]) -> _Choice:

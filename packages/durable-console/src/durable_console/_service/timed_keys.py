@@ -63,7 +63,7 @@ SCHEDULED = KeyForm(
 
 
 class Found(NamedTuple):
-    """Some workflows. Unless `are_last`, the search gave up, or met keys of another form."""
+    """Some workflows. Unless `are_last`, the search gave up."""
 
     workflows: list[Listed]
     are_last: bool
@@ -72,9 +72,11 @@ class Found(NamedTuple):
 async def last_by_key(
     store: Store, name: str, state: State, form: KeyForm, now: datetime, wanted: int
 ) -> Found:
-    """Returns at least the `wanted` last workflows of a state, or all that there are."""
+    """Returns at least the `wanted` last workflows of a state, or all that there are.
+
+    Other keys that sort among them come along.
+    """
     found: list[Listed] = []
-    has_others = False
     size = wanted + 1
     end = now + _AHEAD  # from here on, all have been read
     since = now - _FIRST_WINDOW
@@ -87,12 +89,10 @@ async def last_by_key(
         if len(window) == size:
             crowded = since
         else:
-            timed = [one for one in window if form.fits(one.workflow)]
-            has_others = has_others or len(timed) < len(window)
-            found += timed
+            found += window
             end = since
-            if len(found) >= wanted or end <= EARLIEST:
-                return Found(found, are_last=not has_others)
+            if sum(form.fits(one.workflow) for one in found) >= wanted or end <= EARLIEST:
+                return Found(found, are_last=True)
         if crowded is None:
             since = max(now - (now - since) * _GROWTH, EARLIEST)
         else:

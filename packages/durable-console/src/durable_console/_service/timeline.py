@@ -5,15 +5,23 @@ from __future__ import annotations
 import re
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 from itertools import pairwise
 from typing import Literal, TypeAlias
 
 from durable_console._service import activity, lost_workers
-from durable_console._service.formatting import error_line, is_declared_limit
+from durable_console._service.failure_handlers import handled_job, handlers_in, readable_input
+from durable_console._service.formatting import error_line, in_words_of_jobs, is_declared_limit
 from durable_core import keys
-from durable_core._flow import FOR_ENGINE, ended_waits, untaken_signals
+from durable_core._flow import (
+    FOR_ENGINE,
+    JOINED,
+    context_of,
+    ended_waits,
+    has_waiting_key,
+    untaken_signals,
+)
 from durable_core.codec import is_same_value
 from durable_core.contract import Failed, Failure, Listed, Wait, Written
 from durable_core.history import (
@@ -41,6 +49,9 @@ from durable_core.history.waiters import awaited_by, read_end
 Kind: TypeAlias = Literal[
     "step", "answer", "message", "sleep", "limit", "child", "work", "failure", "lost"
 ]
+
+DELAYED_START = "delayed start"
+"""The row of the delay that a run was enqueued with."""
 
 _KIND_OF_WAIT: Mapping[str, Kind] = {
     "time": "sleep",
@@ -114,7 +125,8 @@ class Timeline:
     `parent` is the workflow that started it. `cancelled` holds the reason and the time of a request
     to cancel it. `failed_step` is the one that its last failure came from, or empty. `crashes` is
     the longest series of passes that lost their worker; the history shows series of two or more.
-    `cancellation_warnings` say where a cancellation may have left work undone.
+    `cancellation_warnings` say where a cancellation may have left work undone. `handlers` are the
+    runs of a job's `on_failure`, and `handled` is the job of such a run.
     """
 
     rows: tuple[Row, ...]
@@ -128,6 +140,9 @@ class Timeline:
     ended_in_format_1: bool = False
     crashes: int = 0
     cancellation_warnings: tuple[str, ...] = ()
+    context: Mapping[str, object] = field(default_factory=dict[str, object])
+    handlers: tuple[str, ...] = ()
+    handled: str = ""
 
     @property
     def was_cancelled(self) -> bool:
@@ -151,6 +166,7 @@ def build_timeline(
     one: Listed, history: Mapping[str, Written], failure: Failure | None, now: datetime
 ) -> Timeline:
     """Returns the timeline of a workflow, from its status, its history and its last failure."""
+    records = {key: written.value for key, written in history.items()}
     history = _signals_as_answers(history)
     reader = _RowReader(history, now)
     rows = reader.recorded_rows()
@@ -176,12 +192,15 @@ def build_timeline(
             name = failed_step or "last failure"
             rows.append(Row(name, "failure", ended=failure.at, has_failed=True))
     rows.sort(key=lambda row: row.began or row.ended or now)
+    if has_waiting_key(one.workflow) and start_note(records).by_message:
+        rows, messages = _without_waiting_key(rows), ()
+    given = history.get(keys.INPUT)
 
     return Timeline(
         _without_declared_limits(rows),
         _passes(history, [at for at in wakeups if at is not None]),
         messages,
-        input=history.get(keys.INPUT),
+        input=given and replace(given, value=readable_input(one.workflow, given.value)),
         outcome=history.get(keys.OUTCOME),
         cancelled=history.get(keys.CANCEL),
         parent=parent_of(reader.values) or "",
@@ -189,7 +208,24 @@ def build_timeline(
         ended_in_format_1=keys.OUTCOME in reader.of_format_1,
         crashes=_count_crashes(reader.values),
         cancellation_warnings=tuple(cancellation_warnings(reader.values)),
+        context=context_in(one.workflow, records),
+        handlers=handlers_in(records),
+        handled=handled_job(one.workflow, records.get(keys.INPUT)),
     )
+
+
+def context_in(workflow: str, records: Mapping[str, object]) -> Mapping[str, object]:
+    """Returns the context that a run was enqueued with."""
+    return context_of(workflow, records, signals_in(records))
+
+
+def _without_waiting_key(rows: Sequence[Row]) -> list[Row]:
+    """A job with a `waiting_key` reads its calls as messages, and sleeps for its delay."""
+    return [
+        replace(row, name=DELAYED_START) if row.name == "delay" else row
+        for row in rows
+        if row.name != JOINED
+    ]
 
 
 def _without_declared_limits(rows: Sequence[Row]) -> tuple[Row, ...]:
@@ -264,7 +300,7 @@ class _RowReader:
             return []
         note = start_note(self.values)
         begins = note.begins_after(started)
-        dues = {"delayed start": begins} if begins > started else {}
+        dues = {DELAYED_START: begins} if begins > started else {}
         deadline = note.deadline_after(started)
         end = self.written_at(keys.OUTCOME)
         if deadline is not None and (end is None or deadline <= end):
@@ -381,7 +417,7 @@ class _RowReader:
             written = self._history[key]
             failed = read_attempt(written.value)
             if failed is not None:
-                reason = error_line(failed.kind, failed.message)
+                reason = in_words_of_jobs(error_line(failed.kind, failed.message))
                 attempts.append(Attempt(_began(written), written.at, reason, failed.due))
         return tuple(attempts)
 
