@@ -91,3 +91,25 @@ async def test_what_0_5_has_repeated_is_repeated(monkeypatch, loop):
         await signal(store, "w", key, True)
         await Worker(store).settle({"w": body})
     assert await result(store, "w") == Finished([False, True])
+
+
+async def test_a_wait_that_is_repeated_for_a_removed_step_is_logged(caplog):
+    """RUN-AWAIT-REPEATED"""
+    steps = ["remind"]
+
+    async def body(run):
+        await card(run)
+        for step in steps:
+            await run.step(step, succeed)
+        with suppress(ConnectionError):
+            await run.step("charge", decline)
+        await run.awaiting("deployed", bool)
+        return await card(run)
+
+    store = MemoryDurable()
+    await start(store, "removed")
+    await Worker(store).settle({"removed": body})
+    steps.clear()
+    await signal(store, "removed", "deployed", True)
+    await Worker(store).settle({"removed": body})
+    assert "without waiting, because the history goes on with 'remind'" in caplog.text
