@@ -7,6 +7,12 @@
     workflow only after the worker has survived without the workflow: for a third of a lease, and
     four times as long after each further crash, up to 64 times. So an application that always
     crashes within five leases of starting fails no workflow permanently.
+
+Example of RUN-WORK-SUSPECT: a step runs out of memory each time, and its process is killed. The
+first two losses are not counted as crashes. With `crashes=3`, the workflow runs three more times
+and then fails permanently. With a lease of 30 seconds, the last two of these runs wait until their
+worker has been up for 10 and for 40 seconds.
+
 [RUN-WORK-KILLED] A pass that is running when a signal stops the worker is no crash, also if the
     process is then killed: the count of crashes starts over.
 [RUN-WORK-LOST] From the first expiry on, the next pass logs and records that a worker was lost.
