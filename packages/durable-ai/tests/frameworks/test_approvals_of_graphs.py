@@ -22,6 +22,7 @@ from durable_ai.langgraph import questions, run_graph
 from durable_conformance.memory import MemoryDurable
 from durable_conformance.testing import crash_everywhere
 from durable_core import Finished, Run, Worker, answer, result, start, status
+from durable_core.errors import Misconfigured
 
 DESK = "desk/1"
 
@@ -341,7 +342,7 @@ async def test_a_tool_may_fill_in_a_parameter_that_differs_at_each_run():
     assert (len(asked), heard) == (1, ["True"])
 
 
-def payments(pay, amounts, *, sends=False):
+def payments(pay, amounts, *, sends=False, has_config=False):
     def model(state: MessagesState) -> MessagesState:
         calls = [{"name": "pay", "args": {"amount": one}, "id": str(one)} for one in amounts]
         return {"messages": [AIMessage("", tool_calls=calls)]}
@@ -350,12 +351,13 @@ def payments(pay, amounts, *, sends=False):
         calls = state["messages"][-1].tool_calls
         return [Send("tools", [call]) for call in calls] if sends else "tools"
 
-    builder = StateGraph(MessagesState).add_node(model).add_node("tools", ToolNode([pay]))
+    tools = ToolNode([pay]).with_config(tags=["payments"]) if has_config else ToolNode([pay])
+    builder = StateGraph(MessagesState).add_node(model).add_node("tools", tools)
     return builder.add_edge(START, "model").add_conditional_edges("model", each_call).compile()
 
 
 @pytest.mark.parametrize("question", ["plain", "id", "the same for all"])
-@pytest.mark.parametrize("kind", ["async", "thread", "sends"])
+@pytest.mark.parametrize("kind", ["async", "thread", "sends", "with_config"])
 async def test_each_approved_tool_runs_once(question, kind):
     paid, replies = [], iter([True, False, True])
 
@@ -374,11 +376,19 @@ async def test_each_approved_tool_runs_once(question, kind):
         return pay(amount)
 
     one = tool(pay) if kind == "thread" else pay_later
-    graph = payments(one, [1, 5, 500, 700], sends=kind == "sends")
+    graph = payments(one, [1, 5, 500, 700], sends=kind == "sends", has_config=kind == "with_config")
     asked, heard = await converse(graph, lambda _: next(replies), {"messages": ["pay"]})
 
     assert (len(asked), sorted(paid)) == (3, [1, 5, 700])
     assert heard == ["paid", "paid", "refused", "paid"]
+
+
+async def test_a_graph_that_is_not_compiled_is_refused(passes):
+    async def ask():
+        with pytest.raises(Misconfigured, match=r"`compile\(\)` .* not a StateGraph"):
+            await run_graph(StateGraph(MessagesState), {})
+
+    assert await passes(ask) == [None, None]
 
 
 async def test_the_command_of_a_tool_outlasts_the_question_of_its_neighbour():

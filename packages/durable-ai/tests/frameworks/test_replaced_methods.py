@@ -189,12 +189,15 @@ async def test_an_agent_that_was_rebuilt_without_its_steps_is_refused(passes, mo
     assert not paid
 
 
-async def test_a_hook_may_run_a_clone_that_it_has_changed(passes):
+@pytest.mark.parametrize(
+    "duplicate", [lambda agent: agent.clone(), copy.copy], ids=["clone", "copy"]
+)
+async def test_a_hook_may_run_a_clone_that_it_has_changed(duplicate, passes):
     model = ScriptedModel([[assistant_message("inner")], [assistant_message("outer")]])
 
     class Hooks(agents.RunHooks):
         async def on_agent_start(self, context, agent):
-            other = agent.clone()
+            other = duplicate(agent)
             other.instructions = "Be brief."
             await Runner.run(other, "Prepare.")
 
@@ -204,6 +207,24 @@ async def test_a_hook_may_run_a_clone_that_it_has_changed(passes):
 
     assert await passes(ask) == ["outer", "outer"]
     assert [call.system_instructions for call in model.calls] == ["Be brief.", None]
+
+
+@pytest.mark.parametrize(
+    ("config", "message"),
+    [
+        (Durability(), "from durable_ai.openai_agents, not durable_ai.pydantic_ai.Durability"),
+        ({"steps": {"at_most_once": True}}, "`steps` has True for the tool 'at_most_once'"),
+    ],
+)
+async def test_misplaced_options_are_refused_before_a_tool_runs(config, message, passes):
+    paid = []
+
+    async def ask():
+        with pytest.raises(Misconfigured, match=message):
+            await Runner.run(clerk_who_pays(paid), "Pay.", run_config=config)
+
+    await passes(ask)
+    assert not paid
 
 
 async def test_a_session_that_asks_for_the_context_receives_it(passes):

@@ -15,6 +15,7 @@ from functools import partial
 from itertools import count
 from typing import Any, cast  # noqa: TID251 # their signatures have `Any`
 
+from langchain_core.runnables import Runnable, RunnableBinding
 from langgraph.prebuilt import ToolNode
 
 from durable_ai._langgraph.interrupts import Interrupts, Unanswered
@@ -22,7 +23,15 @@ from durable_ai._packed import packed, unpacked
 from durable_ai._replaced import replace_methods
 
 
-def with_separate_calls(node: ToolNode, interrupts: Interrupts) -> ToolNode:
+def with_separate_calls(node: Runnable[Any, Any], interrupts: Interrupts) -> Runnable[Any, Any]:
+    """Returns a copy of a `ToolNode`, also of one that has `with_config`, or else the node."""
+    if isinstance(node, RunnableBinding):
+        bound = with_separate_calls(node.bound, interrupts)
+        return node if bound is node.bound else node.model_copy(update={"bound": bound})
+    return _separated(node, interrupts) if isinstance(node, ToolNode) else node
+
+
+def _separated(node: ToolNode, interrupts: Interrupts) -> ToolNode:
     """Returns a copy of the node that lets all calls end, and then raises the first question."""
     made, positions = copy.copy(node), count()
     kind = cast(Any, type(node))  # LangGraph types its methods in part

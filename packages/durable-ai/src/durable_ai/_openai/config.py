@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, fields
 from datetime import timedelta
+from typing import Any, cast  # noqa: TID251 # the SDK takes a dict of any options
 
 from agents import (
     RunConfig,
 )
 
 from durable_ai._names import StepOptions
+from durable_core.errors import Misconfigured
 
 
 @dataclass
@@ -41,3 +43,23 @@ class Durability(RunConfig):
     name: str | None = None
     steps: Mapping[str, StepOptions] = field(default_factory=dict[str, StepOptions])
     requires_finish_reason: bool = True
+
+
+def durability_of(given: object, workflow: str) -> Durability:
+    """Returns the options for a `run_config`, and refuses those that would have no effect."""
+    if isinstance(given, RunConfig) and not isinstance(given, Durability):
+        given = {one.name: getattr(given, one.name) for one in fields(RunConfig) if one.init}
+    if isinstance(given, Mapping):
+        given = Durability(**cast("Mapping[str, Any]", given))
+    if not isinstance(given, Durability):
+        raise Misconfigured(
+            f"workflow {workflow!r}: `run_config` must be a `RunConfig`, or a `Durability(...)` "
+            f"from durable_ai.openai_agents, not {type(given).__module__}.{type(given).__name__}"
+        )
+    for tool, options in cast("Mapping[str, object]", given.steps).items():
+        if not isinstance(options, Mapping):
+            raise Misconfigured(
+                f"workflow {workflow!r}: `steps` has {options!r} for the tool {tool!r}: write "
+                "steps={'name of the tool': StepOptions(...)}"
+            )
+    return given

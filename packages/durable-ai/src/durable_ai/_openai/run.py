@@ -65,8 +65,9 @@ from durable_ai._answers import Answers
 from durable_ai._context import AllChanges, Watch, watch_of, watched_step
 from durable_ai._names import calls_tool, names_of
 from durable_ai._openai import records, responses
-from durable_ai._openai.config import Durability
+from durable_ai._openai.config import Durability, durability_of
 from durable_ai._openai.stand_ins import (
+    arguments_of,
     like,
     original_of,
     own_agent,
@@ -91,10 +92,7 @@ def begin(
     run: Run[Never], agent: Agent[Any], input: Any, options: dict[str, Any], *, can_wait: bool
 ) -> AgentRun:
     """Returns the run that begins, and has its options record what they do."""
-    given: Any = options.get("run_config") or {}
-    if isinstance(given, RunConfig) and not isinstance(given, Durability):
-        given = {one.name: getattr(given, one.name) for one in fields(RunConfig) if one.init}
-    config = given if isinstance(given, Durability) else Durability(**given)
+    config = durability_of(options.get("run_config") or {}, run.workflow)
     config = original_of(config)  # an agent that runs as a tool is given that of the outer run
     if config.sandbox is not None:
         raise Misconfigured(
@@ -320,8 +318,7 @@ class AgentRun:
                 }
                 return self.agent(type(made).clone(made, **without_steps | kept))
             twin = self._copy(made, original)
-            as_cloned = {one.name: getattr(twin, one.name) for one in fields(twin) if one.init}
-            vars(twin).setdefault("_as_cloned", as_cloned)
+            vars(twin).setdefault("_as_cloned", arguments_of(twin))
             return twin
 
         def deep_copy(made: Agent[Any], memo: dict[int, Any]) -> Agent[Any]:
@@ -336,6 +333,7 @@ class AgentRun:
         # The SDK files approvals under the public agent, so they hold for the original and for
         # each copy.
         vars(made).update(_original=original, _agents_public_agent=original, _answers=self.answers)
+        vars(made)["_made"] = made  # a plain copy of it finds there what was not assigned to it
         replace_methods(
             made,
             get_all_tools=partial(get_all_tools, made),

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from dataclasses import replace
+from dataclasses import fields, replace
 from typing import Any, TypeVar, cast  # noqa: TID251 # their signatures have `Any`
 
 from agents import (
@@ -55,9 +55,16 @@ def original_of(one: T) -> T:
     return cast("T", getattr(one, "_original", one))
 
 
+def arguments_of(agent: Agent[Any]) -> dict[str, object]:
+    """Returns the fields that `clone` takes."""
+    return {one.name: getattr(agent, one.name) for one in fields(agent) if one.init}
+
+
 def own_agent(agent: Agent[Any]) -> Agent[Any]:
     """Returns the application's agent for a copy, with what was assigned to it if it is a clone."""
     cloned: dict[str, object] = getattr(agent, "_as_cloned", {})
+    if not cloned and (source := getattr(agent, "_made", agent)) is not agent:  # by `copy.copy`
+        cloned = arguments_of(source)
     changes = {
         name: getattr(agent, name)
         for name, value in cloned.items()
@@ -97,7 +104,7 @@ def replace_agents_in(state: RunState[Any], by: Callable[[Agent[Any]], Agent[Any
 
 def _replace_agents(holders: list[object], by: Callable[[Agent[Any]], Agent[Any]]) -> None:
     for holder in holders:
-        fields = vars(holder)
-        for name, value in list(fields.items()):
+        held = vars(holder)
+        for name, value in list(held.items()):
             if issubclass(value.__class__, Agent):
-                fields[name] = by(value)
+                held[name] = by(value)
