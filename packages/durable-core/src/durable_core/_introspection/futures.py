@@ -9,6 +9,7 @@ from contextvars import Context
 from types import FunctionType
 
 from durable_core._introspection.owners import TOOLS
+from durable_core.contract import T
 
 WAIT_CALLBACK = "_wait.<locals>._on_completion"  # with which a task tells an `asyncio.wait`
 # The callbacks with which a task ends the future of a `gather` or a `shield`.
@@ -166,3 +167,8 @@ def remove_shield_log(future: asyncio.Future[object]) -> None:
     """
     if _SHIELD_LOG is not None:
         future.remove_done_callback(_SHIELD_LOG)
+
+
+def retrieve_error(task: asyncio.Future[T]) -> BaseException | None:
+    """Returns the exception of a task that has ended, if any, which asyncio then does not log."""
+    return None if task.cancelled() else task.exception()

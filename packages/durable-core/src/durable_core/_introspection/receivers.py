@@ -14,6 +14,7 @@ import asyncio
 import inspect
 from dataclasses import dataclass
 from enum import Enum, auto
+from traceback import walk_tb
 from types import FrameType
 
 from durable_core._introspection.futures import PASS_OUTWARDS
@@ -85,11 +86,9 @@ def has_reached_awaiter(error: BaseException, first_frame: int | None) -> bool:
 
     The traceback begins with the frame reached last. `first_frame` is the task's own.
     """
-    entry = error.__traceback__
-    while entry is not None:
-        if id(entry.tb_frame) == first_frame:
+    for frame, _ in walk_tb(error.__traceback__):
+        if id(frame) == first_frame:
             return False
-        if entry.tb_frame.f_code.co_flags & _CAN_AWAIT:
+        if frame.f_code.co_flags & _CAN_AWAIT:
             break
-        entry = entry.tb_next
     return True

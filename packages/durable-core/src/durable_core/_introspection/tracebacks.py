@@ -1,8 +1,9 @@
-"""Where an exception was raised, and its traceback without the frames of this library."""
+"""Where an exception was raised or a warning belongs, without the frames of this library."""
 
 import os
 import sys
 import traceback
+from collections.abc import Iterator
 from enum import Enum, auto
 from types import FrameType, TracebackType
 
@@ -11,16 +12,20 @@ from durable_core._log import LIBRARY_PACKAGES
 _PYTHON = os.path.dirname(os.__file__)
 _BUILDING_VALUES = frozenset({*LIBRARY_PACKAGES, *sys.stdlib_module_names, "pydantic", "msgspec"})
 _MONITORING = frozenset({"sentry_sdk", "opentelemetry", "ddtrace"})
+_NOT_THE_APPLICATION = frozenset(["importlib", "contextlib", "durable_console", *LIBRARY_PACKAGES])
+
+
+def entries_of(trace: TracebackType | None) -> Iterator[TracebackType]:
+    """Yields the entries of a traceback, the outermost first."""
+    while trace is not None:
+        yield trace
+        trace = trace.tb_next
 
 
 def without_library_frames(trace: TracebackType | None) -> TracebackType | None:
     """Unlinks the entries of this library from a traceback, and returns the first that is left."""
-    entries: list[TracebackType] = []
-    while trace is not None:
-        entries.append(trace)
-        trace = trace.tb_next
     kept = None
-    for entry in reversed(entries):
+    for entry in reversed(list(entries_of(trace))):
         if not _is_library_frame(entry.tb_frame):
             entry.tb_next = kept
             kept = entry
@@ -64,16 +69,14 @@ def location_of(error: BaseException) -> str:
     Test: `test_a_failure_is_not_located_in_the_tracker`.
     """
     entries = traceback.walk_tb(error.__traceback__)
-    innermost_first = [(frame, line) for frame, line in entries if not _is_monitoring(frame)][::-1]
+    innermost_first = [
+        (frame, line) for frame, line in entries if _package_of(frame) not in _MONITORING
+    ][::-1]
     for origin in _Origin:
         for frame, line in innermost_first:
             if _origin_of(frame) is origin:
                 return f"{os.path.basename(frame.f_code.co_filename)}:{line}"
     return ""
-
-
-def _is_monitoring(frame: FrameType) -> bool:
-    return _package_of(frame) in _MONITORING
 
 
 class _Origin(Enum):
@@ -91,3 +94,15 @@ def _origin_of(frame: FrameType) -> _Origin:
     if file.startswith(_PYTHON):
         return _Origin.STANDARD_LIBRARY
     return _Origin.APPLICATION
+
+
+def stacklevel_of_application() -> int:
+    """Returns the `stacklevel` with which the caller warns at the application's nearest frame."""
+    frame: FrameType | None = sys._getframe(1)  # pyright: ignore[reportPrivateUsage]
+    level = 1
+    while frame is not None and _package_of(frame) in _NOT_THE_APPLICATION:
+        # `warnings` does not count these frames
+        if "importlib._bootstrap" not in frame.f_code.co_filename:
+            level += 1
+        frame = frame.f_back
+    return level

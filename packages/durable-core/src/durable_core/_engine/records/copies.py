@@ -16,7 +16,9 @@ from typing import cast
 
 from durable_core._values.classes import SCALARS
 from durable_core._values.notes import Noted, NotedDict, NotedList, with_metadata
-from durable_core.contract import T
+
+_DICTS: frozenset[object] = frozenset({dict, NotedDict})
+_CONTAINERS = _DICTS | {list, NotedList}
 
 
 def copy_of(stored: object) -> object:
@@ -32,27 +34,15 @@ def _copy(stored: object, made: dict[int, object]) -> object:
     if id(stored) in made:
         return made[id(stored)]
     kind = type(stored)
-    if kind is dict or kind is NotedDict:
-        original = cast("dict[object, object]", stored)  # by its type
-        fields = original.copy() if kind is dict else _copy_with_metadata(original)
-        made[id(stored)] = fields
-        for name, part in original.items():
-            if type(part) not in SCALARS:
-                fields[name] = _copy(part, made)
-        return fields
-    if kind is list or kind is NotedList:
-        listed = cast("list[object]", stored)  # by its type
-        items = listed.copy() if kind is list else _copy_with_metadata(listed)
-        made[id(stored)] = items
-        for number, part in enumerate(listed):
-            if type(part) not in SCALARS:
-                items[number] = _copy(part, made)
-        return items
-    return stored if isinstance(stored, Noted) else _copy_object(stored, made)
-
-
-def _copy_with_metadata(container: T) -> T:
-    return cast("T", with_metadata(container, {}))  # a shallow copy of the same type
+    if kind not in _CONTAINERS:
+        return stored if isinstance(stored, Noted) else _copy_object(stored, made)
+    original = cast("dict[object, object]", stored)  # or a list: both are copied and indexed alike
+    shallow = original.copy() if kind is dict or kind is list else with_metadata(original, {})
+    copy = made[id(stored)] = cast("dict[object, object]", shallow)  # of the same type
+    for place, part in original.items() if kind in _DICTS else enumerate(original):
+        if type(part) not in SCALARS:
+            copy[place] = _copy(part, made)
+    return copy
 
 
 def _copy_object(stored: object, made: dict[int, object]) -> object:
