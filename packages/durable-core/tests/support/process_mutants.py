@@ -31,4 +31,4 @@ def _(_real):
     "steps share the application context of the worker",
 )
 def _(real):
-    return real() if step_contexts._factories.get() else ()
+    return real() if step_contexts.step_factories.get() else ()

@@ -12,7 +12,7 @@ import pytest
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable
 from durable_core import Finished, Worker, result, start
-from durable_core._flow import left_threads_of
+from durable_core._flow.worker import left_threads_of
 from durable_core.events import Stalled, Unstalled
 from durable_core.worker import _left_threads, _running
 

@@ -3,23 +3,21 @@
 from collections.abc import Callable, Generator
 from contextlib import AbstractContextManager, contextmanager, suppress
 
-from durable_core._flow import step_factories
+from durable_core._flow.engine import step_factories
 
 
 def add_step_context(factory: Callable[[], AbstractContextManager[object]]) -> None:
     """Adds a step context, unless the steps already have it."""
-    factories = step_factories()
-    if factory not in factories.get():
-        factories.set((*factories.get(), factory))
+    if factory not in step_factories.get():
+        step_factories.set((*step_factories.get(), factory))
 
 
 @contextmanager
 def without_step_contexts() -> Generator[None]:
     """For async steps that call only the store: a context for plain jobs may not work in them."""
-    factories = step_factories()
-    token = factories.set(())
+    token = step_factories.set(())
     try:
         yield
     finally:
         with suppress(ValueError):  # the garbage collector closes a coroutine in any context
-            factories.reset(token)
+            step_factories.reset(token)

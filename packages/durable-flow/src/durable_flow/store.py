@@ -9,7 +9,7 @@ from concurrent.futures import CancelledError
 from typing import TYPE_CHECKING, TypeVar, cast
 
 from durable_core import Store
-from durable_core._flow import store_of_step
+from durable_core._flow.engine import store_of_step
 from durable_core.errors import DurableError, Misconfigured
 from durable_flow._bridge.other_loop import InOtherLoop
 from durable_flow._bridge.store_thread import StoreThread, is_in_event_loop, refuse_event_loop

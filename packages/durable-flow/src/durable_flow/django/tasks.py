@@ -38,7 +38,7 @@ from django.utils.module_loading import import_string
 
 import durable_core
 from durable_core import Failed, GiveUp, Run, Store, keys, status
-from durable_core._flow import keep_bound
+from durable_core._flow.engine import keep_bound
 from durable_core.contract import Listed
 from durable_core.errors import Cancelled, DurableError, Misconfigured
 from durable_core.execution import check_storable

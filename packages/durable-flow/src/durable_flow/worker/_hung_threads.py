@@ -5,7 +5,7 @@ import time
 from typing import Never
 
 from durable_core import Worker
-from durable_core._flow import left_threads_of
+from durable_core._flow.worker import left_threads_of
 from durable_core.events import log
 from durable_core.worker.supervision import RunningStep
 from durable_flow.worker._exit import exit_now

@@ -17,7 +17,8 @@ from contextvars import ContextVar
 from typing import Never
 
 from durable_core import Worker
-from durable_core._flow import bare_traceback, left_threads_of, scope_of_turn, step_factories
+from durable_core._flow.engine import bare_traceback, scope_of_turn, step_factories
+from durable_core._flow.worker import left_threads_of
 from durable_core.events import PassBegan, StepBegan, log
 from durable_core.worker.supervision import Control, RunningStep
 from durable_flow.worker._hung_threads import hung_at
@@ -146,8 +147,8 @@ class KilledSteps:
         killed = self._to_fail.pop((began.workflow, began.token, began.key), None)
         _killed.set(killed)
         if killed is not None:  # inside the application's contexts, which bind the attempt's user
-            others = [one for one in step_factories().get() if one is not fail_killed_step]
-            step_factories().set((*others, fail_killed_step))
+            others = [one for one in step_factories.get() if one is not fail_killed_step]
+            step_factories.set((*others, fail_killed_step))
 
 
 def fail_killed_step() -> AbstractContextManager[None]:

@@ -1,0 +1,78 @@
+"""Hooks that `durable-flow` and `durable-console` need beyond core's public names.
+
+Both pin core's minor version, so a name here may change with each minor version. Nobody else may
+import this module: a store, the conformance kit and `durable-ai` work with every later core below
+1.0.
+
+This module loads neither the engine nor the worker, because the CLI starts faster without them.
+Their hooks are in `engine` and `worker`.
+"""
+
+# The package comes before its modules, or two threads that import them can deadlock.
+from durable_core import client as client
+from durable_core._operations.carrying import (
+    Attempting,
+    attempting,
+    context_for,
+    current_capture,
+    starts_carry,
+)
+from durable_core._operations.held_children import kept_for
+from durable_core._operations.holds import noted_lists, open_holds
+from durable_core._values.classes import SCALARS
+from durable_core._values.constructors import runs_own_code
+from durable_core._values.notes import with_metadata
+from durable_core._values.verification import verified
+from durable_core.backend._wrappers import prefers
+from durable_core.client._result import end_of_call, unparsed
+from durable_core.history._calls import (
+    FOR_ENGINE,
+    JOINED,
+    WAITING_PREFIX,
+    calls_in,
+    has_waiting_key,
+    last_cancelled,
+    waiting_calls,
+)
+from durable_core.history._cancellation import GIVE_UP, HoldUp, open_hold_up
+from durable_core.history._context import CONTEXT, context_of, with_context
+from durable_core.history._later_waits import ended_waits, signal_of
+from durable_core.history._records import unnoted_losses
+from durable_core.history.signals import _LateSignal as LateSignal  # pyright: ignore[reportPrivateUsage]
+from durable_core.history.signals import _untaken_signals as untaken_signals  # pyright: ignore[reportPrivateUsage]
+
+__all__ = [
+    "CONTEXT",
+    "FOR_ENGINE",
+    "GIVE_UP",
+    "JOINED",
+    "SCALARS",
+    "WAITING_PREFIX",
+    "Attempting",
+    "HoldUp",
+    "LateSignal",
+    "attempting",
+    "calls_in",
+    "context_for",
+    "context_of",
+    "current_capture",
+    "end_of_call",
+    "ended_waits",
+    "has_waiting_key",
+    "kept_for",
+    "last_cancelled",
+    "noted_lists",
+    "open_hold_up",
+    "open_holds",
+    "prefers",
+    "runs_own_code",
+    "signal_of",
+    "starts_carry",
+    "unnoted_losses",
+    "unparsed",
+    "untaken_signals",
+    "verified",
+    "waiting_calls",
+    "with_context",
+    "with_metadata",
+]
