@@ -28,7 +28,7 @@ from durable_core.history.signals import (
     signals_in,
 )
 from durable_core.history.starts import start_note
-from durable_core.history.waiters import end_record, read_end
+from durable_core.history.waiters import read_end
 
 WAITING_PREFIX = "waiting:"  # so that it is not the job of an equal `key=`
 JOINED = "joined"
@@ -98,11 +98,6 @@ def waiting_calls(records: History) -> list[str]:
     if open_bad_end(records) is None or not start_note(records).by_message:
         return []
     return calls_in(records, last_joined(records))
-
-
-def keep_end(ended: Finished[object] | Failed, last_call: str) -> Signal:
-    """Returns the signal that keeps the end of a run during the next run."""
-    return Signal(LAST_END, end_record(ended), has_id=True, origin=last_call)
 
 
 def kept_end(records: History, call: str) -> Finished[object] | Failed | None:
