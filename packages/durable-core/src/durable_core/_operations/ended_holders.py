@@ -19,7 +19,7 @@ from durable_core._operations.held_children import (
 )
 from durable_core._operations.holds import Held, held_in, holds_above, slots_of, wake_next
 from durable_core.backend._excerpts import load_at_least
-from durable_core.contract import Durable, E, KeptSlot, KeptSlots, Pass, Slot, offers
+from durable_core.contract import Durable, KeptSlot, KeptSlots, Pass, Slot, offers
 from durable_core.errors import NotParsed
 from durable_core.history import History
 
@@ -27,7 +27,7 @@ _BRIEF_CLAIM = timedelta(seconds=10)
 _MOST_CHECKED = 100  # holders, by one waiter at a time
 
 
-async def free_if_ended(store: Durable[E], workflow: str, holds: Sequence[Held]) -> None:
+async def free_if_ended(store: Durable, workflow: str, holds: Sequence[Held]) -> None:
     """Frees the slots of a workflow if it is deleted or has failed, and none of a later one."""
     for held in reversed(holds):  # the innermost first, as `free_all` does
         if await _drop_abandoned(store, held.limit, await slots_of(store, workflow, held)):
@@ -35,7 +35,7 @@ async def free_if_ended(store: Durable[E], workflow: str, holds: Sequence[Held])
             await wake_next(store, former, held.slot)
 
 
-async def free_above(store: Durable[E], child: str, records: History, *, has_ended: bool) -> None:
+async def free_above(store: Durable, child: str, records: History, *, has_ended: bool) -> None:
     """Frees the slots that were kept only for a child which has ended, or which waits for them."""
     with suppress(NotParsed):
         for holder, held in holds_above(records):
@@ -66,9 +66,7 @@ async def free_abandoned(store: object, waiter: Pass, wanted: Slot) -> None:
         await wake_next(store, waiter, wanted)
 
 
-async def _drop_abandoned(
-    store: Durable[E], limit: str, slots: Sequence[KeptSlot]
-) -> list[KeptSlot]:
+async def _drop_abandoned(store: Durable, limit: str, slots: Sequence[KeptSlot]) -> list[KeptSlot]:
     """Drops the slots that neither a holder nor its children account for, and returns them."""
     return [
         slot
@@ -77,7 +75,7 @@ async def _drop_abandoned(
     ]
 
 
-async def _drop_if_ended(store: Durable[E], limit: str, slot: KeptSlot) -> bool:
+async def _drop_if_ended(store: Durable, limit: str, slot: KeptSlot) -> bool:
     """The slot was read before the history, and a marker precedes its slot."""
     markers = (keys.OUTCOME, keys.HOLD + slot.step, keys.LEFT + slot.step)
     with suppress(NotParsed):  # this process lacks the key of its codec
@@ -97,7 +95,7 @@ def _has_ended(records: Mapping[str, object], slot: KeptSlot) -> bool:
     return held is None or slot.token < held.token
 
 
-async def _drop_if_failed(store: Durable[E], limit: str, slot: KeptSlot) -> bool:
+async def _drop_if_failed(store: Durable, limit: str, slot: KeptSlot) -> bool:
     """Drops the slot of a failed workflow under a claim, so no revived pass relies on the slot."""
     if not await has_failed(store, slot.workflow) or await is_kept_after_failure(
         store, limit, slot

@@ -20,7 +20,7 @@ from typing import cast
 
 from durable_core import history, keys
 from durable_core._operations.holds import Held, holds_above, noted_lists, open_holds, slots_of
-from durable_core.contract import Durable, E, Failed, KeptSlot
+from durable_core.contract import Durable, Failed, KeptSlot
 from durable_core.errors import NotParsed
 from durable_core.history import History
 
@@ -48,7 +48,7 @@ def _has_ended_with_family(records: History, end: str) -> bool:
     return False
 
 
-async def is_kept(store: Durable[E], limit: str, slot: KeptSlot, children: Iterable[str]) -> bool:
+async def is_kept(store: Durable, limit: str, slot: KeptSlot, children: Iterable[str]) -> bool:
     """Returns whether one of a holder's children keeps its slot taken."""
     for child in children:
         if await _judge(store, limit, slot, child) is _Child.KEEPS_IT:
@@ -56,12 +56,12 @@ async def is_kept(store: Durable[E], limit: str, slot: KeptSlot, children: Itera
     return False
 
 
-async def is_kept_after_failure(store: Durable[E], limit: str, slot: KeptSlot) -> bool:
+async def is_kept_after_failure(store: Durable, limit: str, slot: KeptSlot) -> bool:
     """Is `is_kept` for the children in the holder's history."""
     return await is_kept(store, limit, slot, await _children_in_store(store, slot.workflow))
 
 
-async def kept_for(store: Durable[E], limit: str, slot: KeptSlot) -> list[str]:
+async def kept_for(store: Durable, limit: str, slot: KeptSlot) -> list[str]:
     """Returns the children for which a slot stays taken: none while its holder lives."""
     children = await _read_bequest(store, limit, slot)
     if not children and await has_failed(store, slot.workflow):
@@ -69,13 +69,13 @@ async def kept_for(store: Durable[E], limit: str, slot: KeptSlot) -> list[str]:
     return [child for child in children if await is_kept(store, limit, slot, [child])]
 
 
-async def _children_in_store(store: Durable[E], workflow: str) -> list[str]:
+async def _children_in_store(store: Durable, workflow: str) -> list[str]:
     with suppress(NotParsed):
         return open_children(await store.checkpointer.load(workflow))
     return []
 
 
-async def _judge(store: Durable[E], limit: str, slot: KeptSlot, child: str) -> _Child:
+async def _judge(store: Durable, limit: str, slot: KeptSlot, child: str) -> _Child:
     try:
         records = await store.checkpointer.load(child)
         is_alive = keys.INPUT in records and keys.OUTCOME not in records
@@ -109,7 +109,7 @@ async def waits_for(store: object, workflow: str, records: History, limit: str) 
     return limit in noted_lists(records)
 
 
-async def has_failed(store: Durable[E], workflow: str) -> bool:
+async def has_failed(store: Durable, workflow: str) -> bool:
     """Returns whether a workflow has failed permanently."""
     try:
         return isinstance(await store.result(workflow), Failed)
@@ -120,9 +120,7 @@ async def has_failed(store: Durable[E], workflow: str) -> bool:
 # Bequests
 
 
-async def bequeath(
-    store: Durable[E], workflow: str, holds: Sequence[Held], *parts: History
-) -> None:
+async def bequeath(store: Durable, workflow: str, holds: Sequence[Held], *parts: History) -> None:
     """Notes the children of a holder, before a deletion or an outcome."""
     if holds and (children := [child for part in parts for child in open_children(part)]):
         for held in holds:
@@ -130,7 +128,7 @@ async def bequeath(
                 await store.checkpointer.supply(_bequest_id(held.limit, slot), _CHILDREN, children)
 
 
-async def close_bequest(store: Durable[E], limit: str, slot: KeptSlot) -> bool:
+async def close_bequest(store: Durable, limit: str, slot: KeptSlot) -> bool:
     """Deletes the bequest of a slot, if there is one. Returns `False` while a child keeps it."""
     if children := await _read_bequest(store, limit, slot):
         if await is_kept(store, limit, slot, children):
@@ -139,7 +137,7 @@ async def close_bequest(store: Durable[E], limit: str, slot: KeptSlot) -> bool:
     return True
 
 
-async def _read_bequest(store: Durable[E], limit: str, slot: KeptSlot) -> list[str]:
+async def _read_bequest(store: Durable, limit: str, slot: KeptSlot) -> list[str]:
     records = await store.checkpointer.load(_bequest_id(limit, slot))
     return cast("list[str]", records.get(_CHILDREN, []))  # as `bequeath` has written it
 

@@ -7,7 +7,6 @@
 
 import asyncio
 from datetime import timedelta
-from typing import Generic
 
 from durable_core._engine.failure_report import reason_of
 from durable_core.contract import E, Roster, offers
@@ -22,10 +21,10 @@ _ACTIVE_FOR = timedelta(seconds=3 * _INTERVAL)
 _LAST = 1.0  # seconds for which the last announcement may delay the end of the worker
 
 
-class Announcer(Generic[E]):
+class Announcer:
     """Announces one run of a worker."""
 
-    def __init__(self, settings: WorkerSettings[E], router: Router[E]) -> None:
+    def __init__(self, settings: WorkerSettings, router: Router[E]) -> None:
         self._settings = settings
         self._router = router
         self._task: asyncio.Task[None] | None = None

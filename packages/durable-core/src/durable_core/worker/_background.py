@@ -15,27 +15,23 @@ workflow. See `test_background.py`.
 
 from dataclasses import replace
 from datetime import datetime
-from typing import Generic
 
 from durable_core import keys
 from durable_core._engine.failure_report import reason_of, trace_of
 from durable_core._engine.passes import WorkerPass
-from durable_core.contract import E
 from durable_core.worker._decisions import Pause, is_final
 from durable_core.worker._failure_log import FailureLog
 from durable_core.worker._settings import WorkerSettings
 
 
-class BackgroundRetries(Generic[E]):
+class BackgroundRetries:
     """Acts on the failures that one pass has left in background tasks.
 
     The store counts no attempts of a waiting workflow. So each retry has a marker, with the retry's
     time.
     """
 
-    def __init__(
-        self, settings: WorkerSettings[E], failures: FailureLog[E], active: WorkerPass[E]
-    ) -> None:
+    def __init__(self, settings: WorkerSettings, failures: FailureLog, active: WorkerPass) -> None:
         self._settings = settings
         self._failures = failures
         self._records = active.records

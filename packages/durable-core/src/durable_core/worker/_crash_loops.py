@@ -24,10 +24,9 @@ import math
 from collections.abc import Mapping
 from contextlib import suppress
 from datetime import timedelta
-from typing import Generic
 
 from durable_core import history
-from durable_core.contract import E, Pass, Turn
+from durable_core.contract import Pass, Turn
 from durable_core.errors import Fenced
 from durable_core.events import log
 from durable_core.history._records import unnoted_losses
@@ -40,7 +39,7 @@ _MIN_LAPSES = 2  # in a row, before crashes are counted
 _MAX_EXPONENT = 3  # so that no workflow waits for longer than 64 thirds of a lease
 
 
-class CrashLoopDetector(Generic[E]):
+class CrashLoopDetector:
     """Counts the crashes of a workflow, and decides whether the workflow may run again.
 
     An expired lease does not prove that the workflow ran: the store may have been unavailable, or
@@ -52,7 +51,7 @@ class CrashLoopDetector(Generic[E]):
     a third of a lease, and four times as long after each further crash.
     """
 
-    def __init__(self, settings: WorkerSettings[E], outage: Outage, *, settling: bool) -> None:
+    def __init__(self, settings: WorkerSettings, outage: Outage, *, settling: bool) -> None:
         self._settings = settings
         self._outage = outage
         self._alive_since = -math.inf if settling else settings.monotonic()

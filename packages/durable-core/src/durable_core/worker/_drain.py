@@ -11,9 +11,7 @@ import math
 import time
 from collections.abc import Callable
 from datetime import timedelta
-from typing import Generic
 
-from durable_core.contract import E
 from durable_core.worker._stop_signal import InterruptedAttempts
 
 _EARLY_PART = 0.2  # of the grace period, in which short workflows may still finish
@@ -46,7 +44,7 @@ class Grace:
         return now < self._last_begin and now + seconds < self.ends
 
 
-class StepGate(Generic[E]):
+class StepGate:
     """Stops one pass at a step boundary when the grace period could cut off the next step.
 
     `is_busy` says whether other steps of the pass are running, and `hand_back` ends the pass.
@@ -57,7 +55,7 @@ class StepGate(Generic[E]):
         grace: Grace,
         is_busy: Callable[[], bool],
         hand_back: Callable[[], object],
-        interrupted: InterruptedAttempts[E],
+        interrupted: InterruptedAttempts,
     ) -> None:
         self._grace = grace
         self._is_busy = is_busy

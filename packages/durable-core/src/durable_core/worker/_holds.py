@@ -12,7 +12,7 @@ from durable_core._engine.records import Claim, Records
 from durable_core._operations.ended_holders import free_above, free_if_ended
 from durable_core._operations.held_children import bequeath, is_kept, open_children
 from durable_core._operations.holds import Held, open_holds, slots_of
-from durable_core.contract import Durable, E
+from durable_core.contract import Durable
 from durable_core.errors import DurableError, Unread
 from durable_core.execution import ActivePass
 from durable_core.execution._holds import free_all, free_ended
@@ -23,10 +23,10 @@ from durable_core.worker._decisions import Decision, Fail, Finish, HandBack
 
 async def free_before(
     decision: Decision,
-    store: Durable[E],
+    store: Durable,
     claim: Claim,
-    records: Records[E] | None,
-    active: WorkerPass[E] | None,
+    records: Records | None,
+    active: WorkerPass | None,
 ) -> None:
     """Frees the slots that a workflow does not need after a decision. Safe to repeat.
 
@@ -62,7 +62,7 @@ def _is_bad_end(decision: Decision | None) -> bool:
 
 
 async def _kept_for_children(
-    store: Durable[E], records: Records[E], active: WorkerPass[E] | None
+    store: Durable, records: Records, active: WorkerPass | None
 ) -> list[Held]:
     """Returns the holds that outlast a workflow's bad end. [RUN-HOLD-CHILDREN]"""
     if not records.hold_markers or not (children := open_children(records)):
@@ -77,7 +77,7 @@ async def _kept_for_children(
     return kept
 
 
-async def _refuse_if_unread(finish: Finish, active: ActivePass[E]) -> None:
+async def _refuse_if_unread(finish: Finish, active: ActivePass) -> None:
     """Keeps the slots of a workflow whose finish the store would refuse. [RUN-RECEIVE-NONE]
 
         if await run.pending("notes", str, after=None):  # is empty, and a message comes just after
@@ -93,7 +93,7 @@ async def _refuse_if_unread(finish: Finish, active: ActivePass[E]) -> None:
             raise Unread(active.records.claim.holder.workflow)
 
 
-async def free_after(accepted: Decision | None, store: Durable[E], records: Records[E]) -> None:
+async def free_after(accepted: Decision | None, store: Durable, records: Records) -> None:
     """Frees the slots that only the store's answer to a decision shows to be unneeded.
 
     A pass may have taken a slot while `delete` was at work, and `delete` has not seen the slot. The

@@ -4,10 +4,9 @@ import time
 from collections.abc import Sequence
 from datetime import datetime, timedelta
 from enum import Enum, auto
-from typing import Generic
 
 from durable_core._engine.records import Claim
-from durable_core.contract import E, Turn, Wait
+from durable_core.contract import Turn, Wait
 from durable_core.errors import Fenced
 from durable_core.history import OVERDUE_STEP, RUNNING_STEP
 from durable_core.worker._outage import Outage
@@ -73,7 +72,7 @@ def overdue_waits(steps: Sequence[RunningStep], turn: Turn) -> tuple[Wait, ...]:
     return tuple(Wait("time", key, turn.holder.at, OVERDUE_STEP) for key in keys[:_MAX_STEPS])
 
 
-class Lease(Generic[E]):
+class Lease:
     """A worker's hold on one turn. `sent` is when the worker asked the store for the turn.
 
     Attributes:
@@ -87,9 +86,7 @@ class Lease(Generic[E]):
         running_steps: Since when the steps of the pass have run.
     """
 
-    def __init__(
-        self, turn: Turn, sent: float, settings: WorkerSettings[E], outage: Outage
-    ) -> None:
+    def __init__(self, turn: Turn, sent: float, settings: WorkerSettings, outage: Outage) -> None:
         now = settings.monotonic()
         self._settings = settings
         self._outage = outage
@@ -107,7 +104,7 @@ class Lease(Generic[E]):
         """Whether the store has confirmed no renewal for a whole lease duration."""
         return self.is_unconfirmed and self.claim.window_left <= 0
 
-    def continue_as(self, later: "Lease[E]") -> None:
+    def continue_as(self, later: "Lease") -> None:
         """Holds a later turn of the same workflow from now on. [RUN-WORK-OVERRUN]"""
         self.turn = later.turn
         self.claim._write_under(later.claim)  # pyright: ignore[reportPrivateUsage]

@@ -6,7 +6,7 @@ Clauses: [RUN-SEAL] [RUN-CODEC-NOTE]
 from collections.abc import Mapping
 
 from durable_core._engine.failure_report import leaves
-from durable_core.contract import Checkpointer, E_contra, Pass
+from durable_core.contract import Checkpointer, Pass
 from durable_core.history import History, last_attempt
 from durable_core.history.sealing import CODEC_NOTE, Sealer
 
@@ -39,7 +39,7 @@ def observable(sealer: Sealer, reason: str, error: BaseException | None) -> str:
 
 async def note_codec(
     sealer: Sealer,
-    checkpointer: Checkpointer[E_contra],
+    checkpointer: Checkpointer,
     holder: Pass,
     records: Mapping[str, object],
 ) -> None:

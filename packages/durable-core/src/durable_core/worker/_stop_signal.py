@@ -14,13 +14,11 @@ systemd and Heroku send SIGTERM to every process of a service, so this fails dur
 import asyncio
 from contextlib import suppress
 from signal import SIGINT, SIGTERM
-from typing import Generic
 
 from durable_core import history, keys
 from durable_core._engine.failure_report import is_marked_final, leaves
 from durable_core._engine.records import Records
 from durable_core._engine.retry import is_retryable
-from durable_core.contract import E
 from durable_core.events import log
 from durable_core.worker._settings import WorkerSettings
 
@@ -38,12 +36,10 @@ class StopSignal:
         self.has_come = asyncio.Event()
 
 
-class InterruptedAttempts(Generic[E]):
+class InterruptedAttempts:
     """Decides for the failed attempts of one pass. See `test_worker_stop_signal.py`."""
 
-    def __init__(
-        self, stop_signal: StopSignal, records: Records[E], settings: WorkerSettings[E]
-    ) -> None:
+    def __init__(self, stop_signal: StopSignal, records: Records, settings: WorkerSettings) -> None:
         self._stop_signal = stop_signal
         self._records = records
         self._settings = settings

@@ -13,10 +13,9 @@
 import math
 from dataclasses import dataclass
 from datetime import timedelta
-from typing import Generic
 
 from durable_core._engine.retry import SOON
-from durable_core.contract import E, Pass
+from durable_core.contract import Pass
 from durable_core.worker._settings import WorkerSettings
 
 _GROUPS = 4  # more would repeat fewer healthy workflows, and keep them waiting for longer
@@ -33,10 +32,10 @@ class _Suspect:
     has_survived: bool = False
 
 
-class Suspects(Generic[E]):
+class Suspects:
     """The suspects that this process has recently been given, and the running suspects."""
 
-    def __init__(self, settings: WorkerSettings[E]) -> None:
+    def __init__(self, settings: WorkerSettings) -> None:
         self._settings = settings
         self._patience = settings.lease.total_seconds() * _PATIENCE
         self._known: dict[str, _Suspect] = {}  # by workflow

@@ -16,7 +16,7 @@ import asyncio
 from collections.abc import Mapping
 from contextlib import suppress
 from contextvars import Context
-from typing import Generic, Protocol
+from typing import Protocol
 
 from durable_core import keys
 from durable_core._engine.cancellation.cleanups import Cleanups
@@ -25,7 +25,7 @@ from durable_core._engine.records import Records
 from durable_core._engine.suspension import Call, Calls
 from durable_core._log import log
 from durable_core._operations.family import cancel_children_of
-from durable_core.contract import Durable, E_contra
+from durable_core.contract import Durable
 from durable_core.errors import Fenced
 from durable_core.history._cancellation import give_up_command
 
@@ -41,7 +41,7 @@ class Stoppable(Protocol):
         """Cancels the step function."""
 
 
-class Relay(Generic[E_contra]):
+class Relay:
     """Cancels the children of one pass, in a separate task.
 
     Attributes:
@@ -51,9 +51,9 @@ class Relay(Generic[E_contra]):
     def __init__(
         self,
         calls: Calls,
-        records: Records[E_contra],
-        cleanups: Cleanups[E_contra],
-        shields: Shields[E_contra],
+        records: Records,
+        cleanups: Cleanups,
+        shields: Shields,
         attempts: Mapping[str, Stoppable],
         context: Context,
     ) -> None:
@@ -68,7 +68,7 @@ class Relay(Generic[E_contra]):
         self._stopped: dict[str, int] = {}  # how often each one's task had been cancelled
         self.cancelled: set[str] = set()
 
-    def begin(self, durable: Durable[E_contra] | None) -> None:
+    def begin(self, durable: Durable | None) -> None:
         """Starts the task, for a pass that has noticed a cancellation before the choice."""
         if durable is not None and self._task is None and self._records.may_have_children:
             self._task = asyncio.Task(self._run(durable), context=self._context)
@@ -81,7 +81,7 @@ class Relay(Generic[E_contra]):
         task.cancel()
         return [task]
 
-    async def _run(self, durable: Durable[E_contra]) -> None:
+    async def _run(self, durable: Durable) -> None:
         running: list[str] = []
         while not running and not self._calls.state.is_over:
             await asyncio.sleep(_PAUSE)
@@ -125,7 +125,7 @@ class Relay(Generic[E_contra]):
         """Returns whether `give_up` has cancelled the attempt of a step, and nothing else has."""
         return self._stopped.get(call.key) == call.task.cancelling()
 
-    async def _cancel_children(self, durable: Durable[E_contra]) -> list[str]:
+    async def _cancel_children(self, durable: Durable) -> list[str]:
         """Cancels the children without a shield, and returns the children that have yet to end.
 
         A child whose start is in flight has no record yet. Such a child is left to the end of the

@@ -12,17 +12,16 @@ Test: `test_a_kill_just_after_the_commit_loses_no_entry`.
 
 import asyncio
 import time
-from typing import Generic
 
 from durable_core._engine.streams import Stream
-from durable_core.contract import E_contra, GuestPublisher, Pass
+from durable_core.contract import GuestPublisher, Pass
 
 _PAUSE = 0.01  # seconds
 # A batch that takes longer may be waiting for a lock that the step itself holds.
 _MOST_PAUSES = 100
 
 
-class StepEntries(Generic[E_contra]):
+class StepEntries:
     """The entries that one attempt of such a step publishes.
 
     Args:
@@ -31,7 +30,7 @@ class StepEntries(Generic[E_contra]):
         blocks: Whether the step runs in a thread, where nothing may suspend.
     """
 
-    def __init__(self, stream: Stream[E_contra], key: str, *, blocks: bool) -> None:
+    def __init__(self, stream: Stream, key: str, *, blocks: bool) -> None:
         self._stream = stream
         self._name = stream.names.get(key, key)
         self._blocks = blocks

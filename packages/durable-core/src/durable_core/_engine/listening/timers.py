@@ -12,21 +12,19 @@ import math
 from collections.abc import Awaitable, Callable, Collection
 from contextlib import suppress
 from contextvars import Context
-from typing import Generic
 
 from durable_core._engine.lane import Lane, Timer
 from durable_core._engine.order import Order, Ticket
-from durable_core.contract import E_contra
 from durable_core.errors import Fenced
 
 _PATIENCE = 2.0  # seconds for which a store that does not reply may delay a timer
 _TICKING = 0.5  # seconds; see `_is_tick`
 
 
-class TimerDelay(Generic[E_contra]):
+class TimerDelay:
     """Decides how long the due timers of one pass wait for the store."""
 
-    def __init__(self, lane: Lane, order: Order[E_contra], context: Context) -> None:
+    def __init__(self, lane: Lane, order: Order, context: Context) -> None:
         self._lane = lane
         self._order = order
         self._context = context

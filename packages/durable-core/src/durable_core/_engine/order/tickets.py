@@ -11,14 +11,13 @@ from enum import IntEnum
 from functools import cached_property
 from itertools import chain, compress, count, repeat, takewhile
 from operator import eq
-from typing import Generic, NamedTuple
+from typing import NamedTuple
 
 from durable_core import keys
 from durable_core._engine.branches import Task
 from durable_core._engine.order.recorded import OrderLog
 from durable_core._engine.records import Records
 from durable_core.codec import is_same_value
-from durable_core.contract import E_contra
 from durable_core.history._later_waits import ended_waits, signal_of
 from durable_core.history._order import Event
 
@@ -87,7 +86,7 @@ def first_parked(heap: list[Parked]) -> Parked | None:
     return heap[0] if heap else None
 
 
-class Ranking(Generic[E_contra]):
+class Ranking:
     """Ranks calls by their records.
 
     A sleep whose return is in the order is over, even if the store's clock has gone back since.
@@ -97,7 +96,7 @@ class Ranking(Generic[E_contra]):
         cursors: By the name of a read: the entry of the inbox after which the read begins.
     """
 
-    def __init__(self, records: Records[E_contra], order: OrderLog[E_contra]) -> None:
+    def __init__(self, records: Records, order: OrderLog) -> None:
         self._order = order
         self._records = records
         self._of_reads: dict[str, Rank | None] = {}

@@ -13,13 +13,13 @@ from durable_core._engine.records import Records
 from durable_core._engine.waits.requests import drop_requests, unanswered_requests
 from durable_core._log import log
 from durable_core._operations.family import PARENT_BEGAN_AGAIN
-from durable_core.contract import Durable, E_contra
+from durable_core.contract import Durable
 
 
 async def prepare_restart(
-    durable: Durable[E_contra] | None,
-    records: Records[E_contra],
-    active: ActivePass[E_contra] | None,
+    durable: Durable | None,
+    records: Records,
+    active: ActivePass | None,
     after: str | None,
 ) -> None:
     """Cancels the children, and answers the requests up to `after`, which the restart removes.

@@ -13,14 +13,11 @@ Tests: `test_rejected_results_count_as_failures_and_not_as_progress`,
 
 from __future__ import annotations
 
-from typing import Generic
-
 from durable_core import history
 from durable_core._engine.records.records import Records
-from durable_core.contract import E_contra
 
 
-class Rejections(Generic[E_contra]):
+class Rejections:
     """Lets a library repeat a step, under another name, whose result has made a pass fail.
 
     A rejection is recorded only if the pass fails before the workflow makes another call. A
@@ -31,7 +28,7 @@ class Rejections(Generic[E_contra]):
     without `retry`.
     """
 
-    def __init__(self, records: Records[E_contra]) -> None:
+    def __init__(self, records: Records) -> None:
         self._records = records
         # the number of the attempt, by the key of the step; each call of the workflow clears it
         self.pending: dict[str, int] = {}

@@ -25,18 +25,18 @@ from durable_core._values.readers import declared_type, form_of
 from durable_core._values.verification import is_by_own_class, warn_of_losses
 from durable_core.backend import sizes
 from durable_core.codec import as_sent
-from durable_core.contract import Checkpointer, E_contra, Recorded
+from durable_core.contract import Checkpointer, Recorded
 from durable_core.errors import NotEncodable, NotParsed, shortened
 from durable_core.parsing import as_declared
 
 
-class Destination(Protocol[E_contra]):
+class Destination(Protocol):
     """Where a result goes: usually the `Records` of a pass."""
 
     claim: Claim
 
     @property
-    def checkpointer(self) -> Checkpointer[E_contra]:
+    def checkpointer(self) -> Checkpointer:
         """Has the codec."""
         ...
 
@@ -50,7 +50,7 @@ class Planned(Recorded):
 
 
 def record_result(
-    records: Destination[E_contra], key: str, value: object, parse: object, took: timedelta
+    records: Destination, key: str, value: object, parse: object, took: timedelta
 ) -> Awaitable[Recorded]:
     """Records a step function's result.
 
@@ -65,7 +65,7 @@ def record_result(
 
 
 async def _record_mocked(
-    records: Destination[E_contra], key: str, value: object, parse: MockParser, took: timedelta
+    records: Destination, key: str, value: object, parse: MockParser, took: timedelta
 ) -> Recorded:
     """Records the result of a step function that is a mock.
 
@@ -85,7 +85,7 @@ async def _record_mocked(
 
 
 async def _record_typed(
-    records: Destination[E_contra],
+    records: Destination,
     key: str,
     given: object,
     value: object,
@@ -124,7 +124,7 @@ async def _record_typed(
     )
 
 
-def _may_plan(records: Destination[E_contra], key: str, value: object) -> bool:
+def _may_plan(records: Destination, key: str, value: object) -> bool:
     """Returns whether the store refuses the plain form of a result just as it would the result.
 
     A value that repeats a part must be measured before copying, and a write under a reserved key is
@@ -142,7 +142,7 @@ def _may_plan(records: Destination[E_contra], key: str, value: object) -> bool:
 
 
 async def _record_refused(
-    records: Destination[E_contra], key: str, stored: object, refusal: Refusal, took: timedelta
+    records: Destination, key: str, stored: object, refusal: Refusal, took: timedelta
 ) -> Recorded:
     """Records a result that would come back as another value, together with the refusal.
 

@@ -9,11 +9,9 @@
 
 import asyncio
 from contextlib import suppress
-from typing import Generic
 
 from durable_core import history
 from durable_core._engine.records import Records
-from durable_core.contract import E_contra
 from durable_core.errors import Fenced
 
 _AT_ONCE = 100
@@ -21,10 +19,10 @@ _FIRST_GAP = 0.1  # seconds
 _GROWTH = 1.02
 
 
-class StepCheckpoints(Generic[E_contra]):
+class StepCheckpoints:
     """Writes the checkpoints of one attempt of a step. Only for the event loop's thread."""
 
-    def __init__(self, records: Records[E_contra], step: str) -> None:
+    def __init__(self, records: Records, step: str) -> None:
         self._records = records
         self._step = step
         self._loop = asyncio.get_running_loop()

@@ -14,7 +14,6 @@ from typing import Generic, TypeVar
 from durable_core import keys
 from durable_core._engine.records import Records
 from durable_core.backend import sizes
-from durable_core.contract import E
 from durable_core.errors import Misconfigured
 
 A = TypeVar("A")
@@ -22,7 +21,7 @@ A = TypeVar("A")
 _WINDOW = 256
 
 
-def items_of(records: Records[E], key: str, items: Iterable[A]) -> list[A]:
+def items_of(records: Records, key: str, items: Iterable[A]) -> list[A]:
     """Returns the items of an `each` or a `children` as a list. [RUN-SIZE]
 
         await run.each("page", fetch, pages)  # has begun, and a deploy lowers `SizeLimits(items=)`

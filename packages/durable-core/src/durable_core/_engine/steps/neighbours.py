@@ -10,12 +10,10 @@ Test: `test_a_failure_that_interrupts_another_step_is_logged`.
 """
 
 from dataclasses import dataclass
-from typing import Generic
 
 from durable_core._engine.failure_report import failed_steps_in
 from durable_core._engine.replay import Replay
 from durable_core.backend import sizes
-from durable_core.contract import E_contra
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,10 +24,10 @@ class _Failure:
     earlier: int
 
 
-class Neighbours(Generic[E_contra]):
+class Neighbours:
     """The failures of steps without `retry` in one pass, and the steps interrupted since."""
 
-    def __init__(self, replay: Replay[E_contra]) -> None:
+    def __init__(self, replay: Replay) -> None:
         self._replay = replay
         self._failures: dict[str, _Failure] = {}
         self._interrupted: list[str] = []

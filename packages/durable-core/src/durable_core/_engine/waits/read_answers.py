@@ -10,20 +10,18 @@ Test: `test_an_answer_that_was_read_counts`.
 """
 
 from collections.abc import Collection, Container
-from typing import Generic
 
 from durable_core import history, keys
 from durable_core._engine.records import Records
-from durable_core.contract import E_contra
 
 # prefixes of the records that only a pass writes for a call
 _OF_PASS = (keys.UNTIL, keys.ANSWERED, keys.SLEEP, keys.CLOCK, keys.READ, keys.CHILD, keys.START)
 
 
-class ReadAnswers(Generic[E_contra]):
+class ReadAnswers:
     """The answers that one pass has read. `questions` are the names of the waits for answers."""
 
-    def __init__(self, records: Records[E_contra], questions: Container[str]) -> None:
+    def __init__(self, records: Records, questions: Container[str]) -> None:
         self._records = records
         self._questions = questions
         # by key: how many calls the workflow had made by then
