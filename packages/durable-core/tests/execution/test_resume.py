@@ -11,8 +11,8 @@ import pytest
 
 from durable_conformance.memory import MemoryDurable, MemoryEffect
 from durable_conformance.passes import Completed, resume
-from durable_core._engine.records import Records
 from durable_core._engine.records.claim import Claim
+from durable_core._engine.records.records import Records
 from durable_core.contract import Pass
 from durable_core.errors import DurableError, Fenced, Misconfigured, NotEncodable, Suspended
 from durable_core.events import Event, StepBegan, StepRaised, StepRecorded, StepReplayed

@@ -18,7 +18,7 @@ from durable_core import (
     workflows,
 )
 from durable_core._engine.children import fan_out
-from durable_core._engine.records import Records
+from durable_core._engine.records.records import Records
 
 
 @pytest.fixture(params=[pytest.param(50, id="no groups"), pytest.param(2, id="groups")])

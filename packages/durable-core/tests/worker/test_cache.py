@@ -29,7 +29,7 @@ from durable_core import (
     status,
     tell,
 )
-from durable_core._engine.lane import Lane
+from durable_core._engine.lane.lane import Lane
 from durable_core.contract import Turn
 from durable_core.events import PassEnded, StepRecorded
 from durable_core.run.caching import never_cache

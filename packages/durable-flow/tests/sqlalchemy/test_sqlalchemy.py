@@ -17,7 +17,7 @@ import durable_core
 from durable_conformance.servers import fresh_database
 from durable_conformance.testing import crash_everywhere
 from durable_core import Finished, Worker, answer, cancel, joined, result, send, signal, start
-from durable_core._engine.steps import StepAttempt
+from durable_core._engine.steps.attempt import StepAttempt
 from durable_core.errors import Misconfigured, NotAsked
 from durable_flow.blocking import BlockingClient
 from durable_flow.sqlalchemy import include_name, transactional

@@ -1,8 +1,8 @@
 """The hooks that load the worker."""
 
 from durable_core._engine.failure_report import trace_of
-from durable_core._engine.records import Records
-from durable_core._engine.waits import EarlyAnswers
+from durable_core._engine.records.records import Records
+from durable_core._engine.waits.early_answers import EarlyAnswers
 from durable_core._operations.waiters import notify, waiters_in
 from durable_core.contract import E
 from durable_core.worker import Worker

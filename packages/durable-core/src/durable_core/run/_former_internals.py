@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Never, TypeVar
 
-from durable_core._engine.functions import NotAwaited, check_all_awaited
+from durable_core._engine.functions.unawaited import NotAwaited, check_all_awaited
 
 if TYPE_CHECKING:
     from durable_core._engine.passes import ActivePass

@@ -8,7 +8,8 @@ import asyncio
 from contextlib import suppress
 
 from durable_core._engine.passes import WorkerPass
-from durable_core._engine.records import Claim, Records
+from durable_core._engine.records.claim import Claim
+from durable_core._engine.records.records import Records
 from durable_core._operations.ended_holders import free_above, free_if_ended
 from durable_core._operations.held_children import bequeath, is_kept, open_children
 from durable_core._operations.holds import Held, open_holds, slots_of

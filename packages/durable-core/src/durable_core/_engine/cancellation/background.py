@@ -20,10 +20,9 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Collection
 
-from durable_core._engine.branches import Task
 from durable_core._engine.suspension import Calls
 from durable_core._introspection.cleanup_blocks import waiting_frames
-from durable_core._introspection.tasks import awaited_futures
+from durable_core._introspection.tasks import Task, awaited_futures
 from durable_core._introspection.unwinding import may_run_code
 from durable_core.errors import Cancelled
 

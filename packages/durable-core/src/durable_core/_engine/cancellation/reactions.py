@@ -19,8 +19,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 from weakref import WeakKeyDictionary
 
-from durable_core._engine.branches import Task
 from durable_core._introspection.cleanup_blocks import Cleanup
+from durable_core._introspection.tasks import Task
 
 
 @dataclass(frozen=True, slots=True)

@@ -21,7 +21,7 @@ from typing import Protocol
 from durable_core import keys
 from durable_core._engine.cancellation.cleanups import Cleanups
 from durable_core._engine.cancellation.shields import Shields
-from durable_core._engine.records import Records
+from durable_core._engine.records.records import Records
 from durable_core._engine.suspension import Call, Calls
 from durable_core._log import log
 from durable_core._operations.family import cancel_children_of

@@ -10,13 +10,14 @@ from collections.abc import Collection, Container, Iterable
 from typing import Protocol
 from weakref import WeakSet
 
-from durable_core._engine.branches import Task
 from durable_core._engine.cancellation.background import tasks_awaited_by
 from durable_core._engine.cancellation.strays import Strays
-from durable_core._engine.lane import Lane, Timer
+from durable_core._engine.lane.lane import Lane
+from durable_core._engine.lane.timers import Timer
 from durable_core._engine.suspension import Call
 from durable_core._introspection.cleanup_blocks import waiting_frames
 from durable_core._introspection.single_await import awaits_only_once
+from durable_core._introspection.tasks import Task
 from durable_core.history.waiters import AWAITED_END
 
 

@@ -14,8 +14,7 @@ import asyncio
 from collections.abc import Iterable, Iterator
 from weakref import WeakSet
 
-from durable_core._engine.branches import Task
-from durable_core._engine.lane import Lane
+from durable_core._engine.lane.lane import Lane
 from durable_core._introspection.blocks import is_caller_in_try
 from durable_core._introspection.futures import (
     WAIT_CALLBACK,
@@ -25,7 +24,7 @@ from durable_core._introspection.futures import (
     has_unretrieved_error,
     waits_around,
 )
-from durable_core._introspection.tasks import errors_in_task_groups
+from durable_core._introspection.tasks import Task, errors_in_task_groups
 
 # Callbacks that only drop a task that has ended. They tell no more than `task.done()` does.
 # Test: `test_a_task_that_only_leaves_its_collection_holds_back_nothing`.

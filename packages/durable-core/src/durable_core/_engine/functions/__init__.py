@@ -5,26 +5,3 @@
     advising a decorator. A worker refuses the function at startup if the signature shows the
     mistake.
 """
-
-from durable_core._engine.functions.unawaited import NotAwaited, check_all_awaited
-from durable_core._engine.functions.workflow_functions import (
-    NOT_GIVEN,
-    TypedWorkflow,
-    call_workflow_function,
-    check_workflow_function,
-    resolve_child,
-    resolve_children,
-    result_as_declared,
-)
-
-__all__ = [
-    "NOT_GIVEN",
-    "NotAwaited",
-    "TypedWorkflow",
-    "call_workflow_function",
-    "check_all_awaited",
-    "check_workflow_function",
-    "resolve_child",
-    "resolve_children",
-    "result_as_declared",
-]

@@ -19,8 +19,8 @@ import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from durable_core._engine.branches import Task
 from durable_core._introspection.futures import callbacks_of, is_shield_log, peeking
+from durable_core._introspection.tasks import Task
 
 
 @dataclass(frozen=True, slots=True)

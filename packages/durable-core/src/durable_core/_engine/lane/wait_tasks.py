@@ -15,12 +15,12 @@ from contextvars import Context
 from dataclasses import dataclass
 from typing import Self, cast
 
-from durable_core._engine.branches import Task
 from durable_core._engine.lane.host import Function, guest
 from durable_core._engine.lane.wrapped_tasks import AnyCoroutine
 from durable_core._introspection.callers import owner_of_caller
 from durable_core._introspection.cleanup_blocks import first_line_of, running_frames
 from durable_core._introspection.owners import Owner
+from durable_core._introspection.tasks import Task
 
 _LIBRARIES = (Owner.ASYNCIO, Owner.ANYIO)
 _WAITS = ("Run.awaiting", "Run.receive")

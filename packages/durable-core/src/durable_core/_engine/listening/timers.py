@@ -13,8 +13,10 @@ from collections.abc import Awaitable, Callable, Collection
 from contextlib import suppress
 from contextvars import Context
 
-from durable_core._engine.lane import Lane, Timer
-from durable_core._engine.order import Order, Ticket
+from durable_core._engine.lane.lane import Lane
+from durable_core._engine.lane.timers import Timer
+from durable_core._engine.order.order import Order
+from durable_core._engine.order.tickets import Ticket
 from durable_core.errors import Fenced
 
 _PATIENCE = 2.0  # seconds for which a store that does not reply may delay a timer

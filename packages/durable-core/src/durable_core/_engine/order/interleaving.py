@@ -14,9 +14,8 @@ from __future__ import annotations
 
 from weakref import ref
 
-from durable_core._engine.branches import Task
 from durable_core._engine.suspension import Calls
-from durable_core._introspection.tasks import awaited_by, blocked_at
+from durable_core._introspection.tasks import Task, awaited_by, blocked_at
 
 
 class Interleaving:

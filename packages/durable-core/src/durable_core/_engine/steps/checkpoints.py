@@ -11,7 +11,7 @@ import asyncio
 from contextlib import suppress
 
 from durable_core import history
-from durable_core._engine.records import Records
+from durable_core._engine.records.records import Records
 from durable_core.errors import Fenced
 
 _AT_ONCE = 100

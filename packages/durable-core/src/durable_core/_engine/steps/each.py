@@ -12,7 +12,7 @@ from itertools import islice
 from typing import Generic, TypeVar
 
 from durable_core import keys
-from durable_core._engine.records import Records
+from durable_core._engine.records.records import Records
 from durable_core.backend import sizes
 from durable_core.errors import Misconfigured
 

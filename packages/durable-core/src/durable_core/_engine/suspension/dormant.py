@@ -14,9 +14,9 @@ from datetime import datetime
 from itertools import count, islice
 from typing import NamedTuple
 
-from durable_core._engine.branches import Task
-from durable_core._engine.lane import Lane
+from durable_core._engine.lane.lane import Lane
 from durable_core._engine.suspension.call import Call
+from durable_core._introspection.tasks import Task
 from durable_core.contract import Wait
 
 RETRY = "again:"  # the cause of a step that waits for its next attempt; no record has this key

@@ -4,9 +4,3 @@
     each find the old record under the call's plain name. No sleep starts again, and no message is
     read twice.
 """
-
-from durable_core._engine.waits.early_answers import EarlyAnswers, log_discarded
-from durable_core._engine.waits.requests import reply_key
-from durable_core._engine.waits.waits import Waits
-
-__all__ = ["EarlyAnswers", "Waits", "log_discarded", "reply_key"]
