@@ -13,11 +13,10 @@ from typing import TypeVar, cast
 
 from durable_core._compat.parsers import is_former_parser
 from durable_core._log import is_first, log
-from durable_core._values.hints import signature_of
 from durable_core._values.mocks import is_mock
 from durable_core.backend.deprecation import warn
 from durable_core.errors import Misconfigured
-from durable_core.parsing import Parser, check_parser, function_of, returned_by
+from durable_core.parsing import Parser, check_parser, function_of, returned_by, signature_of
 
 Arguments = TypeVar("Arguments", bound=tuple[object, ...])
 

@@ -26,9 +26,7 @@ from durable_core._values.verification import verified
 from durable_core.backend._wrappers import prefers
 from durable_core.client._result import end_of_call, unparsed
 from durable_core.history._calls import (
-    FOR_ENGINE,
     JOINED,
-    LAST_END,
     WAITING_PREFIX,
     calls_in,
     cancel_marks,
@@ -41,7 +39,7 @@ from durable_core.history._calls import (
 from durable_core.history._cancellation import GIVE_UP, HoldUp, open_hold_up
 from durable_core.history._context import CONTEXT, context_of, with_context
 from durable_core.history._later_waits import ended_waits, signal_of
-from durable_core.history._records import unnoted_losses
+from durable_core.history._records import FOR_ENGINE, LAST_END, unnoted_losses
 from durable_core.history.signals import _LateSignal as LateSignal  # pyright: ignore[reportPrivateUsage]
 from durable_core.history.signals import _untaken_signals as untaken_signals  # pyright: ignore[reportPrivateUsage]
 

@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-import inspect
 import sys
 from collections.abc import Callable
 from dataclasses import dataclass
-from inspect import CO_ASYNC_GENERATOR, CO_COROUTINE, CO_GENERATOR
+from inspect import CO_ASYNC_GENERATOR, CO_COROUTINE, CO_GENERATOR, currentframe
 from types import FrameType
 
 from durable_core._introspection.owners import Owner, is_of_asyncio, is_of_engine, owner_of
@@ -14,7 +13,7 @@ from durable_core._introspection.owners import Owner, is_of_asyncio, is_of_engin
 _CAN_AWAIT = CO_COROUTINE | CO_ASYNC_GENERATOR | CO_GENERATOR
 
 
-current_frame = inspect.currentframe
+current_frame = currentframe
 """Returns the frame of the caller, or `None` on a Python without frames."""
 
 

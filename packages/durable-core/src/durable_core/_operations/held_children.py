@@ -22,7 +22,6 @@ from durable_core import history, keys
 from durable_core._operations.holds import Held, holds_above, noted_lists, open_holds, slots_of
 from durable_core.contract import Durable, Failed, KeptSlot
 from durable_core.errors import NotParsed
-from durable_core.history import History
 
 _BEQUEST = f"{keys.GROUP}/bequest/"  # how its id begins, which is among `OWN_WORKFLOWS`
 _CHILDREN = "life:bequest"  # its record; reserved, so that a pass does not take it for a step
@@ -36,13 +35,13 @@ class _Child(Enum):
     WAITS_FOR_IT = auto()
 
 
-def open_children(records: History) -> list[str]:
+def open_children(records: history.History) -> list[str]:
     """Returns the children that may still run, or may have left their own running."""
     noted = (key.removeprefix(keys.STARTING) for key in records if key.startswith(keys.STARTING))
     return [child for child in noted if not _has_ended_with_family(records, keys.ENDED + child)]
 
 
-def _has_ended_with_family(records: History, end: str) -> bool:
+def _has_ended_with_family(records: history.History, end: str) -> bool:
     with suppress(NotParsed):
         return end in records and history.child_failure_kind(records[end]) != "Failed"
     return False
@@ -94,14 +93,14 @@ async def _judge(store: Durable, limit: str, slot: KeptSlot, child: str) -> _Chi
     return _Child.WAITS_FOR_IT if is_waiting else _Child.KEEPS_IT
 
 
-def _is_under(records: History, limit: str, slot: KeptSlot) -> bool:
+def _is_under(records: history.History, limit: str, slot: KeptSlot) -> bool:
     own = (held for holder, held in holds_above(records) if holder == slot.workflow)
     return any(
         (held.limit, held.name) == (limit, slot.step) and held.token <= slot.token for held in own
     )
 
 
-async def waits_for(store: object, workflow: str, records: History, limit: str) -> bool:
+async def waits_for(store: object, workflow: str, records: history.History, limit: str) -> bool:
     """Returns whether a workflow's hold lacks a slot of a limit, or a step has waited for one."""
     for held in open_holds(records, records):
         if held.limit == limit and not await slots_of(store, workflow, held):
@@ -120,7 +119,9 @@ async def has_failed(store: Durable, workflow: str) -> bool:
 # Bequests
 
 
-async def bequeath(store: Durable, workflow: str, holds: Sequence[Held], *parts: History) -> None:
+async def bequeath(
+    store: Durable, workflow: str, holds: Sequence[Held], *parts: history.History
+) -> None:
     """Notes the children of a holder, before a deletion or an outcome."""
     if holds and (children := [child for part in parts for child in open_children(part)]):
         for held in holds:

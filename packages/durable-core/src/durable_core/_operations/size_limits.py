@@ -8,8 +8,7 @@ from durable_core import keys
 from durable_core.backend.sizes import SizeLimits
 from durable_core.codec import coding_of
 from durable_core.errors import Misconfigured
-from durable_core.history import History
-from durable_core.history.signals import holds_signals, unread_signals
+from durable_core.history.signals import History, holds_signals, unread_signals
 
 S = TypeVar("S")
 

@@ -14,7 +14,6 @@ from typing import TYPE_CHECKING, TypeAlias, cast
 from durable_core._values import writers
 from durable_core._values.notes import with_metadata
 from durable_core._values.small import Inexact
-from durable_core._values.writers import SCALAR_WRITERS, Writer
 
 if TYPE_CHECKING:
     from pydantic import BaseModel
@@ -67,7 +66,7 @@ _HOOKS = frozenset(
 )
 
 
-def plan_for_model(model: type[object], depth: int) -> Writer:
+def plan_for_model(model: type[object], depth: int) -> writers.Writer:
     """Returns the writer of a model that nests at most `depth` levels. Raises: `Inexact`."""
     kind = cast("type[BaseModel]", model)  # the caller has checked it
     if not kind.__pydantic_complete__:
@@ -87,9 +86,9 @@ def _checked(part: object, expected: str | None = None) -> _Schema:
 class _Planner:
     def __init__(self) -> None:
         self._definitions: dict[object, _Schema] = {}
-        self._planned: dict[tuple[object, int], Writer] = {}  # by reference and depth
+        self._planned: dict[tuple[object, int], writers.Writer] = {}  # by reference and depth
 
-    def plan(self, part: object, depth: int) -> Writer:
+    def plan(self, part: object, depth: int) -> writers.Writer:
         schema = _checked(part)
         if not depth:
             raise Inexact
@@ -117,12 +116,12 @@ class _Planner:
             case _:
                 return _plan_leaf(schema)
 
-    def _plan_definition(self, reference: object, depth: int) -> Writer:
+    def _plan_definition(self, reference: object, depth: int) -> writers.Writer:
         if (reference, depth) not in self._planned:
             self._planned[reference, depth] = self.plan(self._definitions[reference], depth)
         return self._planned[reference, depth]
 
-    def _plan_model(self, schema: _Schema, depth: int) -> Writer:
+    def _plan_model(self, schema: _Schema, depth: int) -> writers.Writer:
         kind = cast("type[BaseModel]", schema["cls"])
         body = _checked(schema["schema"], "model-fields")
         config = cast("_Schema", schema.get("config", {}))
@@ -145,12 +144,12 @@ class _Planner:
         return _of_model(kind, planned)
 
 
-def _plan_leaf(schema: _Schema) -> Writer:
+def _plan_leaf(schema: _Schema) -> writers.Writer:
     library = sys.modules["pydantic_core"]
     as_text: Callable[[object], object] = library.to_jsonable_python
     match schema["type"]:
         case str(name) if name in _SCALARS:
-            return SCALAR_WRITERS[_SCALARS[name]]
+            return writers.SCALAR_WRITERS[_SCALARS[name]]
         case "any":
             return writers.write_untyped
         case "literal":
@@ -169,7 +168,7 @@ def _plan_leaf(schema: _Schema) -> Writer:
             raise Inexact
 
 
-def _of_model(kind: type["BaseModel"], planned: Mapping[str, Writer]) -> Writer:
+def _of_model(kind: type["BaseModel"], planned: Mapping[str, writers.Writer]) -> writers.Writer:
     fields = sorted(planned.items())
     names = frozenset(planned)
     may_be_unset = {name for name, write in fields if _has_exact_default(kind, name, write)}
@@ -195,7 +194,7 @@ def _of_model(kind: type["BaseModel"], planned: Mapping[str, Writer]) -> Writer:
     return write
 
 
-def _has_exact_default(kind: type["BaseModel"], name: str, write: Writer) -> bool:
+def _has_exact_default(kind: type["BaseModel"], name: str, write: writers.Writer) -> bool:
     """Returns whether the default that a reader puts back into an unset field is of its type.
 
     Raises: `Inexact` for a field like `count: int = None`, whose record `aliases` rewrites.

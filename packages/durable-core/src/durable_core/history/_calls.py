@@ -15,18 +15,10 @@ from itertools import takewhile
 from durable_core import keys
 from durable_core.contract import Failed, Finished
 from durable_core.errors import NotParsed
-from durable_core.history._records import History
+from durable_core.history._records import CANCEL_MARK, LAST_END, History
 from durable_core.history.bad_ends import open_bad_end
 from durable_core.history.messages import NO_START, open_envelope
-from durable_core.history.signals import (
-    _CANCEL_MARK,  # pyright: ignore[reportPrivateUsage]
-    _FOR_ENGINE,  # pyright: ignore[reportPrivateUsage]
-    _LAST_END,  # pyright: ignore[reportPrivateUsage]
-    Signal,
-    holds_signals,
-    signals_at,
-    signals_in,
-)
+from durable_core.history.signals import Signal, holds_signals, signals_at, signals_in
 from durable_core.history.starts import start_note
 from durable_core.history.waiters import read_end
 
@@ -35,9 +27,6 @@ JOINED = "joined"
 # `durable-flow` 0.4, which installs beside this core, reads the calls that came while the job
 # waited for its limit under a second key.
 _JOINED_LATER = "joined at the limit"
-CANCEL_MARK = _CANCEL_MARK
-LAST_END = _LAST_END
-FOR_ENGINE = _FOR_ENGINE
 
 
 def start_of(records: History, entry: str) -> object:
