@@ -1,7 +1,5 @@
 """Which code has called the engine, as the running frames show."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The exception of a future, and the `gather`, `wait` or `shield` around the future."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Generator, Iterator
 from contextlib import contextmanager

@@ -8,8 +8,6 @@ traceback. On a Python that names asyncio's callbacks differently, each read by 
 as the flag's.
 """
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The references to an object, which tell whether a lock or a queue belongs to one pass."""
 
-from __future__ import annotations
-
 import gc
 import sys
 from collections.abc import Callable, Iterable, Iterator

@@ -15,8 +15,6 @@ Test: `test_a_background_task_that_the_cleanup_ends_does_not_cut_it_short`.
     directly or through tasks, unless `Cancelled` would enter a block of another task.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Collection
 

@@ -14,8 +14,6 @@ Test: `test_reviving_after_the_deadline_runs_no_step_whose_failure_was_compensat
 Clauses: [RUN-CANCEL-DEADLINE]
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from weakref import WeakKeyDictionary
 

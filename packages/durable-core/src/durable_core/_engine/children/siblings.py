@@ -12,8 +12,6 @@ Test: `test_a_compensation_follows_the_steps_beside_a_failed_child`.
     `except` block on the way handles it, nor in `asyncio.wait` or with `return_exceptions`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from durable_core._engine.cancellation.background import tasks_awaited_by

@@ -13,8 +13,6 @@ Tests: `test_onlookers.py`.
     neither awaits a task nor retrieves its exception.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass

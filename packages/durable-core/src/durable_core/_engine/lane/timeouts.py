@@ -4,8 +4,6 @@ A limit: a replay may take another path at a cancel scope of anyio whose deadlin
 the scope was entered. A step's `timeout=` has no such limit.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 
 from durable_core._engine.lane.lane import Lane

@@ -6,8 +6,6 @@ A plain task does not show a look, so `Again` could not tell whether the task's 
 unread. Test: `test_a_stop_during_the_last_step_reaches_the_next_iteration`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from collections.abc import Callable, Generator

@@ -10,8 +10,6 @@ for old, and the first branch would get ahead: see `old_history`. So the history
 order. Test: `test_branches_that_take_turns_at_a_lock_do_so_again`.
 """
 
-from __future__ import annotations
-
 from weakref import ref
 
 from durable_core._engine.suspension import Calls

@@ -1,7 +1,5 @@
 """A call as seen by the order, and which of several calls goes first. [RUN-ORDER]"""
 
-from __future__ import annotations
-
 import asyncio
 import heapq
 from collections.abc import Collection

@@ -11,8 +11,6 @@ Tests: `test_rejected_results_count_as_failures_and_not_as_progress`,
     failures, although each is a new record.
 """
 
-from __future__ import annotations
-
 from durable_core import history
 from durable_core._engine.records.records import Records
 
