@@ -7,8 +7,8 @@ from functools import partial
 
 import pytest
 
+from durable_console._service.kept_slots import kept_for
 from durable_core import Cancelled, Finished, GiveUp, Run, Worker, delete, result, signal, start
-from durable_core._flow import kept_for
 from durable_flow import workflow
 from durable_flow.limit import Limit
 

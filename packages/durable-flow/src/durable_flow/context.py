@@ -14,8 +14,8 @@ from collections.abc import Callable, Mapping
 from contextlib import AbstractContextManager
 from dataclasses import dataclass, field
 
-from durable_core._flow import attempting, starts_carry
-from durable_flow._carry import Calling, check_carry
+from durable_core._flow import attempting
+from durable_flow._carry import Calling, check_carry, starts_carry
 
 __all__ = ["CurrentStep", "carrying", "current_step"]
 

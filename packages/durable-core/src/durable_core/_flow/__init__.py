@@ -12,12 +12,18 @@ Their hooks are in `engine` and `worker`.
 from durable_core import client as client
 from durable_core._operations.carrying import (
     Attempting,
+    Capture,
     attempting,
+    carried_block,
     context_for,
     current_capture,
-    starts_carry,
 )
-from durable_core._operations.held_children import kept_for
+from durable_core._operations.held_children import (
+    children_in_store,
+    has_failed,
+    is_kept,
+    read_bequest,
+)
 from durable_core._operations.holds import noted_lists, open_holds
 from durable_core._values.classes import SCALARS
 from durable_core._values.constructors import runs_own_code
@@ -52,28 +58,32 @@ __all__ = [
     "SCALARS",
     "WAITING_PREFIX",
     "Attempting",
+    "Capture",
     "HoldUp",
     "LateSignal",
     "attempting",
     "calls_in",
     "cancel_marks",
+    "carried_block",
+    "children_in_store",
     "context_for",
     "context_of",
     "current_capture",
     "end_of_call",
     "ended_waits",
+    "has_failed",
     "has_waiting_key",
-    "kept_for",
+    "is_kept",
     "last_cancelled",
     "last_joined",
     "noted_lists",
     "open_hold_up",
     "open_holds",
     "prefers",
+    "read_bequest",
     "runs_own_code",
     "signal_of",
     "start_of",
-    "starts_carry",
     "unnoted_losses",
     "unparsed",
     "untaken_signals",

@@ -6,9 +6,8 @@ import asyncio
 import functools
 from collections.abc import Callable, Generator
 from contextvars import Context
-from typing import TypeVar
 
-T = TypeVar("T")
+from durable_core.contract import T
 
 
 class until_done:

@@ -3,8 +3,7 @@
 `durable_flow.context` has the public names, and `durable_core.history._context` the stored form.
 """
 
-from collections.abc import Callable, Generator
-from contextlib import contextmanager
+from collections.abc import Callable
 from contextvars import Context, ContextVar
 from typing import TypeAlias
 
@@ -38,25 +37,15 @@ class Attempting:
 attempting: ContextVar[Attempting | None] = ContextVar("durable_attempting", default=None)
 
 # with the attempt in which the block was entered
-_block: ContextVar[tuple[Capture, Attempting | None] | None] = ContextVar(
+carried_block: ContextVar[tuple[Capture, Attempting | None] | None] = ContextVar(
     "durable_carrying", default=None
 )
-
-
-@contextmanager
-def starts_carry(capture: Capture) -> Generator[None]:
-    """Gives the starts in the block a context, but not those of the steps that begin in it."""
-    token = _block.set((capture, attempting.get()))
-    try:
-        yield
-    finally:
-        _block.reset(token)
 
 
 def current_capture() -> Capture | None:
     """Returns the source of a start's context: the block around it, or else the running step."""
     attempt = attempting.get()
-    if (block := _block.get()) is not None and block[1] is attempt:
+    if (block := carried_block.get()) is not None and block[1] is attempt:
         return block[0]
     if attempt is not None and attempt.context:
         return lambda _workflow: attempt.context

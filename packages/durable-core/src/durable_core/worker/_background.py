@@ -19,6 +19,7 @@ from datetime import datetime
 from durable_core import keys
 from durable_core._engine.failure_report import reason_of, trace_of
 from durable_core._engine.passes import WorkerPass
+from durable_core.history._records import count_numbered
 from durable_core.worker._decisions import Pause, is_final
 from durable_core.worker._failure_log import FailureLog
 from durable_core.worker._settings import WorkerSettings
@@ -61,9 +62,7 @@ class BackgroundRetries:
         """Returns when a step is retried, or `None` if no attempt is left."""
         records = self._records
         now = records.claim.now()
-        retries = 0
-        while _marker(step, retries + 1) in records:
-            retries += 1
+        retries = count_numbered(records, keys.BACKGROUND, f":{step}")
         if retries:
             due = datetime.fromisoformat(str(records[_marker(step, retries)]))
             if due > now:  # something else has woken the workflow, which costs no attempt

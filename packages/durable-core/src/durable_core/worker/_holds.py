@@ -71,7 +71,7 @@ async def _kept_for_children(
     for held in open_holds(records, records.hold_markers):
         if active is not None and active.has_left(held):
             continue
-        for slot in await slots_of(store, records.claim.holder.workflow, held):
+        for slot in await slots_of(store, records.workflow, held):
             if await is_kept(store, held.limit, slot, children):
                 kept.append(held)
     return kept
@@ -90,7 +90,7 @@ async def _refuse_if_unread(finish: Finish, active: ActivePass) -> None:
     if active.has_unrecorded_reads and finish.seen is not None and not is_restart:
         await active.records.refresh()
         if active.records.entries(finish.seen or None):
-            raise Unread(active.records.claim.holder.workflow)
+            raise Unread(active.records.workflow)
 
 
 async def free_after(accepted: Decision | None, store: Durable, records: Records) -> None:

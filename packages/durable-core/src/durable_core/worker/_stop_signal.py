@@ -63,7 +63,7 @@ class InterruptedAttempts:
         log.warning(
             "%s: step %r raised %s after the signal to stop, which may be the cause: the attempt "
             "does not count, and runs again",
-            self._records.claim.holder.workflow,
+            self._records.workflow,
             step,
             type(error).__name__,
         )

@@ -61,7 +61,6 @@ class Relay:
         self._calls = calls
         self._records = records
         self._shields = shields
-        self._workflow = records.claim.holder.workflow
         self._attempts = attempts
         self._context = context
         self._task: asyncio.Task[None] | None = None
@@ -94,12 +93,12 @@ class Relay:
         await asyncio.sleep(_PATIENCE)
         if still_running := self._running_among(steps):
             step = min(still_running, key=lambda call: (call.once, call.key))
-            command = give_up_command(self._workflow, self._cleanups.name_of(step.key))
+            command = give_up_command(self._records.workflow, self._cleanups.name_of(step.key))
             log.warning(
                 "%s: is cancelled, and so is its child %r, but it still waits for step %r. If that "
                 "step needs the child's work, put the child into asyncio.shield, or give the step "
                 "cancellable=True%s",
-                self._workflow,
+                self._records.workflow,
                 running[0],
                 step.key,
                 "" if step.once else f". To stop it now: {command}",
@@ -142,7 +141,7 @@ class Relay:
         try:
             are_running = await cancel_children_of(
                 durable,
-                self._workflow,
+                self._records.workflow,
                 records,
                 reason,
                 verify=records.has_former_names,

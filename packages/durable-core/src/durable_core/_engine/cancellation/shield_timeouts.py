@@ -6,8 +6,7 @@
 other. Tests: `test_cancel_shield_timeouts.py`. [RUN-CANCEL-SHIELD-TIMEOUT]
 """
 
-from collections.abc import Collection, Container, Iterable
-from typing import Protocol
+from collections.abc import Collection, Iterable
 from weakref import WeakSet
 
 from durable_core._engine.cancellation.background import tasks_awaited_by
@@ -16,21 +15,9 @@ from durable_core._engine.lane.lane import Lane
 from durable_core._engine.lane.timers import Timer
 from durable_core._engine.suspension import Call
 from durable_core._introspection.cleanup_blocks import waiting_frames
-from durable_core._introspection.single_await import awaits_only_once
 from durable_core._introspection.tasks import Task
+from durable_core._introspection.unwinding import awaits_only_once
 from durable_core.history.waiters import AWAITED_END
-
-
-class _Deadlines(Protocol):
-    around_shields: Container[Timer]
-
-    def is_over_after_end(self, timer: Timer) -> bool: ...
-
-
-class TimedOrder(Protocol):
-    """What `Order` has beyond `Ordering`. `order.deadlines` has the details."""
-
-    deadlines: _Deadlines
 
 
 class ShieldTimeouts:

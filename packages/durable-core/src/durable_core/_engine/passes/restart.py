@@ -40,6 +40,6 @@ async def prepare_restart(
         await drop_requests(records, requests, "has begun again")
         log.warning(
             "%s: began again without replying to %d of its requests, whose callers get NoReply",
-            records.claim.holder.workflow,
+            records.workflow,
             len(requests),
         )

@@ -9,19 +9,18 @@ import sys
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence, Sized
 from contextvars import Context, copy_context
 from itertools import islice
-from typing import Generic, TypeVar
+from typing import Generic
 
 from durable_core import keys
 from durable_core._engine.records.records import Records
 from durable_core.backend import sizes
+from durable_core.contract import T
 from durable_core.errors import Misconfigured
-
-A = TypeVar("A")
 
 _WINDOW = 256
 
 
-def items_of(records: Records, key: str, items: Iterable[A]) -> list[A]:
+def items_of(records: Records, key: str, items: Iterable[T]) -> list[T]:
     """Returns the items of an `each` or a `children` as a list. [RUN-SIZE]
 
         await run.each("page", fetch, pages)  # has begun, and a deploy lowers `SizeLimits(items=)`
@@ -45,11 +44,11 @@ def items_of(records: Records, key: str, items: Iterable[A]) -> list[A]:
     if any(keys.call_of(record).rpartition(" ")[0] in prefixes for record in records):
         return [*listed, *rest]  # it began under a higher limit
     count = f"{len(items):,}" if isinstance(items, Sized) else f"at least {len(listed):,}"
-    workflow = records.claim.holder.workflow
+    workflow = records.workflow
     raise sizes.refusal(workflow, key, f"it has {count} items", limit, "items", sizes.ITEMS_REMEDY)
 
 
-class Window(Generic[A]):
+class Window(Generic[T]):
     """Runs a step for each item, and begins the next one whenever there is room.
 
         await run.each("page", fetch, range(10_000), retry=Retry())
@@ -61,9 +60,9 @@ class Window(Generic[A]):
 
     def __init__(
         self,
-        step: Callable[[str, A], Awaitable[object]],
+        step: Callable[[str, T], Awaitable[object]],
         names: Sequence[str],
-        items: Sequence[A],
+        items: Sequence[T],
         at_once: int,
     ) -> None:
         self._step = step
