@@ -7,7 +7,7 @@ behind, and a revived workflow could be relying on the slots.
 import asyncio
 from contextlib import suppress
 
-from durable_core._engine.passes import ActivePass, WorkerPass
+from durable_core._engine.passes import WorkerPass
 from durable_core._engine.records.claim import Claim
 from durable_core._engine.records.records import Records
 from durable_core._operations.ended_holders import free_above, free_if_ended
@@ -15,6 +15,7 @@ from durable_core._operations.held_children import bequeath, is_kept, open_child
 from durable_core._operations.holds import Held, open_holds, slots_of
 from durable_core.contract import Durable
 from durable_core.errors import DurableError, Unread
+from durable_core.execution import ActivePass
 from durable_core.execution._holds import free_all, free_ended
 from durable_core.keys import PARENT, STARTED, WAIT_LISTS
 from durable_core.run import Again
