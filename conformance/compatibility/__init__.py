@@ -1,4 +1,4 @@
 """Checks that programs and data of every release work with this code.
 
-See "Compatibility" in CONTRIBUTING.md.
+See README.md in this folder.
 """
