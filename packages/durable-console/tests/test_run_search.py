@@ -166,3 +166,6 @@ async def test_each_store_finds_jobs_in_any_state_by_arguments_and_context(url):
                 assert [run.state for run in found.runs] == [*["due"] * 3, "failed", "finished"]
             found = await search_runs(store, "ingest", "bad", limit=9)
             assert list(found.matches.values()) == ['path="bad.pdf"']
+            await Worker(store).settle(ingest.workflow)
+            waiting = (await search_runs(store, "ingest", "next", limit=1)).runs[0]
+            assert (waiting.listed.workflow, waiting.is_job) == ("ingest/waiting:k", True)
