@@ -112,7 +112,9 @@ def test_kill_after_fails_each_attempt_and_requeues_a_neighbour(project):
     assert isinstance(failed, Failed)
     assert "TimeoutError" in failed.reason
     assert len(set(project.pids("late"))) == 2
-    assert "hangs_twice/late: step 'run' is still running 0.1 s after its timeout" in running.log
+    assert "hangs_twice/late: the job is still running 0.1 s after its timeout" in running.log
+    assert "hangs_twice/late: attempt failed" in running.log
+    assert "TimeoutError: job 'hangs_twice/late' took longer" in running.log
     assert ", in hangs_twice\n" in project.client.failure("hangs_twice/late").trace
 
 
@@ -146,7 +148,7 @@ def test_kill_after_ends_a_thread_that_an_async_job_has_left_but_not_its_neighbo
     project.enqueue("slow", "neighbour")
     project.enqueue("leaves_thread", "late")
     with project.worker("--kill-after 0.1 --grace 600", time_to_exit=600) as running:
-        running.wait_for("leaves_thread/late: step 'run' is still running 0.1 s after its timeout")
+        running.wait_for("leaves_thread/late: the job is still running 0.1 s after its timeout")
         running.wait_for("cannot be stopped. Give each blocking call a timeout. Until then --kill")
         old = project.wait_for_run("neighbour")
         project.release()
@@ -181,7 +183,7 @@ def test_kill_after_ends_a_job_that_holds_the_gil(project):
         failed = project.outcome("freezes/late")
     assert "--kill-after has killed its process" in failed.reason
     assert len(project.runs) == 1
-    assert "is blocked, in freezes/late (step 'run')" in running.log
+    assert "is blocked, in freezes/late (the job)" in running.log
     assert ", in freezes\n" in project.client.failure("freezes/late").trace
 
 
@@ -192,7 +194,7 @@ def test_a_job_that_is_killed_in_every_shutdown_is_not_suspected(project):
         with project.worker(options, time_to_exit=3) as running:
             project.wait_for_run("long", restart + 1)
             assert running.stop() == 1
-        assert "waits up to 0 s for slow/long (step 'run')" in running.log
+        assert "waits up to 0 s for slow/long (the job)" in running.log
     assert project.client.status("slow/long").lapses >= 2
     records = project.client.call(lambda store: store.checkpointer.load("slow/long"))
     assert history.crash_count(records) is None

@@ -1,6 +1,6 @@
 """The hooks that load the worker."""
 
-from durable_core._engine.failure_report import trace_of
+from durable_core._engine.failure_report import name_step, trace_of
 from durable_core._engine.records.records import Records
 from durable_core._engine.waits.early_answers import EarlyAnswers
 from durable_core._operations.waiters import notify, waiters_in
@@ -22,6 +22,7 @@ __all__ = [
     "Records",
     "end_cancellation",
     "left_threads_of",
+    "name_step",
     "next_run",
     "notify",
     "trace_of",

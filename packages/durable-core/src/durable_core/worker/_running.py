@@ -11,6 +11,7 @@ import math
 import time
 from collections.abc import Sequence
 
+from durable_core._engine.failure_report import name_step
 from durable_core.contract import Value
 from durable_core.events import Observer, Stalled, Unstalled, log, notify
 
@@ -40,7 +41,7 @@ class RunningStep(Value):
 
 def describe(steps: Sequence[RunningStep]) -> str:
     """Returns the workflows and keys of steps, for the log."""
-    names = [f"{step.workflow} (step {step.key!r})" for step in steps[:_MAX_NAMES]]
+    names = [f"{step.workflow} ({name_step(step.key)})" for step in steps[:_MAX_NAMES]]
     if len(steps) > _MAX_NAMES:
         names.append(f"and {len(steps) - _MAX_NAMES} more")
     return ", ".join(names)

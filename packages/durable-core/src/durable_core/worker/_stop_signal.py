@@ -16,7 +16,7 @@ from contextlib import suppress
 from signal import SIGINT, SIGTERM
 
 from durable_core import history, keys
-from durable_core._engine.failure_report import is_marked_final, leaves
+from durable_core._engine.failure_report import is_marked_final, leaves, name_step
 from durable_core._engine.records.records import Records
 from durable_core._engine.retry import is_retryable
 from durable_core.events import log
@@ -61,10 +61,10 @@ class InterruptedAttempts:
             return False
         await self._records.note(self._marker_of(step), None)
         log.warning(
-            "%s: step %r raised %s after the signal to stop, which may be the cause: the attempt "
+            "%s: %s raised %s after the signal to stop, which may be the cause: the attempt "
             "does not count, and runs again",
             self._records.workflow,
-            step,
+            name_step(step),
             type(error).__name__,
         )
         return True

@@ -18,7 +18,7 @@ from typing import Never
 
 from durable_core import Worker
 from durable_core._flow.engine import bare_traceback, scope_of_turn, step_factories
-from durable_core._flow.worker import left_threads_of
+from durable_core._flow.worker import left_threads_of, name_step
 from durable_core.events import PassBegan, StepBegan, log
 from durable_core.worker.supervision import Control, RunningStep
 from durable_flow.worker._hung_threads import hung_at
@@ -76,10 +76,10 @@ class TimeLimit:
         for step in overdue:
             with scope_of_turn(step.workflow):
                 log.error(
-                    "%s: step %r is still running %g s after its %s: this process is killed once "
+                    "%s: %s is still running %g s after its %s: this process is killed once "
                     "its other steps have ended, in %g s at the latest",
                     step.workflow,
-                    step.key,
+                    name_step(step.key),
                     self._kill_after,
                     "timeout" if step.timeout_at <= step.cancelled_at else "cancellation",
                     self._grace,
