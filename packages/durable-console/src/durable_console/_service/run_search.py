@@ -144,4 +144,4 @@ async def _read_start(store: Store, one: Listed) -> Mapping[str, object]:
         records = await checkpointer.excerpt(one.workflow, [keys.INPUT, keys.STARTED, CODEC_NOTE])
         if not start_note(records).by_message:  # whose context may be in the inbox
             return records
-    return await checkpointer.load(one.workflow)
+    return await store.checkpointer.load(one.workflow)
