@@ -53,7 +53,7 @@ _WORKER = {
     "retry": "The retry policy for a workflow that raises.",
     "observer": "Receives the worker's [events](worker.md).",
     "give_up_on": "Exception types that fail a workflow without a retry.",
-    "crashes": "How often in a row a workflow may kill its process before it fails.",
+    "crashes": "Crashes in a row that fail a workflow, not counting the first two.",
     "grace": "How long running steps may take during a shutdown.",
     "name": "The name that operators see. By default the host, process id and version.",
     "log_messages": "With `False`, the log has only the types of exceptions.",
