@@ -1,5 +1,6 @@
 """The workflows of Concepts, of the reference on replay and the low-level API, and of llms.txt."""
 
+import asyncio
 import re
 
 import pytest
@@ -21,7 +22,21 @@ async def test_a_race_survives_a_crash(answers, said):
 
 def test_the_low_level_programs_print_their_results(capsys):
     Page("../reference/low-level-api")
-    assert capsys.readouterr().out == "Finished(value='receipt for Ada')\n12 sold, 30 left\n"
+    assert capsys.readouterr().out == "Finished(value='receipt for Ada')\n"
+
+
+async def test_the_graph_survives_a_crash():
+    page = await asyncio.to_thread(Page, "../reference/low-level-api")
+    assert (await crash_everywhere(page["inventory"])).value == "24 sold"
+
+
+async def test_the_check_of_the_testing_guide_accepts_the_campaign():
+    check = (await asyncio.to_thread(Page, "testing"))["no_mail_after_stop"]
+    campaign = Page("../reference/replay")["campaign"]
+    addresses = ["ada", "bob", "eve"]
+    await crash_everywhere(
+        campaign, {"stop": True}, value=addresses, during_steps=True, check=check
+    )
 
 
 def test_what_coding_agents_read_runs():
