@@ -134,9 +134,11 @@ async def test_an_encrypted_store_is_searched_only_with_its_codec(tmp_path, code
     async with durable_core.open(url, codec=codec) as store:
         await start(store, "payout/1", vault.SECRET)
         await vault.work(store)
+        await start(store, "waits/1", vault.SECRET)
         assert "workflow?id=payout/1" in (await ask(console(store), address)).text
     async with durable_core.open(url) as store:
         page = (await ask(console(store), address)).text
+        assert "cannot search" in (await ask(console(store), "/runs?name=waits&search=acc")).text
     assert "cannot search the runs of payout" in page
     assert "payout/1" not in page
 

@@ -157,6 +157,19 @@ async def check_codec(store: Store, workflow: str) -> None:
         )
 
 
+async def has_wrong_codec(store: Store) -> bool:
+    """Returns whether the codec fails on the workflow that ran last.
+
+    Only a worker notes the codec, so another one may misread a waiting workflow without an error.
+    """
+    try:
+        for one in await store.recent(limit=1):
+            await read_history(store, one.workflow)
+    except NotParsed:
+        return True
+    return False
+
+
 async def _has_readable_records(store: Store, workflow: str, *, is_assumed: bool) -> bool:
     """Returns whether a workflow has records. Raises: `NotParsed` if they have another codec."""
     try:

@@ -82,6 +82,7 @@ async def search_runs(
     found: list[Listed] = []
     matches: dict[str, str] = {}
     searched = unreadable = 0
+    has_any_run = False
     reached = rest = None
     began: float | None = None
     stops = walk(store, name, Position.parse(after) if after else None)
@@ -93,12 +94,15 @@ async def search_runs(
                 rest = reached
                 break
             reached = stop.position
+            has_any_run = has_any_run or stop.listed.moved is not None
             searched += 1
             if match is None:
                 unreadable += 1
             elif match:
                 found.append(stop.listed)
                 matches[stop.listed.workflow] = shortened(match, _MOST_SHOWN)
+    if not found and not has_any_run and await encoded.has_wrong_codec(store):
+        unreadable = searched
     # Runs from before a change of the codec must not bar the way to others.
     if unreadable and unreadable == searched and not after:
         raise ValueError(_cannot_search(f"the runs of {name}"))
