@@ -69,10 +69,10 @@ def _sections(
         own = [one for one in own if not _is_among(one, shared)]
         usage += [_usage(one) for one in command.params if isinstance(one, click.Argument)]
         yield f"## {path} {name}\n"
-        yield f"```text\n{' '.join(usage)}\n```\n"
+        yield f"`{' '.join(usage)}`\n"
         yield f"{inspect.cleandoc(command.help or '')}\n"
         if own:
-            yield _table(own)
+            yield "".join(f"- `{_spelling(one)}`: {_meaning(one)}\n" for one in own)
 
 
 def _is_among(option: click.Option, others: Sequence[click.Option]) -> bool:

@@ -2,6 +2,7 @@
 
 import inspect
 import re
+import runpy
 import tomllib
 from pathlib import Path
 
@@ -42,9 +43,7 @@ def parameters(method):
 
 @pytest.mark.parametrize("protocol", [Checkpointer, Scheduler])
 def test_the_starter_store_has_every_method_and_parameter(protocol):
-    page = (DOCS / "how-to" / "writing-a-store.md").read_text()
-    defined = {}
-    exec(re.search(r"^```python\n(.*?)^```", page, re.DOTALL | re.MULTILINE)[1], defined)
+    defined = runpy.run_path(str(DOCS / "how-to" / "example_store" / "my_store.py"))
     starter = defined[f"Dict{protocol.__name__}"]
     for name, method in inspect.getmembers(protocol, inspect.isfunction):
         if not name.startswith("_"):

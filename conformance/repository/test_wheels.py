@@ -63,8 +63,8 @@ def blocks(language: str) -> list[str]:
 
 def test_the_starter_store_fails_as_the_page_shows(python: Path, tmp_path: Path) -> None:
     """From an empty folder, it passes some tests, and fails one with the message on the page."""
-    store, tests, *_ = blocks("python")
-    (tmp_path / "my_store.py").write_text(store)
+    tests, *_ = blocks("python")
+    shutil.copy(EXAMPLE / "my_store.py", tmp_path)
     (tmp_path / "test_my_store.py").write_text(tests)
     done = ran(python, "-m", "pytest", "-q", "-k", "CKP_RECORD or CKP_LOAD", within=tmp_path)
     assert done.returncode == 1, done.stdout + done.stderr
