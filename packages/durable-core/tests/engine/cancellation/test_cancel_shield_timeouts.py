@@ -140,6 +140,16 @@ async def beside_a_wait(run, duration):
         await asyncio.gather(asyncio.shield(child(run, duration)), answered(run))
 
 
+async def in_a_branch(run, duration):
+    with suppress(TimeoutError):
+        await asyncio.gather(by_wait_for(child(run, duration)), answered(run))
+
+
+async def in_a_shielded_branch(run, duration):
+    with suppress(TimeoutError):
+        await asyncio.gather(inside_the_shield(child(run, duration)), answered(run))
+
+
 async def cleaning_up(run, duration, name):
     try:
         await run.awaiting(f"{name} converted", bool)
@@ -159,7 +169,9 @@ async def in_group(run, duration):
 
 
 @pytest.mark.parametrize("crash_at", [None, 6])
-@pytest.mark.parametrize("body", [beside_a_wait, in_gather, in_group])
+@pytest.mark.parametrize(
+    "body", [beside_a_wait, in_a_branch, in_a_shielded_branch, in_gather, in_group]
+)
 @in_virtual_time
 async def test_a_function_that_has_ended_waits_no_longer_than_the_timeout(body, crash_at):
     """RUN-CANCEL-SHIELD-TIMEOUT"""
