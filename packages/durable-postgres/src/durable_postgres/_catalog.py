@@ -208,13 +208,7 @@ class PostgresCatalog:
     async def due(self, before: datetime, /, *, limit: int = 100) -> Sequence[Listed]:
         """Returns the workflows that have been due since an instant or longer. [CAT-DUE]"""
         check_limit(limit)
-        before = check_moment(before, "before")
-        page = await self._list(_sql.DUE, (before, limit))
-        # The server goes by the place in the queue, where failure handlers are before older work.
-        if len(page) == limit and not all(_is_due_by(before, one) for one in page):
-            page = await self._list(_sql.DUE, (before, min(limit + _sql.MOST_MOVED, _MAX_INT)))
-        found = [one for one in page if _is_due_by(before, one)]
-        return sorted(found, key=lambda one: one.due or before)[:limit]
+        return await self._list(_sql.DUE, (check_moment(before, "before"), limit))
 
     async def ended(self, since: datetime, /) -> Sequence[Minute]:
         """Returns how many workflows finished and failed, per minute. [CAT-ENDED]"""
@@ -278,16 +272,6 @@ def _id_range(prefix: str, after: str | None) -> tuple[str, str, str]:
     return (after or "").partition("\0")[0], prefix, prefix + _LAST
 
 
-def _is_due_by(before: datetime, one: Listed) -> bool:
-    return one.due is not None and one.due <= before
-
-
-def _not_before_start(due: datetime | None, first: datetime | None) -> datetime | None:
-    """The priority of a failure handler puts its `due` back by a year."""
-    is_moved = due is not None and first is not None and first - due > _sql.MOVED_TO_FRONT
-    return first if is_moved else due
-
-
 def _listed(row: tuple[object, ...], own: str) -> Listed:
     (
         workflow,
@@ -312,7 +296,7 @@ def _listed(row: tuple[object, ...], own: str) -> Listed:
         records=cast("int | None", records) or 0,
         first=moment(first),
         last=moment(last),
-        due=_not_before_start(moment(due), moment(first)),
+        due=moment(due),
         held_until=moment(until),
         attempt=cast("int | None", attempt),
         reason=cast("str | None", reason),

@@ -9,8 +9,6 @@ at the schema.
 
 from __future__ import annotations
 
-from datetime import timedelta
-
 # ------------------------------------------------------------------------------------- Checkpointer
 
 # The limit is hidden from the planner, which then follows the index. Otherwise it expects that the
@@ -152,25 +150,6 @@ PRIORITIZE = "SELECT {schema}workflow_prioritize_v1(%s, %s)"
 TAG = "SELECT {schema}workflow_tag_v1(%s, %s, %s)"
 TAGS = "SELECT name, value FROM {schema}workflow_tag WHERE workflow = %s ORDER BY name"
 PAUSE_QUEUE = "SELECT {schema}workflow_pause_v1(%s, %s)"
-
-# The priority of a failure handler puts its `due` back by a year. No workflow has waited since
-# before its start, so if a queue seems that old, the starts of its first workflows are looked up.
-MOVED_TO_FRONT = timedelta(days=180)
-MOST_MOVED = 1_000
-_WAITS_SINCE = f"""
-CASE WHEN found.oldest < now() - interval '{MOVED_TO_FRONT.days} days' THEN coalesce((
-    SELECT min(greatest(r.due, (SELECT p.at FROM {{schema}}workflow_checkpoint p
-                                WHERE p.workflow = r.workflow AND p.position = 1)))
-    FROM (SELECT workflow, due FROM {{schema}}workflow_queue
-          WHERE queue = found.queue COLLATE "C" AND look IS NULL AND reason IS NULL AND due <= now()
-          ORDER BY due LIMIT {MOST_MOVED}) AS r
-    WHERE {{wanted}}
-), found.oldest) ELSE found.oldest END
-"""
-_BACKLOGS = f"""
-SELECT queue, workflows, {_WAITS_SINCE.replace("{wanted}", "true")}
-FROM ({{backlogs}}) AS found (queue, workflows, oldest)
-"""
 _QUEUES = """
 SELECT queue, bool_or(paused), sum(due)::bigint, min(oldest) AT TIME ZONE 'UTC',
        max(a.at) AT TIME ZONE 'UTC'
@@ -182,14 +161,13 @@ FROM (
     WHERE at > now() - interval '6 minutes'
 ) AS seen LEFT JOIN {schema}workflow_asked a USING (queue) GROUP BY queue ORDER BY queue
 """
-_QUEUES_SINCE_START = _QUEUES.replace("{backlogs}", _BACKLOGS)
-QUEUES = _QUEUES_SINCE_START.replace("{backlogs}", "SELECT * FROM {schema}workflow_backlogs_v1()")
+QUEUES = _QUEUES.replace("{backlogs}", "SELECT * FROM {schema}workflow_backlogs_v1()")
 _QUEUES_ON_CITUS = _QUEUES.replace(
     "{backlogs}",
     "SELECT queue, count(*), min(due) FROM {schema}workflow_overview WHERE state = 'due' "
     "GROUP BY queue",
 )
-ESTIMATED_QUEUES = _QUEUES_SINCE_START.replace(
+ESTIMATED_QUEUES = _QUEUES.replace(
     "{backlogs}",
     """
     SELECT queue, count(*), min(due) FROM {schema}workflow_queue
@@ -262,11 +240,9 @@ SELECT state, sum(workflows)::bigint FROM {schema}workflow_estimates_v1(%s) GROU
 """
 NAMED = _LISTED + "FROM {schema}workflow_named_page_v1(%s, %s, %s, %s, %s, %s, %s, %s) AS o"
 CONTAINING = _LISTED + "FROM {schema}workflow_containing_v1(%s, %s, %s, %s, %s, %s) AS o"
-_OF_NAME = "left(r.workflow, greatest(strpos(r.workflow, '/') - 1, 0)) = found.name COLLATE \"C\""
-NAMES = f"""
-SELECT name, queue, state, workflows,
-    ({_WAITS_SINCE.replace("{wanted}", _OF_NAME)}) AT TIME ZONE 'UTC', is_estimate
-FROM {{schema}}workflow_names_v1(%s) AS found
+NAMES = """
+SELECT name, queue, state, workflows, oldest AT TIME ZONE 'UTC', is_estimate
+FROM {schema}workflow_names_v1(%s)
 """
 # With the same parameters. Nothing is estimated there.
 _NAMED_ON_CITUS = f"""{_LISTED}

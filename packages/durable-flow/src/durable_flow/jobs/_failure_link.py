@@ -10,8 +10,8 @@ with a delay, which the worker ends as soon as the store has the end.
 
 [RUN-WORK-BAD-END] The handler runs once for each permanent failure or cancellation, also if the
     worker is cut off at the end. To cancel a workflow that has failed is no further bad end.
-[RUN-WORK-HANDLER-FIRST] The handler goes to the front of the queue, and so does a workflow whose
-    next turn only ends it as cancelled: the workflow has waited behind the backlog once already.
+[RUN-WORK-HANDLER-FIRST] The handler gets the place in the queue that its workflow has had, and so
+    does a workflow whose next turn only ends it as cancelled: it has waited for its turn once.
 
 Tests: `test_job_failures.py` and `test_job_failure_order.py`.
 """
@@ -20,7 +20,7 @@ import hashlib
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import replace
-from datetime import timedelta
+from datetime import datetime, timedelta
 from typing import cast
 
 from durable_core import keys
@@ -60,7 +60,6 @@ from durable_flow.jobs._next_run import follow_run, join_equal_calls
 from durable_flow.jobs._on_failure import details_in
 
 _DIGEST_LENGTH = 32
-_TO_THE_FRONT = timedelta(days=365)  # more than a backlog has waited, or its priority differs
 
 
 class FailureLink:
@@ -72,9 +71,10 @@ class FailureLink:
         passed_over: A failure to report, which the store does not get because another run follows.
     """
 
-    def __init__(self, store: Durable, records: Records) -> None:
+    def __init__(self, store: Durable, records: Records, delivery: Delivery) -> None:
         self._store = store
         self._records = records
+        self._delivery = delivery
         self._started: Start | None = None
         self.is_handled = False
         self.passed_over: Fail | None = None
@@ -86,9 +86,9 @@ class FailureLink:
         """Whether the records have an end that the store may still lack."""
         return open_bad_end(self._records) is not None
 
-    async def admit(self, delivery: Delivery) -> Fail | None:
+    async def admit(self) -> Fail | None:
         """Returns the failure again if a worker died before storing it, or a call waits."""
-        records = self._records
+        records, delivery = self._records, self._delivery
         end = open_bad_end(records)
         if end is None or end.cancelled:
             return None
@@ -108,7 +108,8 @@ class FailureLink:
         is_urgent = await self._is_cancelled_next(decision)
         may_be_inherited = self.has_waiting_key and keys.CANCEL in records  # by the key's next run
         if (is_urgent or may_be_inherited) and offers(self._store, Prioritizer):
-            ahead = self._ahead if is_urgent else start_note(records).ahead
+            due = decision.due if isinstance(decision, Pause) else None
+            ahead = self._ahead(due) if is_urgent else start_note(records).ahead
             with suppress(SchemaMismatch):  # as in `_start_handler`
                 await self._store.prioritize(records.claim.holder.workflow, ahead)
         failed = _bad_end_in(decision)
@@ -139,9 +140,15 @@ class FailureLink:
         workflow = records.claim.holder.workflow
         return keys.CANCEL in await records.checkpointer.load(workflow, skip=len(records.loaded))
 
-    @property
-    def _ahead(self) -> timedelta:
-        return min(start_note(self._records).ahead + _TO_THE_FRONT, keys.MAX_DURATION)
+    def _ahead(self, due: datetime | None = None) -> timedelta:
+        """Returns the priority that gives this turn's place to a wakeup at `due`, or else now.
+
+        A lease is added, because the wakeup is written later, and the backlog may begin just after
+        the workflow.
+        """
+        waited = (due or self._records.claim.now()) - self._delivery.due
+        ahead = start_note(self._records).ahead + waited + self._store.scheduler.lease
+        return min(max(ahead, timedelta(0)), keys.MAX_DURATION)
 
     async def _start_handler(self, end: BadEnd) -> Start:
         records = self._records
@@ -155,7 +162,7 @@ class FailureLink:
         }
         lease = self._store.scheduler.lease
         note = with_context(None, records.context) or None
-        start = Start(end.handler, value, delay=lease, ahead=self._ahead, note=note)
+        start = Start(end.handler, value, delay=lease, ahead=self._ahead(), note=note)
         if prefers(self._store, Starter, to="arrive"):
             with sizes.copying():
                 try:
@@ -165,18 +172,14 @@ class FailureLink:
         else:
             if note is not None:
                 await self._store.checkpointer.supply(end.handler, keys.STARTED, note)
-            await self._make_due(start, timedelta(0))
+            await self._make_due(start)
         return start
 
-    async def wake_handler(self, delivery: Delivery) -> None:
+    async def wake_handler(self) -> None:
         """Ends the handler's delay, once the store has the end."""
-        if (start := self._started) is None:
-            return
-        # Without a lasting priority it gets the place of the delivery, and the delay as a margin.
-        waited = self._records.claim.now() - delivery.due + start.delay
-        has_priority = prefers(self._store, Starter, to="arrive")
-        with suppress(Exception):  # the delay ends by itself
-            await self._make_due(start, timedelta(0) if has_priority else waited)
+        if self._started is not None:
+            with suppress(Exception):  # the delay ends by itself
+                await self._make_due(self._started)
 
     async def follow(self, end: Finish | Fail, *, has_run: bool) -> Finish | Fail:
         """Returns the end of a `waiting_key`'s run, or what a later call puts in its place.
@@ -206,7 +209,9 @@ class FailureLink:
                 return [latest]
         return []
 
-    async def _make_due(self, start: Start, ahead: timedelta) -> None:
+    async def _make_due(self, start: Start) -> None:
+        has_priority = prefers(self._store, Starter, to="arrive")  # from its start
+        ahead = timedelta(0) if has_priority else start.ahead
         with sizes.copying():
             await self._store.arrive(start.workflow, keys.INPUT, start.value, ahead=ahead)
 
