@@ -209,22 +209,27 @@ async def test_a_hook_may_run_a_clone_that_it_has_changed(duplicate, passes):
     assert [call.system_instructions for call in model.calls] == ["Be brief.", None]
 
 
-@pytest.mark.parametrize(
-    ("config", "message"),
-    [
-        (Durability(), "from durable_ai.openai_agents, not durable_ai.pydantic_ai.Durability"),
-        ({"steps": {"at_most_once": True}}, "`steps` has True for the tool 'at_most_once'"),
-    ],
-)
-async def test_misplaced_options_are_refused_before_a_tool_runs(config, message, passes):
+async def test_the_options_of_another_adapter_are_refused_before_a_tool_runs(passes):
     paid = []
 
     async def ask():
-        with pytest.raises(Misconfigured, match=message):
-            await Runner.run(clerk_who_pays(paid), "Pay.", run_config=config)
+        with pytest.raises(Misconfigured, match=r"not durable_ai\.pydantic_ai\.Durability"):
+            await Runner.run(clerk_who_pays(paid), "Pay.", run_config=Durability())
 
     await passes(ask)
     assert not paid
+
+
+async def test_options_for_steps_without_a_tool_are_logged(passes, caplog):
+    paid = []
+
+    async def ask():
+        config = {"steps": {"at_most_once": True}}
+        await Runner.run(clerk_who_pays(paid), "Pay.", run_config=config)
+
+    await passes(ask)
+    assert len(paid) == 1
+    assert "`steps` has True for the tool 'at_most_once', which has no effect" in caplog.text
 
 
 async def test_a_session_that_asks_for_the_context_receives_it(passes):

@@ -12,6 +12,7 @@ from agents import (
 )
 
 from durable_ai._names import StepOptions
+from durable_core.backend import sizes
 from durable_core.errors import Misconfigured
 
 
@@ -46,7 +47,7 @@ class Durability(RunConfig):
 
 
 def durability_of(given: object, workflow: str) -> Durability:
-    """Returns the options for a `run_config`, and refuses those that would have no effect."""
+    """Returns the options for a `run_config`, and warns of those that have no effect."""
     if isinstance(given, RunConfig) and not isinstance(given, Durability):
         given = {one.name: getattr(given, one.name) for one in fields(RunConfig) if one.init}
     if isinstance(given, Mapping):
@@ -58,8 +59,10 @@ def durability_of(given: object, workflow: str) -> Durability:
         )
     for tool, options in cast("Mapping[str, object]", given.steps).items():
         if not isinstance(options, Mapping):
-            raise Misconfigured(
-                f"workflow {workflow!r}: `steps` has {options!r} for the tool {tool!r}: write "
-                "steps={'name of the tool': StepOptions(...)}"
+            sizes.warn_once(
+                workflow,
+                "steps without a tool",
+                f"`steps` has {options!r} for the tool {tool!r}, which has no effect",
+                "Write steps={'name of the tool': StepOptions(...)}",
             )
     return given
