@@ -1,5 +1,6 @@
 """Each lost worker is an attempt of a job, and a row of a workflow."""
 
+import re
 from datetime import timedelta
 
 import pytest
@@ -41,6 +42,8 @@ class Desk:
         page = (await ask(console(store), "/workflow?id=ingest/1")).text
         assert page.count(">worker lost<") == text.count(LOST)
         rows = text.partition("WORKER")[2].strip().split("\n\n")[0].splitlines()
+        assert not any(LOST in row and re.search("ago|now", row) for row in rows)
+        assert not re.search(r"ended [^<]*</p>\s*<p[^>]*>Its worker crashed", page)
         return [(row.split("  ")[0], LOST in row) for row in rows]
 
 

@@ -1,6 +1,7 @@
 """A text in the arguments or the context leads to its run."""
 
 import asyncio
+import base64
 import html
 import json
 import re
@@ -29,6 +30,8 @@ STORED = {
     "notes": ['say "hi"', "100%_done", {"a.txt": 1}],
     "owner": str(OWNER),
     "user": 4217,
+    "title": "\u0130zmir \u2013 O\u2019Brien\xa0 2026",
+    "size": 1250.0,
 }
 
 
@@ -42,6 +45,8 @@ def desk(monkeypatch):
     [
         *("  été.pdf ", "GRÖSSE", "c:\\temp\\g", "C:\\\\temp", '"Größe été.pdf"', 'say "hi"'),
         *('say \\"hi', "%_", "a.txt", "4217", "user = 4217", 'path="été"', OWNER.hex.upper()),
+        *("izmir - o'brien 2026", "\u202aété.pdf\u202c", "e%20%C3%A9t%C3%A9", "`a.txt`"),
+        *("user: 4217", '"user": 4217', "user=4217 größe été", 'path="e été", size=1250'),
     ],
 )
 def test_a_text_is_found_as_people_type_it(typed):
@@ -49,7 +54,11 @@ def test_a_text_is_found_as_people_type_it(typed):
 
 
 @pytest.mark.parametrize(
-    "typed", [".*", "1%e", "a_txt", "null", "folder", "upload", "user=421", "owner=4217", '""']
+    "typed",
+    [
+        *(".*", "1%e", "a_txt", "null", "folder", "upload", "user=421", "owner=4217", '""'),
+        *("\u200b", "size=125", "user=4 été", "user=4217 b.txt", "été a.txt"),
+    ],
 )
 def test_a_text_is_no_pattern_and_matches_no_syntax(typed):
     assert not SearchText(typed).find_in(STORED)
@@ -119,6 +128,27 @@ async def test_a_search_says_how_far_it_has_looked_and_goes_on(desk, monkeypatch
     assert "\x1b" not in printed
     assert "search again" in await desk.cli("runs", "scan", "--search=a", "--after=ü")
     assert "is empty" in await desk.cli("runs", "scan", "--search= ")
+
+
+async def test_a_user_and_a_file_are_searched_together(desk):
+    for key, (user, path) in enumerate([(3, "a.pdf"), (3, "b.pdf"), (4, "a.pdf")]):
+        await desk.store.checkpointer.supply(f"scan/{key}", "life:start", {"context": {"u": user}})
+        await desk.store.checkpointer.supply(f"scan/{key}", "input", {"path": path})
+    for words in ["--search=u=3", "--search=a.pdf"], ["--search=u=3 a.pdf"]:
+        assert re.findall(r"scan/\d", await desk.cli("runs", "scan", *words)) == ["scan/0"]
+    assert re.search(r"scan/1 .* u=3", await desk.cli("runs", "scan", "--search=b.pdf"))
+    assert "context u=3" in text_of(await desk.page("runs?name=scan&search=b.pdf"))
+
+
+def test_a_long_value_is_shown_around_its_match():
+    found = SearchText("needle").find_in({"body": f"{'x' * 500}Needle{'y' * 500}"})
+    assert found == f'body="…{"x" * 25}Needle{"y" * 25}…"'
+
+
+@pytest.mark.parametrize("content", [b"[" * 9_000, rb'["g", "", "\ud800", ""]'], ids=len)
+def test_a_broken_position_is_refused_in_plain_words(content):
+    with pytest.raises(ValueError, match="search again"):
+        latest_first.Position.parse(base64.urlsafe_b64encode(content).decode())
 
 
 async def test_json_has_the_match_and_the_reach(desk):

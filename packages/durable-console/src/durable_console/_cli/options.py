@@ -334,7 +334,9 @@ async def check_chosen_queue(store: Store, workflow: str) -> None:
 
 async def not_found(store: Store, workflow: str) -> Trouble:
     """Returns the error for an unknown id. It suggests ids that end or begin with it."""
-    message = f"there is no workflow {workflow}"
+    from durable_console._service.nouns import noun_of_store
+
+    message = f"there is no {await noun_of_store(store)} {workflow}"
     if not workflow:
         return Trouble(message)
     similar = await _ids_that_end_with(store, workflow)

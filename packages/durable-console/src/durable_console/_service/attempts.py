@@ -17,7 +17,6 @@ OF_ENGINE = {DELAYED_START, "deadline of the workflow", "limit of the workflow"}
 
 _NO_CALLS = {*OF_ENGINE, "running", "last failure", lost_workers.ROW}
 _NEVER = datetime.max.replace(tzinfo=UTC)
-_CHECKPOINT = f"{JOB_STEP}: checkpoint"
 _END_OF_TRACE = re.compile(
     r"(\n(The above exception was|During handling of) [^\n]*\n\n)?"
     rf"^durable_core\.errors\.StepFailed: step '{JOB_STEP}' .*"
@@ -28,12 +27,17 @@ _END_OF_TRACE = re.compile(
 
 def has_steps(timeline: Timeline) -> bool:
     """Returns whether a workflow is known not to be a job."""
-    return any(row.name not in (*_NO_CALLS, JOB_STEP, _CHECKPOINT) for row in timeline.rows)
+    of_job = *_NO_CALLS, timeline.job_step, _checkpoint_row(timeline)
+    return any(row.name not in of_job for row in timeline.rows)
+
+
+def _checkpoint_row(timeline: Timeline) -> str:
+    return f"{timeline.job_step}: checkpoint"
 
 
 def is_job(timeline: Timeline) -> bool:
-    """Returns whether the only call of a workflow is the step of a job."""
-    return not has_steps(timeline) and any(row.name == JOB_STEP for row in timeline.rows)
+    """Returns whether the only call of a workflow is the step of a job or its `on_failure`."""
+    return not has_steps(timeline) and any(row.name == timeline.job_step for row in timeline.rows)
 
 
 def has_attempts(timeline: Timeline) -> bool:
@@ -46,11 +50,11 @@ def by_attempts(timeline: Timeline) -> Timeline:
     """Returns the timeline of a job with a row for each attempt, and any other one as it is."""
     if not has_attempts(timeline):
         return timeline
-    steps = [row for row in timeline.rows if row.name in (JOB_STEP, "running")]
+    steps = [row for row in timeline.rows if row.name in (timeline.job_step, "running")]
     lost = [row for row in timeline.rows if row.kind == "lost" and _was_attempt(row, steps)]
     own = steps + lost
     others = [
-        replace(row, name="checkpoint") if row.name == _CHECKPOINT else row
+        replace(row, name="checkpoint") if row.name == _checkpoint_row(timeline) else row
         for row in timeline.rows
         if row not in own
     ]

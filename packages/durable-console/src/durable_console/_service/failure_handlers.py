@@ -11,6 +11,9 @@ from durable_core.history.bad_ends import bad_end_key, count_bad_ends
 HANDLER_SUFFIX = ":on_failure"
 """Ends the name of the workflow that runs a job's `on_failure`."""
 
+HANDLER_STEP = "on_failure"
+"""The step of that workflow which calls the function."""
+
 
 def handlers_in(records: Mapping[str, object]) -> tuple[str, ...]:
     """Returns the id of the handler of each failure or cancellation of a job, the first first."""

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import base64
 import json
+import re
 from bisect import bisect_right
 from collections.abc import AsyncGenerator
 from dataclasses import astuple, dataclass, replace
@@ -31,6 +32,7 @@ _TICK = timedelta(milliseconds=1)
 _FIRST_SPAN = timedelta(minutes=1)
 _LATEST = datetime(2200, 1, 1, tzinfo=UTC)
 _LOWEST_KEY = GENERATED.cursor(EARLIEST)
+_IN_NO_ID = re.compile(r"[\0\ud800-\udfff]")
 _TOP = "g"  # sorts after every place
 
 
@@ -55,11 +57,11 @@ class Position:
         """Reads what `token` has returned. Raises: `ValueError`."""
         try:
             fields: object = json.loads(base64.urlsafe_b64decode(f"{token.strip()}=="))
-        except ValueError:
+        except (ValueError, RecursionError):
             fields = None
         match fields:
             case [str(place), str(highest_key), str(part_after), str(part_last)] if (
-                "\0" not in place + highest_key + part_after + part_last
+                not _IN_NO_ID.search(place + highest_key + part_after + part_last)
             ):
                 return cls(place, highest_key, part_after, part_last)
             case _:

@@ -64,7 +64,7 @@ async def _noun_of_name(store: Store, name: str) -> Noun | None:
         except NotParsed:
             return None
         timeline = build_timeline(one, history, None, one.moved)
-        if attempts.is_job(timeline):
+        if attempts.is_job(timeline) or timeline.handlers:
             return "job"
         is_complete = one.state == "finished" and not timeline.was_cancelled
         if is_complete or attempts.has_steps(timeline):

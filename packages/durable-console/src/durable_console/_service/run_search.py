@@ -10,6 +10,7 @@ from time import monotonic
 
 from durable_console._service import encoded, other_queues
 from durable_console._service.concurrency import together
+from durable_console._service.failure_handlers import readable_input
 from durable_console._service.formatting import count, grouped, relative, shortened
 from durable_console._service.latest_first import Position, Stop, walk
 from durable_console._service.run_details import Run, read_runs
@@ -71,14 +72,16 @@ class Findings:
 
 
 async def search_runs(
-    store: Store, name: str, typed: str, *, limit: int, after: str | None = None
+    store: Store, name: str, *typed: str, limit: int, after: str | None = None
 ) -> Findings:
     """Searches for about a second, or until `limit` runs match. `after` is the token of a `rest`.
+
+    A run has to have each of the texts.
 
     Raises:
         ValueError: The text or the token is invalid, or the codec can decode none of the runs.
     """
-    text = SearchText(typed)
+    texts = [SearchText(one) for one in typed]
     found: list[Listed] = []
     matches: dict[str, str] = {}
     searched = unreadable = 0
@@ -86,7 +89,7 @@ async def search_runs(
     reached = rest = None
     began: float | None = None
     stops = walk(store, name, Position.parse(after) if after else None)
-    async with aclosing(stops), aclosing(_match_each(store, stops, text)) as outcomes:
+    async with aclosing(stops), aclosing(_match_each(store, stops, texts)) as outcomes:
         async for stop, match in outcomes:
             began = began or monotonic()
             is_late = searched and monotonic() - began > _SECONDS
@@ -108,7 +111,15 @@ async def search_runs(
         raise ValueError(_cannot_search(f"the runs of {name}"))
     located = await other_queues.locate_backlog(store, await other_queues.locate(store, found))
     runs = await read_runs(store, located)
-    return Findings(text.typed, runs, matches, searched, unreadable, rest, bool(after))
+    return Findings(
+        " ".join(text.typed for text in texts),
+        runs,
+        matches,
+        searched,
+        unreadable,
+        rest,
+        bool(after),
+    )
 
 
 def _cannot_search(runs: str) -> str:
@@ -116,7 +127,7 @@ def _cannot_search(runs: str) -> str:
 
 
 async def _match_each(
-    store: Store, stops: AsyncGenerator[Stop], text: SearchText
+    store: Store, stops: AsyncGenerator[Stop], texts: Sequence[SearchText]
 ) -> AsyncGenerator[tuple[Stop, str | None]]:
     """Yields each run with what `_match` returns. Several are read concurrently."""
     while True:
@@ -125,20 +136,25 @@ async def _match_each(
             batch.append(stop)
         if not batch:
             return
-        matches = await together(*(_match(store, stop.listed, text) for stop in batch))
+        matches = await together(*(_match(store, stop.listed, texts) for stop in batch))
         for outcome in zip(batch, matches, strict=True):
             yield outcome
 
 
-async def _match(store: Store, one: Listed, text: SearchText) -> str | None:
-    """Returns the field that matches, "" if none does, and `None` if the run is unreadable."""
+async def _match(store: Store, one: Listed, texts: Sequence[SearchText]) -> str | None:
+    """Returns the fields that match, "" if a text is missing, or `None` for an unreadable run."""
     try:
         records = await _read_start(store, one)
     except NotParsed:
         return None
     if records.get(CODEC_NOTE) is not None:  # another codec wrote it
         return None
-    return text.find_in(records.get(keys.INPUT)) or text.find_in(context_in(one.workflow, records))
+    values = [
+        readable_input(one.workflow, records.get(keys.INPUT)),
+        context_in(one.workflow, records),
+    ]
+    fields = [text.find_in(values) for text in texts]
+    return ", ".join(dict.fromkeys(fields)) if all(fields) else ""
 
 
 async def _read_start(store: Store, one: Listed) -> Mapping[str, object]:

@@ -49,10 +49,20 @@ def time_to_end(one: Listed) -> timedelta | None:
     return None if ended is None or one.first is None else ended - one.first
 
 
+def took_in_json(one: Listed, timeline: Timeline) -> timedelta | None:
+    """Returns `took` as scripts know it: with the wait, for `waiting_key` and `on_failure`."""
+    is_from_enqueue = timeline.hides_calls or (
+        timeline.handled and (one.state == "finished" or attempts.is_job(timeline))
+    )
+    if is_from_enqueue and not timeline.was_cancelled:
+        return time_to_end(one)
+    return _took(one, timeline)
+
+
 def _took(one: Listed, timeline: Timeline) -> timedelta | None:
     if timeline.was_cancelled or ended_at(one) is None:
         return None
-    if attempts.is_job(timeline):
+    if attempts.is_job(timeline) or timeline.handled:
         rows = attempts.by_attempts(timeline).rows
         times = [row.took for row in rows if row.kind == "step" and row.took is not None]
         return sum(times, _ZERO) if times else None

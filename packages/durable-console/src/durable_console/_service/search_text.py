@@ -3,20 +3,40 @@
 from __future__ import annotations
 
 import json
+import re
 import unicodedata
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from typing import cast
+from urllib.parse import unquote
 from uuid import UUID
 
 from durable_console._service.formatting import as_literal, as_text
 
 _MOST_TYPED = 1_000  # characters
-_QUOTES = ('""', "''", "“”", "„“", "\N{LEFT SINGLE QUOTATION MARK}\N{RIGHT SINGLE QUOTATION MARK}")
+_QUOTES = (
+    '""',
+    "''",
+    "``",
+    "“”",
+    "„“",
+    "\N{LEFT SINGLE QUOTATION MARK}\N{RIGHT SINGLE QUOTATION MARK}",
+)
+_FIELD = re.compile(r"""["']?([^=:]*?)["']?\s*[=:](.*)""", re.S)  # also as `show` prints it
+_FIELD_AMONG_WORDS = re.compile(r"""(?<!\S)(\w+=(?:"[^"]*"|[^\s,"]+)),?(?!\S)""")
+_NOT_TYPED = re.compile(r"[\xad\u200b-\u200f\u202a-\u202e\u2060-\u2069\ufeff]")
+_AS_TYPED = {"'": "\u2018\u2019", '"': "\u201c\u201d", "-": "\u2010\u2013\u2014\u2212"}
+_SPACES = re.compile(r"\s{2,}|[^\S ]")
+_NUMBER = re.compile(r"-?\d+(\.\d+)?")
+_MOST_WHOLE = 100  # characters of a value that is shown whole
+_AROUND = 25  # characters on each side of a match in a longer one
 
 
 class SearchText:
-    """Matches a part of any value, in any case. `name=value` matches only that field."""
+    """Matches a part of any value, in any case. `name=value` matches only that field.
+
+    Beside other words, as in `user=3 invoice.pdf`, each `name=value` is a further condition.
+    """
 
     def __init__(self, typed: str) -> None:
         self.typed = typed.strip()
@@ -24,27 +44,55 @@ class SearchText:
             raise ValueError("the search text is empty: write a part of an argument or the context")
         if len(self.typed) > _MOST_TYPED:
             raise ValueError(f"the search text has more than {_MOST_TYPED} characters: shorten it")
-        self._spellings = _spellings_of(self.typed)
-        name, _, value = self.typed.partition("=")
-        self._field = _folded(name.strip())
-        self._values = _spellings_of(value.strip())
+        self._whole = _Term(self.typed)
+        parts = [part.strip(", ") for part in _FIELD_AMONG_WORDS.split(self.typed)]
+        terms = [_Term(part) for part in parts if part]
+        self._terms = terms if len(terms) > 1 else []
 
     def find_in(self, value: object) -> str:
-        """Returns the first field that matches as `name=value`, or ""."""
-        for name, part in _fields_in("", value):
-            if self._matches(name, part):
-                return f"{name}={as_literal(part)}" if name else as_literal(part)
+        """Returns the first field that matches each condition as `name=value`, or ""."""
+        fields = [(name, part, _folded(as_text(part))) for name, part in _fields_in("", value)]
+        if whole := self._whole.find_in(fields):
+            return whole
+        found = [term.find_in(fields) for term in self._terms]
+        return ", ".join(dict.fromkeys(found)) if all(found) else ""
+
+
+class _Term:
+    """A text that one field has to match."""
+
+    def __init__(self, typed: str) -> None:
+        self._spellings = _spellings_of(typed)
+        field = _FIELD.fullmatch(typed)
+        self._field = _folded(field[1]) if field else ""
+        self._values = _spellings_of(field[2].strip()) if field else set[str]()
+
+    def find_in(self, fields: Sequence[tuple[str, object, str]]) -> str:
+        """Takes the name, the value and the folded text of each field."""
+        for name, part, text in fields:
+            if found := self._spelling_in(name, text):
+                shown = as_literal(_excerpt(part, text, found))
+                return f"{name}={shown}" if name else shown
         return ""
 
-    def _matches(self, name: str, part: object) -> bool:
-        text = _folded(as_text(part))
-        if any(spelling in text for spelling in self._spellings):
-            return True
-        if not self._values or _folded(name) != self._field:
-            return False
-        if text.isdecimal():  # user=4 is not user 42
-            return text in self._values
-        return any(spelling in text for spelling in self._values)
+    def _spelling_in(self, name: str, text: str) -> str:
+        spellings = self._spellings
+        if self._values and _folded(name) == self._field:
+            if not _NUMBER.fullmatch(text):
+                spellings = spellings | self._values
+            elif self._values & {text, text.removesuffix(".0")}:  # user=4 is not user 42
+                return text
+        return next((spelling for spelling in spellings if spelling in text), "")
+
+
+def _excerpt(part: object, folded: str, found: str) -> object:
+    """Returns a long text cut around its match, and any other value as it is."""
+    if not isinstance(part, str) or len(part) <= _MOST_WHOLE:
+        return part
+    text = part if len(part) == len(folded) else folded
+    at = folded.index(found)
+    start, end = max(at - _AROUND, 0), at + len(found) + _AROUND
+    return f"{'…' if start else ''}{text[start:end]}{'…' if end < len(text) else ''}"
 
 
 def _fields_in(name: str, value: object) -> Iterator[tuple[str, object]]:
@@ -62,18 +110,30 @@ def _fields_in(name: str, value: object) -> Iterator[tuple[str, object]]:
 
 
 def _spellings_of(typed: str) -> set[str]:
-    """Returns a text also without its quotes, without the escapes of JSON, and as a UUID."""
+    """Returns a text also without its quotes, without escapes of JSON or URLs, and as a UUID."""
     bare = typed[1:-1] if typed[:1] + typed[-1:] in _QUOTES else typed
-    found = {typed, bare}
+    found = {typed, bare, unquote(bare)}
     with suppress(ValueError):
         unescaped = str(json.loads(f'"{bare}"'))
         if unescaped.isprintable():  # C:\temp has no tab
             found.add(unescaped)
     with suppress(ValueError):
         found |= {str(UUID(bare)), UUID(bare).hex}
-    return {_folded(text) for text in found if text}
+    return set(map(_folded, found)) - {""}
 
 
 def _folded(text: str) -> str:
-    """A file name from macOS has its accents as characters of their own."""
-    return unicodedata.normalize("NFKC", unicodedata.normalize("NFKC", text).casefold())
+    """Returns a text without the differences that nobody sees or types.
+
+    A file name from macOS has its accents as characters of their own, a path from Windows has marks
+    of direction, and a mail program curls apostrophes.
+    """
+    text = unicodedata.normalize("NFKC", unicodedata.normalize("NFKC", text).casefold())
+    if not text.isascii():  # `translate` is many times slower
+        text = text.replace("i\N{COMBINING DOT ABOVE}", "i")  # what casefold makes of İ
+        for typed, printed in _AS_TYPED.items():
+            for character in printed:
+                text = text.replace(character, typed)
+    if "  " in text or not text.isprintable():
+        text = _SPACES.sub(" ", _NOT_TYPED.sub("", text))
+    return text

@@ -11,7 +11,12 @@ from itertools import pairwise
 from typing import Literal, TypeAlias
 
 from durable_console._service import activity, lost_workers
-from durable_console._service.failure_handlers import handled_job, handlers_in, readable_input
+from durable_console._service.failure_handlers import (
+    HANDLER_STEP,
+    handled_job,
+    handlers_in,
+    readable_input,
+)
 from durable_console._service.formatting import error_line, in_words_of_jobs, is_declared_limit
 from durable_core import keys
 from durable_core._flow import (
@@ -41,7 +46,7 @@ from durable_core.history import (
     read_outcome,
 )
 from durable_core.history.messages import message_in
-from durable_core.history.reasons import split_reason
+from durable_core.history.reasons import JOB_STEP, split_reason
 from durable_core.history.signals import is_signal, signals_in
 from durable_core.history.starts import start_note
 from durable_core.history.waiters import awaited_by, read_end
@@ -59,6 +64,7 @@ _KIND_OF_WAIT: Mapping[str, Kind] = {
     "value": "answer",
     "child": "child",
 }
+_RESUMES_JOB = re.compile(r"(resume|poll) \d+")
 _CLOCK_TOLERANCE = timedelta(milliseconds=1)
 
 
@@ -70,6 +76,7 @@ class Attempt:
     ended: datetime
     reason: str
     due: datetime | None
+    worker: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,7 +85,8 @@ class Row:
 
     `began` is `None` where the store does not have it. Without `ended` the call is pending, until
     `due` if there is a deadline. `child` is the workflow that the call has started, and `awaited`
-    one for which it waits without having started it.
+    one for which it waits without having started it. A worker was lost at an unknown time before
+    `ended`, which only gives the row its place.
     """
 
     name: str
@@ -126,7 +134,8 @@ class Timeline:
     to cancel it. `failed_step` is the one that its last failure came from, or empty. `crashes` is
     the longest series of passes that lost their worker; the history shows series of two or more.
     `cancellation_warnings` say where a cancellation may have left work undone. `handlers` are the
-    runs of a job's `on_failure`, and `handled` is the job of such a run.
+    runs of a job's `on_failure`, and `handled` is the job of such a run. `hides_calls` says that
+    the calls which implement a `waiting_key` have no rows.
     """
 
     rows: tuple[Row, ...]
@@ -143,6 +152,12 @@ class Timeline:
     context: Mapping[str, object] = field(default_factory=dict[str, object])
     handlers: tuple[str, ...] = ()
     handled: str = ""
+    hides_calls: bool = False
+
+    @property
+    def job_step(self) -> str:
+        """The step that calls the function, if this is a job or its `on_failure`."""
+        return HANDLER_STEP if self.handled else JOB_STEP
 
     @property
     def was_cancelled(self) -> bool:
@@ -192,8 +207,11 @@ def build_timeline(
             name = failed_step or "last failure"
             rows.append(Row(name, "failure", ended=failure.at, has_failed=True))
     rows.sort(key=lambda row: row.began or row.ended or now)
+    all_names = {row.name for row in rows}
     if has_waiting_key(one.workflow) and start_note(records).by_message:
         rows, messages = _without_waiting_key(rows), ()
+    if handled := handled_job(one.workflow, records.get(keys.INPUT)):
+        rows = [row for row in rows if row.has_failed or not _RESUMES_JOB.fullmatch(row.name)]
     given = history.get(keys.INPUT)
 
     return Timeline(
@@ -210,7 +228,8 @@ def build_timeline(
         cancellation_warnings=tuple(cancellation_warnings(reader.values)),
         context=context_in(one.workflow, records),
         handlers=handlers_in(records),
-        handled=handled_job(one.workflow, records.get(keys.INPUT)),
+        handled=handled,
+        hides_calls=all_names != {row.name for row in rows},
     )
 
 
@@ -418,7 +437,9 @@ class _RowReader:
             failed = read_attempt(written.value)
             if failed is not None:
                 reason = in_words_of_jobs(error_line(failed.kind, failed.message))
-                attempts.append(Attempt(_began(written), written.at, reason, failed.due))
+                attempts.append(
+                    Attempt(_began(written), written.at, reason, failed.due, written.worker)
+                )
         return tuple(attempts)
 
 
