@@ -118,7 +118,7 @@ async def test_jobs_are_called_jobs(desk, export):
     paths = "overview", "list", "failed", "names", "queues", "runs?name=export", "bulk?action=retry"
     for path in (*paths, "workflow?id=export/1", "workflow?id=export/3", "start"):
         text = text_of(await desk.page(path)).replace("Jobs and workflows", "")
-        assert not re.search(r"(?i)workflow|\bstep|\bpass|resumes", text), path
+        assert not re.search(r"(?i)workflow|\bstep|\bpass|resumes|signal", text), path
     await export.start(desk.store, "4", {"rows": 1}, delay=SECOND)
     for command in (
         *("list", "list --group", "show export/1", "show export/4", "show export/5", "runs export"),

@@ -83,3 +83,15 @@ async def test_a_workflow_has_a_row_for_a_lost_worker(desk):
     await desk.lose_worker()
     await desk.settle(ingest)
     assert await desk.shown() == [("lost worker", True), ("store", False)]
+
+
+async def test_the_cause_of_an_interrupted_pass_is_not_guessed_beside_a_lost_worker(desk):
+    store = desk.store
+    for step in "first", "second":
+        (turn,) = await store.begin(timedelta(0), HOUR)
+        await store.checkpointer.record(turn.holder, step, 1)
+        desk.clock.advance(2 * HOUR)
+    one, now = await status(store, "ingest/1"), await store.scheduler.now()
+    timeline = build_timeline(one, await store.checkpointer.history("ingest/1"), None, now)
+    assert timeline.passes[0].was_cut
+    assert "interrupted" not in tables.workflow(one, timeline, None, now, values=False)
