@@ -28,7 +28,7 @@ async def do(name: str) -> None:
 
 async def dunning(run: Run) -> str:
     """Charges three times. A worker that is to stop does so at the signal "go"."""
-    pause_after = await run.input(int | None)
+    pause_after = await run.input(lambda given: given)
     outcome = "suspend"
     for number in range(3):
         try:

@@ -96,7 +96,8 @@ def test_a_builtin_can_be_patched_and_a_name_deleted(monkeypatch):
 
 @pytest.mark.parametrize("path", HOMES)
 def test_no_class_or_function_names_the_private_module(path):
-    defined = vars(importlib.import_module(path)).values()
+    attributes = vars(importlib.import_module(path))
+    defined = [one for name, one in attributes.items() if name != "__annotate__"]  # Python 3.14
     named = [one for one in defined if inspect.isclass(one) or inspect.isfunction(one)]
     assert [one for one in named if one.__module__ == path] == []
 

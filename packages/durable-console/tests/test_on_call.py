@@ -57,7 +57,8 @@ async def test_a_thread_that_outlives_its_cancellation_is_stuck_and_names_its_li
             for path in "workflow?id=export/1", "workers":
                 assert "kill -9" in await desk.page(path)
             assert "still runs after its cancellation, for" in text_of(await desk.page("workers"))
-            assert "1 workflow needs attention" in await desk.page("overview")
+            # it is known to be a job once the worker has reported its step
+            assert re.search("1 (job|workflow) needs attention", await desk.page("overview"))
             assert await verdicts(desk, "outlives its cancellation") == ["bad"]
             assert "holds   the limit warehouse, for " in await desk.cli("show", "export/1")
             assert re.search(r"holds  export/1, for \d+ min", await desk.cli("limits"))

@@ -76,10 +76,10 @@ class FailureLink:
         self._records = records
         self._delivery = delivery
         self._started: Start | None = None
-        self.is_handled = False
+        self.is_handled: bool = False
         self.passed_over: Fail | None = None
         workflow = records.claim.holder.workflow
-        self.has_waiting_key = has_waiting_key(workflow) and start_note(records).by_message
+        self.has_waiting_key: bool = has_waiting_key(workflow) and start_note(records).by_message
 
     @property
     def has_reported(self) -> bool:
