@@ -58,7 +58,8 @@ RACES = {
         lambda run: run.sleep("late", HOUR),
     ),
     "in reverse order": (
-        lambda run: run.step("quick", do, "quick"),
+        # from Python 3.12 on, a step that takes no time ends before the other has begun
+        lambda run: run.step("quick", do, "quick", 0.002),
         lambda run: run.step("slow", do, "slow", 0.02),
     ),
     "from the start": (
