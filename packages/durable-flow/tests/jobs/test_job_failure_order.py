@@ -7,6 +7,7 @@ import pytest
 import sqlalchemy
 
 import durable_core
+from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable
 from durable_core import Retry, Worker, cancel, revive
 from durable_flow.blocking import BlockingClient
@@ -153,6 +154,19 @@ async def test_the_handler_does_not_wait_behind_the_backlog(url, arrange):
     else:
         async with durable_core.open(url) as store:
             await assert_handler_is_first(store, arrange)
+
+
+async def test_also_if_the_backlog_is_older_than_a_lease():
+    """RUN-WORK-HANDLER-FIRST"""
+    clock = ManualClock()
+
+    async def after_a_distant_deadline(shop):
+        await shop.enqueue(LATER, deadline=clock.now() + HOUR / 4)
+        await shop.settle()
+        await shop.add_backlog()
+        clock.advance(HOUR / 4)
+
+    await assert_handler_is_first(MemoryDurable(clock=clock), after_a_distant_deadline)
 
 
 @pytest.fixture(params=["pysqlite", pytest.param("psycopg", marks=pytest.mark.slow)])

@@ -23,7 +23,7 @@ from dataclasses import replace
 from datetime import datetime, timedelta
 from typing import cast
 
-from durable_core import keys
+from durable_core import keys, status
 from durable_core._flow import has_waiting_key, prefers, waiting_calls, with_context
 from durable_core._flow.worker import (
     HANDLER_SUFFIX,
@@ -37,6 +37,7 @@ from durable_core._flow.worker import (
 )
 from durable_core.backend import sizes
 from durable_core.contract import (
+    Catalog,
     Delivery,
     Durable,
     Failed,
@@ -108,8 +109,11 @@ class FailureLink:
         is_urgent = await self._is_cancelled_next(decision)
         may_be_inherited = self.has_waiting_key and keys.CANCEL in records  # by the key's next run
         if (is_urgent or may_be_inherited) and offers(self._store, Prioritizer):
-            due = decision.due if isinstance(decision, Pause) else None
-            ahead = self._ahead(due) if is_urgent else start_note(records).ahead
+            ahead = start_note(records).ahead
+            if is_urgent:
+                is_at_deadline = isinstance(decision, Pause) and decision.due == records.deadline
+                due = records.deadline if is_at_deadline else None
+                ahead = await self._ahead(due, is_cancelled=True)
             with suppress(SchemaMismatch):  # as in `_start_handler`
                 await self._store.prioritize(records.claim.holder.workflow, ahead)
         failed = _bad_end_in(decision)
@@ -140,13 +144,18 @@ class FailureLink:
         workflow = records.claim.holder.workflow
         return keys.CANCEL in await records.checkpointer.load(workflow, skip=len(records.loaded))
 
-    def _ahead(self, due: datetime | None = None) -> timedelta:
-        """Returns the priority that gives this turn's place to a wakeup at `due`, or else now.
+    async def _ahead(self, due: datetime | None = None, *, is_cancelled: bool) -> timedelta:
+        """Returns the priority that gives the job's place to a wakeup at `due`, or else now.
 
-        A lease is added, because the wakeup is written later, and the backlog may begin just after
-        the workflow.
+        That is the place of this turn. A cancellation takes several turns, whose deliveries do not
+        show that they were moved forward, so there it is the place of the start. A lease is added,
+        because the wakeup is written later, and the backlog may begin just after the job.
         """
-        waited = (due or self._records.claim.now()) - self._delivery.due
+        place = self._delivery.due
+        if is_cancelled and offers(self._store, Catalog):
+            listed = await status(self._store, self._records.claim.holder.workflow)
+            place = place if listed is None or listed.first is None else min(place, listed.first)
+        waited = (due or self._records.claim.now()) - place
         ahead = start_note(self._records).ahead + waited + self._store.scheduler.lease
         return min(max(ahead, timedelta(0)), keys.MAX_DURATION)
 
@@ -162,7 +171,8 @@ class FailureLink:
         }
         lease = self._store.scheduler.lease
         note = with_context(None, records.context) or None
-        start = Start(end.handler, value, delay=lease, ahead=self._ahead(), note=note)
+        ahead = await self._ahead(is_cancelled=end.cancelled)
+        start = Start(end.handler, value, delay=lease, ahead=ahead, note=note)
         if prefers(self._store, Starter, to="arrive"):
             with sizes.copying():
                 try:
