@@ -19,7 +19,7 @@ log: logging.Logger = logging.getLogger("durable_core")
 _witness = logging.getLogger("durable_core.witness")
 
 _MOST_REMEMBERED = 10_000  # subjects of one warning
-_logged: defaultdict[str, set[tuple[object, ...]]] = defaultdict(set)
+logged: defaultdict[str, set[tuple[object, ...]]] = defaultdict(set)
 
 
 def is_first(warning: str, *subject: object, most: float = math.inf) -> bool:
@@ -27,7 +27,7 @@ def is_first(warning: str, *subject: object, most: float = math.inf) -> bool:
 
     After `most` subjects the warning is not logged again.
     """
-    subjects = _logged[warning]
+    subjects = logged[warning]
     if subject in subjects or len(subjects) >= most:
         return False
     if len(subjects) == _MOST_REMEMBERED:

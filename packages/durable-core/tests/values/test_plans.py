@@ -147,7 +147,7 @@ def general_path():
 
 async def observe(entry, coding, declared, value, caplog):
     """Returns all that a program can see of a value's way into a store and back."""
-    _log._logged.clear()
+    _log.logged.clear()
     conversions.unread.clear()
     caplog.clear()
     seen = []
