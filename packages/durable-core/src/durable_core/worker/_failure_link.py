@@ -23,19 +23,12 @@ from dataclasses import replace
 from datetime import datetime, timedelta
 from typing import cast
 
-from durable_core import keys, status
-from durable_core._flow import has_waiting_key, prefers, waiting_calls, with_context
-from durable_core._flow.worker import (
-    HANDLER_SUFFIX,
-    Decision,
-    Fail,
-    Finish,
-    HandBack,
-    Pause,
-    Records,
-    trace_of,
-)
+from durable_core import keys
+from durable_core._engine.failure_report import trace_of
+from durable_core._engine.records.records import Records
 from durable_core.backend import sizes
+from durable_core.backend._wrappers import prefers
+from durable_core.client import status
 from durable_core.contract import (
     Catalog,
     Delivery,
@@ -49,6 +42,8 @@ from durable_core.contract import (
 )
 from durable_core.errors import GiveUp, SchemaMismatch, StepFailed
 from durable_core.history import read_outcome
+from durable_core.history._calls import has_waiting_key, waiting_calls
+from durable_core.history._context import with_context
 from durable_core.history.bad_ends import (
     BadEnd,
     bad_end_key,
@@ -57,8 +52,9 @@ from durable_core.history.bad_ends import (
     revival_key,
 )
 from durable_core.history.starts import start_note
-from durable_flow.jobs._next_run import follow_run, join_equal_calls
-from durable_flow.jobs._on_failure import details_in
+from durable_core.worker._decisions import Decision, Fail, Finish, HandBack, Pause
+from durable_core.worker._failure_handler import HANDLER_SUFFIX, Handled
+from durable_core.worker._later_calls import follow_run, join_equal_calls
 
 _DIGEST_LENGTH = 32
 
@@ -72,7 +68,10 @@ class FailureLink:
         passed_over: A failure to report, which the store does not get because another run follows.
     """
 
-    def __init__(self, store: Durable, records: Records, delivery: Delivery) -> None:
+    def __init__(
+        self, store: Durable, records: Records, delivery: Delivery, handled: Handled
+    ) -> None:
+        self._handled = handled
         self._store = store
         self._records = records
         self._delivery = delivery
@@ -167,7 +166,7 @@ class FailureLink:
             "reason": end.reason,
             "cancelled": end.cancelled,
             "error": noted.get("error"),
-            "details": details_in(records),
+            "details": self._handled.failure_details(records),
         }
         lease = self._store.scheduler.lease
         note = with_context(None, records.context) or None

@@ -2,29 +2,26 @@
 
 from itertools import takewhile
 
-from durable_core import Again, keys
-from durable_core._flow import (
+from durable_core import keys
+from durable_core._engine.records.records import Records
+from durable_core._engine.waits.early_answers import EarlyAnswers
+from durable_core._operations.waiters import notify, waiters_in
+from durable_core.codec import is_same_value
+from durable_core.contract import Durable, Failed, Finished
+from durable_core.history._calls import (
     JOINED,
-    LAST_END,
     calls_in,
     cancel_marks,
     last_cancelled,
     last_joined,
     start_of,
 )
-from durable_core._flow.worker import (
-    EarlyAnswers,
-    Finish,
-    Records,
-    end_cancellation,
-    next_run,
-    notify,
-    waiters_in,
-)
-from durable_core.codec import is_same_value
-from durable_core.contract import Durable, Failed, Finished
+from durable_core.history._records import LAST_END
 from durable_core.history.signals import Signal
 from durable_core.history.waiters import end_record
+from durable_core.run import Again
+from durable_core.worker._decisions import Finish
+from durable_core.worker._next_run import end_cancellation, next_run
 
 
 async def join_equal_calls(records: Records) -> None:
