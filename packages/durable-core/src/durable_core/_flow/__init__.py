@@ -35,17 +35,14 @@ from durable_core.history._calls import (
     JOINED,
     WAITING_PREFIX,
     calls_in,
-    cancel_marks,
     has_waiting_key,
     last_cancelled,
-    last_joined,
-    start_of,
     waiting_calls,
 )
 from durable_core.history._cancellation import GIVE_UP, HoldUp, open_hold_up
 from durable_core.history._context import CONTEXT, context_of, with_context
 from durable_core.history._later_waits import ended_waits, signal_of
-from durable_core.history._records import FOR_ENGINE, LAST_END, unnoted_losses
+from durable_core.history._records import FOR_ENGINE, unnoted_losses
 from durable_core.history.signals import _LateSignal as LateSignal  # pyright: ignore[reportPrivateUsage]
 from durable_core.history.signals import _untaken_signals as untaken_signals  # pyright: ignore[reportPrivateUsage]
 
@@ -54,7 +51,6 @@ __all__ = [
     "FOR_ENGINE",
     "GIVE_UP",
     "JOINED",
-    "LAST_END",
     "SCALARS",
     "WAITING_PREFIX",
     "Attempting",
@@ -63,7 +59,6 @@ __all__ = [
     "LateSignal",
     "attempting",
     "calls_in",
-    "cancel_marks",
     "carried_block",
     "children_in_store",
     "context_for",
@@ -75,7 +70,6 @@ __all__ = [
     "has_waiting_key",
     "is_kept",
     "last_cancelled",
-    "last_joined",
     "noted_lists",
     "open_hold_up",
     "open_holds",
@@ -83,7 +77,6 @@ __all__ = [
     "read_bequest",
     "runs_own_code",
     "signal_of",
-    "start_of",
     "unnoted_losses",
     "unparsed",
     "untaken_signals",
