@@ -155,7 +155,7 @@ class Approvals:
         self, ctx: RunContext[Any], requests: DeferredToolRequests
     ) -> DeferredToolResults:
         """Waits until a person has answered about each call that the history has left open."""
-        undecided = [
+        undecided: list[tuple[Kind, ToolCallPart]] = [
             (kind, call)
             for kind, call in _calls_of(requests)
             if kind == "result" or not self._was_decided_by_handler(ctx, call)
