@@ -16,20 +16,15 @@ def timers_in(lane: Lane, task: Task) -> list[Timer]:
     return [timer for timer in lane.timers.set_by(task) if timer.kind in ("timeout", "wait")]
 
 
-def _timeouts_in(lane: Lane, task: Task) -> list[Timer]:
-    return [timer for timer in lane.timers.set_by(task) if timer.kind == "timeout"]
-
-
 def awaiters_among(branches: Collection[Task]) -> dict[object, Task]:
     """Returns the branches by what they await."""
     return {awaited: branch for branch in branches for awaited in awaited_futures(branch)}
 
 
-def timers_around(lane: Lane, task: Task | None, awaiters: Mapping[object, Task]) -> list[Timer]:
+def timers_around(lane: Lane, task: Task, awaiters: Mapping[object, Task]) -> list[Timer]:
     """Returns the timers that can cancel a task, the outermost first."""
-    if task is None:
-        return []
     chain = [task]
     while (outer := awaiters.get(chain[-1])) is not None and outer not in chain:
         chain.append(outer)
-    return [timer for one in reversed(chain) for timer in _timeouts_in(lane, one)]
+    timers = (timer for one in reversed(chain) for timer in lane.timers.set_by(one))
+    return [timer for timer in timers if timer.kind == "timeout"]

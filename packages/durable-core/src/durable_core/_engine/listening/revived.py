@@ -26,6 +26,7 @@ class _Parent(Protocol):
 class RevivedChild:
     """Asks whether one child has ended. Is `Watched`, and so takes turns like a pass."""
 
+    is_listening: bool = True  # until the wait ends and removes it from the watch
     must_poll: bool = False
     is_cancellable: bool = False
 
@@ -38,11 +39,6 @@ class RevivedChild:
         self._context = context
         self.poll: asyncio.Task[None] | None = None
         self.has_ended: bool = False
-
-    @property
-    def is_listening(self) -> bool:
-        """Always, until the wait ends and removes it from the watch."""
-        return True
 
     @property
     def is_waiting(self) -> bool:
