@@ -18,13 +18,12 @@ Test: `test_a_changed_field_is_logged_once`.
 import dataclasses
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
-from typing import cast, get_args
+from typing import get_args
 
 from durable_core._log import is_first, log
 from durable_core._values import classes, hints
 from durable_core._values.comparison import difference_from_record
-from durable_core._values.notes import type_of
-from durable_core._values.plain_form import is_dict, is_list
+from durable_core._values.plain_form import is_dict, is_list, parts_by_place
 from durable_core._values.plans import has_only_generated_code
 from durable_core._values.readers import declared_type, form_of
 
@@ -145,8 +144,6 @@ def _differs(read: object, stored: object, found: list[tuple[type[object], str]]
 
 def _is_other_value(read: object, stored: object) -> bool:
     """Compares values and not their text: SQL or a person may have spelled one in another way."""
-    if type(read) in classes.SCALARS and type(read) is type_of(stored):
-        return read != stored
     try:
         return form_of(type(read)).read(stored) != read
     except Exception:  # it has a form that only its library knows
@@ -155,13 +152,9 @@ def _is_other_value(read: object, stored: object) -> bool:
 
 def _compare_fields(read: object, stored: object, found: list[tuple[type[object], str]]) -> None:
     kind = type(read)
-    parts: Mapping[object, object] = {}
+    parts: Mapping[object, object] = parts_by_place(stored)
     if classes.is_root_model(kind):
         parts = {"root": stored}
-    elif is_dict(stored):
-        parts = cast("Mapping[object, object]", stored)  # which is only read
-    elif is_list(stored):
-        parts = dict(enumerate(stored))
     inside: list[tuple[type[object], str]] = []
     for field in classes.fields_of(kind) or ():
         is_stored = field.is_kept and field.key in parts

@@ -17,8 +17,7 @@ import binascii
 import json
 import re
 import sys
-from collections import abc
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, MutableMapping, MutableSet, Set
 from typing import cast, get_args
 
 from durable_core._values import hints
@@ -27,11 +26,11 @@ BASE64 = "base64"
 SETS: Mapping[object, Callable[[list[object]], object]] = {
     set: set,
     frozenset: frozenset,
-    abc.Set: set,
-    abc.MutableSet: set,
+    Set: set,
+    MutableSet: set,
 }
 """The function that builds the value of each annotation."""
-DICTS: frozenset[object] = frozenset({dict, abc.Mapping, abc.MutableMapping})
+DICTS: frozenset[object] = frozenset({dict, Mapping, MutableMapping})
 
 _INTEGER = re.compile("0|-?[1-9][0-9]*")
 

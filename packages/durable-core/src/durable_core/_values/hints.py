@@ -208,7 +208,7 @@ def substitute(annotation: object, arguments: Mapping[object, object]) -> object
     """Returns an annotation with type variables replaced, and `Self` if that is among them."""
     if isinstance(annotation, TypeVar) or annotation is Self:
         return arguments.get(annotation, annotation)
-    if Self in arguments and _mentions_self(annotation):
+    if Self in arguments and mentions(annotation, Self):
         parts = tuple(substitute(part, arguments) for part in get_args(annotation))
         origin = typing.Union if is_union(annotation) else get_origin(annotation)
         return cast("Mapping[object, object]", origin)[
@@ -227,8 +227,10 @@ def substitute(annotation: object, arguments: Mapping[object, object]) -> object
     ]
 
 
-def _mentions_self(annotation: object) -> bool:
-    return annotation is Self or any(map(_mentions_self, get_args(annotation)))
+def mentions(annotation: object, kind: object) -> bool:
+    """Returns whether an annotation is a class or `Self`, or has it among its arguments."""
+    parts = get_args(annotation)
+    return origin_of(annotation) is kind or any(mentions(part, kind) for part in parts)
 
 
 def is_alias(annotation: object) -> bool:

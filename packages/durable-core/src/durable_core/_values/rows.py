@@ -65,7 +65,8 @@ def check_loaded(row: object) -> None:
 def convert_rows(read: object) -> None:
     """Gives the fields of each row in what pydantic has just read their declared types."""
     if is_row(type(read)):
-        _convert_fields(read)
+        for name, converted in _conversions(read).items():
+            set_field(read, name, converted)
     for part in _parts_of(read):
         if type(part) not in SCALARS:
             convert_rows(part)
@@ -88,11 +89,6 @@ def note_plain_fields(row: object, dumped: object) -> None:
     for field in fields_of(type(row)) or ():
         if field.name in conversions and field.key in parts:
             parts[field.key] = with_metadata(parts[field.key], {"is_plain": True})
-
-
-def _convert_fields(row: object) -> None:
-    for name, converted in _conversions(row).items():
-        set_field(row, name, converted)
 
 
 def _conversions(row: object) -> dict[str, object]:

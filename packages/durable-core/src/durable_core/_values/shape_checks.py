@@ -11,7 +11,7 @@ from datetime import date, datetime, time
 from typing import NamedTuple
 
 from durable_core._values.declared_forms import read_base64, read_key
-from durable_core._values.plain_form import is_dict, is_list
+from durable_core._values.plain_form import is_dict, is_list, parts_by_place
 from durable_core._values.rounding import would_round
 from durable_core._values.shapes import FieldShape, Shape
 
@@ -103,10 +103,9 @@ def problems(shape: Shape, value: object, path: tuple[object, ...] = ()) -> list
         return [Problem(path, f"has to have {_WORDS[keys]} as each key, and none twice")]
     if not parts:
         return []
-    items = value.items() if is_dict(value) else enumerate(value) if is_list(value) else ()
     return [
         problem
-        for index, (place, item) in enumerate(items)
+        for index, (place, item) in enumerate(parts_by_place(value).items())
         for problem in problems(parts[index if kind == "tuple" else 0], item, (*path, place))
     ]
 

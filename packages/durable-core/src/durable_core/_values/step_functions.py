@@ -93,15 +93,8 @@ def returned_by(effect: object) -> Callable[[object], object]:
         return _read_return_type(function)
     found = _return_types.get(ref(function))
     if found is None:
-        found = _return_types[ref(function, _forget)] = _read_return_type(function)
+        found = _return_types[ref(function, _return_types.pop)] = _read_return_type(function)
     return found
-
-
-def _forget(
-    function: ref[FunctionType],
-    types: dict[ref[FunctionType], Callable[[object], object]] = _return_types,
-) -> None:  # globals are gone at exit
-    types.pop(function, None)
 
 
 def _annotated_function(step_function: object) -> object:
