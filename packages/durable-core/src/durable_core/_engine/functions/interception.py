@@ -1,7 +1,6 @@
 """Hooks for test tools: observe a pass, replace the step functions, or stop the calls."""
 
 from collections.abc import Awaitable, Callable, Sequence
-from functools import partial
 from typing import Generic
 
 from durable_core._engine.functions.threads import ReturnedLate
@@ -90,14 +89,7 @@ class StepInterceptor(Generic[E]):
         return effect
 
 
-def intercept_step(
-    interceptor: StepInterceptor[E], key: str, function: Callable[[], Awaitable[object]]
-) -> Callable[[], Awaitable[object]]:
-    """Returns a step function that runs through the interceptor."""
-    return partial(interceptor.run_effect, key, partial(_accept_late_result, function))
-
-
-async def _accept_late_result(function: Callable[[], Awaitable[object]]) -> object:
+async def accept_late_result(function: Callable[[], Awaitable[object]]) -> object:
     """Runs a step function. A value that a cancelled thread returns is an ordinary result."""
     try:
         return await function()

@@ -29,6 +29,53 @@ class StepTransaction:
     connection: object = None
     checkpoints: list[object] = field(default_factory=list[object])
 
+    def _is_open_in(self, workflow: str) -> bool:
+        """Returns whether the function is running, as a step of this workflow."""
+        return self.workflow == workflow and self.connection is not None
+
+    def refuse_call_under_lock(self, workflow: str, key: str) -> None:
+        """Refuses a call of the run whose record would wait for the step that makes it.
+
+            @transactional(sessions)  # on SQLite, which has one write lock
+            async def insert(session):
+                await run.now("at")  # needs that lock for its record
+
+        Test: `test_a_call_of_the_run_under_the_write_lock_is_refused`.
+        """
+        if self._is_open_in(workflow) and self.has_write_lock:
+            raise Misconfigured(
+                f"step {self.key!r} of workflow {workflow!r} made the call {key!r} of the run "
+                "inside its transaction, which holds the store's write lock: make it in the "
+                "workflow function"
+            )
+
+    def check_replayed_step(self, workflow: str, key: str, function: object, args: object) -> None:
+        """Checks an inner step that has a record, and so ran in an attempt that was rolled back.
+
+            @transactional(sessions)
+            async def outer(session):
+                await run.step("inner", insert, session)  # its record is a commit of its own
+                await notify()  # fails once, which rolls the row back
+
+        The next attempt would replay "inner", and commit without the row.
+        Test: `test_an_inner_step_does_not_skip_writes_that_were_rolled_back`.
+        """
+        if not self._is_open_in(workflow):
+            return
+        if refers_to((function, args), self.connection):
+            raise Misconfigured(
+                f"step {key!r} of workflow {workflow!r} was given the transaction of step "
+                f"{self.key!r}, which was rolled back, so its record would skip writes that are "
+                "lost: call its function directly instead of through the run"
+            )
+        log.warning(
+            "%s: step %r keeps its result although step %r around it was rolled back: if it "
+            "writes in that transaction, call its function directly instead of through the run",
+            workflow,
+            key,
+            self.key,
+        )
+
 
 attempted: ContextVar[StepTransaction | None] = ContextVar("durable_transaction", default=None)
 
@@ -39,56 +86,3 @@ def transaction_of(workflow: str) -> StepTransaction | None:
     if found is None or (found.workflow, found.key) != (workflow, scope.get()):
         return None
     return found
-
-
-def _open_around(workflow: str) -> StepTransaction | None:
-    """Returns the attempt whose function is running, also for a step inside it."""
-    found = attempted.get()
-    if found is None:
-        return None
-    is_running_here = found.workflow == workflow and found.connection is not None
-    return found if is_running_here else None
-
-
-def refuse_call_under_lock(workflow: str, key: str) -> None:
-    """Refuses a call of the run whose record would wait for the step that makes it.
-
-        @transactional(sessions)  # on SQLite, which has one write lock
-        async def insert(session):
-            await run.now("at")  # needs that lock for its record
-
-    Test: `test_a_call_of_the_run_under_the_write_lock_is_refused`.
-    """
-    if (found := _open_around(workflow)) is not None and found.has_write_lock:
-        raise Misconfigured(
-            f"step {found.key!r} of workflow {workflow!r} made the call {key!r} of the run inside "
-            "its transaction, which holds the store's write lock: make it in the workflow function"
-        )
-
-
-def check_replayed_step(workflow: str, key: str, function: object, args: object) -> None:
-    """Checks an inner step that has a record, and so ran in an attempt that was rolled back.
-
-        @transactional(sessions)
-        async def outer(session):
-            await run.step("inner", insert, session)  # its record is a commit of its own
-            await notify()  # fails once, which rolls the row back
-
-    The next attempt would replay "inner", and commit without the row.
-    Test: `test_an_inner_step_does_not_skip_writes_that_were_rolled_back`.
-    """
-    if (found := _open_around(workflow)) is None:
-        return
-    if refers_to((function, args), found.connection):
-        raise Misconfigured(
-            f"step {key!r} of workflow {workflow!r} was given the transaction of step "
-            f"{found.key!r}, which was rolled back, so its record would skip writes that are "
-            "lost: call its function directly instead of through the run"
-        )
-    log.warning(
-        "%s: step %r keeps its result although step %r around it was rolled back: if it writes in "
-        "that transaction, call its function directly instead of through the run",
-        workflow,
-        key,
-        found.key,
-    )

@@ -7,8 +7,7 @@ from types import FunctionType
 from typing import TYPE_CHECKING, Protocol, TypeVar, cast, get_args, get_origin
 
 from durable_core._engine.again import Again
-from durable_core._engine.functions.unawaited import NotAwaited as NotAwaited
-from durable_core._engine.functions.unawaited import check_all_awaited as check_all_awaited
+from durable_core._engine.functions.unawaited import NotAwaited
 from durable_core._introspection.compiled import compiled_function_in
 from durable_core._log import is_first, log
 from durable_core._values.classes import SCALARS
@@ -131,11 +130,9 @@ def check_workflow_function(function: object) -> None:
 
 
 def _warn_if_compiled(function: object) -> None:
-    if isinstance(function, partial) and hasattr(
-        function, "workflow_name"
-    ):  # a job, whose function is a step
-        return
-    compiled = compiled_function_in(function)
+    if isinstance(function, partial) and hasattr(function, "workflow_name"):  # pyright: ignore[reportUnknownArgumentType]
+        return  # a job, whose function is a step
+    compiled = compiled_function_in(function)  # pyright: ignore[reportUnknownArgumentType]
     module = getattr(compiled, "__module__", None) or ""
     if compiled is None or module.startswith(("durable_core.", "durable_flow.")):
         return

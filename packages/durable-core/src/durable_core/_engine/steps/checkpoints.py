@@ -12,6 +12,7 @@ from contextlib import suppress
 
 from durable_core import history
 from durable_core._engine.records.records import Records
+from durable_core._introspection.futures import retrieve_error
 from durable_core.errors import Fenced
 
 _AT_ONCE = 100
@@ -62,18 +63,15 @@ class StepCheckpoints:
         self._written_at = self._loop.time()
         task = self._loop.create_task(self._write())
         self._writes.add(task)
-        task.add_done_callback(self._forget)
+        task.add_done_callback(self._writes.discard)
+        # a step that awaits the write gets its error, and else the next write does
+        task.add_done_callback(retrieve_error)
         return task
 
     def _stop_timer(self) -> None:
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
-
-    def _forget(self, task: asyncio.Task[None]) -> None:
-        self._writes.discard(task)
-        if not task.cancelled():
-            task.exception()  # a step that awaits the write gets it, and else the next write
 
     async def _write(self) -> None:
         async with self._writing:
