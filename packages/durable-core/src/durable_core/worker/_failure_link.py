@@ -1,4 +1,4 @@
-"""Starts the failure handler of a job that ends badly, for the worker.
+"""Starts the failure handler of a job that ends badly.
 
 The workflow function cannot start the handler: the function does not run at all once the workflow
 counts as killing its process, and does not know which errors the worker retries.
@@ -13,7 +13,7 @@ with a delay, which the worker ends as soon as the store has the end.
 [RUN-WORK-HANDLER-FIRST] The handler gets the place in the queue that its workflow has had, and so
     does a workflow whose next turn only ends it as cancelled: it has waited for its turn once.
 
-Tests: `test_job_failures.py` and `test_job_failure_order.py`.
+Tests: `test_job_failures.py` and `test_job_failure_order.py` of `durable-flow`.
 """
 
 import hashlib
@@ -60,11 +60,10 @@ _DIGEST_LENGTH = 32
 
 
 class FailureLink:
-    """One turn's duties to the workflow's failure handler.
+    """One turn's duties to a job's failure handler, and to the next run of a `waiting_key`.
 
     Attributes:
         has_waiting_key: Whether the workflow is a job with a `waiting_key`.
-        is_handled: Whether the store has had the bad end of this turn before.
         passed_over: A failure to report, which the store does not get because another run follows.
     """
 
@@ -76,10 +75,11 @@ class FailureLink:
         self._records = records
         self._delivery = delivery
         self._started: Start | None = None
-        self.is_handled: bool = False
+        self._is_handled = False  # whether the store has had the bad end of this turn before
         self.passed_over: Fail | None = None
-        workflow = records.claim.holder.workflow
-        self.has_waiting_key: bool = has_waiting_key(workflow) and start_note(records).by_message
+        self.has_waiting_key: bool = (
+            has_waiting_key(records.workflow) and start_note(records).by_message
+        )
 
     @property
     def has_reported(self) -> bool:
@@ -93,11 +93,11 @@ class FailureLink:
         if end is None or end.cancelled:
             return None
         if keys.CANCEL in records:  # it does not run again, so its failure stays the last bad end
-            self.is_handled = not delivery.lapses
+            self._is_handled = not delivery.lapses
             return None
         # A call revives a job for its own run, and not for the one that has failed.
         if delivery.lapses or (self.has_waiting_key and waiting_calls(records)):
-            self.is_handled = not delivery.lapses
+            self._is_handled = not delivery.lapses
             return Fail(end.reason, None, error=GiveUp(end.reason))
         await records.note(revival_key(count_bad_ends(records)), None)
         return None
@@ -114,9 +114,9 @@ class FailureLink:
                 due = records.deadline if is_at_deadline else None
                 ahead = await self._ahead(due, is_cancelled=True)
             with suppress(SchemaMismatch):  # as in `_start_handler`
-                await self._store.prioritize(records.claim.holder.workflow, ahead)
+                await self._store.prioritize(records.workflow, ahead)
         failed = _bad_end_in(decision)
-        has_handler = self.is_handled or self._started is not None
+        has_handler = self._is_handled or self._started is not None
         if failed is None or has_handler or keys.INPUT not in records:
             return
         holder = records.claim.holder
@@ -140,8 +140,8 @@ class FailureLink:
         if decision.due == records.deadline:
             return not self.has_waiting_key  # it may succeed, and leave the next run its priority
         # the attempt may have failed before the pass has heard of the cancellation
-        workflow = records.claim.holder.workflow
-        return keys.CANCEL in await records.checkpointer.load(workflow, skip=len(records.loaded))
+        newer = await records.checkpointer.load(records.workflow, skip=len(records.loaded))
+        return keys.CANCEL in newer
 
     async def _ahead(self, due: datetime | None = None, *, is_cancelled: bool) -> timedelta:
         """Returns the priority that gives the job's place to a wakeup at `due`, or else now.
@@ -152,7 +152,7 @@ class FailureLink:
         """
         place = self._delivery.due
         if is_cancelled and offers(self._store, Catalog):
-            listed = await status(self._store, self._records.claim.holder.workflow)
+            listed = await status(self._store, self._records.workflow)
             place = place if listed is None or listed.first is None else min(place, listed.first)
         waited = (due or self._records.claim.now()) - place
         ahead = start_note(self._records).ahead + waited + self._store.scheduler.lease
@@ -162,7 +162,7 @@ class FailureLink:
         records = self._records
         noted = cast("dict[str, object]", records[bad_end_key(count_bad_ends(records))])  # as above
         value = {
-            "workflow": records.claim.holder.workflow,
+            "workflow": records.workflow,
             "reason": end.reason,
             "cancelled": end.cancelled,
             "error": noted.get("error"),
@@ -202,7 +202,7 @@ class FailureLink:
             await join_equal_calls(self._records)
         await self._records.refresh()
         instead = await follow_run(self._store, self._records, Failed(end.reason))
-        if instead is not None and not self.is_handled:
+        if instead is not None and not self._is_handled:
             self.passed_over = end
         return instead or end
 
@@ -212,7 +212,7 @@ class FailureLink:
         `follow_run` then tells the waiters of this run from the waiters of the next.
         """
         with suppress(Exception):  # a waiter also looks by itself
-            latest = await self._store.checkpointer.load(self._records.claim.holder.workflow)
+            latest = await self._store.checkpointer.load(self._records.workflow)
             is_same_run = latest.get(keys.LIFE) == self._records.life
             if is_same_run and not waiting_calls(latest):
                 return [latest]

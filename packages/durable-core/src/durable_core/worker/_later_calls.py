@@ -1,4 +1,7 @@
-"""The worker's half of `waiting_key=`: begins the next run for a later call."""
+"""The worker's half of `waiting_key=`: begins the next run for a later call.
+
+`durable_flow.jobs._waiting_key` has the other half, and the clauses.
+"""
 
 from itertools import takewhile
 
@@ -64,8 +67,7 @@ async def follow_run(
         ended = Failed(reason, cancelled=True)
     assert following is not None  # or every later call is dropped
     next_call = later[len(dropped)]
-    workflow = records.claim.holder.workflow
-    served = [pair for pair in waiters_in(records, workflow) if pair[0].origin < next_call]
+    served = [pair for pair in waiters_in(records, records.workflow) if pair[0].origin < next_call]
     await end_cancellation(records)
     after = await EarlyAnswers(records).carry_over(
         following.after,
