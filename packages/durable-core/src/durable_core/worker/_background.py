@@ -20,7 +20,7 @@ from durable_core import keys
 from durable_core._engine.failure_report import reason_of, trace_of
 from durable_core._engine.passes import WorkerPass
 from durable_core.history._records import count_numbered
-from durable_core.worker._decisions import Pause, is_final
+from durable_core.worker._decisions import Pause, backoff_after
 from durable_core.worker._failure_log import FailureLog
 from durable_core.worker._settings import WorkerSettings
 
@@ -67,9 +67,7 @@ class BackgroundRetries:
             due = datetime.fromisoformat(str(records[_marker(step, retries)]))
             if due > now:  # something else has woken the workflow, which costs no attempt
                 return due
-        if is_final(error, tuple(self._settings.give_up_on)):
-            return None
-        again_in = self._settings.retry.again_in(retries + 1, error)
+        again_in = backoff_after(self._settings, retries + 1, error)
         if again_in is None:
             return None
         await records.note(_marker(step, retries + 1), (now + again_in).isoformat())

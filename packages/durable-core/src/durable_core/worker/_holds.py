@@ -15,7 +15,6 @@ from durable_core._operations.held_children import bequeath, is_kept, open_child
 from durable_core._operations.holds import Held, open_holds, slots_of
 from durable_core.contract import Durable
 from durable_core.errors import DurableError, Unread
-from durable_core.execution import ActivePass
 from durable_core.execution._holds import free_all, free_ended
 from durable_core.keys import PARENT, STARTED, WAIT_LISTS
 from durable_core.run import Again
@@ -41,11 +40,11 @@ async def free_before(
     if isinstance(decision, Finish) and active is not None:
         await _refuse_if_unread(decision, active)
     if records is None:
-        with suppress(DurableError):  # a history that cannot be read is left to the next waiter
+        try:
             loaded = await store.checkpointer.load(claim.holder.workflow)
             records = Records(store.checkpointer, claim, loaded, None)
-    if records is None:
-        return
+        except DurableError:  # a history that cannot be read is left to the next waiter
+            return
     kept = await _kept_for_children(store, records, active) if _is_bad_end(decision) else []
     if isinstance(decision, Finish):
         await bequeath(store, claim.holder.workflow, kept, records)
@@ -78,7 +77,7 @@ async def _kept_for_children(
     return kept
 
 
-async def _refuse_if_unread(finish: Finish, active: ActivePass) -> None:
+async def _refuse_if_unread(finish: Finish, active: WorkerPass) -> None:
     """Keeps the slots of a workflow whose finish the store would refuse. [RUN-RECEIVE-NONE]
 
         if await run.pending("notes", str, after=None):  # is empty, and a message comes just after
@@ -111,10 +110,9 @@ async def free_after(accepted: Decision | None, store: Durable, records: Records
     may_free_above = (has_ended or may_wait) and STARTED in records and PARENT in records
     if not (may_hold or may_free_above):
         return
-    claim = records.claim
-    workflow = claim.holder.workflow
+    workflow = records.workflow
     with suppress(Exception):  # the next waiter frees them otherwise
-        async with asyncio.timeout(claim.alive.total_seconds() / 10):
+        async with asyncio.timeout(records.claim.alive.total_seconds() / 10):
             if may_hold:
                 await free_if_ended(store, workflow, open_holds(records, records.hold_markers))
             await free_above(store, workflow, records, has_ended=has_ended)

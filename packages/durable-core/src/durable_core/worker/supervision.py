@@ -42,7 +42,7 @@ class Control(Generic[E]):
     @property
     def is_stalled(self) -> bool:
         """Whether steps past the timeout or budget hold all slots."""
-        return self._loop.is_stalled
+        return self._loop.stalls.is_stalled
 
     @property
     def allowance(self) -> float:
@@ -59,7 +59,7 @@ class Control(Generic[E]):
         A workflow that has crashed its process runs again only in a worker that has been up for a
         while, which an often replaced worker would never be.
         """
-        self._loop.inherit_uptime(seconds)
+        self._loop.crash_loops.inherit_uptime(seconds)
 
     def retire(self) -> None:
         """Takes no more work. `run` returns when the running steps have ended, however late.
