@@ -42,6 +42,6 @@ def tasks_awaited_by(main_task: Task | None) -> set[Task]:
     while pending:
         task = pending.pop()
         if isinstance(task, asyncio.Task) and task not in found:
-            found.add(task)
-            pending += awaited_futures(task)
+            found.add(task)  # pyright: ignore[reportUnknownArgumentType]
+            pending += awaited_futures(task)  # pyright: ignore[reportUnknownArgumentType]
     return found
