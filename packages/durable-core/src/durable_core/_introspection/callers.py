@@ -1,7 +1,6 @@
 """Which code has called the engine, as the running frames show."""
 
 import sys
-from collections.abc import Callable
 from dataclasses import dataclass
 from inspect import CO_ASYNC_GENERATOR, CO_COROUTINE, CO_GENERATOR, currentframe
 from types import FrameType
@@ -15,19 +14,27 @@ current_frame = currentframe
 """Returns the frame of the caller, or `None` on a Python without frames."""
 
 
+def frame_above(calls: int) -> FrameType | None:
+    """Returns the frame that is so many calls above the caller's, or `None` if there is none.
+
+    A Python may lack frames. And an event loop in C may call a function with no Python code above.
+    """
+    try:
+        return sys._getframe(calls + 1)  # pyright: ignore[reportPrivateUsage]
+    except (AttributeError, ValueError):
+        return None
+
+
 def is_called_by_asyncio() -> bool:
     """Returns whether asyncio or anyio has called the function that asks; `False` if unknown."""
-    frame_at: Callable[[int], FrameType] | None = getattr(sys, "_getframe", None)
-    return frame_at is not None and is_of_asyncio(frame_at(2))
+    caller = frame_above(2)
+    return caller is not None and is_of_asyncio(caller)
 
 
 def owner_of_caller() -> Owner:
     """Returns whose code has called the function that asks; the application's if unknown."""
-    frame_at: Callable[[int], FrameType] | None = getattr(sys, "_getframe", None)
-    try:
-        return Owner.APPLICATION if frame_at is None else owner_of(frame_at(2))
-    except ValueError:  # an event loop in C has called it, and no Python code runs that loop
-        return Owner.APPLICATION
+    caller = frame_above(2)
+    return Owner.APPLICATION if caller is None else owner_of(caller)
 
 
 def is_called_for_awaiter() -> bool:
@@ -36,8 +43,8 @@ def is_called_for_awaiter() -> bool:
     `gather`, `wait` and task groups do, and so does the wakeup of a task, which the lane runs.
     Without the detail every caller counts.
     """
-    frame_at: Callable[[int], FrameType] | None = getattr(sys, "_getframe", None)
-    return frame_at is None or is_of_asyncio(frame_at(2)) or is_of_engine(frame_at(2))
+    caller = frame_above(2)
+    return caller is None or is_of_asyncio(caller) or is_of_engine(caller)
 
 
 @dataclass(slots=True)
@@ -66,8 +73,7 @@ def setters_of_timer() -> Setters:
     The event loop is told only the callback. A name that is not found is empty. Timers are then
     told apart by number alone, and a replay waits for the timers that old histories do not name.
     """
-    frame_at: Callable[[int], FrameType] | None = getattr(sys, "_getframe", None)
-    frame = None if frame_at is None else frame_at(1)
+    frame = frame_above(1)
     while frame is not None and is_of_engine(frame):
         frame = frame.f_back
     inner = frame.f_code.co_name if frame is not None and is_of_asyncio(frame) else ""

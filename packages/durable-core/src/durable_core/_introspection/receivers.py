@@ -15,6 +15,7 @@ from enum import Enum, auto
 from traceback import walk_tb
 from types import FrameType
 
+from durable_core._introspection.callers import frame_above
 from durable_core._introspection.futures import PASS_OUTWARDS
 from durable_core._introspection.owners import Owner, owner_of
 from durable_core._introspection.tasks import Task, coroutines_of
@@ -41,7 +42,7 @@ class Read:
 
 def read_by_caller() -> Read:
     """Returns what it means that a branch, or asyncio for one, calls the function that asks."""
-    frame = _caller_of_asker()
+    frame = frame_above(2)
     if frame is None:
         return Read(Receiver.BRANCH)
     owner = owner_of(frame)
@@ -50,13 +51,6 @@ def read_by_caller() -> Read:
     if owner is Owner.ENGINE:  # it also wakes an awaiter: the traceback then shows that
         return Read(Receiver.NOBODY)
     return Read(Receiver.BRANCH)
-
-
-def _caller_of_asker() -> FrameType | None:
-    frame = inspect.currentframe()
-    for _ in range(3):  # this function, `read_by_caller`, and the one that asks
-        frame = None if frame is None else frame.f_back
-    return frame
 
 
 def _read_by_library(frame: FrameType) -> Read:
