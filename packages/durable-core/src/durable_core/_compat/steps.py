@@ -113,8 +113,9 @@ def _log_ambiguity(step_function: object, argument: object) -> None:
         else not isinstance(argument, type)
     )
     if not is_expected:
-        said = (
+        log.warning(
             "a step passes %r to %s as an argument. If that is meant as the parser of the result, "
-            "write returns= instead"
+            "write returns= instead",
+            argument,
+            name,
         )
-        log.warning(said, argument, name)

@@ -7,7 +7,7 @@ what such a store cannot do. `ask_roundtrip` also serves the stores of release 0
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
 from datetime import datetime, timedelta
-from typing import Protocol, cast, runtime_checkable
+from typing import Generic, Protocol, TypeVar, cast, runtime_checkable
 
 from durable_core import keys
 from durable_core._compat.renamed import SCHEDULER_METHODS, STATES
@@ -24,10 +24,13 @@ from durable_core.contract import (
     Recorded,
     Scheduler,
     State,
+    T,
     Turn,
     Wait,
 )
 from durable_core.errors import Misconfigured, NotAsked, ReservedKey
+
+C = TypeVar("C", bound=Client)
 
 _ZERO = timedelta(0)
 _FORMER_METHODS = {current: former for former, current in SCHEDULER_METHODS.items()}
@@ -56,14 +59,19 @@ def ask_roundtrip(checkpointer: object, coding_class: type) -> object:
         return None
 
 
-def adapter_for(store: object) -> "Adapter | None":
+def adapter_for(store: object) -> object | None:
     """Returns an adapter for a store, a half of one or a joined client of the first release; `None`
     for anything else.
     """
+    # each cast follows from the checks before it
     if _lacks_parameter(store, "arrive", "asked"):
-        return FormerDurable(store) if hasattr(store, "checkpointer") else FormerClient(store)
+        return (
+            FormerDurable(cast("Durable", store))
+            if hasattr(store, "checkpointer")
+            else FormerClient(cast("Client", store))
+        )
     if _lacks_parameter(store, "record", "took"):
-        return FormerCheckpointer(store)
+        return FormerCheckpointer(cast("Checkpointer", store))
     if hasattr(store, "make_ready") and not hasattr(store, "make_due"):
         return FormerScheduler(store)
     return None
@@ -78,10 +86,10 @@ def _lacks_parameter(store: object, method: str, name: str) -> bool:
     )
 
 
-class Adapter:
+class Adapter(Generic[T]):
     """Forwards every attribute that a subclass does not have."""
 
-    def __init__(self, store: object) -> None:
+    def __init__(self, store: T) -> None:
         self._store = store
 
     def __repr__(self) -> str:
@@ -98,7 +106,7 @@ class Adapter:
         )
 
 
-class FormerCheckpointer(Adapter):
+class FormerCheckpointer(Adapter[Checkpointer]):
     """A checkpointer.
 
     It cannot be migrated, so any of its histories may have sleeps, clocks and reads under plain
@@ -107,28 +115,24 @@ class FormerCheckpointer(Adapter):
 
     has_plain_names = True
 
-    def __init__(self, store: object) -> None:
-        super().__init__(store)
-        self._checkpointer = cast("Checkpointer", store)
-
     async def record(
         self, holder: Pass, key: str, value: object, /, *, took: timedelta | None = None
     ) -> Recorded:
         """Records a value, without how long its step took."""
-        return await self._checkpointer.record(holder, key, value)
+        return await self._store.record(holder, key, value)
 
     async def claim(
         self, workflow: str, budget: timedelta, alive: timedelta, /, *, worker: str = ""
     ) -> Pass | None:
         """Takes the workflow, without the name of the worker."""
-        return await self._checkpointer.claim(workflow, budget, alive)
+        return await self._store.claim(workflow, budget, alive)
 
     async def restart(self, holder: Pass, value: object, /, *, after: str | None = None) -> None:
         """Raises: `Misconfigured`."""
         raise self._refusal(f"restart, so workflow {holder.workflow!r} cannot return `Again`")
 
 
-class FormerScheduler(Adapter):
+class FormerScheduler(Adapter[object]):
     """A scheduler."""
 
     def __getattr__(self, name: str) -> object:
@@ -143,12 +147,8 @@ class FormerScheduler(Adapter):
         await cast("Callable[..., Awaitable[None]]", self.make_ready)(workflow, revive=revive)
 
 
-class FormerClient(Adapter):
+class FormerClient(Adapter[C]):
     """A client that writes in the application's transaction."""
-
-    def __init__(self, store: object) -> None:
-        super().__init__(store)
-        self._client = cast("Client", store)
 
     async def arrive(
         self,
@@ -165,7 +165,7 @@ class FormerClient(Adapter):
             raise self._refusal(f"priorities, so workflow {workflow!r} cannot have `ahead`")
         if asked:
             await self._check_asked(workflow, key)
-        return await self._client.arrive(workflow, key, value)
+        return await self._store.arrive(workflow, key, value)
 
     async def deliver(
         self, workflow: str, value: object, /, *, once: str | None = None, asked: bool = False
@@ -173,7 +173,7 @@ class FormerClient(Adapter):
         """Adds a message to the inbox and lets the workflow run."""
         if asked:
             await self._check_asked(workflow, None)
-        return await self._client.deliver(workflow, value, once=once)
+        return await self._store.deliver(workflow, value, once=once)
 
     async def _check_asked(self, workflow: str, key: str | None) -> None:
         call = "deliver" if key is None else "arrive"
@@ -182,14 +182,13 @@ class FormerClient(Adapter):
         )
 
 
-class FormerDurable(FormerClient):
+class FormerDurable(FormerClient[Durable]):
     """A whole store."""
 
-    def __init__(self, store: object) -> None:
+    def __init__(self, store: Durable) -> None:
         super().__init__(store)
-        self._durable = cast("Durable", store)
-        self.checkpointer = adapter_for(self._durable.checkpointer) or self._durable.checkpointer
-        self.scheduler = adapter_for(self._durable.scheduler) or self._durable.scheduler
+        self.checkpointer = adapter_for(store.checkpointer) or store.checkpointer
+        self.scheduler = adapter_for(store.scheduler) or store.scheduler
 
     async def arrive(
         self,
@@ -210,7 +209,7 @@ class FormerDurable(FormerClient):
         except ReservedKey:  # the store checks its keys with the current core
             if not keys.is_former_name(key):
                 raise
-        recorded = await self._durable.checkpointer.supply(workflow, key, value)
+        recorded = await self._store.checkpointer.supply(workflow, key, value)
         await cast("Scheduler", self.scheduler).make_due(workflow)
         return recorded
 
@@ -218,15 +217,15 @@ class FormerDurable(FormerClient):
         self, wait: timedelta, budget: timedelta, /, *, limit: int = 1, worker: str = ""
     ) -> Sequence[Turn]:
         """Takes turns, without the name of the worker."""
-        return await self._durable.begin(wait, budget, limit=limit)
+        return await self._store.begin(wait, budget, limit=limit)
 
     async def renew(self, turn: Turn, /, *, waiting: Sequence[Wait] | None = None) -> Turn | None:
         """Renews the turn, without what it waits for."""
-        return await self._durable.renew(turn)
+        return await self._store.renew(turn)
 
     async def finish(self, turn: Turn, value: object, /, *, seen: str | None = None) -> Recorded:
         """Ends the workflow, without looking for unread messages."""
-        return await self._durable.finish(turn, value)
+        return await self._store.finish(turn, value)
 
     async def restart(self, turn: Turn, value: object, /, *, after: str | None = None) -> None:
         """Raises: `Misconfigured`."""
@@ -243,7 +242,7 @@ class FormerDurable(FormerClient):
         trace: str = "",
     ) -> None:
         """Ends the pass, without what it waits for."""
-        await self._durable.pause(turn, due)
+        await self._store.pause(turn, due)
 
     async def fail(
         self,
@@ -257,10 +256,10 @@ class FormerDurable(FormerClient):
     ) -> None:
         """Ends the pass as a failed attempt, without the traceback."""
         if attempt == 1 and again_in is not None:  # it does not count
-            return await self._durable.hand_back(turn, again_in)
+            return await self._store.hand_back(turn, again_in)
         if attempt is not None and attempt > 1:  # the store adds one
             turn = replace(turn, delivery=replace(turn.delivery, attempt=attempt - 1))
-        await self._durable.fail(turn, reason, again_in)
+        await self._store.fail(turn, reason, again_in)
 
     async def workflows(
         self,
@@ -292,8 +291,8 @@ class FormerDurable(FormerClient):
         """
         if key is not None and not keys.is_for_engine(key):
             return await super()._check_asked(workflow, key)
-        records = await self._durable.checkpointer.load(workflow)
+        records = await self._store.checkpointer.load(workflow)
         if not records or (keys.OUTCOME in records and key not in records):
             raise NotAsked(workflow, key, "finished" if records else None)
-        if key is None and isinstance(await self._durable.result(workflow), Failed):
+        if key is None and isinstance(await self._store.result(workflow), Failed):
             raise NotAsked(workflow, None, "failed")
