@@ -94,15 +94,29 @@ if TYPE_CHECKING:
     from durable_core.run.caching import WorkflowCache
     from durable_core.worker import Worker, serve
 
-# What a workflow is written with, and what runs it
-__all__ = ["Again", "JsonCodec", "Retry", "Run", "Worker", "in_thread", "optional", "serve", "tell"]
-# What the function of a long step can call
-__all__ += ["checkpoint", "last_checkpoint", "raise_if_cancelled"]
-__all__ += ["WorkflowCache"]
-# One pass, for an application with a queue of its own
-__all__ += ["Blocked", "Completed", "Outcome", "Sleeping", "resume"]
-# What an application does with workflows, and what it gets back
-__all__ += [
+__all__ = [  # noqa: RUF022 - by subject
+    # What a workflow is written with, and what runs it
+    "Again",
+    "JsonCodec",
+    "Retry",
+    "Run",
+    "Worker",
+    "in_thread",
+    "optional",
+    "serve",
+    "tell",
+    # What the function of a long step can call
+    "checkpoint",
+    "last_checkpoint",
+    "raise_if_cancelled",
+    "WorkflowCache",
+    # One pass, for an application with a queue of its own
+    "Blocked",
+    "Completed",
+    "Outcome",
+    "Sleeping",
+    "resume",
+    # What an application does with workflows, and what it gets back
     "answer",
     "ask",
     "cancel",
@@ -119,10 +133,12 @@ __all__ += [
     "status",
     "told",
     "workflows",
-]
-__all__ += ["Entry", "Failed", "Finished", "Listed", "Recorded"]
-# What can go wrong; `durable_core.errors` has the others
-__all__ += [
+    "Entry",
+    "Failed",
+    "Finished",
+    "Listed",
+    "Recorded",
+    # What can go wrong; `durable_core.errors` has the others
     "Cancelled",
     "DurableError",
     "EffectTorn",
@@ -132,12 +148,23 @@ __all__ += [
     "NotAsked",
     "NotEncodable",
     "NotParsed",
+    "Contended",
+    "OutcomeUnknown",
+    "StepFailed",
+    "Suspended",
+    "Swallowed",
+    # How large things may be
+    "SizeLimits",
+    "TooLarge",
+    "set_limits",
+    # What a store is
+    "Catalog",
+    "Checkpointer",
+    "Client",
+    "Durable",
+    "Scheduler",
+    "Store",
 ]
-__all__ += ["Contended", "OutcomeUnknown", "StepFailed", "Suspended", "Swallowed"]
-# How large things may be
-__all__ += ["SizeLimits", "TooLarge", "set_limits"]
-# What a store is
-__all__ += ["Catalog", "Checkpointer", "Client", "Durable", "Scheduler", "Store"]
 
 # The names of `__all__`, by the module that has them
 _NAMES = {
