@@ -13,7 +13,7 @@ from contextvars import ContextVar
 from dataclasses import dataclass
 from functools import cache
 from importlib import import_module
-from typing import Generic, Protocol, TypeVar
+from typing import Generic, Protocol, TypeVar, cast
 from weakref import ref
 
 T = TypeVar("T")
@@ -167,8 +167,7 @@ def _django_connections() -> list[DjangoConnection]:
     connections = getattr(sys.modules.get("django.db"), "connections", None)
     if connections is None or not sys.modules["django.conf"].settings.configured:
         return []
-    initialized: list[DjangoConnection] = connections.all(initialized_only=True)
-    return initialized
+    return cast("list[DjangoConnection]", connections.all(initialized_only=True))  # untyped
 
 
 @contextmanager

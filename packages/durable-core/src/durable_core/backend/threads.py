@@ -14,11 +14,10 @@ from contextlib import suppress
 from contextvars import copy_context
 from functools import partial
 from queue import Empty, SimpleQueue
-from typing import TypeVar
+
+from durable_core.contract import T
 
 __all__ = ["call_in_background", "submit_in_background"]
-
-_T = TypeVar("_T")
 
 _IDLE = 0.1  # seconds after which the starter ends; the exit of the process waits for that
 
@@ -80,9 +79,9 @@ def call_in_background(
     _starter.put(call)
 
 
-def submit_in_background(submit: Callable[[], Future[_T]]) -> Future[_T]:
+def submit_in_background(submit: Callable[[], Future[T]]) -> Future[T]:
     """Makes a call of an executor's `submit` in another thread, and returns a future for it."""
-    outer: Future[_T] = Future()
+    outer: Future[T] = Future()
 
     def hand_over() -> None:
         if not outer.cancelled():
@@ -94,13 +93,13 @@ def submit_in_background(submit: Callable[[], Future[_T]]) -> Future[_T]:
     return outer
 
 
-def _pass_on_cancellation(inner: list[Future[_T]], outer: Future[_T]) -> None:
+def _pass_on_cancellation(inner: list[Future[T]], outer: Future[T]) -> None:
     future = inner.pop()  # a future keeps its callbacks, so the two would be a reference cycle
     if outer.cancelled():
         future.cancel()
 
 
-def _copy_outcome(outer: Future[_T], inner: Future[_T]) -> None:
+def _copy_outcome(outer: Future[T], inner: Future[T]) -> None:
     if inner.cancelled():
         outer.cancel()
     elif (error := inner.exception()) is not None:
@@ -110,6 +109,6 @@ def _copy_outcome(outer: Future[_T], inner: Future[_T]) -> None:
             outer.set_result(inner.result())
 
 
-def _fail(future: Future[_T], error: BaseException) -> None:
+def _fail(future: Future[T], error: BaseException) -> None:
     with suppress(InvalidStateError):  # it is cancelled
         future.set_exception(error)
