@@ -72,10 +72,23 @@ async def test_a_wait_for_the_disk(namespace: str) -> None:
             await durable.arrive("w", "input", 1)
             assert server.info("commandstats")["cmdstat_waitaof"].startswith("calls=")
             said = await durable.describe()
-            assert (said.survives_kill, said.survives_power_cut) == ("yes", "yes")
+            survives = "yes" if server.kind == "redis" else "no"
+            assert (said.survives_kill, said.survives_power_cut) == (survives, survives)
             server.call("CONFIG", "SET", "appendonly", "no")
             with pytest.raises(ResponseError, match="WAITAOF"):
                 await durable.checkpointer.supply("w", "k", 1)
+
+
+@pytest.mark.parametrize(("appendfsync", "survives"), [("everysec", "no"), ("always", "yes")])
+async def test_valkey_is_only_as_safe_as_its_own_setting(namespace, appendfsync, survives):
+    """It answers WAITAOF before the write is on the disk.
+
+    Clauses: [DUR-DESCRIBE]
+    """
+    with redis("valkey", appendfsync=appendfsync) as server:
+        async with open(server.url, namespace=namespace, flushed=True) as durable:
+            said = await durable.describe()
+    assert (said.survives_kill, said.survives_power_cut) == (survives, survives)
 
 
 @pytest.mark.slow
@@ -84,6 +97,8 @@ async def test_what_another_wrote_has_to_be_on_the_disk_too(namespace: str) -> N
     with redis(
         at_least="7.2", appendfsync="everysec", config={"no-appendfsync-on-rewrite": "yes"}
     ) as server:
+        if server.kind == "valkey":
+            pytest.skip("there is no Redis here, and Valkey does not wait for the disk")
         async with (
             open(server.url, namespace=namespace) as plain,
             open(server.url, namespace=namespace, flushed=True) as flushed,

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from datetime import timedelta
 
@@ -80,13 +81,10 @@ async def describe(
     fields, settings = await info(server), await _settings(server, "*append*")
     # What is acknowledged with `flushed` is on the disk: without an append-only file nothing is
     # acknowledged.
-    kept: Word = "yes" if server.flushed else _is_kept(fields, settings)
-    policy = "always" if server.flushed else settings.get("appendfsync", "unknown")
-    if (
-        settings.get("no-appendfsync-on-rewrite") == "yes"
-        and policy == "always"
-        and not server.flushed
-    ):
+    is_flushed = server.flushed and not _confirms_early(fields)
+    kept: Word = "yes" if is_flushed else _is_kept(fields, settings)
+    policy = "always" if is_flushed else settings.get("appendfsync", "unknown")
+    if settings.get("no-appendfsync-on-rewrite") == "yes" and policy == "always" and not is_flushed:
         policy = "no"  # while the server writes a snapshot it flushes nothing
     return Description(
         product="Valkey" if "valkey_version" in fields else "Redis",
@@ -114,6 +112,15 @@ async def describe(
         lists=lists,
         poll=poll,
     )
+
+
+def _confirms_early(fields: Mapping[str, str]) -> bool:
+    """Whether the server may answer WAITAOF before a write is on the disk.
+
+    Valkey 9.1 and Redis 7.4.0 do so under `appendfsync everysec`. Redis 7.2, 7.4.7 and 8.2 wait.
+    """
+    is_early_redis = re.fullmatch(r"7\.4\.[0-6]", fields.get("redis_version", "")) is not None
+    return is_early_redis or "valkey_version" in fields
 
 
 def _is_kept(fields: Mapping[str, str], settings: Mapping[str, str]) -> Word:
