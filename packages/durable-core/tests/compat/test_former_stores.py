@@ -27,7 +27,7 @@ from durable_core import (
     status,
 )
 from durable_core.backend.deprecation import current_store
-from durable_core.errors import Misconfigured
+from durable_core.errors import Misconfigured, ReservedKey
 from durable_core.execution import ALIVE, BUDGET
 from durable_flow.fork import fork
 from durable_split import SplitDurable
@@ -246,3 +246,44 @@ async def test_names_that_are_reserved_since_go_on(store):
 async def test_an_old_result_is_no_cancellation(store):
     await store.checkpointer.supply("w", "outcome:", {"cancelled:": "three orders"})
     assert await result(store, "w") == Finished({"cancelled:": "three orders"})
+
+
+@pytest.fixture
+def adapted(clock):
+    return current_store(FormerDurable(MemoryDurable(clock=clock)))
+
+
+async def test_only_a_message_that_nobody_asked_for_gets_to_a_failed_workflow(adapted):
+    await start(adapted, "w")
+    [turn] = await adapted.begin(timedelta(0), BUDGET)
+    await adapted.fail(turn, "why", None)
+    with pytest.raises(NotAsked, match="failed"):
+        await send(adapted, "w", "refused")
+    entry = await adapted.deliver("w", "kept")
+    assert await adapted.checkpointer.load("w") == {"input": None, entry.key: "kept"}
+
+
+async def test_a_key_of_the_engine_is_still_refused(adapted):
+    with pytest.raises(ReservedKey):
+        await adapted.arrive("w", "outcome:", 1)
+
+
+@pytest.mark.parametrize(("attempt", "following"), [(None, 2), (1, 1), (5, 5)])
+async def test_a_failure_sets_the_number_of_the_next_attempt(adapted, clock, attempt, following):
+    await start(adapted, "w")
+    [turn] = await adapted.begin(timedelta(0), BUDGET)
+    await adapted.fail(turn, "why", DAY, attempt=attempt)
+    clock.advance(DAY)
+    [turn] = await adapted.begin(timedelta(0), BUDGET)
+    assert turn.delivery.attempt == following
+
+
+async def test_the_store_is_not_asked_for_a_state_that_it_does_not_know(adapted, monkeypatch):
+    monkeypatch.setattr(FormerDurable, "workflows", None)
+    assert await adapted.workflows(state="retrying") == []
+
+
+async def test_a_store_without_a_catalog_says_so(adapted, monkeypatch):
+    monkeypatch.delattr(FormerDurable, "workflows")
+    with pytest.raises(Misconfigured, match="FormerDurable does not list its workflows"):
+        await adapted.workflows()

@@ -4,14 +4,15 @@ import importlib
 import shutil
 import subprocess
 import sys
-from datetime import timedelta
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
 
 import durable_core
 from durable_conformance.memory import MemoryDurable
-from durable_core import Blocked, Swallowed, Worker
+from durable_core import Blocked, Swallowed, Worker, codec
+from durable_core._compat.moved import needs
 
 
 def imported(name):
@@ -131,3 +132,34 @@ async def test_resume_can_be_called_after_its_module_was_imported(monkeypatch):
     assert await durable_core.resume(checkpointer, holder, lambda run: run.input(int)) == Blocked(
         ("input",), ()
     )
+
+
+@pytest.mark.parametrize(
+    ("missing", "said"), [("durable_gone", "install the package durable-gone"), ("needed", "^why$")]
+)
+def test_only_a_missing_distribution_gets_the_advice_to_install_it(missing, said):
+    with pytest.raises(ModuleNotFoundError, match=said), needs("old", "durable_gone.new"):
+        raise ModuleNotFoundError("why", name=missing)
+
+
+def test_the_reference_releases_a_claim_without_the_time():
+    reference = imported("reference")
+    now, minute = datetime(2026, 1, 1, tzinfo=UTC), timedelta(minutes=1)
+    state, holder = reference.claim(reference.State("w"), now, minute, minute)
+    assert reference.held_until(state, now) is not None
+    assert reference.held_until(reference.release(state, holder), now) is None
+    assert not hasattr(reference, "_claim_of")
+
+
+@pytest.mark.filterwarnings("ignore:durable_core.codec.*is deprecated")
+def test_a_store_of_the_first_release_codes_through_functions():
+    json = codec.JsonCodec()
+    assert codec.encoded_for(json, "w", "key", [1]) == "[1]"
+    assert codec.decoded_for(json, "w", "key", "[1]") == [1]
+    assert codec.all_decoded(json, "w", [("a", "1"), ("b", "2")]) == {"a": 1, "b": 2}
+    assert codec.roundtripped(json, (1, 2)) == [1, 2]
+
+
+def test_a_package_keeps_its_own_docstring_from_the_module_of_its_code(monkeypatch):
+    monkeypatch.setattr(durable_core.run, "__doc__", "as a reload sets it")
+    assert sys.modules["durable_core.run._run"].__doc__.startswith("`Run`")

@@ -159,3 +159,8 @@ async def test_parse_is_accepted_for_returns():
 
     with pytest.warns(DeprecationWarning, match="parse= is deprecated: use returns="):
         assert await one_pass(store, "w", body) == Completed([1, 2, 3, 3, 4])
+
+
+async def test_a_function_without_a_signature_takes_a_parser_too():
+    with pytest.warns(DeprecationWarning, match="third argument"):
+        assert await stepped(max, int, 1, 2) == 2
