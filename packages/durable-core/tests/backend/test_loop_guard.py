@@ -7,7 +7,7 @@ import warnings
 
 import pytest
 
-from durable_core.backend.loop_guard import Home
+from durable_core.backend.loop_guard import Home, Opened
 from durable_core.errors import Misconfigured
 
 
@@ -64,3 +64,9 @@ async def test_a_fork_is_refused_also_within_the_same_call() -> None:
             os._exit(1)
     _, status = await asyncio.to_thread(os.waitpid, child, 0)
     assert os.waitstatus_to_exitcode(status) == 0
+
+
+@pytest.mark.parametrize("method", [Opened.prepare, Opened.aclose])
+async def test_a_store_has_to_define_how_it_opens_and_closes(method) -> None:
+    with pytest.raises(NotImplementedError):
+        await method(Opened())

@@ -2,6 +2,7 @@
 has the codec reads it.
 """
 
+import base64
 import logging
 import pickle
 from datetime import timedelta
@@ -222,3 +223,10 @@ async def test_an_observer_that_raises_does_not_bring_the_error_of_a_step_into_t
     await Worker(store, observer=broken).settle(payout)
     assert "the exporter is down" in caplog.text
     assert SECRET not in caplog.text
+
+
+def test_the_encoding_of_a_record_is_not_revealed_as_a_reason():
+    codec = Encrypting()
+    text = f"<encoded:t:{base64.urlsafe_b64encode(codec.encode(SECRET).encode()).decode()}>"
+    assert is_sealed(text)
+    assert Sealer.of(MemoryDurable(codec=codec)).reveal_text(text) == text
