@@ -1,0 +1,111 @@
+"""Calls that come from an unusual place, or at an unusual time."""
+
+import asyncio
+from contextvars import Context, copy_context
+
+import pytest
+from timed_world import CACHES, W, World, answered, in_virtual_time, until
+
+from durable_conformance.passes import Completed, resume
+from durable_core import Finished, keys, signal
+from durable_core._engine.branches import scope
+from durable_core._engine.lane.lane import Lane
+from durable_core._engine.suspension import Call, outside
+from durable_core._engine.suspension.dormant import Dormant
+from durable_core.contract import Wait
+from durable_core.errors import Misconfigured, Suspended
+from durable_core.execution import StepInterceptor
+from probe import Effect, Held
+
+
+async def test_a_task_that_was_created_outside_the_function_cannot_wait(probe):
+    async def body(run):
+        await Context().run(asyncio.create_task, answered(run))
+
+    with pytest.raises(Misconfigured, match="a task created outside the function of workflow 'w'"):
+        await probe.advance(body)
+
+
+async def test_a_call_that_is_thrown_away_changes_nothing_in_the_context_that_closes_it(probe):
+    """The garbage collector closes a coroutine in any context."""
+    foreign = Context()
+
+    async def body(run):
+        call = answered(run)
+        copy_context().run(call.send, None)
+        foreign.run(call.close)
+
+    assert await probe.advance(body) == Completed(None)
+    assert scope not in foreign
+
+
+@in_virtual_time
+async def test_a_call_to_the_run_of_a_cached_workflow_runs_nothing_and_causes_a_replay(monkeypatch):
+    """RUN-CACHE"""
+    world, runs, mail = World(monkeypatch), [], Effect(1)
+
+    async def body(run):
+        runs.append(run)
+        return await answered(run)
+
+    async with world.working(body, cache=CACHES[1]) as store:
+        await until(1)
+        with pytest.raises(Suspended):
+            await runs[0].step("mail", mail, returns=int)
+        await signal(store, W, "go", 7)
+        assert await world.result() == Finished(7)
+    assert (len(runs), mail.runs) == (2, 0)
+
+
+async def test_a_cancelled_step_that_may_run_only_once_outlasts_the_failure_of_the_function(probe):
+    """RUN-STEP-MAYBE"""
+    pay, failed = Held("paid"), asyncio.Event()
+
+    async def body(run):
+        paying = asyncio.create_task(run.step("pay", pay, returns=str, at_most_once=True))
+        await pay.began.wait()
+        paying.cancel()
+        await asyncio.sleep(0)
+        failed.set()
+        raise ConnectionError
+
+    running = asyncio.create_task(probe.advance(body))
+    await failed.wait()
+    for _ in range(100):  # the pass does all that it can without that step
+        await asyncio.sleep(0)
+    pay.go.set()
+    with pytest.raises(ConnectionError):
+        await running
+    assert (await probe.inner.load("w"))["pay"] == "paid"
+
+
+@pytest.mark.parametrize("as_worker", [False, True])
+async def test_a_tool_decides_whether_the_read_of_an_answer_is_recorded(probe, as_worker):
+    """RUN-PATCHED"""
+
+    class Tool(StepInterceptor):
+        records_as_worker = as_worker
+
+    async def body(run):
+        await answered(run)
+        await run.awaiting("shipped", bool)
+
+    await probe.supply_now("go", 7)
+    await resume(probe, await probe.take(), body, interceptor=Tool())
+    assert (keys.ANSWERED + "go" in await probe.keys()) is as_worker
+
+
+async def test_a_dormant_call_of_a_task_that_the_lane_does_not_know_adds_no_branch(probe):
+    """RUN-CACHE-COST: a task factory may make tasks that are no `asyncio.Task`."""
+    lane, call = Lane(object()), Call("go", asyncio.current_task(), None)
+    awake = {call: None}
+    dormant = Dormant(awake, probe.clock.now, lane)
+    dormant.add(call, Wait("value", "go", None), "go")
+    dormant.restore(call)
+    assert (list(awake), lane.branches()) == ([call], [])
+
+
+async def test_a_task_of_no_run_is_a_root_of_the_pass_without_one():
+    """RUN-SUSPEND-SHARED: as is a task whose context Python 3.11 does not show."""
+    task = asyncio.current_task()
+    assert task in list(outside._roots([task], Lane(object())))
