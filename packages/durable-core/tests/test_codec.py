@@ -17,7 +17,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from durable_core._values.plain_form import MAX_DEPTH
-from durable_core.codec import Coding, JsonCodec, is_same_value
+from durable_core.codec import Coding, Decoded, JsonCodec, _make_encoder, is_same_value
 from durable_core.errors import NotEncodable, NotParsed
 
 Json: TypeAlias = bool | int | float | str | list["Json"] | dict[str, "Json"] | None
@@ -405,3 +405,26 @@ def test_a_write_gives_what_a_later_pass_reads() -> None:
     encoded, given = Coding(CODEC, str).encode("w", "k", {"b": inner, "a": inner})
     inner.clear()
     assert repr(CODEC.decode(encoded)) == repr(given)
+
+
+def test_an_encoding_that_is_neither_text_nor_bytes_has_no_size() -> None:
+    class AsNumber:
+        def encode(self, value: object, /) -> int:
+            return int(str(value))
+
+        def decode(self, encoded: int, /) -> object:
+            return str(encoded)
+
+    assert Coding(AsNumber(), int).encode("w", "k", "12") == (12, "12")
+
+
+def test_decoded_records_show_no_value() -> None:
+    records = Decoded(Coding[str](None, str).decode, "w", {"token": '"secret"'})
+    assert repr(records) == "<1 records of 'w'>"
+
+
+def test_the_text_is_the_same_without_the_c_encoder(monkeypatch: pytest.MonkeyPatch) -> None:
+    value = {"ü": [1, -0.0, None]}
+    wanted = JsonCodec().encode(value)
+    monkeypatch.setattr("json.encoder.c_make_encoder", None)
+    assert _make_encoder()(value) == wanted

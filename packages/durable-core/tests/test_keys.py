@@ -337,3 +337,11 @@ def test_a_password_that_ends_too_early_is_refused_and_not_shown(user: str, pass
 )
 def test_any_other_url_is_left_to_the_store(url: str) -> None:
     keys.check_url(url)
+
+
+@pytest.mark.parametrize(("workflow", "owner"), [("w", " for workflow 'w'"), ("", "")])
+def test_too_many_tags_are_refused(workflow: str, owner: str) -> None:
+    tags = {str(number): "" for number in range(keys.MAX_TAGS)}
+    keys.check_tags(workflow, tags)
+    with pytest.raises(ValueError, match=f"101 tags were given{owner}, and the limit is 100"):
+        keys.check_tags(workflow, tags | {"more": ""})

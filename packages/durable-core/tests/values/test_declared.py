@@ -1,5 +1,7 @@
 """Sets, bytes, paths and keys. The tests of durable-flow try them at each entry point."""
 
+from dataclasses import dataclass
+
 import pytest
 
 from durable_conformance.testing import MemoryDurable
@@ -30,3 +32,24 @@ def test_keys_that_a_sender_has_converted_are_not_read_as_text():
     assert parsed("w", "k", dict[int, str], stored) == {1: "a"}
     with pytest.raises(NotParsed, match="int or UUID keys"):
         parsed("w", "k", dict, stored)
+
+
+@dataclass
+class Point:
+    x: int
+
+
+@pytest.mark.parametrize("declared", [set[int] | Point, set[int]])
+def test_a_dataclass_in_place_of_a_set_is_stored_as_usual(declared):
+    assert JsonCodec().encode(as_declared(declared, Point(1))) == '{"x":1}'
+
+
+def test_a_set_of_items_that_json_lacks_is_sorted_for_another_codec():
+    assert as_declared(set[object], {2j, 1j}) == [1j, 2j]
+
+
+def test_a_sender_converts_what_a_custom_codec_refuses():
+    class Wrapping(JsonCodec):
+        pass
+
+    assert as_sent(MemoryDurable(codec=Wrapping()), {2, 1}) == [1, 2]

@@ -7,6 +7,8 @@ import pytest
 
 from durable_conformance.memory import MemoryCheckpointer, MemoryDurable
 from durable_core import Finished, JsonCodec, Worker, answer, open, result, start
+from durable_core.codec import first_by_value
+from durable_core.contract import Recorded
 
 
 class WithNonce:
@@ -83,3 +85,8 @@ async def test_a_parent_that_starts_its_child_again_goes_on():
     await start(store, "order")
     await Worker(store).settle(body)
     assert await result(store, "order") == Finished("shipped")
+
+
+def test_a_client_that_shows_no_codec_compares_what_json_lacks_as_it_is():
+    assert first_by_value(object(), 1j, Recorded(1j, False)).first
+    assert not first_by_value(object(), 2j, Recorded(1j, False)).first

@@ -335,3 +335,31 @@ async def test_a_row_that_has_not_loaded_a_column_is_refused(session, is_expired
     session.close()
     with pytest.raises(NotEncodable, match=r"Account that has not loaded .*balance.*refresh"):
         await start(MemoryDurable(), "w", [row])
+
+
+class Point:
+    pass
+
+
+class Shop(Table, table=True):
+    model_config = {"arbitrary_types_allowed": True}
+
+    id: int = Field(primary_key=True)
+    prices: dict[str, Decimal] = Field(sa_type=JSON)
+    place: Point | None = Field(default=None, sa_type=JSON)
+
+
+def test_a_row_converts_a_dict_beside_a_column_of_an_unknown_type():
+    read = parsed("w", "input", Shop, {"id": 1, "prices": {"tea": "1.50"}, "place": [1, 2]})
+    assert (read.prices, read.place) == ({"tea": Decimal("1.50")}, [1, 2])
+
+
+def test_a_row_may_have_a_serializer_of_its_own():
+    class Code(Table, table=True):
+        id: UUID = Field(primary_key=True)
+
+        @pydantic.model_serializer
+        def write(self):
+            return f"id:{self.id}"
+
+    assert JsonCodec().encode(Code(id=str(ID))) == f'"id:{ID}"'

@@ -1,6 +1,7 @@
 """A plan gives what the general path does: the same text, value, warnings and refusal."""
 
 import dataclasses
+import enum
 import gc
 import logging
 import weakref
@@ -305,3 +306,35 @@ def test_plans_keep_a_bounded_number_of_classes_alive():
         planned_form(Literal[number], number)
     gc.collect()
     assert reference() is None
+
+
+class Early(pydantic.BaseModel):
+    later: "Later"
+
+
+class Later(pydantic.BaseModel):
+    pass
+
+
+def test_a_plan_does_not_complete_a_model():
+    assert planned_form(list[Early], []) is None
+    assert not Early.__pydantic_complete__
+
+
+def test_a_model_that_is_nested_too_deeply_has_no_plan():
+    nested = int
+    for _ in range(plans.PLAN_DEPTH):
+        nested = list[nested]
+    model = pydantic.create_model("Deep", part=(nested, ...))
+    assert planned_form(model, model(part=[])) is None
+
+
+def test_a_plan_for_none_takes_nothing_else():
+    assert planned_form(list[None], [None]) == [None]
+    assert planned_form(list[None], [0]) is None
+
+
+def test_an_enum_whose_value_finds_another_member_has_no_plan():
+    level = enum.Enum("Level", {"LOW": 1, "HIGH": 2})
+    level.LOW._value_ = 2
+    assert planned_form(level, level.LOW) is None

@@ -144,3 +144,8 @@ async def test_the_result_of_a_step_reaches_neither_the_log_nor_the_reason(caplo
     reason = (await status(store, "w")).reason
     assert "at ['expires_in']: it is of type str, and must be exactly int" in reason
     assert "7f3a91" not in reason + caplog.text + (await store.failure("w")).trace
+
+
+def test_a_refusal_lists_five_errors_of_pydantic_and_counts_the_rest():
+    with pytest.raises(NotParsed, match=r"\.4: [^;]*; and 2 more$"):
+        parsed("w", "k", pydantic.RootModel[list[int]], [TOKEN] * 7)
