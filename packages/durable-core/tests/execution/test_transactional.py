@@ -12,7 +12,7 @@ import pytest
 
 import durable_core
 from durable_conformance.memory import MemoryDurable
-from durable_core import Finished, Retry, Worker, checkpoint, last_checkpoint, result, start
+from durable_core import Finished, Retry, Worker, checkpoint, last_checkpoint, result, start, tell
 from durable_core.execution.transactional import TransactionalStep
 from durable_split import SplitDurable
 
@@ -188,3 +188,93 @@ async def test_steps_take_turns_at_the_only_write_lock(store, path):
     await start(store, "w")
     await Worker(store).settle(body)
     assert seen == [1, 1, 1]
+
+
+async def test_a_cancellation_does_not_stop_the_search_for_a_commit(store, path, monkeypatch):
+    """RUN-STEP-TRANSACTIONAL"""
+    tasks = []
+
+    async def hook():
+        tasks.append(asyncio.current_task())
+        raise ConnectionError
+
+    async def cancel_step(*_):
+        tasks[0].cancel()
+
+    monkeypatch.setattr(type(store), "wait_for_guests", cancel_step)
+    assert await ending(store, Writes(path, insert, hook)) == Finished("a")
+
+
+async def test_on_the_memory_store_an_exception_after_the_commit_fails_the_step(path):
+    """That store has no record until the attempt has ended."""
+
+    async def hook():
+        raise ConnectionError("of the hook")
+
+    assert "of the hook" in (await ending(MemoryDurable(), Writes(path, insert, hook))).reason
+
+
+async def test_the_store_may_explain_a_failed_commit(store, path, monkeypatch):
+    class NeverCommits(Writes):
+        async def attempt(self, recorder, args, kwargs, /):
+            with closing(sqlite3.connect(self.path, isolation_level=None)) as connection:
+                connection.execute("BEGIN")
+                await recorder.record(connection, lambda: asyncio.sleep(0, Row("a")))
+                raise sqlite3.OperationalError("code 7")
+
+    def explain(_, error, workflow, key):
+        return ConnectionError(f"{key} of {workflow} left its node: {error}")
+
+    monkeypatch.setattr(type(await store.guest()), "explain_commit", explain, raising=False)
+    failed = await ending(store, NeverCommits(path, insert))
+    assert "row of w left its node: code 7" in failed.reason
+
+
+async def test_what_a_hook_publishes_is_stored_when_the_step_returns(store, path):
+    """RUN-TELL-KEPT"""
+
+    async def hook():
+        tell("mailed")
+
+    async def body(run):
+        await run.step("row", Writes(path, insert, hook), "a")
+        return len(run._pass.records.stream.entries)
+
+    await start(store, "w")
+    await Worker(store).settle(body)
+    assert await result(store, "w") == Finished(0)
+
+
+async def test_a_hook_may_replay_a_step_without_a_warning(path, caplog):
+    """RUN-STEP-TRANSACTIONAL-ALONE: that step is outside the transaction."""
+    store = MemoryDurable()
+
+    async def body(run):
+        def hook():
+            return run.step("mail", asyncio.sleep, 0, returns=str)
+
+        return (await run.step("row", Writes(path, insert, hook), "a")).text
+
+    await start(store, "w")
+    await store.checkpointer.supply("w", "mail", "sent")
+    await Worker(store).settle(body)
+    assert await result(store, "w") == Finished("a")
+    assert "rolled back" not in caplog.text
+
+
+def test_a_step_that_is_only_assigned_in_a_class_is_no_method():
+    class Steps:
+        plain = Writes("app.db", insert)
+        built_in = Writes("app.db", min)  # it has no signature
+
+    assert Steps().plain is Steps.plain
+    assert Steps().built_in is Steps.built_in
+    assert repr(Steps.plain) == "<Writes insert>"
+
+
+async def test_an_integration_has_to_implement_attempt():
+    class Bare(TransactionalStep):
+        def __call__(self, *args):
+            pass
+
+    assert "NotImplementedError" in (await ending(MemoryDurable(), Bare(insert))).reason

@@ -1,5 +1,7 @@
 """A plain step goes straight to a thread that is idle, on this version of Python."""
 
+import inspect
+import runpy
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -38,3 +40,8 @@ def test_no_thread_counts_as_idle_until_another_submit_has_returned_or_is_cancel
         waiting.cancel()
         assert has_idle_thread(pool)
         release.set()
+
+
+def test_the_module_loads_on_a_system_without_fork(monkeypatch):
+    monkeypatch.delattr("os.register_at_fork", raising=False)
+    assert "has_idle_thread" in runpy.run_path(inspect.getfile(has_idle_thread))

@@ -1,0 +1,150 @@
+"""Records and values that only an unusual store, codec or history has."""
+
+import json
+import threading
+from dataclasses import asdict, dataclass
+
+import pytest
+
+from durable_conformance.memory import MemoryDurable
+from durable_conformance.passes import Completed
+from durable_core import Finished, StepFailed, history, keys
+from durable_core._engine.records.claim import Claim
+from durable_core._engine.records.copies import copy_of
+from durable_core._engine.records.exception_form import PartlyRecorded, form_of_exception, rebuild
+from durable_core._engine.records.records import Records
+from durable_core._engine.records.rejections import Rejections
+from durable_core._engine.records.revival import note_revivable, revive_steps
+from durable_core.contract import Torn
+from durable_core.errors import EffectTorn, NotParsed
+from durable_core.execution import ActivePass, read_ahead, resume
+from probe import ALIVE, BUDGET, Effect
+
+
+async def records_of(probe):
+    now = probe.clock.monotonic()
+    claim = Claim(await probe.take(), BUDGET, ALIVE, probe.clock.monotonic, now, now)
+    return Records(probe, claim, await probe.inner.load("w"), None)
+
+
+async def test_a_torn_transaction_raises_and_is_not_applied_again(probe):
+    async def order(run):
+        await run.transact("pay", dict.clear, object)
+
+    with pytest.raises(EffectTorn, match="WRONGTYPE"):
+        await resume(probe, await probe.take(), order, records={"pay": Torn("WRONGTYPE")})
+    assert probe.count("transact") == 0
+
+
+async def test_a_failure_in_an_unknown_form_still_fails_its_step(probe):
+    """RUN-STEP-FAILURES"""
+    await probe.supply_now(keys.FAILED + "pay", "declined")
+    with pytest.raises(StepFailed) as raised:
+        await probe.advance(lambda run: run.step("pay", Effect(1), returns=int))
+    assert (raised.value.kind, raised.value.message) == ("unknown", "'declined'")
+
+
+@dataclass
+class Payment:
+    amount: int
+
+
+@dataclass
+class Refund(Payment):
+    reason: str
+
+
+async def test_a_result_that_would_change_is_refused_under_a_codec_without_metadata():
+    """RUN-VALUE-STEP"""
+
+    class Plain:
+        decode = staticmethod(json.loads)
+
+        def encode(self, value):
+            return json.dumps(value, default=asdict)
+
+    async def pay() -> Payment:
+        return Refund(5, "late")
+
+    store = MemoryDurable(codec=Plain()).checkpointer
+    with pytest.raises(NotParsed, match="Refund"):
+        await resume(store, await store.claim("w", BUDGET, ALIVE), lambda run: run.step("a", pay))
+
+
+def test_a_copy_keeps_repeated_parts_and_handles():
+    """RUN-OWN-COPY: a custom codec may decode to both."""
+    line, handle = {"item": "tea"}, threading.Lock()
+    first, second, kept = copy_of([line, line, handle])
+    assert first is second
+    assert first is not line
+    assert kept is handle
+
+
+def test_an_exception_with_an_endless_argument_is_recorded_in_part():
+    """RUN-CAUGHT-CLASS"""
+    endless = []
+    endless.append(endless)
+    (part,) = rebuild("w", "a", form_of_exception(ValueError(endless))).args
+    while isinstance(part, list):
+        (part,) = part
+    assert isinstance(part, PartlyRecorded)
+
+
+async def test_a_result_is_rejected_only_once(probe):
+    """RUN-REJECT"""
+    rejections = Rejections(await records_of(probe))
+    rejections.add("ask", 1)
+    await rejections.record()
+    await rejections.record()
+    assert await probe.keys() == [history.attempt_key("ask", 1)]
+
+
+async def test_a_revival_begins_no_round_for_a_step_with_a_result(probe):
+    """RUN-CAUGHT-FINAL: such a record would mark the result as failed for tools."""
+    await probe.supply_now("ship", "shipped")
+    records = await records_of(probe)
+    await note_revivable(records, ["ship"])
+    await revive_steps(records, is_redelivered=False)
+    assert history.attempt_count(records, "ship") == 0
+
+
+async def test_a_refused_top_up_grants_nothing(probe):
+    """RUN-STEP-BUDGET"""
+    claim = (await records_of(probe)).claim
+    probe.tick(30)
+    await claim.ready(probe, "a", None)
+    await probe.inner.discard("w")
+    probe.tick(BUDGET.total_seconds() - 30)
+    await claim.top_up(probe)
+    assert probe.count("extend") == 1
+    assert claim.spent
+
+
+async def test_a_pass_that_is_not_kept_cannot_resume(probe):
+    """RUN-CACHE-FRESH"""
+    records = await records_of(probe)
+    assert await ActivePass(records).news(records.claim.holder, {}) is None
+
+
+async def test_reading_ahead_leaves_doubtful_steps_to_the_run(probe):
+    """RUN-READ-AHEAD: a record that cannot be decoded, and a parser among the arguments."""
+
+    class Lazy(dict):
+        def __getitem__(self, key):
+            if key == "broken":
+                raise NotParsed("w", key, "?", "it is no JSON")
+            return super().__getitem__(key)
+
+    async def count(*_) -> int:
+        return 0
+
+    async def total(run):
+        ahead = read_ahead(run)
+        ahead.take("plain", count, (), None)  # a miss, which has the next records decoded
+        ahead.prepare()
+        assert ahead.take("broken", count, (), None) is None
+        assert ahead.take("parsed", count, (str,), None) is None
+        assert ahead.take("plain", count, (), None) == Finished(3)
+
+    records = Lazy(broken=1, parsed=2, plain=3)
+    assert await resume(probe, await probe.take(), total, records=records) == Completed(None)

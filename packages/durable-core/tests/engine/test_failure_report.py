@@ -1,0 +1,20 @@
+"""What the log and the store say about a failure."""
+
+from durable_core._engine.failure_report import log_outside_cancellation, trace_of
+
+
+def test_an_exception_that_refuses_changes_has_an_empty_trace():
+    """RUN-WORK-RETRY: the worker still has to record the failure."""
+
+    class Frozen(Exception):
+        def __setattr__(self, name, value):
+            raise AttributeError(name)
+
+    assert trace_of(Frozen()) == ""
+
+
+def test_a_cancellation_from_outside_is_logged_once_for_each_function_and_call(caplog):
+    """RUN-ORDER-TIMER"""
+    for workflow, key in ("order/1", "quote"), ("order/2", "quote"), ("order/3", "ship"):
+        log_outside_cancellation(workflow, key)
+    assert [message.partition(":")[0] for message in caplog.messages] == ["order/1", "order/3"]
