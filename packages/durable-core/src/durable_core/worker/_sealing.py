@@ -4,10 +4,11 @@ Clauses: [RUN-SEAL] [RUN-CODEC-NOTE]
 """
 
 from collections.abc import Mapping
+from typing import cast
 
 from durable_core._engine.failure_report import leaves
 from durable_core.contract import Checkpointer, Pass
-from durable_core.history import History, last_attempt
+from durable_core.history import Attempt, History, last_attempt
 from durable_core.history.sealing import CODEC_NOTE, Sealer
 
 
@@ -26,9 +27,7 @@ def seal_failure(sealer: Sealer, reason: str, error: BaseException | None) -> st
 
 def seal_retry(sealer: Sealer, reason: str, records: History, key: str) -> str:
     """Returns the text to store as the reason why a step waits for a retry."""
-    attempt = last_attempt(records, key)
-    if attempt is None:
-        return reason
+    attempt = cast("Attempt", last_attempt(records, key))  # or the step would not wait
     return sealer.seal(reason, f"step {key!r}: {attempt.kind}: ")
 
 
