@@ -3,7 +3,7 @@
 import asyncio
 import threading
 import time
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import suppress
 from datetime import timedelta
 
@@ -195,3 +195,57 @@ async def test_a_shutdown_cancels_a_step_in_a_group_only_once():
     async with Worker(store, grace=timedelta(0)).running([order]):
         await until(lambda: seen)
     assert seen == ["began", "closed"]
+
+
+def test_a_pool_that_miscounts_its_idle_threads_gets_another_one(monkeypatch):
+    monkeypatch.setattr(_left_threads, "_default_size", lambda: 1)
+    is_over = threading.Event()
+    with ThreadPoolExecutor(1) as pool:
+        try:
+            pool.submit(is_over.wait)
+            queued = pool.submit(int)
+            pool._idle_semaphore.release(3)
+            _left_threads._ExecutorCall("w/1", "get", None, True, pool=pool).make_up_for()
+            assert queued.result(PATIENCE.total_seconds()) == 0
+        finally:
+            is_over.set()
+
+
+async def test_a_step_may_use_a_default_executor_with_threads_of_its_own():
+    class ThreadPerCall(ThreadPoolExecutor):
+        def submit(self, fn, /, *args):
+            future = Future()
+            threading.Thread(target=lambda: future.set_result(fn(*args))).start()
+            return future
+
+    asyncio.get_running_loop().set_default_executor(ThreadPerCall())
+    store = MemoryDurable()
+    await start(store, "w/1")
+    await Worker(store).settle(
+        {"w": lambda run: run.step("a", asyncio.to_thread, int, returns=int)}
+    )
+    assert await result(store, "w/1") == Finished(0)
+
+
+async def test_a_task_that_outlives_its_step_leaves_no_thread_of_that_step():
+    store, has_ended, tasks = MemoryDurable(), asyncio.Event(), []
+
+    async def later():
+        await has_ended.wait()
+        return await asyncio.to_thread(lambda: len(left_threads_of(worker).steps))
+
+    async def spawn() -> None:
+        tasks.append(asyncio.create_task(later()))
+
+    async def collect() -> int:
+        has_ended.set()
+        return await tasks[0]
+
+    async def spawns(run):
+        await run.step("spawn", spawn)
+        return await run.step("collect", collect)
+
+    await start(store, "spawns/1")
+    worker = Worker(store)
+    await worker.settle([spawns])
+    assert await result(store, "spawns/1") == Finished(0)
