@@ -15,6 +15,7 @@ from durable_core._operations.held_children import bequeath, is_kept, open_child
 from durable_core._operations.holds import Held, open_holds, slots_of
 from durable_core.contract import Durable
 from durable_core.errors import DurableError, Unread
+from durable_core.execution import ActivePass
 from durable_core.execution._holds import free_all, free_ended
 from durable_core.keys import PARENT, STARTED, WAIT_LISTS
 from durable_core.run import Again
@@ -77,7 +78,7 @@ async def _kept_for_children(
     return kept
 
 
-async def _refuse_if_unread(finish: Finish, active: WorkerPass) -> None:
+async def _refuse_if_unread(finish: Finish, active: ActivePass) -> None:
     """Keeps the slots of a workflow whose finish the store would refuse. [RUN-RECEIVE-NONE]
 
         if await run.pending("notes", str, after=None):  # is empty, and a message comes just after
