@@ -257,3 +257,12 @@ async def test_a_handler_that_leaves_the_history_publishes_its_state(shop, is_ca
         await cancel(shop.store, ORDER)
     await shop.deploy(order, audit=3)
     assert await shop.stream() == ["shipped", "stopped"]
+
+
+async def test_a_newer_entry_is_found_beyond_the_first_page_of_the_stream(monkeypatch):
+    """RUN-ADDED-TELL"""
+    monkeypatch.setattr("durable_core._engine.added.telling._PAGE", 1)
+    shop = Shop()
+    await shop.run(shop.program("tell placed", "tell shipped", "await delivered"))
+    await shop.deploy(shop.program("tell placed", "tell paid", "tell shipped", "await delivered"))
+    assert await shop.stream() == ["placed", "shipped"]

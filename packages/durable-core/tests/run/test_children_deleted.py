@@ -1,5 +1,6 @@
 """What `delete` of a parent means for that parent, and for a later workflow with its id."""
 
+import asyncio
 from datetime import timedelta
 
 import pytest
@@ -8,6 +9,7 @@ from shop import Shop
 from durable_core import (
     Cancelled,
     Finished,
+    GiveUp,
     Run,
     StepFailed,
     answer,
@@ -178,3 +180,84 @@ async def test_a_fan_out_that_is_started_again_runs_only_its_unfinished_children
     await shop.settle([book, page])
     assert await shop.result("book") == Finished(list(range(60)))
     assert sorted(shop.log) == list(range(60))
+
+
+async def test_a_child_that_finished_without_receiving_the_cancellation_keeps_its_result():
+    """RUN-CHILD-DELETED"""
+    shop = Shop()
+
+    async def book() -> str:
+        await shop.note("booked")
+        await delete(shop.store, "order")
+        return "receipt"
+
+    async def shipment(run: Run):
+        return await run.step("book", book)
+
+    async def order(run: Run):
+        return await run.child("ship", "shipment/1", returns=str)
+
+    for _ in range(2):
+        await start(shop.store, "order")
+        await shop.settle([order, shipment])
+    assert (await shop.result("order"), shop.log) == (Finished("receipt"), ["booked"])
+
+
+async def test_a_parent_does_not_wait_for_an_old_child_whose_cleanup_has_failed():
+    """RUN-CHILD-DELETED"""
+    shop = Shop()
+
+    async def shipment(run: Run):
+        try:
+            await run.awaiting("sent", bool)
+        except Cancelled:
+            raise GiveUp("cannot undo") from None
+
+    async def order(run: Run):
+        try:
+            await run.child("ship", "shipment/1", returns=str)
+        except StepFailed as failed:
+            return failed.message
+
+    for request in (start, delete, start):
+        await request(shop.store, "order")
+        await shop.settle([order, shipment])
+    assert "cannot undo" in (await shop.result("order")).value
+
+
+async def test_a_cancellable_call_that_waits_for_an_old_child_can_be_cancelled():
+    """RUN-CHILD-DELETED, RUN-CHILD-CANCELLABLE: the old child goes on with its cleanup."""
+    shop = Orders(waits_in_cleanup=True)
+    await shop.begin()
+    await delete(shop.store, "order")
+    await shop.run()
+
+    async def order(run: Run):
+        call = run.child("ship", "shipment/1", returns=str, cancellable=True)
+        shipping = asyncio.ensure_future(call)
+        await run.step("think", asyncio.sleep, 0.01, returns=object)
+        shipping.cancel()
+        await run.sleep("pause", MINUTE)
+
+    shop.bodies[0] = order
+    await shop.begin()
+    assert await shop.result("order") == Finished(None)
+    await answer(shop.store, "shipment/1", "confirmed", True)
+    await shop.run()
+    assert shop.log == ["booking undone"]
+
+
+async def test_the_refusal_of_a_used_id_names_the_call_that_has_used_it():
+    """RUN-CHILD"""
+    shop = Shop()
+
+    async def label(run: Run):
+        return "printed"
+
+    async def order(run: Run):
+        for name, child in ("first", "label/1"), ("second", "label/2"), ("third", "label/2"):
+            await run.child(name, child, returns=str)
+
+    await start(shop.store, "order")
+    await shop.settle([order, label])
+    assert "which 'second' has started before" in (await shop.result("order")).reason

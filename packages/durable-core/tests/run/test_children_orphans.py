@@ -4,7 +4,7 @@ import asyncio
 from contextlib import suppress
 
 import pytest
-from shop import HOUR, Shop
+from shop import HOUR, Shop, Without
 
 from durable_conformance.memory import MemoryDurable
 from durable_core import (
@@ -25,7 +25,7 @@ from durable_core import (
     workflows,
 )
 from durable_core.codec import JsonCodec
-from durable_core.errors import Fenced
+from durable_core.errors import Fenced, Misconfigured
 from durable_core.execution import ALIVE, BUDGET, resume
 
 
@@ -379,3 +379,44 @@ async def test_a_child_that_gets_its_input_from_a_stalled_worker_ends(monkeypatc
         await stalled
     await shop.settle([leaf])
     assert await unfinished(shop) == []
+
+
+@pytest.mark.parametrize("has_finished", [False, True])
+async def test_a_stalled_worker_leaves_a_child_that_is_still_wanted(monkeypatch, has_finished):
+    """RUN-CHILD-ORPHAN: another pass has taken the parent meanwhile."""
+    shop = Shop()
+    checkpointer = shop.store.checkpointer
+
+    async def top(run: Run):
+        await middle(run)
+        await run.awaiting("end", bool)
+
+    await start(shop.store, "top")
+    reached, go_on = hold_start(shop, monkeypatch, "parent:")
+    holder = await checkpointer.claim("top", BUDGET, ALIVE)
+    stalled = asyncio.create_task(resume(checkpointer, holder, top, durable=shop.store))
+    await reached.wait()
+    await shop.settle([top, leaf], after=HOUR)
+    if has_finished:
+        await answer(shop.store, "leaf/1", "never", True)
+        await shop.settle([top, leaf])
+    go_on.set()
+    with pytest.raises(Fenced):
+        await stalled
+    assert "cancel:" not in await checkpointer.load("leaf/1")
+
+
+@pytest.mark.parametrize(
+    ("has_store", "message"), [(False, "only a worker can start"), (True, "has queue=, which")]
+)
+async def test_a_start_that_the_store_cannot_make_leaves_no_child(has_store, message):
+    """RUN-CHILD, RUN-CHILD-QUEUE"""
+    store = Shop().store
+
+    async def top(run: Run):
+        await run.child("leaf", "leaf/1", returns=object, queue="gpu")
+
+    holder = await store.checkpointer.claim("top", BUDGET, ALIVE)
+    with pytest.raises(Misconfigured, match=message):
+        await resume(store.checkpointer, holder, top, durable=Without(store) if has_store else None)
+    assert not await store.checkpointer.load("leaf/1")

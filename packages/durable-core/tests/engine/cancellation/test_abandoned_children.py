@@ -224,3 +224,30 @@ async def test_a_shield_says_that_the_child_is_meant_to_go_on(monkeypatch, caplo
         assert await trip.result() == Finished(None)
     assert trip.log == ["confirm"]
     assert not caplog.messages
+
+
+@in_virtual_time
+async def test_a_child_that_cannot_be_read_does_not_keep_the_workflow_from_ending(
+    monkeypatch, caplog
+):
+    """RUN-CHILD-ABANDONED"""
+    trip = Trip(monkeypatch)
+    load = trip.store.checkpointer.load
+    errors = []
+
+    async def flaky(workflow, **options):
+        if workflow == "hotel/1" and errors:
+            raise errors.pop()
+        return await load(workflow, **options)
+
+    async def hostel() -> None:
+        errors.append(ConnectionError())
+
+    async def body(run):
+        await race(book(run), run.sleep("patience", seconds(2)))
+        await run.step("hostel", hostel)
+
+    monkeypatch.setattr(trip.store.checkpointer, "load", flaky)
+    async with trip.running(body):
+        assert await trip.result() == Finished(None)
+    assert (errors, caplog.messages) == ([], [])

@@ -1,12 +1,30 @@
 """Workflows in which a cancellation meets a call in an unusual place."""
 
 import asyncio
+import sys
+from contextlib import suppress
 from datetime import timedelta
+from itertools import count
 
 import pytest
 from orders import HOUR, ORDER, Orders
 
-from durable_core import Cancelled, Failed, Run, SizeLimits, cancel, set_limits, start
+from durable_core import (
+    Cancelled,
+    Failed,
+    Finished,
+    OutcomeUnknown,
+    Run,
+    SizeLimits,
+    cancel,
+    set_limits,
+    start,
+)
+from durable_core._engine.cancellation import shields
+from durable_core._engine.cancellation.reactions import Reactions
+from durable_core._engine.cancellation.readers import Readers
+from durable_core._engine.cancellation.strays import Strays
+from durable_core.execution import ALIVE, BUDGET, resume
 
 CANCELLED = Failed("enough", cancelled=True)
 
@@ -143,3 +161,243 @@ async def test_code_that_cannot_parse_a_record_leaves_the_cleanup_to_code_that_c
     await shop.work(outdated, hours=1)
     assert await shop.work(current) == CANCELLED
     assert shop.done == ["quote", "charge", "refund"]
+
+
+async def test_the_function_of_a_cleanup_step_makes_its_own_calls(shop):
+    """RUN-CANCEL-CLEANUP"""
+
+    async def order(run: Run):
+        async def tidy() -> None:
+            await shop.step(run, "unlock")
+
+        try:
+            pass
+        finally:
+            await run.step("tidy", tidy)
+        await shop.step(run, "ship")
+
+    assert await cancelled(shop, order) == CANCELLED
+    assert shop.done == ["unlock"]
+
+
+@pytest.mark.skipif(sys.version_info < (3, 12), reason="tasks start eagerly from 3.12 on")
+async def test_an_eager_task_of_a_cleanup_is_protected(shop):
+    """RUN-CANCEL-CLEANUP"""
+
+    async def order(run: Run):
+        try:
+            pass
+        finally:
+            await asyncio.gather(shop.step(run, "unlock"), shop.step(run, "release"))
+        await shop.step(run, "ship")
+
+    asyncio.get_running_loop().set_task_factory(asyncio.eager_task_factory)
+    assert await cancelled(shop, order) == CANCELLED
+    assert shop.done == ["unlock", "release"]
+
+
+@pytest.mark.parametrize("around", [asyncio.ensure_future, asyncio.shield])
+async def test_it_reaches_a_function_through_a_task_that_waits_at_an_event(shop, around):
+    """RUN-CANCEL-BRANCHES, RUN-CANCEL-SHIELD-OUTSIDE"""
+
+    async def order(run: Run):
+        async def wait():
+            try:
+                await asyncio.Event().wait()
+            except Cancelled:
+                await shop.step(run, "release")
+                raise
+
+        _paid = around(run.awaiting("paid", bool))
+        await asyncio.create_task(wait())
+
+    assert await cancelled(shop, order) == CANCELLED
+    assert shop.done == ["release"]
+
+
+async def test_two_cleanups_that_wait_for_one_future_are_both_cut_short(shop, caplog):
+    """RUN-CANCEL-BRANCHES"""
+
+    async def order(run: Run):
+        released = asyncio.Future()
+
+        async def rent(name):
+            try:
+                await run.awaiting(name, bool)
+            except Cancelled:
+                await released
+
+        await asyncio.gather(rent("a"), rent("b"))
+
+    assert await cancelled(shop, order) == CANCELLED
+    assert caplog.text.count("its cleanup is cut short") == 2
+    assert "ERROR" not in caplog.text
+
+
+async def test_two_branches_that_await_one_shield_both_get_it(shop, caplog):
+    """RUN-CANCEL-SHIELD-OUTSIDE"""
+
+    async def order(run: Run):
+        paid = asyncio.shield(run.awaiting("paid", bool))
+
+        async def rent(name):
+            try:
+                await paid
+            except Cancelled:
+                await shop.step(run, f"return {name}")
+                raise
+
+        await asyncio.gather(rent("a"), rent("b"))
+
+    assert await cancelled(shop, order) == CANCELLED
+    assert sorted(shop.done) == ["return a", "return b"]
+    assert not caplog.messages
+
+
+async def test_it_lands_inside_a_shield_that_nobody_awaits(shop):
+    """RUN-CANCEL-SHIELD-OUTSIDE: the function awaits the task itself."""
+
+    async def order(run: Run):
+        paid = asyncio.ensure_future(run.awaiting("paid", bool))
+        _shield = asyncio.shield(paid)
+        try:
+            await paid
+        except Cancelled:
+            await shop.step(run, f"release, ended: {paid.done()}")
+            raise
+
+    assert await cancelled(shop, order) == CANCELLED
+    assert shop.done == ["release, ended: True"]
+
+
+async def test_a_function_that_has_ended_waits_for_only_so_many_shielded_steps(
+    shop, monkeypatch, caplog
+):
+    """RUN-CANCEL-SHIELD-BESIDE"""
+    monkeypatch.setattr(shields, "_MOST_BESIDE", 3)
+
+    async def order(run: Run):
+        async def renew():
+            await run.sleep("pause", HOUR)
+            for number in count():
+                await shop.step(run, f"renew {number}")
+
+        _shield = asyncio.shield(renew())
+        await run.awaiting("paid", bool)
+
+    await start(shop.store, ORDER)
+    await shop.work(order, hours=1)
+    await cancel(shop.store, ORDER, "enough")
+    assert await shop.work(order) == CANCELLED
+    assert 3 <= len(shop.done) <= 4
+    assert "leaves a shielded branch unfinished" in caplog.text
+
+
+async def test_a_function_may_catch_it_from_a_task_whose_creator_is_gone(shop, caplog):
+    """RUN-CANCEL-BRANCHES, RUN-CANCEL-WENT-ON"""
+
+    async def order(run: Run):
+        tasks = []
+
+        async def spawn():
+            tasks.append(asyncio.ensure_future(run.awaiting("paid", bool)))
+
+        await asyncio.create_task(spawn())
+        with suppress(Cancelled):
+            await tasks[0]
+        return await shop.step(run, "release")
+
+    assert await cancelled(shop, order) == Finished("release")
+    assert not caplog.messages
+
+
+async def test_an_error_after_a_step_was_given_up_fails_the_workflow(shop):
+    """RUN-CANCEL-GIVE-UP: there is no failure of that step to void."""
+
+    async def order(run: Run):
+        try:
+            await shop.step(run, "ship")
+        except Cancelled as error:
+            raise LookupError("no receipt") from error
+
+    await start(shop.store, ORDER)
+    await cancel(shop.store, ORDER, "enough")
+    await cancel(shop.store, ORDER, give_up="ship")
+    assert "no receipt" in (await shop.work(order)).reason
+
+
+async def test_a_trial_skips_no_step_whose_outcome_is_unknown(shop):
+    """RUN-ADDED-SKIP"""
+    began = asyncio.Event()
+
+    async def nothing() -> None:
+        pass
+
+    async def pay() -> None:
+        began.set()
+        await asyncio.Event().wait()
+
+    async def old(run: Run):
+        await shop.step(run, "reserve")
+        try:
+            await run.step("pay", pay, at_most_once=True)
+        except OutcomeUnknown:
+            await shop.step(run, "ask the bank")
+        await run.awaiting("shipped", bool)
+
+    async def new(run: Run):
+        await run.step("audit", nothing)
+        await old(run)
+
+    checkpointer = shop.store.checkpointer
+    await start(shop.store, ORDER)
+    holder = await checkpointer.claim(ORDER, BUDGET, ALIVE)
+    crashing = asyncio.create_task(resume(checkpointer, holder, old))
+    await began.wait()
+    crashing.cancel()
+    await asyncio.wait([crashing])
+    await checkpointer.release(holder)
+    assert await cancelled(shop, new) == CANCELLED
+    assert shop.done == ["reserve", "ask the bank"]
+
+
+async def test_the_failure_of_a_cleanup_step_is_handled_although_history_lies_ahead(shop):
+    """RUN-ADDED-FAILURE: after `Cancelled`, no retry would get to that history."""
+
+    async def old(run: Run):
+        await shop.step(run, "charge")
+        await run.awaiting("shipped", bool)
+
+    async def new(run: Run):
+        try:
+            await shop.step(run, "score")
+        except Cancelled:
+            try:
+                await shop.step(run, "release")
+            except ConnectionError:
+                await shop.step(run, "alert")
+            raise
+
+    await shop.run(old, release=1)
+    assert await cancelled(shop, new) == CANCELLED
+    assert shop.done == ["charge", "alert"]
+
+
+def test_a_step_from_before_the_notice_may_have_been_compensated():
+    """RUN-CANCEL-DEADLINE: nobody has seen the calls that followed it."""
+    assert Reactions().has_acted_on("refund")
+
+
+async def test_the_exception_of_a_task_that_nobody_has_watched_counts_as_raised():
+    """RUN-CANCEL-WENT-ON: in doubt there is no warning."""
+    task = asyncio.Future()
+    task.set_exception(Cancelled(ORDER, "paid", "enough"))
+    assert Readers().was_raised(task)
+    task.exception()
+
+
+async def test_a_branch_that_awaits_nothing_becomes_a_stray_too():
+    """RUN-CANCEL-BRANCHES"""
+    strays, task = Strays(Readers()), asyncio.current_task()
+    strays.begin([task])
+    assert strays.is_stray(task)

@@ -186,3 +186,89 @@ async def test_either_remedy_ends_such_a_step(around, options, last, caplog):
     assert shop.done == ["hold", last]
     assert now() < 15
     assert not caplog.messages
+
+
+@in_virtual_time
+async def test_a_child_is_cancelled_although_the_first_request_fails(monkeypatch):
+    """RUN-CANCEL-RELAY"""
+    shop = TimedOrders()
+    errors, arrive = [ConnectionError()], shop.store.arrive
+
+    async def flaky(workflow, key, *arguments, **options):
+        if (workflow, key) == ("room/1", "cancel:") and errors:
+            raise errors.pop()
+        return await arrive(workflow, key, *arguments, **options)
+
+    async def order(run: Run):
+        await asyncio.gather(room(run), shop.step(run, "guide", 10))
+
+    monkeypatch.setattr(shop.store, "arrive", flaky)
+    assert await shop.run(order) == CANCELLED
+    assert (shop.done, errors) == (["hold", "release", "guide"], [])
+
+
+@in_virtual_time
+async def test_a_cleanup_step_that_begins_later_is_not_reported(caplog):
+    """RUN-CANCEL-RELAY: the step that ran as the child was cancelled has ended in time."""
+    shop = TimedOrders()
+
+    async def work(run):
+        try:
+            await shop.step(run, "guide", 5)
+        finally:
+            await shop.step(run, "tidy", 20)
+
+    async def order(run: Run):
+        await asyncio.gather(room(run), work(run))
+
+    assert await shop.run(order) == CANCELLED
+    assert shop.done[-1] == "tidy"
+    assert not caplog.messages
+
+
+@in_virtual_time
+async def test_a_child_is_cancelled_during_a_step_that_follows_a_pause():
+    """RUN-CANCEL-RELAY: no step runs when the relay first looks."""
+    shop, unlocked = TimedOrders(), asyncio.Future()
+    asyncio.get_running_loop().call_later(2, unlocked.set_result, None)
+
+    async def tidy(run):
+        try:
+            pass
+        finally:
+            await shop.step(run, "lock", 2 if now() < 1 else 0)  # is quick after the crash
+            await asyncio.shield(unlocked)
+            await shop.step(run, "tidy", 10)
+
+    async def order(run: Run):
+        await asyncio.gather(room(run), tidy(run))
+
+    assert await shop.run(order, 1.1, crash_at=1.15) == CANCELLED
+    assert shop.done[-2:] == ["release", "tidy"]
+
+
+@in_virtual_time
+async def test_a_child_of_a_cleanup_that_is_given_up_as_it_ends_causes_no_fallback():
+    """RUN-CANCEL-GIVE-UP: a step keeps the pass running meanwhile."""
+    shop = TimedOrders()
+
+    async def give_up() -> None:
+        await asyncio.sleep(2)
+        await cancel(shop.store, W, give_up="room")
+        await cancel(shop.store, "room/1")
+        await asyncio.sleep(5)
+
+    async def book(run):
+        try:
+            await room(run)
+        except StepFailed:
+            await shop.step(run, "hostel")
+
+    async def order(run: Run):
+        try:
+            await run.awaiting("paid", bool)
+        finally:
+            await asyncio.gather(book(run), run.step("give up", give_up))
+
+    assert await shop.run(order, child=lambda run: run.awaiting("free", str)) == CANCELLED
+    assert shop.done == []

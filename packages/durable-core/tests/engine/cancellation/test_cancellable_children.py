@@ -16,9 +16,12 @@ from durable_core import (
     GiveUp,
     StepFailed,
     Worker,
+    cancel,
     signal,
     start,
+    status,
 )
+from durable_core.execution import ALIVE, BUDGET, resume
 from durable_flow import workflow
 from durable_flow.blocking import BlockingRun
 from durable_flow.waiting import result_of
@@ -349,3 +352,59 @@ async def test_an_option_that_is_no_bool_is_refused(monkeypatch):
 
     async with trip.running(body):
         assert await trip.result() == Finished(None)
+
+
+@in_virtual_time
+async def test_the_cleanup_of_another_cancelled_task_does_not_delay_it(monkeypatch):
+    """RUN-CHILD-CANCELLABLE: `CancelledError` causes no retry."""
+    trip = Trip(monkeypatch)
+
+    async def rent(run):
+        try:
+            await run.awaiting("rented", bool)
+        finally:
+            await run.step("return", take, 30)
+
+    async def body(run):
+        await race(book(run), rent(run), run.step("patience", take, 2))
+
+    async with trip.running(body):
+        assert await trip.result() == Finished(None)
+    assert trip.log == ["release"]
+    assert trip.at["release"] < 4
+
+
+@in_virtual_time
+async def test_a_failure_under_resume_cancels_no_child(monkeypatch):
+    """RUN-CHILD-CANCELLABLE: its caller may try again."""
+    store = Trip(monkeypatch).store
+
+    async def body(run):
+        async with asyncio.TaskGroup() as group:
+            group.create_task(book(run))
+            group.create_task(run.step("pay", decline))
+
+    holder = await store.checkpointer.claim(W, BUDGET, ALIVE)
+    with pytest.raises(ExceptionGroup):
+        await resume(store.checkpointer, holder, body, durable=store)
+    assert list(await store.checkpointer.load("hotel/1")) == ["parent:", "input"]
+
+
+@in_virtual_time
+async def test_a_call_that_is_cancelled_before_it_began_leaves_no_child(monkeypatch):
+    """RUN-CHILD-CANCELLABLE"""
+    trip = Trip(monkeypatch)
+
+    async def body(run):
+        try:
+            async with asyncio.TaskGroup() as group:
+                group.create_task(run.awaiting("paid", bool))
+                group.create_task(book(run))
+        finally:
+            await run.sleep("grace", seconds(5))
+
+    await start(trip.store, W)
+    await cancel(trip.store, W)
+    async with trip.running(body):
+        assert (await trip.result()).cancelled
+    assert await status(trip.store, "hotel/1") is None

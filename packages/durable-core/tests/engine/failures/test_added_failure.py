@@ -409,3 +409,46 @@ async def test_an_added_each_of_which_one_step_fails_is_not_compensated(shop):
     assert "has not reached 'ship'" in ended.reason
     await revive(shop.store, ORDER)
     assert await shop.work(new) == Finished("refund")
+
+
+async def test_a_removed_sleep_does_not_hold_up_the_failures_of_an_each(shop):
+    """RUN-ADDED-FAILURE: only a result or a child counts as history that lies ahead."""
+
+    async def old(run: Run):
+        await run.sleep("pause", HOUR)
+        await run.awaiting("delivered", bool)
+
+    async def new(run: Run):
+        try:
+            await run.each("notice", shop.do, ["mail", "text"])
+        except Exception:
+            return await shop.step(run, "call")
+
+    assert await deploy(shop, old, new, mail=1, text=1) == Finished("call")
+
+
+async def test_two_calls_that_follow_from_one_failure_warn_once(shop, monkeypatch, caplog):
+    """RUN-ADDED-FAILURE: the first records the exception while the second reads the history."""
+    history, reads, refunded = shop.store.checkpointer.history, [], asyncio.Event()
+
+    async def slow_history(workflow):
+        reads.append(workflow)
+        await (refunded.wait() if len(reads) == 2 else asyncio.sleep(0.001))
+        return await history(workflow)
+
+    async def refund() -> None:
+        refunded.set()
+
+    async def new(run: Run):
+        await shop.step(run, "charge")
+        await shop.step(run, "send")  # was "ship"
+        try:
+            await shop.step(run, "thank")
+        except ConnectionError:
+            await asyncio.gather(run.step("refund", refund), shop.step(run, "apologize"))
+
+    assert await shop.run(saga(shop, "ship"), thank=1) is None
+    await signal(shop.store, ORDER, "delivered", True)
+    monkeypatch.setattr(shop.store.checkpointer, "history", slow_history)
+    assert await shop.work(new, attempts=1) == Finished(None)
+    assert caplog.text.count("acts on the failure of step 'thank'") == 1

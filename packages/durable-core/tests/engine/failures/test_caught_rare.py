@@ -5,9 +5,12 @@ from contextlib import suppress
 
 import pytest
 from orders import HOUR, ORDER, Orders
+from timed_orders import TimedOrders
+from timed_world import in_virtual_time
 
-from durable_core import Failed, Finished, Retry, Run, keys, revive
-from durable_core.errors import DuplicateStep, NotEncodable
+from durable_core import Failed, Finished, Retry, Run, cancel, history, keys, revive
+from durable_core.errors import DuplicateStep, NotEncodable, Suspended
+from durable_core.execution import ALIVE, BUDGET, resume
 
 
 @pytest.fixture
@@ -129,3 +132,158 @@ async def test_an_exception_that_the_store_refuses_is_recorded_in_short(shop, mo
             return len(error.args)
 
     assert await shop.run(order) == Finished(0)
+
+
+async def exception_records(shop):
+    return [key for key in await shop.records() if key.startswith(keys.AGAIN)]
+
+
+async def test_a_call_of_a_step_function_does_not_wait_for_a_postponed_cleanup(shop):
+    """RUN-CAUGHT-CLEANUP: a step that has begun runs to its end."""
+
+    async def order(run: Run):
+        refused = asyncio.Event()
+
+        async def pack() -> None:
+            await refused.wait()
+            await shop.step(run, "label")
+
+        packing = asyncio.ensure_future(run.step("pack", pack))
+        await asyncio.sleep(0)
+        try:
+            await shop.step(run, "ship")
+        finally:
+            with suppress(ConnectionError):
+                await shop.step(run, "release")
+            refused.set()
+            await packing
+
+    assert await shop.run(order, ship=1) == Finished(None)
+    assert shop.done == ["label", "ship", "release"]
+
+
+def one_at_a_time(shop, run, *names):
+    lock = asyncio.Lock()
+
+    async def one(name):
+        async with lock:
+            await asyncio.sleep(0)
+            await shop.step(run, name)
+
+    return [asyncio.create_task(one(name)) for name in names]
+
+
+async def test_under_resume_a_sibling_beside_a_cleanup_records_nothing(shop):
+    """RUN-CAUGHT-CLEANUP"""
+
+    async def order(run: Run):
+        shipping, mailing = one_at_a_time(shop, run, "ship", "mail")
+        try:
+            await asyncio.gather(shipping, mailing)
+        finally:
+            await mailing
+
+    shop.outages["ship"] = 1
+    holder = await shop.store.checkpointer.claim(ORDER, BUDGET, ALIVE)
+    with pytest.raises(ConnectionError):
+        await resume(shop.store.checkpointer, holder, order)
+    assert (shop.done, await exception_records(shop)) == (["mail"], [])
+
+
+async def test_an_unread_exception_causes_no_retry_of_a_cancelled_workflow(shop, caplog):
+    """RUN-CAUGHT-UNREAD: the next pass raises `Cancelled` at that step."""
+
+    async def ship() -> None:
+        await cancel(shop.store, ORDER, "enough")
+        shop.clock.advance(HOUR / 360)  # so the next call looks for that
+        raise ConnectionError
+
+    async def order(run: Run):
+        ended = asyncio.Event()
+
+        async def shipping():
+            try:
+                await run.step("ship", ship)
+            finally:
+                ended.set()
+
+        async def mailing():
+            await ended.wait()
+            await shop.step(run, "mail")
+
+        first = asyncio.create_task(shipping())
+        await asyncio.create_task(mailing())
+        await first
+
+    assert await shop.run(order) == Failed("enough", cancelled=True)
+    assert shop.done == []
+    assert "attempt 1 failed" not in caplog.text
+
+
+async def test_exceptions_are_recorded_once_although_their_write_is_cancelled(shop, monkeypatch):
+    """RUN-CAUGHT"""
+    record, tasks = shop.store.checkpointer.record, []
+
+    async def cancelling(holder, key, value, **options):
+        recorded = await record(holder, key, value, **options)
+        if key == history.attempt_key("ship", 2) and tasks[0].cancel():
+            await asyncio.sleep(0)
+        return recorded
+
+    async def order(run: Run):
+        for _ in range(2):
+            with suppress(ConnectionError):
+                return await shop.step(run, "ship")
+        tasks.append(asyncio.ensure_future(shop.step(run, "mail")))
+        await asyncio.wait(tasks)
+        return await shop.step(run, "refund")
+
+    monkeypatch.setattr(shop.store.checkpointer, "record", cancelling)
+    assert await shop.run(order, ship=2) == Finished("refund")
+    assert len(await exception_records(shop)) == 2
+
+
+@in_virtual_time
+async def test_a_postponed_cleanup_may_wait_for_a_step_that_is_running():
+    """RUN-CAUGHT-CLEANUP: it does not get the exception at its event meanwhile."""
+    shop, seen = TimedOrders(), []
+    shop.outages["ship"] = 1
+
+    async def order(run: Run):
+        packed = asyncio.Event()
+        packing = asyncio.ensure_future(shop.step(run, "pack", 3))
+        packing.add_done_callback(lambda _: packed.set())
+        try:
+            await shop.step(run, "ship", 0.5)
+        finally:
+            with suppress(ConnectionError):
+                await shop.step(run, "release")
+            seen.append(await packed.wait())
+
+    assert await shop.run(order, None) == Finished(None)
+    assert seen == [True, True]
+
+
+@in_virtual_time
+async def test_a_branch_does_not_get_the_exception_once_the_pass_has_suspended():
+    """RUN-CAUGHT-CLEANUP"""
+    shop, seen, shared = TimedOrders(), [], asyncio.Event()
+    shop.outages["ship"] = 1
+
+    async def order(run: Run):
+        with suppress(ConnectionError):
+            try:
+                await shop.step(run, "ship")
+            finally:
+                await shop.step(run, "release")
+        try:
+            await shop.step(run, "refund")
+        except Suspended:
+            try:
+                await shared.wait()
+            except BaseException as error:
+                seen.append(type(error))
+                raise
+
+    assert await shop.run(order, None) == Finished(None)
+    assert (seen, shop.done) == ([asyncio.CancelledError], ["release", "refund"])
