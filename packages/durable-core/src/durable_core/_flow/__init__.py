@@ -39,7 +39,7 @@ from durable_core.history._calls import (
     last_cancelled,
     waiting_calls,
 )
-from durable_core.history._cancellation import GIVE_UP, HoldUp, open_hold_up
+from durable_core.history._cancellation import GIVE_UP, HoldUp, given_up, last_hold_up
 from durable_core.history._context import CONTEXT, context_of, with_context
 from durable_core.history._later_waits import ended_waits, signal_of
 from durable_core.history._records import FOR_ENGINE, unnoted_losses
@@ -66,12 +66,13 @@ __all__ = [
     "current_capture",
     "end_of_call",
     "ended_waits",
+    "given_up",
     "has_failed",
     "has_waiting_key",
     "is_kept",
     "last_cancelled",
+    "last_hold_up",
     "noted_lists",
-    "open_hold_up",
     "open_holds",
     "prefers",
     "read_bequest",
