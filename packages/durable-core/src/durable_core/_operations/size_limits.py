@@ -1,16 +1,12 @@
 """Finds and sets the size limits of a store, and counts what an inbox holds. [RUN-SIZE]"""
 
-from collections.abc import AsyncGenerator
-from contextlib import AbstractAsyncContextManager, asynccontextmanager
-from typing import TypeVar, cast
+from typing import cast
 
 from durable_core import keys
 from durable_core.backend.sizes import SizeLimits
 from durable_core.codec import coding_of
 from durable_core.errors import Misconfigured
 from durable_core.history.signals import History, holds_signals, unread_signals
-
-S = TypeVar("S")
 
 _DEFAULT = SizeLimits()
 
@@ -48,16 +44,6 @@ def limits_of(store: object) -> SizeLimits:
     """Returns the limits of a store or a checkpointer, or else the defaults."""
     coding = coding_of(store)
     return _DEFAULT if coding is None else coding.limits
-
-
-@asynccontextmanager
-async def with_limits(
-    opening: AbstractAsyncContextManager[S], limits: SizeLimits
-) -> AsyncGenerator[S]:
-    """Opens a store, and sets its limits."""
-    async with opening as store:
-        set_limits(store, limits)
-        yield store
 
 
 def last_read(records: History) -> str:

@@ -1,10 +1,10 @@
 """Opens a store by URL, or joins a transaction of the application: `open` and `joined`."""
 
-from collections.abc import Callable
-from contextlib import AbstractAsyncContextManager
+from collections.abc import AsyncGenerator, Callable
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from typing import Protocol, cast
 
-from durable_core._operations.size_limits import with_limits
+from durable_core._operations.size_limits import set_limits
 from durable_core.backend import urls
 from durable_core.backend.sizes import SizeLimits
 from durable_core.contract import Catalog, Client, Durable, E, Joiner, offers
@@ -62,7 +62,17 @@ def open(url: urls.StoreUrl, /, **options: object) -> AbstractAsyncContextManage
     opener: Callable[..., AbstractAsyncContextManager[Store]] = next(iter(found.values())).load()
     limits = cast("SizeLimits | None", options.pop("limits", None))  # `set_limits` checks it
     opening = opener(url, **options)
-    return opening if limits is None else with_limits(opening, limits)
+    return opening if limits is None else _with_limits(opening, limits)
+
+
+@asynccontextmanager
+async def _with_limits(
+    opening: AbstractAsyncContextManager[Store], limits: SizeLimits
+) -> AsyncGenerator[Store]:
+    """Opens a store, and sets its limits."""
+    async with opening as store:
+        set_limits(store, limits)
+        yield store
 
 
 def joined(durable: Durable[E], connection: object, /) -> Client:
