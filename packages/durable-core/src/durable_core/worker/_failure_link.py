@@ -1,4 +1,4 @@
-"""Starts the failure handler of a job that ends badly.
+"""Finds the failure handler of a job, and starts it when the job ends badly.
 
 The workflow function cannot start the handler: the function does not run at all once the workflow
 counts as killing its process, and does not know which errors the worker retries.
@@ -21,7 +21,7 @@ from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime, timedelta
-from typing import cast
+from typing import Protocol, cast
 
 from durable_core import keys
 from durable_core._engine.failure_report import trace_of
@@ -33,6 +33,7 @@ from durable_core.contract import (
     Catalog,
     Delivery,
     Durable,
+    E,
     Failed,
     Finished,
     Prioritizer,
@@ -41,7 +42,7 @@ from durable_core.contract import (
     offers,
 )
 from durable_core.errors import GiveUp, SchemaMismatch, StepFailed
-from durable_core.history import read_outcome
+from durable_core.history import History, read_outcome
 from durable_core.history._calls import has_waiting_key, waiting_calls
 from durable_core.history._context import with_context
 from durable_core.history.bad_ends import (
@@ -53,10 +54,33 @@ from durable_core.history.bad_ends import (
 )
 from durable_core.history.starts import start_note
 from durable_core.worker._decisions import Decision, Fail, Finish, HandBack, Pause
-from durable_core.worker._failure_handler import HANDLER_SUFFIX, Handled
 from durable_core.worker._later_calls import follow_run, join_equal_calls
+from durable_core.worker._settings import WorkflowFunction
 
+HANDLER_SUFFIX = ":on_failure"  # ends the name of a handler's workflow
 _DIGEST_LENGTH = 32
+
+
+class Handled(Protocol):
+    """A workflow function with a failure handler for some or all keys, which only a job has.
+
+    The flow of 0.4 installs beside this core, and implements this protocol too.
+    """
+
+    def failure_handler(self, store: Durable[E], key: str, /) -> WorkflowFunction[E] | None:
+        """Returns the handler's function. `key` is the part after the name in either id."""
+        ...
+
+    def failure_details(self, records: History, /) -> object:
+        """Returns the details for the handler, because the records may be gone by then."""
+        ...
+
+
+def as_handled(function: object) -> Handled | None:
+    """Returns what has the failure handler of a workflow function, if anything."""
+    function = getattr(function, "workflow", function)  # a worker may be given a job
+    has_handler = hasattr(type(function), "failure_handler")
+    return cast("Handled", function) if has_handler else None  # only jobs have that method
 
 
 class FailureLink:
