@@ -22,6 +22,7 @@ Each pass would search the heap to learn again that `READY` is shared. Tests:
 """
 
 import asyncio
+import gc
 import math
 import time
 from collections import deque
@@ -32,12 +33,7 @@ from types import CodeType, FrameType, FunctionType
 from typing import cast
 from weakref import WeakValueDictionary
 
-from durable_core._introspection.references import (
-    collect_cycles,
-    containers_in,
-    holders_of,
-    is_part_of_context,
-)
+from durable_core._introspection.references import containers_in, is_part_of_context
 from durable_core._introspection.tasks import Task, namespaces_of
 
 # Seconds that a pass waits at least before a search, and before a collection.
@@ -90,9 +86,9 @@ class Heap:
             self._settled[id(shared)] = shared
 
     def search(self, targets: list[object]) -> list[object]:
-        """Returns the objects that refer to any of some others."""
+        """Returns the objects that refer to any of some others, by searching the whole heap."""
         began = time.thread_time()
-        holders = holders_of(targets)
+        holders = gc.get_referrers(*targets)
         self._search_cost = time.thread_time() - began
         return holders
 
@@ -108,7 +104,7 @@ class Heap:
         """Collects garbage unless a pass has just done so, and returns whether one has `since`."""
         if self._collected_at < since and time.monotonic() - self._collected_at >= _COLLECT_EVERY:
             began = time.thread_time()
-            collect_cycles()
+            gc.collect()  # the references from garbage would be counted otherwise
             self._collection_cost = time.thread_time() - began
             self._collected_at = time.monotonic()
             self._confirmed.clear()

@@ -17,7 +17,7 @@ from types import FrameType
 
 from durable_core._introspection.callers import frame_above
 from durable_core._introspection.futures import PASS_OUTWARDS
-from durable_core._introspection.owners import Owner, owner_of
+from durable_core._introspection.owners import is_of_asyncio, is_of_engine
 from durable_core._introspection.tasks import Task, coroutines_of
 
 _CAN_AWAIT = inspect.CO_COROUTINE | inspect.CO_ASYNC_GENERATOR
@@ -45,10 +45,9 @@ def read_by_caller() -> Read:
     frame = frame_above(2)
     if frame is None:
         return Read(Receiver.BRANCH)
-    owner = owner_of(frame)
-    if owner in (Owner.ASYNCIO, Owner.ANYIO):
+    if is_of_asyncio(frame):
         return _read_by_library(frame)
-    if owner is Owner.ENGINE:  # it also wakes an awaiter: the traceback then shows that
+    if is_of_engine(frame):  # it also wakes an awaiter: the traceback then shows that
         return Read(Receiver.NOBODY)
     return Read(Receiver.BRANCH)
 

@@ -29,16 +29,6 @@ def containers_in(holder: object) -> Iterator[object]:
     return filter(gc.is_tracked, gc.get_referents(holder))
 
 
-def holders_of(targets: list[object]) -> list[object]:
-    """Returns the objects that refer to any of some others, by searching the whole heap."""
-    return gc.get_referrers(*targets)
-
-
-def collect_cycles() -> None:
-    """Frees the garbage whose references would be counted otherwise."""
-    gc.collect()
-
-
 def is_part_of_context(one: object) -> bool:
     """Returns whether an object is a context, a token, or a node of the tree behind a context.
 

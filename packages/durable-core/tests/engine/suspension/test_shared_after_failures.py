@@ -111,8 +111,8 @@ async def beside_a_failure(failing, make_wait, ended, run):
 def searched(monkeypatch):
     """Is set once a pass takes an object for shared, and so searches the heap."""
     event = asyncio.Event()
-    search = heap.holders_of
-    monkeypatch.setattr(heap, "holders_of", lambda targets: event.set() or search(targets))
+    search = heap.gc.get_referrers
+    monkeypatch.setattr(heap.gc, "get_referrers", lambda *targets: event.set() or search(*targets))
     for name, value in vars(heap.Heap()).items():
         monkeypatch.setattr(heap.HEAP, name, value)
     return event

@@ -3,6 +3,7 @@
 import asyncio
 import contextvars
 import functools
+import gc
 from datetime import timedelta
 from types import SimpleNamespace
 
@@ -26,10 +27,12 @@ def walks(monkeypatch):
             made.append(name)
             return walk(*arguments)
 
-        monkeypatch.setattr(heap, walk.__name__, noted)
+        return noted
 
-    noting("search", heap.holders_of)
-    noting("collection", heap.collect_cycles)
+    noting_gc = SimpleNamespace(
+        get_referrers=noting("search", gc.get_referrers), collect=noting("collection", gc.collect)
+    )
+    monkeypatch.setattr(heap, "gc", noting_gc)
     for name, value in vars(heap.Heap()).items():
         monkeypatch.setattr(heap.HEAP, name, value)
     return made
