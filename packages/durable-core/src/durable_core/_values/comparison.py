@@ -31,7 +31,7 @@ from durable_core.errors import NotEncodable
 if TYPE_CHECKING:
     from pydantic import BaseModel
 
-_ABSENT = object()
+ABSENT = object()  # stands for a part that a value lacks
 
 
 class Path(NamedTuple):
@@ -249,7 +249,7 @@ def _first_difference(again: object, stored: object, may_add_fields: bool) -> st
     pairs: list[tuple[object, object, object]]
     if is_dict(again) and is_dict(stored):
         names = stored if may_add_fields else stored | again
-        pairs = [(name, again.get(name, _ABSENT), stored.get(name, _ABSENT)) for name in names]
+        pairs = [(name, again.get(name, ABSENT), stored.get(name, ABSENT)) for name in names]
     elif is_list(again) and is_list(stored) and len(again) == len(stored):
         pairs = list(zip(range(len(again)), again, stored, strict=True))
     else:

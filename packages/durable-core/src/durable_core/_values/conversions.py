@@ -11,13 +11,12 @@ from collections.abc import Sequence
 from typing import NamedTuple, cast
 
 from durable_core._values.classes import SCALARS, is_mapping, is_sequence
-from durable_core._values.comparison import Path
+from durable_core._values.comparison import ABSENT, Path
 from durable_core._values.notes import type_of
 
 _INBOX = "inbox:"  # as in `keys`, which a codec does not depend on
 _MOST_RECORDS = 1024
 MOST_PARTS = 32
-_ABSENT = object()
 
 
 class Conversion(NamedTuple):
@@ -65,9 +64,9 @@ def _part_at(value: object, path: Path) -> object:
         return value
     outer = _part_at(value, path.outer)
     if path.owner is not None:
-        return getattr(outer, str(path.name), _ABSENT)
+        return getattr(outer, str(path.name), ABSENT)
     if is_mapping(outer):
-        return outer.get(path.name, _ABSENT)
+        return outer.get(path.name, ABSENT)
     if is_sequence(outer) and isinstance(path.name, int) and path.name < len(outer):
         return cast("Sequence[object]", outer)[path.name]
-    return _ABSENT
+    return ABSENT

@@ -11,6 +11,7 @@ from types import FunctionType, NoneType, SimpleNamespace, UnionType
 from typing import Annotated, LiteralString, NewType, Self, TypeVar, cast, get_args, get_origin
 
 ANY: object = typing.Any  # noqa: TID251 what a user's annotation may say
+DEEPEST_TYPE = 20  # a generic class may contain itself with ever longer arguments
 _QUALIFIERS = frozenset({"Required", "NotRequired", "ReadOnly", "Final"})
 
 

@@ -19,7 +19,6 @@ from durable_core.errors import INSTEAD, Misconfigured
 _Schema: TypeAlias = Mapping[str, object]  # a part of pydantic's core schema
 _Seen: TypeAlias = tuple[object, ...]  # the types around a part: a class may contain itself
 
-_DEEPEST = 20  # a generic class may contain itself with ever longer arguments
 _OF_JSON = (str, int, float, bool, type(None), list, dict)
 
 
@@ -34,7 +33,7 @@ def check_storable(parse: object) -> None:
 @classes.cached_by_annotation
 def _obstacle(declared: object, seen: _Seen = ()) -> str:
     """Returns why no value of a type can be stored, or `""`."""
-    if declared in seen or len(seen) > _DEEPEST:
+    if declared in seen or len(seen) > hints.DEEPEST_TYPE:
         return ""
     seen = (*seen, declared)
     try:

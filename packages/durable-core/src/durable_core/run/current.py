@@ -1,15 +1,11 @@
 """For libraries that make steps: finds the calling workflow's `Run` and records."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Never, cast
+from typing import Never, cast
 
 from durable_core._engine.branches import running as running
 from durable_core._engine.branches import scope
-
-if TYPE_CHECKING:
-    from durable_core.history import History
-    from durable_core.run import Run
+from durable_core.history import History
+from durable_core.run._run import Run
 
 __all__ = ["current_run", "history_of", "is_recorded"]
 
