@@ -1,5 +1,7 @@
 """The hooks that load the engine."""
 
+from asyncio import AbstractEventLoop
+
 from durable_core._engine.functions.sentry import scope_of_turn
 from durable_core._engine.functions.step_contexts import (
     bound_at,
@@ -9,16 +11,16 @@ from durable_core._engine.functions.step_contexts import (
 )
 from durable_core._introspection.stacks import bare_traceback
 from durable_core.run import Run
-from durable_core.run._progress import _running_step as running_step  # pyright: ignore[reportPrivateUsage]
+from durable_core.run._progress import _running_step  # pyright: ignore[reportPrivateUsage]
 
 __all__ = [
     "bare_traceback",
     "check_factory",
     "entered",
     "keep_bound",
-    "running_step",
     "scope_of_turn",
     "step_factories",
+    "store_of_step",
 ]
 
 
@@ -26,3 +28,14 @@ def keep_bound(run: Run, error: BaseException) -> None:
     """In a step that has caught an error: the worker will log it with what the step has bound."""
     if (on_raised := run._records.on_raised) is not None:  # pyright: ignore[reportPrivateUsage]
         on_raised(error, bound_at(error))
+
+
+def store_of_step(call: str) -> tuple[object, AbstractEventLoop] | None:
+    """Returns the store, if any, and the event loop of the calling step; `None` outside a workflow.
+
+    Raises: `Misconfigured` in a workflow function, with the name of the `call`.
+    """
+    if (found := _running_step(call)) is None:
+        return None
+    active, _ = found
+    return active.records.claim.store, active.steps.loop
