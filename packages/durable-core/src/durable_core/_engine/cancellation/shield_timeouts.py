@@ -11,8 +11,7 @@ from weakref import WeakSet
 
 from durable_core._engine.cancellation.background import tasks_awaited_by
 from durable_core._engine.cancellation.strays import Strays
-from durable_core._engine.lane.lane import Lane
-from durable_core._engine.lane.timers import Timer
+from durable_core._engine.lane.timers import Timer, Timers
 from durable_core._engine.suspension import Call
 from durable_core._introspection.cleanup_blocks import waiting_frames
 from durable_core._introspection.tasks import Task
@@ -29,8 +28,8 @@ class ShieldTimeouts:
         with_steps: The tasks in which, or below which, a step was called.
     """
 
-    def __init__(self, lane: Lane, strays: Strays) -> None:
-        self._timers = lane.timers
+    def __init__(self, timers: Timers, strays: Strays) -> None:
+        self._timers = timers
         self._strays = strays
         self.below: dict[Timer, WeakSet[Task]] = {}
         self.with_steps: WeakSet[Task] = WeakSet()
