@@ -111,11 +111,10 @@ class Ranking:
 
     def of_last(self, parts: Collection[str]) -> Rank:
         """Returns the highest rank of some steps. An `each` may have a million."""
-        positions = self._positions
         failed: set[str] = set()
         if self._records.has_failures:
             failed = {keys.call_of(key) for key in self._records if key.startswith(_FAILURES)}
-        places = list(map(positions.get, parts, repeat(-1)))
+        places = list(map(self._positions.get, parts, repeat(-1)))
         last = Rank(Source.LOADED, max(places))
         if min(places) >= 0 and not failed:
             return last
