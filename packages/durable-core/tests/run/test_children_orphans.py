@@ -420,3 +420,19 @@ async def test_a_start_that_the_store_cannot_make_leaves_no_child(has_store, mes
     with pytest.raises(Misconfigured, match=message):
         await resume(store.checkpointer, holder, top, durable=Without(store) if has_store else None)
     assert not await store.checkpointer.load("leaf/1")
+
+
+async def test_a_pass_that_loses_its_claim_leaves_another_workflow_with_that_id(monkeypatch):
+    """RUN-CHILD-ORPHAN: it has no parent either, but its input is not from this pass."""
+    store = Shop().store
+    checkpointer = store.checkpointer
+
+    async def lost(workflow, key, value):
+        raise Fenced("top", holder.token)
+
+    await start(store, "leaf/1")
+    holder = await checkpointer.claim("top", BUDGET, ALIVE)
+    monkeypatch.setattr(checkpointer, "supply", lost)
+    with pytest.raises(Fenced):
+        await resume(checkpointer, holder, middle, durable=store)
+    assert "cancel:" not in await checkpointer.load("leaf/1")

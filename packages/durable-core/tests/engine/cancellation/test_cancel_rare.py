@@ -3,8 +3,10 @@
 import asyncio
 import sys
 from contextlib import suppress
+from dataclasses import replace
 from datetime import timedelta
 from itertools import count
+from unittest import mock
 
 import pytest
 from orders import HOUR, ORDER, Orders
@@ -14,17 +16,21 @@ from durable_core import (
     Failed,
     Finished,
     OutcomeUnknown,
+    Retry,
     Run,
     SizeLimits,
     cancel,
+    keys,
     set_limits,
     start,
 )
 from durable_core._engine.cancellation import shields
+from durable_core._engine.cancellation.cancellation import Cancellation
 from durable_core._engine.cancellation.reactions import Reactions
 from durable_core._engine.cancellation.readers import Readers
 from durable_core._engine.cancellation.strays import Strays
 from durable_core.execution import ALIVE, BUDGET, resume
+from durable_core.history._order import Event, StoredOrder
 
 CANCELLED = Failed("enough", cancelled=True)
 
@@ -182,13 +188,17 @@ async def test_the_function_of_a_cleanup_step_makes_its_own_calls(shop):
 
 @pytest.mark.skipif(sys.version_info < (3, 12), reason="tasks start eagerly from 3.12 on")
 async def test_an_eager_task_of_a_cleanup_is_protected(shop):
-    """RUN-CANCEL-CLEANUP"""
+    """RUN-CANCEL-CLEANUP: also if its creator is a task that a cleanup has created."""
+
+    async def tidy(run: Run):
+        await asyncio.sleep(0)  # from here on, no frame shows the `finally`
+        await asyncio.gather(shop.step(run, "unlock"), shop.step(run, "release"))
 
     async def order(run: Run):
         try:
             pass
         finally:
-            await asyncio.gather(shop.step(run, "unlock"), shop.step(run, "release"))
+            await asyncio.create_task(tidy(run))
         await shop.step(run, "ship")
 
     asyncio.get_running_loop().set_task_factory(asyncio.eager_task_factory)
@@ -260,6 +270,7 @@ async def test_it_lands_inside_a_shield_that_nobody_awaits(shop):
     async def order(run: Run):
         paid = asyncio.ensure_future(run.awaiting("paid", bool))
         _shield = asyncio.shield(paid)
+        _shipped = asyncio.shield(run.awaiting("shipped", bool))  # so the order is recorded
         try:
             await paid
         except Cancelled:
@@ -268,6 +279,8 @@ async def test_it_lands_inside_a_shield_that_nobody_awaits(shop):
 
     assert await cancelled(shop, order) == CANCELLED
     assert shop.done == ["release, ended: True"]
+    events = [entry.event for entry in StoredOrder(ORDER, await shop.records()).entries]
+    assert events.count(Event("returned", "paid")) == 1
 
 
 async def test_a_function_that_has_ended_waits_for_only_so_many_shielded_steps(
@@ -327,7 +340,7 @@ async def test_an_error_after_a_step_was_given_up_fails_the_workflow(shop):
 
 
 async def test_a_trial_skips_no_step_whose_outcome_is_unknown(shop):
-    """RUN-ADDED-SKIP"""
+    """RUN-ADDED-SKIP: so it gets to the step that was added for that case."""
     began = asyncio.Event()
 
     async def nothing() -> None:
@@ -337,17 +350,25 @@ async def test_a_trial_skips_no_step_whose_outcome_is_unknown(shop):
         began.set()
         await asyncio.Event().wait()
 
-    async def old(run: Run):
+    async def old(run: Run, added=()):
         await shop.step(run, "reserve")
-        try:
+        is_paid = False
+        with suppress(OutcomeUnknown):
             await run.step("pay", pay, at_most_once=True)
-        except OutcomeUnknown:
+            is_paid = True
+        if not is_paid:
+            for name in added:
+                await run.step(name, nothing)
             await shop.step(run, "ask the bank")
-        await run.awaiting("shipped", bool)
+        try:
+            await run.awaiting("shipped", bool)
+        except Cancelled:
+            await shop.step(run, "refund")
+            raise
 
     async def new(run: Run):
         await run.step("audit", nothing)
-        await old(run)
+        await old(run, ["alert"])
 
     checkpointer = shop.store.checkpointer
     await start(shop.store, ORDER)
@@ -357,8 +378,10 @@ async def test_a_trial_skips_no_step_whose_outcome_is_unknown(shop):
     crashing.cancel()
     await asyncio.wait([crashing])
     await checkpointer.release(holder)
+    assert await shop.work(old, hours=1) is None
     assert await cancelled(shop, new) == CANCELLED
-    assert shop.done == ["reserve", "ask the bank"]
+    assert (await shop.records())[keys.SKIPPED]["steps"] == ["audit", "alert"]
+    assert shop.done == ["reserve", "ask the bank", "refund"]
 
 
 async def test_the_failure_of_a_cleanup_step_is_handled_although_history_lies_ahead(shop):
@@ -401,3 +424,61 @@ async def test_a_branch_that_awaits_nothing_becomes_a_stray_too():
     strays, task = Strays(Readers()), asyncio.current_task()
     strays.begin([task])
     assert strays.is_stray(task)
+
+
+async def test_only_shielded_calls_are_next_at_the_gate_while_a_cleanup_waits(shop, monkeypatch):
+    """RUN-CANCEL-BRANCHES: a replay asks this before it fires a timer."""
+    release, forecasts = Cancellation.release, []
+
+    def watched(self, at_gate, branches):
+        if self.is_delivered and shop.tried["return a"] and "return a" not in shop.done:
+            forecasts.append(({call.key for call in at_gate}, self.next_released(at_gate)))
+        return release(self, at_gate, branches)
+
+    async def order(run: Run):
+        async def rent(name):
+            try:
+                await run.awaiting(name, bool)
+            finally:
+                await shop.step(run, f"return {name}", retry=Retry(attempts=3))
+
+        async def renew():
+            await run.sleep("pause", HOUR / 2)
+            for number in range(10):
+                await shop.step(run, f"renew {number}")
+
+        renting = asyncio.gather(rent("a"), rent("b"))
+        _shield = asyncio.shield(renew())
+        await renting
+
+    monkeypatch.setattr(Cancellation, "release", watched)
+    shop.outages["return a"] = 2
+    await start(shop.store, ORDER)
+    await shop.work(order, hours=1)  # a shield has to begin before the cancellation
+    assert await cancelled(shop, order) == CANCELLED
+    at_gate, released = forecasts[0]
+    assert (len(at_gate), at_gate - set(released)) == (2, {"b"})
+
+
+async def test_a_late_check_of_a_cleanup_step_leaves_the_store_alone(shop, monkeypatch):
+    """RUN-CANCEL-CLEANUP, RUN-CLOSED"""
+    check, checked = Cancellation.check, []
+
+    async def watched(self, call, **options):
+        checked.append((self, replace(call)))
+        return await check(self, call, **options)
+
+    async def order(run: Run):
+        try:
+            await run.awaiting("paid", bool)
+        finally:
+            await shop.step(run, "release")
+
+    monkeypatch.setattr(Cancellation, "check", watched)
+    assert await cancelled(shop, order) == CANCELLED
+    cancellation, call = checked[-1]
+    assert call.key == "release"
+    shop.clock.advance(HOUR)  # a running pass would poll now
+    with mock.patch.object(cancellation, "poll_once") as poll:
+        assert await check(cancellation, call, is_protectable=True) is None
+    poll.assert_not_called()

@@ -8,6 +8,7 @@ from timed_world import CACHES, W, in_virtual_time, now, seconds, until
 
 from durable_conformance.testing import replay
 from durable_core import Cancelled, GiveUp, Run, StepFailed, cancel, revive
+from durable_core._engine.cancellation.relay import Relay
 
 
 def room(run):
@@ -208,9 +209,13 @@ async def test_a_child_is_cancelled_although_the_first_request_fails(monkeypatch
 
 
 @in_virtual_time
-async def test_a_cleanup_step_that_begins_later_is_not_reported(caplog):
+async def test_a_cleanup_step_that_begins_later_is_not_reported(caplog, monkeypatch):
     """RUN-CANCEL-RELAY: the step that ran as the child was cancelled has ended in time."""
-    shop = TimedOrders()
+    shop, relay, ended_at = TimedOrders(), Relay._run, []
+
+    async def watched(self, durable):
+        await relay(self, durable)
+        ended_at.append(now())
 
     async def work(run):
         try:
@@ -221,8 +226,10 @@ async def test_a_cleanup_step_that_begins_later_is_not_reported(caplog):
     async def order(run: Run):
         await asyncio.gather(room(run), work(run))
 
+    monkeypatch.setattr(Relay, "_run", watched)
     assert await shop.run(order) == CANCELLED
     assert shop.done[-1] == "tidy"
+    assert ended_at[0] < shop.ended["tidy"]
     assert not caplog.messages
 
 
@@ -245,6 +252,7 @@ async def test_a_child_is_cancelled_during_a_step_that_follows_a_pause():
 
     assert await shop.run(order, 1.1, crash_at=1.15) == CANCELLED
     assert shop.done[-2:] == ["release", "tidy"]
+    assert shop.ended["release"] >= 2 + 3  # it takes 3 seconds, and began after the pause
 
 
 @in_virtual_time

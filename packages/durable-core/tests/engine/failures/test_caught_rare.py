@@ -9,6 +9,7 @@ from timed_orders import TimedOrders
 from timed_world import in_virtual_time
 
 from durable_core import Failed, Finished, Retry, Run, cancel, history, keys, revive
+from durable_core._engine.failures.failures import Failures
 from durable_core.errors import DuplicateStep, NotEncodable, Suspended
 from durable_core.execution import ALIVE, BUDGET, resume
 
@@ -287,3 +288,25 @@ async def test_a_branch_does_not_get_the_exception_once_the_pass_has_suspended()
 
     assert await shop.run(order, None) == Finished(None)
     assert (seen, shop.done) == ([asyncio.CancelledError], ["release", "refund"])
+
+
+async def test_a_suspension_after_the_return_does_not_retry_an_unread_exception(shop, monkeypatch):
+    """RUN-CAUGHT-CLEANUP: the return counts, so the next pass runs the postponed cleanup."""
+    settle = Failures.settle
+
+    def as_suspended(self, error, *, is_suspended):
+        return settle(self, error, is_suspended=True)
+
+    async def order(run: Run):
+        async def ship():
+            try:
+                await shop.step(run, "ship")
+            finally:
+                await shop.step(run, "release")
+
+        await asyncio.wait([asyncio.create_task(ship())])
+        await asyncio.sleep(0)
+
+    monkeypatch.setattr(Failures, "settle", as_suspended)
+    assert await shop.run(order, ship=1) == Finished(None)
+    assert (shop.tried["ship"], shop.done) == (1, ["release"])

@@ -3,11 +3,13 @@
 import asyncio
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta
+from unittest import mock
 
 import pytest
 
 from durable_conformance.passes import Completed
 from durable_core import Retry, keys
+from durable_core._engine.order.stall import Stall
 from durable_core._engine.order.tickets import LIVE, Ticket
 from durable_core.history._order import Event, StoredOrder
 from probe import Effect, Held
@@ -224,3 +226,16 @@ async def test_a_parked_call_that_has_just_been_cancelled_can_be_released(probe)
         return released.cancelled()
 
     assert await probe.advance(body) == Completed(True)
+
+
+@pytest.mark.parametrize("is_replaying", [True, False])
+def test_a_timer_behind_the_next_event_is_blocked_only_in_a_replay(is_replaying):
+    """RUN-ORDER-TIMER: otherwise that event is new in this pass, and no deploy has removed it."""
+    calls, order = mock.Mock(), mock.Mock()
+    calls.lane.timers.pending = {"timer": mock.Mock()}
+    order.parking = mock.Mock(deferred=[], expected={}, by_key={})
+    order.parking.has_calls_without_position.return_value = False
+    order.log.head.event = Event("returned", "quote")
+    order.log.expects = Event("fired", "timer").__eq__
+    order.log.is_replaying = is_replaying
+    assert Stall(calls, mock.Mock(), order).is_blocked() is is_replaying

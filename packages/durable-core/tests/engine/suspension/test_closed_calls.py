@@ -1,0 +1,55 @@
+"""`Calls` after `close`, when it has let go of the layers above."""
+
+import asyncio
+from contextlib import suppress
+from datetime import UTC, datetime
+from unittest import mock
+
+import pytest
+
+from durable_core._engine.branches import scope
+from durable_core._engine.suspension import Calls
+from durable_core.contract import Wait
+from durable_core.errors import Suspended
+
+
+def connected():
+    """Returns the calls of a pass, and a double of all the layers above."""
+    calls = Calls(mock.Mock(workflow="w"), lambda: datetime.now(UTC), patience=60)
+    layers = mock.Mock()
+    calls.connect(layers.order, layers.stall, layers.listener, None)
+    return calls, layers
+
+
+async def test_a_call_that_swallows_its_cancellation_and_waits_is_suspended():
+    """RUN-CLOSED: otherwise the pass would never end."""
+    (calls, layers), began = connected(), asyncio.Event()
+
+    async def stubborn():
+        await calls.lane.entered()
+        scope.set(calls.mark)
+        call = calls.begin("paid")
+        try:
+            began.set()
+            with suppress(asyncio.CancelledError):
+                await asyncio.Event().wait()
+            await calls.wait_for(call, Wait("value", "paid", None))
+        finally:
+            calls.end(call)
+
+    task = calls.lane.start(stubborn())
+    await began.wait()
+    closed = calls.close()
+    layers.reset_mock()
+    with pytest.raises(Suspended):
+        await asyncio.wait_for(task, 10)
+    assert closed.done()
+    assert layers.mock_calls == []
+
+
+async def test_closing_twice_stops_the_listener_once():
+    """RUN-CLOSED"""
+    calls, layers = connected()
+    await calls.close()
+    await calls.close()
+    layers.listener.stop.assert_called_once_with()
