@@ -77,6 +77,17 @@ async def test_a_wait_for_the_disk(namespace: str) -> None:
             server.call("CONFIG", "SET", "appendonly", "no")
             with pytest.raises(ResponseError, match="WAITAOF"):
                 await durable.checkpointer.supply("w", "k", 1)
+            assert (await durable.describe()).survives_power_cut == "no"
+
+
+async def test_a_server_that_hides_its_version_may_not_wait_for_the_disk(namespace):
+    """Clauses: [DUR-DESCRIBE]"""
+    with redis(appendfsync="everysec", at_least="7.2") as server:
+        server.call("ACL", "SETUSER", "poor", "on", ">x", "~*", "&*", "+@all", "-config", "-info")
+        url = server.url.replace("redis://", "redis://poor:x@")
+        async with open(url, namespace=namespace, flushed=True) as durable:
+            said = await durable.describe()
+    assert (said.survives_kill, said.survives_power_cut) == ("unknown", "unknown")
 
 
 @pytest.mark.parametrize(("appendfsync", "survives"), [("everysec", "no"), ("always", "yes")])

@@ -79,10 +79,8 @@ async def describe(
     Clauses: [DUR-DESCRIBE]
     """
     fields, settings = await info(server), await _settings(server, "*append*")
-    # What is acknowledged with `flushed` is on the disk: without an append-only file nothing is
-    # acknowledged.
-    is_flushed = server.flushed and not _confirms_early(fields)
-    kept: Word = "yes" if is_flushed else _is_kept(fields, settings)
+    kept = _is_kept(fields, settings)
+    is_flushed = server.flushed and _waits_for_disk(fields)
     policy = "always" if is_flushed else settings.get("appendfsync", "unknown")
     if settings.get("no-appendfsync-on-rewrite") == "yes" and policy == "always" and not is_flushed:
         policy = "no"  # while the server writes a snapshot it flushes nothing
@@ -114,13 +112,14 @@ async def describe(
     )
 
 
-def _confirms_early(fields: Mapping[str, str]) -> bool:
-    """Whether the server may answer WAITAOF before a write is on the disk.
+def _waits_for_disk(fields: Mapping[str, str]) -> bool:
+    """Whether the server is known to answer WAITAOF only when a write is on the disk.
 
-    Valkey 9.1 and Redis 7.4.0 do so under `appendfsync everysec`. Redis 7.2, 7.4.7 and 8.2 wait.
+    Redis 7.2, 7.4.7 and 8.2 do. Valkey 9.1 and Redis 7.4.0 answer at once under `everysec`.
     """
-    is_early_redis = re.fullmatch(r"7\.4\.[0-6]", fields.get("redis_version", "")) is not None
-    return is_early_redis or "valkey_version" in fields
+    if "valkey_version" in fields or "redis_version" not in fields:
+        return False
+    return re.fullmatch(r"7\.4\.[0-6]", fields["redis_version"]) is None
 
 
 def _is_kept(fields: Mapping[str, str], settings: Mapping[str, str]) -> Word:
