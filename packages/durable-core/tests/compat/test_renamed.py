@@ -1,5 +1,6 @@
 """The first release's names for the methods of a scheduler and for states."""
 
+import sys
 from datetime import timedelta
 
 import pytest
@@ -32,3 +33,8 @@ async def test_a_former_state_is_accepted_as_a_filter():
         ]
     with pytest.raises(ValueError, match="state must be one of"):
         await store.workflows(state="redy")
+
+
+def test_a_missing_private_attribute_of_a_scheduler_loads_no_former_names(monkeypatch):
+    monkeypatch.setitem(sys.modules, "durable_core._compat.renamed", None)
+    assert not hasattr(MemoryDurable().scheduler, "__deepcopy__")

@@ -10,8 +10,8 @@ from datetime import datetime, timedelta
 from typing import Generic, Protocol, TypeVar, cast, runtime_checkable
 
 from durable_core import keys
+from durable_core._compat.renamed import SCHEDULER_METHODS, STATES
 from durable_core._values.hints import signature_of
-from durable_core.backend.deprecation import _RENAMED_METHODS, _RENAMED_STATES  # pyright: ignore[reportPrivateUsage]
 from durable_core.contract import (
     Catalog,
     Checkpointer,
@@ -33,8 +33,8 @@ from durable_core.errors import Misconfigured, NotAsked, ReservedKey
 C = TypeVar("C", bound=Client)
 
 _ZERO = timedelta(0)
-_FORMER_METHODS = {current: former for former, current in _RENAMED_METHODS.items()}
-_FORMER_STATES: dict[str, str] = {current: former for former, current in _RENAMED_STATES.items()}
+_FORMER_METHODS = {current: former for former, current in SCHEDULER_METHODS.items()}
+_FORMER_STATES: dict[str, str] = {current: former for former, current in STATES.items()}
 
 
 @runtime_checkable
@@ -282,10 +282,7 @@ class FormerDurable(FormerClient[Durable]):
         page = await cast("Catalog", self._store).workflows(
             prefix=prefix, state=former, after=after, limit=limit
         )
-        return [
-            replace(listed, state=_RENAMED_STATES.get(listed.state, listed.state))
-            for listed in page
-        ]
+        return [replace(listed, state=STATES.get(listed.state, listed.state)) for listed in page]
 
     async def _check_asked(self, workflow: str, key: str | None) -> None:
         """Checks whether the workflow can still read a message or a record for its engine.

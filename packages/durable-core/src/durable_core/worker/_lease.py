@@ -76,7 +76,6 @@ class Lease:
     """A worker's hold on one turn. `sent` is when the worker asked the store for the turn.
 
     Attributes:
-        outage: Whether the store is available, as the worker's calls have found.
         turn: The turn as returned by the last renewal. Every call to the store needs the current
             turn.
         claim: The pass's view of this lease.
@@ -90,7 +89,7 @@ class Lease:
     def __init__(self, turn: Turn, sent: float, settings: WorkerSettings, outage: Outage) -> None:
         now = settings.monotonic()
         self._settings = settings
-        self.outage: Outage = outage
+        self._outage = outage
         self.turn: Turn = turn
         self.claim: Claim = Claim(
             turn.holder, settings.budget, settings.lease, settings.monotonic, sent, now
@@ -124,10 +123,10 @@ class Lease:
         except Fenced:
             renewed = None
         except Exception as error:
-            retry_at = settings.monotonic() + self.outage.note_failure("renew", error)
+            retry_at = settings.monotonic() + self._outage.note_failure("renew", error)
             self.next_renewal = min(self.next_renewal, retry_at)
             return Renewal.STORE_UNAVAILABLE
-        self.outage.note_success("renew")
+        self._outage.note_success("renew")
         if renewed is None or token != self.turn.holder.token:  # `continue_as` came in between
             return Renewal.LOST
         self.turn = renewed

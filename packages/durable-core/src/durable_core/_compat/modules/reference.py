@@ -1,7 +1,7 @@
 """`durable_core.reference` of the first release."""
 
 from durable_core._compat.moved import moved
-from durable_core.backend.deprecation import _RENAMED_METHODS  # pyright: ignore[reportPrivateUsage]
+from durable_core._compat.renamed import SCHEDULER_METHODS
 from durable_core.contract import Pass
 
 with moved(__name__, "durable_conformance.reference"):
@@ -19,4 +19,4 @@ def release(state: current.State, holder: Pass) -> current.State:
 def __getattr__(name: str) -> object:
     if name.startswith("_"):
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    return getattr(current, _RENAMED_METHODS.get(name, name))
+    return getattr(current, SCHEDULER_METHODS.get(name, name))
