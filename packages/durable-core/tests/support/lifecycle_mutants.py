@@ -47,6 +47,24 @@ async def _(_real, _claim, _checkpointer):
 
 
 @breaks(
+    "RUN-STEP-LONG-TIMEOUT",
+    "durable_core._engine.records.claim:Claim._cover_timeout",
+    "the budget cuts a step off before its timeout",
+)
+def _(_real, _claim, _key, _timeout):
+    return None
+
+
+@breaks(
+    "RUN-STEP-LONG-TIMEOUT",
+    "durable_core._engine.records.claim:Claim._forget_timeout",
+    "a later step hangs until the timeout of an earlier one",
+)
+def _(_real, _claim, _key):
+    return None
+
+
+@breaks(
     "RUN-SIGNAL",
     "durable_core._engine.waits.early_answers:EarlyAnswers.carry_over",
     "Again treats signals as messages",

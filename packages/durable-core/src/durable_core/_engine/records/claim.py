@@ -76,6 +76,7 @@ class Claim:
         self._half_budget = budget.total_seconds() / 2
         self._promised = self._end  # when the step that began last has had the whole budget
         self._step_began: float = sent  # when the step that began last did
+        self._long_timeouts: dict[str, float] = {}  # by running step: when its timeout expires
         self._asking = asyncio.Lock()
         # of the worker that holds the claim, which may be shutting down
         self.gate: ShutdownGate | None = None
@@ -161,6 +162,26 @@ class Claim:
         if within is None:
             self._promised = self._step_began + self.budget.total_seconds()
 
+    def _cover_timeout(self, key: str, timeout: timedelta) -> None:
+        """Has the heartbeats keep the claim for a step that begins now, until the step's timeout.
+
+            await run.step("export", export, timeout=DAY)  # ends after a minute
+            await run.step("notify", notify)  # hangs
+
+        A store never shortens a claim, so one claim of a day would let `notify` hang for that day.
+        Test: `test_a_later_step_keeps_its_budget`.
+
+        [RUN-STEP-LONG-TIMEOUT] A step without `within`, whose `timeout` is at least the budget,
+            runs until its timeout. While the step runs, a worker extends the claim by one budget at
+            a time. A function that its timeout cannot stop has at most one more budget to end.
+        """
+        if timeout >= self.budget:
+            self._long_timeouts[key] = self.monotonic() + timeout.total_seconds()
+
+    def _forget_timeout(self, key: str) -> None:
+        """Notes that the function of a step has ended."""
+        self._long_timeouts.pop(key, None)
+
     def _leave_to_heartbeat(self, within: timedelta) -> None:
         """Has the worker's next heartbeat extend the claim, if the budget surely lasts until then.
 
@@ -191,12 +212,15 @@ class Claim:
     async def top_up(self, checkpointer: Checkpointer) -> None:
         """Extends a claim that would end before a step has had its `within`, or the budget.
 
-        Clauses: [RUN-STEP-BUDGET]
+        Clauses: [RUN-STEP-BUDGET] [RUN-STEP-LONG-TIMEOUT]
 
         The heartbeat calls this, so that only slow steps cost a store call, and no step waits for
         the call.
         """
         sent = self.monotonic()
+        if any(sent < expiry for expiry in self._long_timeouts.values()):
+            self._step_began = sent  # the budget begins again, and so does the time to its warning
+            self._promised = sent + self.budget.total_seconds()
         promised = self._promised
         is_ending_early = self._end - self._window < sent < promised and self._end < promised
         end = promised if is_ending_early else self._end
