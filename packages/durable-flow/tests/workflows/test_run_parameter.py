@@ -119,3 +119,59 @@ async def test_a_class_that_is_defined_later_is_refused_at_the_first_use():
     await start(store, "early/1")
     await Worker(store).settle(early)
     assert "order: Later" in (await early.result(store, 1)).reason
+
+
+class Archive:
+    async def tidy(self, run: Run):
+        return "tidy"
+
+    async def move(self, run: "Run[Any]", folder: str): ...
+
+    def count(self, run: BlockingRun): ...
+
+
+@pytest.mark.parametrize(
+    "method", [Archive.tidy, Archive.move, Archive.count, passing_on(Archive.tidy)]
+)
+def test_a_method_is_refused_with_the_form_that_works(method):
+    with pytest.raises(Misconfigured, match=rf"method.*workflow\(instance.{method.__name__}\)"):
+        workflow(method)
+
+
+async def test_a_bound_method_and_a_run_that_is_named_self_are_accepted():
+    @workflow
+    async def pack(self, item: str):
+        return f"{self.workflow}: {item}"
+
+    tidy = workflow(Archive().tidy)
+    store = MemoryDurable()
+    await pack.start(store, 1, "lamp")
+    await tidy.start(store, 1)
+    await Worker(store).settle([pack, tidy])
+    assert await pack.result(store, 1) == Finished("pack/1: lamp")
+    assert await tidy.result(store, 1) == Finished("tidy")
+
+
+@workflow
+async def shipment(run: Run, item: str): ...
+
+
+@pytest.mark.parametrize(
+    "call",
+    [
+        lambda run: shipment(run, "piano"),
+        lambda run: shipment(run, item="piano"),
+        lambda run: shipment(run=run, item="piano"),
+        lambda run: shipment("piano", 2),
+        lambda run: shipment(),
+    ],
+)
+async def test_any_direct_call_of_a_workflow_fails_with_advice_and_without_a_retry(call):
+    @workflow
+    async def order(run: Run):
+        await call(run)
+
+    store = MemoryDurable()
+    await order.start(store, 1)
+    await Worker(store).settle(order)
+    assert "`run.child`" in (await order.result(store, 1)).reason

@@ -51,9 +51,8 @@ class RunParameter:
         """Checks an annotation that can be read now, without importing anything."""
         if self._is_checked:
             return
-        holder = SimpleNamespace(__annotations__={"it": self._parameter.annotation})
         try:
-            annotation = get_type_hints(holder, getattr(self._function, "__globals__", {}))["it"]
+            annotation = _evaluate(self._function, self._parameter)
         except Exception:  # it may name a class that is defined further down
             return
         self._check(annotation)
@@ -102,6 +101,32 @@ class RunParameter:
         else:
             advice = f"`{begins}, {given})`"
         return f"workflow {name!r} gets the run first, and takes `{given}` there: write {advice}"
+
+
+def refuse_method(
+    function: Callable[..., object], first: inspect.Parameter, second: inspect.Parameter
+) -> None:
+    """Raises `Misconfigured` if the second parameter is annotated as a run.
+
+    The name `self` says nothing: a port of Celery's `bind=True` calls the run so.
+    """
+    try:
+        annotation = _evaluate(layers_of(function)[-1], second)
+    except Exception:  # it may name a class that is defined further down
+        return
+    if (get_origin(annotation) or annotation) in _RUNS:
+        name = getattr(function, "__name__", "function")
+        raise Misconfigured(
+            f"workflow {name!r} gets the run first, and takes `{first.name}` there, as a method "
+            f"does: write a function `{name}(run, input)`, or pass a bound method, as in "
+            f"`workflow(instance.{name})`"
+        )
+
+
+def _evaluate(function: object, parameter: inspect.Parameter) -> object:
+    """Returns the annotation of a parameter as a type, without importing anything."""
+    holder = SimpleNamespace(__annotations__={"it": parameter.annotation})
+    return get_type_hints(holder, getattr(function, "__globals__", {}))["it"]
 
 
 def _passes_on(wrapper: object) -> bool:
