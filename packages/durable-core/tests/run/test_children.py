@@ -328,8 +328,28 @@ async def test_child_that_told_of_its_failure_comes_to_no_other_end_also_when_it
     assert await result(durable, "broken/1") == Failed("no luck")
     assert await revive(durable, "broken/1")
     await Worker(durable).settle({"broken": unlucky})
-    reason = "careful/1, which started it, has ended without it: start another one"
-    assert await result(durable, "broken/1") == Failed(reason)
+    assert await result(durable, "broken/1") == REFUSED
+
+
+REFUSED = Failed("no luck (careful/1, which started it, has ended without it: start another one)")
+
+
+@pytest.mark.parametrize("log_messages", [True, False])
+async def test_a_refused_retry_of_a_child_keeps_its_reason_and_advises_no_retry(
+    caplog, log_messages
+):
+    store = MemoryDurable()
+    functions = {"careful": careful, "broken": unlucky_once()}
+    await start(store, "careful/1")
+    await Worker(store).settle(functions)
+    for _ in range(2):
+        caplog.clear()
+        assert await revive(store, "broken/1")
+        await Worker(store, log_messages=log_messages).settle(functions)
+        assert await result(store, "broken/1") == REFUSED
+        assert "broken/1: the retry is refused" in caplog.text
+        assert "durable retry" not in caplog.text
+        assert ("no luck" in caplog.text) == log_messages
 
 
 class Refusing(MemoryDurable):
