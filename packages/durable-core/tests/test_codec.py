@@ -214,7 +214,7 @@ UNCARRIED: list[tuple[object, str]] = [
     ({1: "a"}, "int"),
     ({None: "a"}, "NoneType"),
     ({True: "a"}, "bool"),
-    ({Word.YES: 1}, "Word"),
+    ({enum.Enum("Answer", {"YES": "yes"}).YES: 1}, "Answer"),
     ({("a",): 1}, "tuple"),
     ({1, 2}, "set"),
     (frozenset({1}), "frozenset"),

@@ -1,6 +1,7 @@
 """Values that frameworks hand out: subclasses of supported types, and rows of SQLModel."""
 
 import enum
+import pickle
 from collections import Counter, OrderedDict, defaultdict
 from dataclasses import dataclass
 from datetime import UTC, date, datetime, timedelta
@@ -140,6 +141,56 @@ async def test_a_subclass_comes_back_as_its_declared_base(value, declared, wante
         assert (type(read), repr(read)) == (type(wanted), repr(wanted))
     assert JsonCodec().encode(value) == JsonCodec().encode(wanted)
     assert not caplog.records
+
+
+Urgency = enum.StrEnum("Urgency", {"HIGH": "high"})
+MixedUrgency = enum.Enum("MixedUrgency", {"HIGH": "high"}, type=str)
+
+
+@pytest.mark.parametrize("kind", [Urgency, MixedUrgency])
+@pytest.mark.parametrize("declared", [dict[str, int], dict, object])
+async def test_a_key_of_a_str_enum_comes_back_as_its_text(kind, declared):
+    """RUN-VALUE-SUBCLASS"""
+    for read in await through_every_entry({kind.HIGH: 2, "low": 1}, declared):
+        assert repr(read) == "{'high': 2, 'low': 1}"
+
+
+async def test_a_codec_of_the_application_gets_the_members_of_a_str_enum():
+    class Pickles:
+        def encode(self, value):
+            return pickle.dumps(value).hex()
+
+        def decode(self, encoded):
+            return pickle.loads(bytes.fromhex(encoded))
+
+    async def body(run):
+        return await run.step("tally", returning(await run.input(object), dict[str, int]))
+
+    store = MemoryDurable(codec=Pickles())
+    await start(store, "w", {Urgency.HIGH: 2})
+    await Worker(store).settle(body)
+    records = await store.checkpointer.load("w")
+    assert [type(key) for name in ("input", "tally") for key in records[name]] == [Urgency] * 2
+
+
+@pytest.mark.parametrize(
+    ("declared", "advice"),
+    [
+        (dict[Urgency, int], "cannot be saved"),
+        (subclass(UUID), "declare UUID"),
+        (list[subclass(Decimal)], "declare Decimal"),
+        (subclass(datetime), "declare datetime"),
+        (SafeString, "declare str"),
+    ],
+)
+async def test_a_declared_type_that_would_not_come_back_is_refused(declared, advice):
+    async def body(run):
+        await run.step("find", returning(None, declared))
+
+    store = MemoryDurable()
+    await start(store, "w")
+    await Worker(store).settle(body)
+    assert advice in (await result(store, "w")).reason
 
 
 def with_attribute(value):

@@ -24,7 +24,7 @@ def as_base(value: object) -> object:
 
     Returns the value itself if there is no such type, or if the copy would lose something.
     """
-    base = _base_of(type(value))
+    base = base_of(type(value))
     if base is None or has_own_data(value):
         return value
     return _copy_as(base, value)
@@ -37,7 +37,7 @@ def as_name(name: Name) -> Name:
 
 def has_own_data(value: object) -> bool:
     """Returns whether an instance has attributes that its supported base class does not have."""
-    base = _base_of(type(value))
+    base = base_of(type(value))
     if base is None:
         return False
     if getattr(value, "__dict__", None):
@@ -52,7 +52,7 @@ def has_own_data(value: object) -> bool:
 
 
 @cached_by_class
-def _base_of(kind: type[object]) -> type[object] | None:
+def base_of(kind: type[object]) -> type[object] | None:
     """Returns the supported type that a class extends, unless the class has a form of its own."""
     if issubclass(kind, Enum) or fields_of(kind) is not None:
         return None
