@@ -13,6 +13,7 @@ from typing import SupportsIndex, TypeAlias, cast
 _RELEASED = (
     ("--processes", "--budget", "--step-context", "--observer"),  # 0.3
     ("--max-runs", "--max-memory", "--kill-after"),  # 0.4
+    ("--preload",),  # 0.6
 )
 _ABBREVIATED_IN_GROUPS = (*_RELEASED[0], *_RELEASED[1])
 
