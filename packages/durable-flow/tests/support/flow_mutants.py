@@ -9,6 +9,7 @@ from dataclasses import replace
 from datetime import datetime, timedelta
 
 import blocking_mutants
+import details_mutants
 import hold_mutants
 import job_mutants
 import waiting_mutants
@@ -19,6 +20,7 @@ from replacing import Mutants
 
 MUTANTS = Mutants()
 MUTANTS.extend(blocking_mutants.MUTANTS)
+MUTANTS.extend(details_mutants.MUTANTS)
 MUTANTS.extend(hold_mutants.MUTANTS)
 MUTANTS.extend(job_mutants.MUTANTS)
 MUTANTS.extend(waiting_mutants.MUTANTS)

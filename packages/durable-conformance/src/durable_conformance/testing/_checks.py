@@ -5,13 +5,13 @@ from __future__ import annotations
 import inspect
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
-from typing import Generic, TypeVar
+from typing import Generic, TypeVar, cast
 
 from durable_conformance.passes import Completed
 from durable_conformance.testing._driver import Ending, Stuck
 from durable_core import history, keys
-from durable_core.contract import Failed, Finished
-from durable_core.errors import Cancelled
+from durable_core.contract import Failed, Finished, HasDetails
+from durable_core.errors import Cancelled, with_details
 
 T = TypeVar("T")
 T_co = TypeVar("T_co", covariant=True)
@@ -87,7 +87,11 @@ class Runs(Generic[T]):
             return Finished(self._parse(ending.value))
         if isinstance(ending.error, Cancelled):
             return Failed(ending.error.reason, cancelled=True)
-        return Failed(f"{type(ending.error).__name__}: {ending.error}")
+        failed = Failed(f"{type(ending.error).__name__}: {ending.error}")
+        first: BaseException = ending.error
+        while isinstance(first, BaseExceptionGroup):
+            first = cast("BaseExceptionGroup[BaseException]", first).exceptions[0]  # any group
+        return with_details(failed, first) if isinstance(first, HasDetails) else failed
 
 
 def _finished_children(records: Mapping[str, object]) -> dict[str, str]:
