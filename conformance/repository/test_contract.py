@@ -22,6 +22,7 @@ CLAUSES = {
         "durable_flow.graph",
         "durable_flow.limit",
         "durable_flow.limit._holds",
+        "durable_flow.logs",
         "durable_flow.fork",
         "durable_flow.workflows",
         "durable_flow.worker",

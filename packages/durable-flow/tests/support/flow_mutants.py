@@ -12,6 +12,7 @@ import blocking_mutants
 import details_mutants
 import hold_mutants
 import job_mutants
+import log_mutants
 import waiting_mutants
 
 from durable_core import Recorded
@@ -23,6 +24,7 @@ MUTANTS.extend(blocking_mutants.MUTANTS)
 MUTANTS.extend(details_mutants.MUTANTS)
 MUTANTS.extend(hold_mutants.MUTANTS)
 MUTANTS.extend(job_mutants.MUTANTS)
+MUTANTS.extend(log_mutants.MUTANTS)
 MUTANTS.extend(waiting_mutants.MUTANTS)
 breaks = MUTANTS.breaks
 

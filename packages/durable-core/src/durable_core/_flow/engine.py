@@ -9,14 +9,19 @@ from durable_core._engine.functions.step_contexts import (
     entered,
     step_factories,
 )
+from durable_core._engine.records.records import Records
 from durable_core._introspection.stacks import bare_traceback
+from durable_core._log import LIBRARY_PACKAGES
 from durable_core.run import Run
 from durable_core.run._progress import _running_step  # pyright: ignore[reportPrivateUsage]
 
 __all__ = [
+    "LIBRARY_PACKAGES",
+    "Records",
     "bare_traceback",
     "check_factory",
     "entered",
+    "is_unwinding",
     "keep_bound",
     "scope_of_turn",
     "step_factories",
@@ -39,3 +44,11 @@ def store_of_step(call: str) -> tuple[object, AbstractEventLoop] | None:
         return None
     active, _ = found
     return active.records.claim.store, active.steps.loop
+
+
+def is_unwinding(run: Run) -> bool:
+    """Returns whether the workflow's code runs without effect, and a later pass runs it again."""
+    replay = run._pass.replay  # pyright: ignore[reportPrivateUsage]
+    state = replay.calls.state
+    is_interrupted = bool(state.suspended) or state.lost is not None or state.is_cancelled
+    return is_interrupted or replay.skipping.is_trial

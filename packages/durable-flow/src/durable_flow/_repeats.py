@@ -1,0 +1,108 @@
+"""`Repeats`: which texts the earlier passes of a workflow have logged.
+
+The other records cannot tell. A wait leaves none, and after the last record the next line may or
+may not have run. So a turn ends with a *note*: one record with the digest and the count of each
+text that was new. The clauses are in `logs`.
+"""
+
+import hashlib
+import logging
+import sys
+from collections import Counter
+from dataclasses import dataclass
+from typing import cast
+
+from durable_core._flow.engine import Records
+
+_NOTE = "life:repeats:"  # followed by a number
+_MOST_NOTES = 1_000
+_MOST_TEXTS = 10_000  # in all notes together
+_MOST_WHILE_VARYING = 20  # texts in one note
+
+_FULL = (
+    "%s: its history has no room for more notes of log lines, so new lines will repeat at each "
+    "replay. Return `Again` to start an empty history, and keep times and random values out of "
+    "the messages"
+)
+
+log = logging.getLogger("durable_flow")
+
+
+@dataclass(frozen=True, slots=True)
+class _Use:
+    """A use of a text that no note has yet. `written` counts the turn's records until then."""
+
+    digest: str
+    count: int
+    written: int
+    is_handling_error: bool
+
+
+class Repeats:
+    """Counts the texts of one pass, which may last several turns."""
+
+    def __init__(self, records: Records) -> None:
+        self._records = records
+        self._notes: list[dict[str, int]] = []
+        while self._next_key in records:
+            self._notes.append(cast("dict[str, int]", records[self._next_key]))  # as written below
+        self._earlier = {digest: count for note in self._notes for digest, count in note.items()}
+        self._counts: Counter[str] = Counter()
+        self._new: list[_Use] = []
+
+    @property
+    def _next_key(self) -> str:
+        return f"{_NOTE}{len(self._notes) + 1}"
+
+    def is_repeat(self, text: str) -> bool:
+        """Counts a text, and returns whether an earlier pass has had it as often."""
+        digest = hashlib.blake2s(text.encode(errors="surrogatepass"), digest_size=8).hexdigest()
+        self._counts[digest] += 1
+        count = self._counts[digest]
+        if count <= self._earlier.get(digest, 0):
+            return True
+        is_handling_error = sys.exception() is not None
+        self._new.append(_Use(digest, count, len(self._records.written), is_handling_error))
+        return False
+
+    async def __call__(self, is_waiting: bool, /) -> None:
+        """Writes the note of a turn, if a text was new. Safe to repeat."""
+        uses, self._new = self._new, []
+        if not is_waiting:
+            uses = [use for use in uses if self._will_replay(use)]
+        counts = list({use.digest: use.count for use in uses}.items())
+        if counts and self._are_texts_varying():
+            # The earlier ones are from the replay, and will not come again either.
+            counts = counts[-_MOST_WHILE_VARYING:] if self._has_advanced() else []
+        if note := dict(counts[: self._room()]):
+            await self._records.note(self._next_key, note)
+            self._notes.append(note)
+            if not self._room():
+                log.warning(_FULL, self._records.workflow)
+
+    def _will_replay(self, use: _Use) -> bool:
+        """Returns whether the retry of a failed turn only replays this use.
+
+            except OSError:
+                log.exception("not shipped")  # in the retry, that is about another failure
+                raise
+
+        Test: `test_each_failure_is_logged`.
+        """
+        return use.written < len(self._records.written) and not use.is_handling_error
+
+    def _are_texts_varying(self) -> bool:
+        """Returns whether the last note has a text to which this pass has not come."""
+        return bool(self._notes) and not self._notes[-1].keys() <= self._counts.keys()
+
+    def _has_advanced(self) -> bool:
+        """Returns whether the history has grown since the last note."""
+        return bool(self._records.after(f"{_NOTE}{len(self._notes)}"))
+
+    def _room(self) -> int:
+        """Returns how many texts the next note may have."""
+        limit = self._records.limits.records
+        most_notes = _MOST_NOTES if limit is None else min(_MOST_NOTES, limit // 10)
+        if len(self._notes) >= most_notes:
+            return 0
+        return max(0, _MOST_TEXTS - sum(map(len, self._notes)))

@@ -1,0 +1,82 @@
+"""Logging in a workflow function, whose code runs again at each replay.
+
+[RUN-REPEAT] The nth use of a text in a pass is a repeat if an earlier pass has noted n uses. A turn
+    that ends at a wait notes its new texts, in one record. A turn without a new text writes
+    nothing.
+[RUN-REPEAT-FAILED] A turn that fails or is requeued notes only the texts from before its last
+    record, and none that was used while an exception was handled. A crash notes none.
+[RUN-REPEAT-UNWINDING] While a suspension, a shutdown or a lost claim unwinds the workflow, each
+    text is a repeat, and is not counted: a later pass runs that `finally` again.
+[RUN-REPEAT-LIMIT] A history has at most 1,000 notes, or a tenth of `SizeLimits.records`, with
+    10,000 texts in all. If a pass misses a text of the last note, the turn notes only its last 20
+    new texts, and only if the history has grown since. A text that is not noted repeats.
+"""
+
+import logging
+
+from durable_core._flow import attempting
+from durable_core._flow.engine import LIBRARY_PACKAGES, is_unwinding
+from durable_core.run.current import current_run
+from durable_flow._repeats import Repeats
+
+__all__ = ["is_repeat", "log_once"]
+
+_VERDICT = "_durable_is_repeat"  # on a record, which several handlers may filter
+
+
+def log_once(record: logging.LogRecord, /) -> bool:
+    """A `logging` filter that drops the lines which a replay repeats, and adds the workflow's id.
+
+    A line is a repeat as in `is_repeat`, by its logger, level and message. Lines of steps and of
+    other code pass. Each record gets the attribute `workflow`, which is "-" outside a workflow and
+    its steps, unless the record has that attribute already.
+
+    Add the filter to a logger, or to handlers that get the record immediately: to a `QueueHandler`
+    or a `MemoryHandler`, and not only to its target.
+
+    Example:
+        ```python
+        handler.addFilter(log_once)
+        handler.setFormatter(logging.Formatter("%(workflow)s %(message)s"))
+        ```
+    """
+    fields = vars(record)
+    place = current_run() or attempting.get()
+    fields.setdefault("workflow", "-" if place is None else place.workflow)
+    if _VERDICT not in fields:
+        fields[_VERDICT] = _is_repeated_line(record)
+    return not fields[_VERDICT]
+
+
+def _is_repeated_line(record: logging.LogRecord) -> bool:
+    if current_run() is None or str(record.name).partition(".")[0] in LIBRARY_PACKAGES:
+        return False
+    try:
+        message = record.getMessage()
+    except Exception:  # the handler reports it, and the workflow goes on
+        return False
+    return is_repeat(f"{record.name} {record.levelno} {message}")
+
+
+def is_repeat(text: str, /) -> bool:
+    """Returns whether an earlier pass has come to this text already. `False` outside workflow code.
+
+    Use it for another logging library, a metric or an error report, and never to decide on a call
+    of `run`: after a crash it may be `False` again. Each use counts, so ask once for each line. The
+    third use of a text is a repeat if an earlier pass has used that text three times.
+
+    Example:
+        ```python
+        if not is_repeat("order placed"):
+            orders_placed.inc()
+        ```
+    """
+    if (run := current_run()) is None:
+        return False
+    if is_unwinding(run):
+        return True
+    records = run._records  # pyright: ignore[reportPrivateUsage]
+    repeats = records.at_end_of_turn
+    if not isinstance(repeats, Repeats):
+        repeats = records.at_end_of_turn = Repeats(records)
+    return repeats.is_repeat(str(text))
