@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import weakref
+from asyncio.tasks import sleep
 from collections import OrderedDict
 from collections.abc import Awaitable, Callable, Generator, Iterable, Mapping
 from contextlib import ExitStack, contextmanager, suppress
@@ -130,7 +131,7 @@ class Watch:
         """
         self._decide(key)
         for _ in range(_TURNS_TO_BEGIN):
-            await asyncio.sleep(0)
+            await sleep(0)
         # the other step may be held back until this one ends, as when the workflow is cancelled
         with suppress(TimeoutError):
             async with asyncio.timeout(_SECONDS_TO_BEGIN):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import time
+from asyncio.tasks import sleep
 from collections.abc import Coroutine, Iterable, Mapping
 from dataclasses import dataclass
 from datetime import timedelta
@@ -110,7 +111,7 @@ async def questions(
         ]
         if asked or time.monotonic() >= until:
             return asked
-        await asyncio.sleep(0.1)  # no store can say when a workflow begins to wait
+        await sleep(0.1)  # no store can say when a workflow begins to wait
 
 
 def _question(key: str, records: Mapping[str, Any]) -> Question | None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import time
+from asyncio.tasks import sleep
 from collections.abc import Awaitable, Callable, Coroutine
 from contextlib import suppress
 from dataclasses import dataclass
@@ -153,7 +154,7 @@ async def _poll(poll: Poll[T], requeue: Requeue[T], deadline: float) -> PollResu
         is_locked = seen.due is not None and seen.due <= 0  # by another transaction
         if not is_locked or (pause > _LONGEST_PEEK and time.monotonic() >= deadline):
             return seen
-        await asyncio.sleep(pause)
+        await sleep(pause)
         pause = min(pause * 2, _LONGEST_BUSY)
 
 

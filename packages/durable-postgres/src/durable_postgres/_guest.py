@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-import asyncio
 import json
 import time
+from asyncio.tasks import sleep
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import suppress
 from datetime import timedelta
@@ -119,7 +119,7 @@ class PostgresHost:
         while await connections.call(_sql.TRY_LOCK, params) != [(True,)]:
             if time.monotonic() > until:
                 raise held("wait_for_guests", params, PATIENCE)
-            await asyncio.sleep(pause)
+            await sleep(pause)
             pause = min(pause * 2, LONGEST_PAUSE)
 
 

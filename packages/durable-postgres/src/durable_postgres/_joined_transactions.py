@@ -10,6 +10,7 @@ import asyncio
 import json
 import logging
 import time
+from asyncio.tasks import sleep
 from collections.abc import Collection, Generator, Iterable, Sequence
 from contextlib import contextmanager, suppress
 from contextvars import Context, ContextVar
@@ -98,7 +99,7 @@ class JoinedTransactions:
     async def _poll(self) -> None:
         while self._open:
             self._has_news.clear()
-            await asyncio.sleep(_LEAST_PAUSE)
+            await sleep(_LEAST_PAUSE)
             transactions = list(self._open.values())
             quiet = time.monotonic() - max(one.last_call for one in transactions)
             with suppress(TimeoutError):
@@ -108,7 +109,7 @@ class JoinedTransactions:
                 ended = await _ended(self._connections, transactions)
             except Exception:  # it is only a hint, and the store's other calls report an outage
                 ended = []
-                await asyncio.sleep(_LONGEST_PAUSE)
+                await sleep(_LONGEST_PAUSE)
             too_old = time.monotonic() - _LONGEST
             self._forget({*ended, *(one for one in transactions if one.last_call < too_old)})
 

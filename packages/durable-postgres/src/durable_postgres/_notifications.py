@@ -15,6 +15,7 @@ import hashlib
 import json
 import secrets
 import time
+from asyncio.tasks import sleep
 from collections.abc import Collection
 from contextvars import Context
 from itertools import islice
@@ -267,7 +268,7 @@ class Notifier:
             except (psycopg.Error, PoolTimeout):
                 self._pending.clear()
                 return  # a hint: the waiters also poll
-            await asyncio.sleep(_GAP)
+            await sleep(_GAP)
 
     async def _send_next(self, channel: str) -> None:
         """Sends as much of what is pending as fits into one notification."""
@@ -328,7 +329,7 @@ class Notifier:
                         await _unlisten(connection)
         except (psycopg.Error, PoolTimeout):
             pass
-        await asyncio.sleep(_AGAIN)
+        await sleep(_AGAIN)
 
     async def _receive(self, connection: Connection) -> None:
         channel = await self.channel()

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import json
 import time
+from asyncio.tasks import sleep
 from collections.abc import Awaitable, Iterable, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
@@ -154,7 +155,7 @@ class Router:
             except LockNotAvailable as error:
                 if time.monotonic() + pause > until:
                     raise held(text, params, self.patience) from error.__cause__
-            await asyncio.sleep(pause)
+            await sleep(pause)
             pause = min(pause * 2, LONGEST_PAUSE)
 
     async def _unpacked(self, text: str, params: Params) -> Call:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import time
+from asyncio.tasks import sleep
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from datetime import timedelta
@@ -91,7 +92,7 @@ class Listener:
                 finally:
                     await connection.aclose()
             except _ERRORS:
-                await asyncio.sleep(pause)
+                await sleep(pause)
                 pause = min(pause * 2, _LONGEST_PAUSE)
             self._notify(partition)
 
@@ -161,7 +162,7 @@ class Partitions:
         if self._gave:
             self._gave = False
             for _ in range(_TURNS_FOR_OTHERS):
-                await asyncio.sleep(0)
+                await sleep(0)
         due, seen = [0.0] * self._count, list(self._listener.notifications)
         while True:
             self._first = (self._first + 1) % self._count

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from asyncio.tasks import sleep
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from typing import cast
@@ -40,7 +41,7 @@ class Readers:
         try:
             await self._server.listen(f"reader {number}", {stream: after}, min(seconds, LISTENING))
         except _ERRORS:
-            await asyncio.sleep(min(seconds, _SHARED_READ))  # the next read raises the error
+            await sleep(min(seconds, _SHARED_READ))  # the next read raises the error
         finally:
             self._idle.append(number)
 
@@ -77,9 +78,9 @@ class SharedRead:
                 reply = await self._server.listen(self._name, after, _SHARED_READ)
                 for stream, number in _first_entries(reply).items():
                     self._wake(stream, number)
-                await asyncio.sleep(len(after) * _PAUSE_PER_STREAM)
+                await sleep(len(after) * _PAUSE_PER_STREAM)
         except _ERRORS:
-            await asyncio.sleep(_SHARED_READ)  # the next read of each raises the error
+            await sleep(_SHARED_READ)  # the next read of each raises the error
         finally:
             for stream in self._waiting:
                 self._wake(stream, float("inf"))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+from asyncio.tasks import sleep
 from collections.abc import Awaitable, Callable, Coroutine, Mapping, Sequence
 from contextlib import suppress
 from itertools import count, islice
@@ -318,7 +319,7 @@ class Server:
                 if connection is not None and isinstance(error, (MasterDownError, ReadOnlyError)):
                     # it was the primary: a new connection finds the next one
                     await connection.aclose()
-            await asyncio.sleep(pause)
+            await sleep(pause)
             pause = min(pause * 2, _LONGEST_PAUSE)
             if isinstance(self.client, RedisCluster):
                 with suppress(RedisError, RedisClusterException, OSError):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import time
+from asyncio.tasks import sleep
 from collections.abc import Awaitable, Callable, Iterable
 from typing import TypeAlias
 
@@ -122,7 +123,7 @@ class Watchers:
                 own = list(watched if names is None else watched & map(text, parts(names)))
                 self._notify_all(own)
                 if not own:
-                    await asyncio.sleep(_PAUSE)
+                    await sleep(_PAUSE)
                 await self._listen(text(last_entry))
                 self._drop_kept()
         finally:  # after an error each watcher reads by itself, and gets the error if it lasts
@@ -138,7 +139,7 @@ class Watchers:
         try:
             await self._server.listen(f"ends of {self._partition}", {ends: last_entry}, _POLL)
         except (RedisError, RedisClusterException, OSError):
-            await asyncio.sleep(_POLL)  # the poll raises the error if it lasts
+            await sleep(_POLL)  # the poll raises the error if it lasts
 
 
 def _settle(ended: asyncio.Future[bool], has_finished: bool) -> None:

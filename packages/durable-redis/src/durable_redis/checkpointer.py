@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-import asyncio
 import time
+from asyncio.tasks import sleep
 from collections.abc import Sequence
 from datetime import timedelta
 
@@ -161,7 +161,7 @@ class RedisCheckpointer:
         records = parts(await self._list(workflow, skip))
         values = self._coding.values(workflow, records[:_DECODED_AT_ONCE])
         for first in range(_DECODED_AT_ONCE, len(records), _DECODED_AT_ONCE):
-            await asyncio.sleep(0)
+            await sleep(0)
             values |= self._coding.values(workflow, records[first : first + _DECODED_AT_ONCE])
         return values
 

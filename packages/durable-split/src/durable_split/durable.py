@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import time
+from asyncio.tasks import sleep
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
@@ -343,7 +344,7 @@ class SplitDurable(Generic[E_contra]):
             left = wait.total_seconds() - (self.monotonic() - began)
             if left <= 0:
                 return
-            await asyncio.sleep(min(pause, max(left, _SHORTEST_PAUSE)))
+            await sleep(min(pause, max(left, _SHORTEST_PAUSE)))
             pause, seen = min(pause * 2, _LONGEST_PAUSE), latest.skip + len(latest.records)
 
     async def describe(self, /) -> Description:

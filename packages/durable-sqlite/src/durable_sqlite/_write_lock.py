@@ -6,6 +6,7 @@ import asyncio
 import os
 import sqlite3
 import time
+from asyncio.tasks import sleep
 from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextlib import asynccontextmanager, closing, suppress
 from functools import partial
@@ -48,7 +49,7 @@ class StepTurns:
             self._busy_since = now
             return
         if now - self._busy_since > _BUSY:
-            await asyncio.sleep(_GAP)
+            await sleep(_GAP)
             self._busy_since = time.monotonic()
         with suppress(sqlite3.Error):  # the step will meet it too, and count it as its failure
             await self._flush()  # heartbeats among them

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import itertools
 import random
+from asyncio.tasks import sleep
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Protocol
 
@@ -115,7 +116,7 @@ class Client:
         """Does so many things."""
         for _ in range(steps):
             for _ in range(self.chance.randrange(3)):
-                await asyncio.sleep(0)
+                await sleep(0)
             self.done += 1
             await self._step(self.chance.choices(list(self.mix), list(self.mix.values()))[0])
 

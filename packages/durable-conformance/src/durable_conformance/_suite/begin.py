@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from asyncio.tasks import sleep
 from datetime import timedelta
 
 from durable_conformance._suite._common import (
@@ -95,7 +96,7 @@ async def it_sleeps_until_something_is_due(bench: Bench) -> None:
         "what it gives",
     )
     waiting = asyncio.create_task(_begin(bench.durable))
-    await asyncio.sleep(0.03)
+    await sleep(0.03)
     holds(not waiting.done(), "begin waits while nothing is due", waiting)
     workflow = await started(bench)
     turn = await answers(waiting, "begin, when something was made due during its wait")
@@ -109,7 +110,7 @@ async def it_sleeps_until_something_is_due(bench: Bench) -> None:
 async def it_waits_for_the_first_only(bench: Bench) -> None:
     """With a limit of ten it returns one workflow that becomes due, and does not wait for more."""
     waiting = asyncio.create_task(_begin(bench.durable, limit=10))
-    await asyncio.sleep(0.03)
+    await sleep(0.03)
     workflow = await started(bench)
     turn = await answers(waiting, "begin with a limit of ten, when one workflow was made due")
     same(turn.holder.workflow, workflow, "the workflow of the turn")
@@ -120,7 +121,7 @@ async def _begin(durable: Durable[object], limit: int = 1) -> Turn:
         for turn in await durable.begin(LONG, LONG, limit=limit):
             return turn
         # a store that does not wait would keep everybody else from their turn
-        await asyncio.sleep(0.001)
+        await sleep(0.001)
 
 
 @shows("DUR-BEGIN", short=True)
@@ -175,7 +176,7 @@ async def and_the_release_wakes_it(bench: Bench) -> None:
         await bench.scheduler.make_due(workflow)
         holder = await bench.claim(workflow, LONG, LONG if ending == "released" else bench.window)
         waiting = asyncio.create_task(_begin(bench.durable))
-        await asyncio.sleep(0.03)
+        await sleep(0.03)
         if ending == "released":
             await bench.checkpointer.release(holder)
         turn = await answers(waiting, f"begin of a workflow whose claim was {ending}")
@@ -267,7 +268,7 @@ async def _given(durable: Durable[object], bench: Bench) -> Turn:
     while True:
         for turn in await durable.begin(NOW, LONG):
             return turn
-        await asyncio.sleep(0 if bench.manual else 0.001)
+        await sleep(0 if bench.manual else 0.001)
 
 
 @shows("DUR-BEGIN-ALL")

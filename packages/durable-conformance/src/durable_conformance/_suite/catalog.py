@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from asyncio.tasks import sleep
 from datetime import timedelta
 
 from durable_conformance._suite._common import lists
@@ -288,7 +289,7 @@ async def many_go_while_others_are_written(bench: Bench) -> None:
     async def write() -> int:
         for number in range(30):
             await bench.checkpointer.supply(f"{prefix}new{number}", "k", 1)
-            await asyncio.sleep(0)
+            await sleep(0)
         return 0
 
     async with asyncio.TaskGroup() as group:

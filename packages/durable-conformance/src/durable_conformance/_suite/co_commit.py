@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from asyncio.tasks import sleep
 from collections.abc import Coroutine
 
 from durable_conformance._suite._common import (
@@ -20,7 +21,7 @@ async def cancelled_after(call: Coroutine[object, object, object], turns: int) -
     """Begins a call, cancels it after so many turns of the loop, and waits for its end."""
     task = asyncio.create_task(call)
     for _ in range(turns):
-        await asyncio.sleep(0)
+        await sleep(0)
     task.cancel()
     await asyncio.wait([task])
 
@@ -28,9 +29,9 @@ async def cancelled_after(call: Coroutine[object, object, object], turns: int) -
 async def still(bench: Bench) -> None:
     """Lets what a cancelled call left in flight come to its end."""
     for _ in range(20):
-        await asyncio.sleep(0)
+        await sleep(0)
     if not bench.manual:
-        await asyncio.sleep(0.05)
+        await sleep(0.05)
 
 
 async def _both_halves(bench: Bench, workflow: str) -> tuple[Delivery | None, bool]:
@@ -190,7 +191,7 @@ async def clients_and_workers_at_once_lose_nothing(bench: Bench) -> None:
                 )
                 await durable.finish(turn, records["input"])
                 finished.append(turn.holder.workflow)
-            await asyncio.sleep(0 if bench.manual else 0.001)
+            await sleep(0 if bench.manual else 0.001)
 
     await answers(
         together(

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from asyncio.tasks import sleep
 from collections.abc import Callable, Coroutine
 from contextlib import suppress
 from typing import TypeVar
@@ -200,7 +201,7 @@ async def steps_take_turns(bench: Bench) -> None:
             async with store.step_turn():
                 events.append("begins")
                 await bench.checkpointer.load(bench.workflow())
-                await asyncio.sleep(0)
+                await sleep(0)
                 events.append("ends")
                 raise LookupError
 

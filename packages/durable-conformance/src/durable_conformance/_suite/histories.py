@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from asyncio.tasks import sleep
 from collections.abc import Mapping, Sequence
 
 from durable_conformance._models import races
@@ -102,7 +103,7 @@ async def prefixes(
         seen: list[tuple[str, object]] = []
         while True:
             # a store that never waits would keep the writers from their turn
-            await asyncio.sleep(0)
+            await sleep(0)
             last = not writing
             skip = bench.random.choice((0, len(seen), len(seen) // 2))
             loaded = list((await stores.checkpointer.load(workflow, skip=skip)).items())
@@ -142,7 +143,7 @@ async def cursors(
         cursor, got = "", list[object]()
         while True:
             # a store that never waits would keep the writers from their turn
-            await asyncio.sleep(0)
+            await sleep(0)
             last = not writing
             loaded = await stores.checkpointer.load(workflow)
             fresh = sorted(

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from asyncio.tasks import sleep
 from datetime import timedelta
 
 from durable_conformance._suite._common import interleaves, together, transacts
@@ -285,10 +286,9 @@ async def there_is_no_gap_for_a_write(bench: Bench) -> None:
             return 0
 
         async def discard(workflow: str = holder.workflow, turns: int = number % 8) -> int:
-            import asyncio
 
             for _ in range(turns):
-                await asyncio.sleep(0)
+                await sleep(0)
             return await other.checkpointer.discard(workflow)
 
         await answers(together(write(), discard()), "a discard beside a pass that writes")

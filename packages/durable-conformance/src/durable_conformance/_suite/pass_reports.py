@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import asyncio
+from asyncio.tasks import sleep
 
 from durable_conformance._suite._common import (
     SECOND,
@@ -83,7 +83,7 @@ async def no_message_slips_between(bench: Bench) -> None:
 
         async def finish(turn: Turn = turn, wait: int = turns_of_the_loop % 5) -> bool:
             for _ in range(wait):
-                await asyncio.sleep(0)
+                await sleep(0)
             try:
                 await bench.durable.finish(turn, "done", seen="")
             except Unread:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from asyncio.tasks import sleep
 from datetime import timedelta
 
 from durable_conformance._suite._common import (
@@ -28,7 +29,7 @@ TICK = timedelta(milliseconds=2)
 
 async def killed_at_work(bench: Bench, process: Process, work: asyncio.Task[object]) -> None:
     """Kills a process at some moment of its work."""
-    await asyncio.sleep(0.02 + bench.random.random() * 0.08)
+    await sleep(0.02 + bench.random.random() * 0.08)
     await process.kill()
     await asyncio.wait([work])
     failure = None if work.cancelled() else work.exception()
@@ -222,7 +223,7 @@ async def time_that_passes_elsewhere_ends_nothing(bench: Bench) -> None:
     does, immediately.
     """
     holder = await bench.claim(bench.workflow(), LONG, timedelta(milliseconds=30))
-    await asyncio.sleep(0.06)
+    await sleep(0.06)
     await held(bench, holder.workflow, "the store's clock stands still")
     await bench.elapse(timedelta(milliseconds=30))
     again = await free(bench, holder.workflow, "the store's clock has moved by the lease duration")
@@ -271,7 +272,7 @@ async def it_is_read_when_the_decision_is_made(bench: Bench) -> None:
     async with bench.harness.application(bench.at) as application:
         await application.client.arrive(workflow, "k", 1)
         claiming = asyncio.create_task(_claimed(bench, workflow))
-        await asyncio.sleep(bench.window.total_seconds() * 1.2)
+        await sleep(bench.window.total_seconds() * 1.2)
         waited, moment = not claiming.done(), await bench.scheduler.now()
         await application.commit()
     holder = await answers(claiming, "a claim beside an application's transaction")
@@ -435,7 +436,7 @@ async def so_does_what_another_process_makes_ready(bench: Bench) -> None:
     """
     process, workflow = await bench.process(), bench.workflow()
     waiting = asyncio.create_task(_next(bench))
-    await asyncio.sleep(0.05)
+    await sleep(0.05)
     await process.scheduler.make_due(workflow)
     delivery = await answers(waiting, "next_delivery, when another process made something due")
     same(getattr(delivery, "workflow", None), workflow, "the workflow of the delivery")
@@ -522,7 +523,7 @@ async def a_watch_sees_another_process(bench: Bench) -> None:
         process.durable.begin(timedelta(seconds=5), LONG), "begin by another process"
     )
     watching = asyncio.create_task(bench.durable.watch(workflow, LONG))
-    await asyncio.sleep(0.03)
+    await sleep(0.03)
     same(
         await process.durable.finish(turn, ["done"]), Recorded(["done"], True), "what finish gives"
     )

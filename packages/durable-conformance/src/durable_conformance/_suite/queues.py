@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from asyncio.tasks import sleep
 from collections.abc import Awaitable, Callable
 from datetime import timedelta
 
@@ -145,7 +146,7 @@ async def a_waiting_worker_notices(bench: Bench) -> None:
     await operator.pause_queue(bench.at.queue)
     waiting = asyncio.ensure_future(bench.durable.begin(LONG, LONG))
     try:
-        await asyncio.sleep(0.05)
+        await sleep(0.05)
         await operator.resume_queue(bench.at.queue)
         turns = await answers(waiting, "begin, after the queue was resumed")
     finally:

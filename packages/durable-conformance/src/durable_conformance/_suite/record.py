@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from asyncio.tasks import sleep
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import replace
 
@@ -463,7 +464,7 @@ async def a_cancelled_caller_cancels_nobody_else(bench: Bench) -> None:
                 for number in range(8)
             ]
             for _ in range(turns):
-                await asyncio.sleep(0)
+                await sleep(0)
             tasks[turns % 8].cancel()
         others = [number for number in range(8) if number != turns % 8]
         same(

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from asyncio.tasks import sleep
 from datetime import timedelta
 
 from durable_conformance._suite._common import allowed_after, together, touched_by_ten
@@ -201,7 +202,7 @@ async def what_becomes_ready_ends_the_wait(bench: Bench) -> None:
     for store in (bench, other):
         workflow = bench.workflow()
         waiting = asyncio.create_task(bench.scheduler.next_delivery(LONG))
-        await asyncio.sleep(0.03)
+        await sleep(0.03)
         holds(not waiting.done(), "next_delivery waits while nothing is due", waiting)
         await store.scheduler.make_due(workflow)
         delivery = await answers(
@@ -220,7 +221,7 @@ async def each_of_several_waits_ends(bench: Bench) -> None:
     workflows = [bench.workflow() for _ in range(4)]
     waits = together(*(bench.scheduler.next_delivery(LONG) for _ in workflows))
     waiting = asyncio.create_task(waits)
-    await asyncio.sleep(0.03)
+    await sleep(0.03)
     for workflow in workflows:
         await bench.scheduler.make_due(workflow)
     given = await answers(waiting, "four waits, when four workflows were made due")

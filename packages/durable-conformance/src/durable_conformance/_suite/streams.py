@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from asyncio.tasks import sleep
 from datetime import timedelta
 
 from durable_conformance._suite._common import begun, lists, superseded, unencodable
@@ -188,7 +189,7 @@ async def it_waits_for_the_first(bench: Bench) -> None:
         "what is there after a short wait",
     )
     waiting = asyncio.create_task(reader.published(holder.workflow, wait=LONG))
-    await asyncio.sleep(0.02)
+    await sleep(0.02)
     holds(not waiting.done(), "it waits while there is nothing", waiting)
     number = await bench.streams.publish(holder, "s", [1])
     found = await answers(waiting, "published, when something is published meanwhile")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from asyncio.tasks import sleep
 
 from durable_conformance._suite._common import (
     free,
@@ -171,7 +172,7 @@ async def a_cancelled_caller_leaves_both_or_neither(bench: Bench) -> None:
             bench.checkpointer.transact(holder, "k", effect(bench, f"c{turns}"))
         )
         for _ in range(turns):
-            await asyncio.sleep(0)
+            await sleep(0)
         task.cancel()
         await asyncio.wait([task])
         await _settled(
@@ -186,7 +187,7 @@ async def _settled(bench: Bench, workflow: str, counter: str, what: str) -> None
     """The cancelled call may still be in flight, and commit between two looks."""
     records = times = 0
     for pause in 0, 0.1, 0.5:
-        await asyncio.sleep(pause)
+        await sleep(pause)
         records = len(await bench.checkpointer.load(workflow))
         times = await bench.effects.applied(counter)
         if records == times:

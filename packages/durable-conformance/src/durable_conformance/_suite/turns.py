@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from asyncio.tasks import sleep
 from collections.abc import Callable, Coroutine
 
 from durable_conformance._suite._common import (
@@ -163,7 +164,7 @@ async def watch_returns_when_it_has_one(bench: Bench) -> None:
     for ending in ("finish", "give_up"):
         turn = await begun(bench)
         waiting = asyncio.create_task(other.watch(turn.holder.workflow, LONG))
-        await asyncio.sleep(0.03)
+        await sleep(0.03)
         await (
             bench.durable.finish(turn, 1)
             if ending == "finish"

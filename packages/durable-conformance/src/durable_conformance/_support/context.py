@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-import asyncio
 import random
 import time
+from asyncio.tasks import sleep
 from collections.abc import AsyncGenerator, Callable, Iterator
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import replace
@@ -195,9 +195,9 @@ class Bench:
         note_progress()
         if self.at.clock is not None:
             self.at.clock.advance(duration)
-            await asyncio.sleep(0)
+            await sleep(0)
         else:
-            await asyncio.sleep(duration.total_seconds() + 0.02)
+            await sleep(duration.total_seconds() + 0.02)
 
     def windows(self) -> Iterator[timedelta]:
         """Returns windows to try, each twice the last.

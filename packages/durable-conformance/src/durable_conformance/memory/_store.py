@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-import asyncio
 import copy
 import threading
+from asyncio.tasks import sleep
 from collections.abc import Callable, Generator, Iterable, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
@@ -628,7 +628,7 @@ async def entered(home: Home) -> None:
     What follows is done as a whole or not at all. [ANY-HOME]
     """
     home.check()
-    await asyncio.sleep(0)
+    await sleep(0)
 
 
 def description() -> Description:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import threading
+from asyncio.tasks import sleep
 from dataclasses import dataclass, field
 from typing import Literal
 
@@ -34,7 +35,7 @@ class ProxyState:
 
     async def let_pass(self, delay: float) -> None:
         if delay:
-            await asyncio.sleep(delay)
+            await sleep(delay)
         await self.flowing.wait()
 
 

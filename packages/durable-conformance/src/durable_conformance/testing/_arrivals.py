@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-import asyncio
 import math
+from asyncio.tasks import sleep
 from collections.abc import Awaitable, Callable, Mapping
 
 from durable_conformance.testing._driver import Messages, answer_for, answers_with_values
@@ -40,7 +40,7 @@ class ArrivalEffects(KnownEffects):
 
 async def _let_others_run() -> None:
     for _ in range(_TURNS):
-        await asyncio.sleep(0)
+        await sleep(0)
 
 
 def answers_to_come(

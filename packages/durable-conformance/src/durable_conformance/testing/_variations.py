@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import asyncio
+from asyncio.tasks import sleep
 from collections.abc import Awaitable, Callable, Mapping
 from enum import Enum
 
@@ -52,7 +52,7 @@ class VariedEffects(KnownEffects):
     async def _result(self, key: str, effect: Callable[[], Awaitable[object]]) -> object:
         if self._is_reversed:
             for _ in range(min(_TURNS * self._overtaken_by(key), _MOST_TURNS)):
-                await asyncio.sleep(0)
+                await sleep(0)
         return self._late[key] if key in self._late else await super()._result(key, effect)
 
     def _overtaken_by(self, key: str) -> int:

@@ -7,6 +7,7 @@ thread.
 import asyncio
 import sys
 import time
+from asyncio.tasks import sleep
 from collections.abc import Awaitable, Callable, Generator, Iterable
 from contextlib import contextmanager
 from contextvars import ContextVar
@@ -78,7 +79,7 @@ class OpenTransactions(Generic[T]):
             while await blocks(noted.transaction):
                 if not noted.is_concurrent() or time.monotonic() > until:
                     return True
-                await asyncio.sleep(_PAUSE)
+                await sleep(_PAUSE)
         return False
 
     def _open(self) -> list[_Noted[T]]:

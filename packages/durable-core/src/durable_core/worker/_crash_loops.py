@@ -21,6 +21,7 @@ worker has been up for 10 and for 40 seconds.
 
 import asyncio
 import math
+from asyncio.tasks import sleep
 from collections.abc import Mapping
 from contextlib import suppress
 from datetime import timedelta
@@ -102,7 +103,7 @@ class CrashLoopDetector:
             # An error tracker may send the variables of all callers, and they hold the records.
             # Test: `test_a_loss_shows_the_tracker_no_record`.
             asyncio.get_running_loop().call_soon(log.warning, message, holder.workflow, in_a_row)
-            await asyncio.sleep(0)  # before the workflow can end this process too
+            await sleep(0)  # before the workflow can end this process too
 
     async def excuse(self, holder: Pass) -> None:
         """Voids the marker of a pass whose process is likely to be killed for another reason."""

@@ -7,6 +7,7 @@ to leave is multiplied by the length of the list.
 """
 
 import asyncio
+from asyncio.tasks import sleep
 from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextlib import asynccontextmanager
 
@@ -23,7 +24,7 @@ async def leaving_early(
     async def watch() -> None:
         nonlocal is_leaving
         for delay in _DELAYS:
-            await asyncio.sleep(delay)
+            await sleep(delay)
             if may_leave():
                 is_leaving = True
                 return await leave()

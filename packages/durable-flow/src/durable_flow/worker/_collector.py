@@ -15,6 +15,7 @@ import asyncio
 import gc
 import os
 import sys
+from asyncio.tasks import sleep
 from collections.abc import Generator
 from contextlib import contextmanager
 from typing import Never
@@ -68,9 +69,9 @@ async def _raise_while_busy(worker: Worker[Never]) -> None:
         before = _count_collected()
         if len(control.workflows) >= _BUSY and garbage <= _LITTLE_GARBAGE:
             _raise_default()
-            await asyncio.sleep(_RAISED_FOR)
+            await sleep(_RAISED_FOR)
         else:
-            await asyncio.sleep(_TICK)
+            await sleep(_TICK)
         _restore_default()  # in any case: a step may have saved the raised threshold, and set it
-        await asyncio.sleep(0)  # the overdue collection follows the next allocation
+        await sleep(0)  # the overdue collection follows the next allocation
         garbage = _count_collected() - before

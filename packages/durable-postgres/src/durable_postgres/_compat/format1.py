@@ -5,10 +5,10 @@ The work is one statement: see `format1.sql`.
 
 from __future__ import annotations
 
-import asyncio
 import logging
 import re
 import time
+from asyncio.tasks import sleep
 from collections.abc import Iterable
 from importlib import resources
 
@@ -125,7 +125,7 @@ class Migration:
                 if not may_look_again:
                     self._explain(error)
                     raise
-            await asyncio.sleep(_PAUSE)
+            await sleep(_PAUSE)
 
     async def _is_leased(self) -> bool:
         """Returns whether a lease is still to expire.

@@ -5,8 +5,8 @@ They are not registered anywhere, so it watches them.
 
 from __future__ import annotations
 
-import asyncio
 import time
+from asyncio.tasks import sleep
 from collections.abc import Collection, Sequence
 
 from durable_redis._coding import number, parts
@@ -40,7 +40,7 @@ async def are_old_workers_running(
     while await _signs_of_life(session, old_queues, held) == before:
         if time.monotonic() >= deadline:
             return False
-        await asyncio.sleep(_PAUSE)
+        await sleep(_PAUSE)
     return True
 
 
@@ -79,5 +79,5 @@ async def _is_notification_taken(session: Session, queues: Sequence[OldQueue]) -
     for key in silent:
         await server.send("RPUSH", key, "1")
     if silent:
-        await asyncio.sleep(_PAUSE)
+        await sleep(_PAUSE)
     return 0 in await together([server.send("LLEN", key) for key in silent])

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import time
+from asyncio.tasks import sleep
 from collections.abc import AsyncGenerator, Awaitable, Callable, Collection
 from contextlib import asynccontextmanager, suppress
 from typing import TypeVar, cast
@@ -49,7 +50,7 @@ class Session:
         """Holds the lock for the block, after waiting for any live process that is migrating."""
         while not await self._lock(_LOCK_MILLISECONDS):
             self.report("waiting for another process that is migrating it")
-            await asyncio.sleep(_POLLING)
+            await sleep(_POLLING)
         renewing = asyncio.create_task(self._renew(), name="durable-redis migration lock")
         try:
             yield
@@ -66,7 +67,7 @@ class Session:
 
     async def _renew(self) -> None:
         while not self._has_lost_lock:
-            await asyncio.sleep(_RENEWING)
+            await sleep(_RENEWING)
             with suppress(RedisError, OSError):  # the migration's own calls raise it
                 self._has_lost_lock = not await self._lock(_LOCK_MILLISECONDS)
 

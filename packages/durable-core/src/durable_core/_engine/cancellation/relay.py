@@ -13,6 +13,7 @@ Otherwise the child would confirm the booking long after `cancel`. Tests: `test_
 """
 
 import asyncio
+from asyncio.tasks import sleep
 from collections.abc import Mapping
 from contextlib import suppress
 from contextvars import Context
@@ -83,14 +84,14 @@ class Relay:
     async def _run(self, durable: Durable) -> None:
         running: list[str] = []
         while not running and not self._calls.state.is_over:
-            await asyncio.sleep(_PAUSE)
+            await sleep(_PAUSE)
             with suppress(Exception, Fenced):  # the heartbeat reports an outage
                 if self._calls.executing_keys and not self._calls.state.is_over:
                     running = await self._cancel_children(durable)
                     if not running:
-                        await asyncio.sleep(_PATIENCE)  # until one has lost its shield
+                        await sleep(_PATIENCE)  # until one has lost its shield
         steps = set(self._calls.executing_keys)
-        await asyncio.sleep(_PATIENCE)
+        await sleep(_PATIENCE)
         if still_running := self._running_among(steps):
             step = min(still_running, key=lambda call: (call.once, call.key))
             command = give_up_command(self._records.workflow, self._cleanups.name_of(step.key))
@@ -106,7 +107,7 @@ class Relay:
         while self._running_among(steps):
             with suppress(Exception, Fenced):
                 await self._stop_given_up(steps)
-            await asyncio.sleep(_POLL)
+            await sleep(_POLL)
 
     def _running_among(self, steps: set[str]) -> list[Call]:
         return [call for call in self._calls.executing if call.key in steps]

@@ -10,8 +10,8 @@ worker then dies. `run.tell` after the step has no such limit.
 Test: `test_a_kill_just_after_the_commit_loses_no_entry`.
 """
 
-import asyncio
 import time
+from asyncio.tasks import sleep
 
 from durable_core._engine.streams import Stream
 from durable_core.contract import GuestPublisher, Pass
@@ -58,7 +58,7 @@ class StepEntries:
             if self._blocks:
                 time.sleep(_PAUSE)  # noqa: ASYNC251 - in the step's own thread
             else:
-                await asyncio.sleep(_PAUSE)
+                await sleep(_PAUSE)
 
     def end(self, *, has_committed: bool) -> None:
         """Leaves to the stream whatever the transaction has not published."""

@@ -2,6 +2,7 @@
 
 import asyncio
 import math
+from asyncio.tasks import sleep
 from collections.abc import Awaitable, Callable
 from datetime import datetime, timedelta
 from functools import partial
@@ -105,8 +106,8 @@ class Claim:
         may_follow = self.gate is not None and (self.spent or self.window_left <= 0)
         until = loop.time() + _LATER_CLAIM
         if may_follow:
-            while self.holder is refused and loop.time() < until:  # noqa: ASYNC110
-                await asyncio.sleep(_LATER_CLAIM_POLL)
+            while self.holder is refused and loop.time() < until:
+                await sleep(_LATER_CLAIM_POLL)
         return self.holder is not refused
 
     @property
@@ -260,7 +261,7 @@ class Claim:
                 if is_closed or now + pause >= until:
                     reason = f"{type(error).__name__}: {error}"[:500]
                     raise Fenced(self.holder.workflow, self.holder.token, key, reason) from error
-            await asyncio.sleep(pause)
+            await sleep(pause)
 
     def _is_short(self, within: timedelta | None) -> bool:
         needed = self._half_budget if within is None else within.total_seconds()

@@ -8,6 +8,7 @@
 """
 
 import asyncio
+from asyncio.tasks import sleep
 from contextlib import suppress
 
 from durable_core import history
@@ -53,7 +54,7 @@ class StepCheckpoints:
         if self._timer is None:
             self._timer = self._loop.call_later(too_soon_by, self._write_soon)
         # through the loop, so that a step function which awaits nothing else lets the timer fire
-        return self._loop.create_task(asyncio.sleep(0))
+        return self._loop.create_task(sleep(0))
 
     def _gap(self) -> float:
         return 0.0 if self._count < _AT_ONCE else _FIRST_GAP * _GROWTH ** (self._count - _AT_ONCE)

@@ -6,6 +6,7 @@
 
 import asyncio
 import sys
+from asyncio.tasks import sleep
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence, Sized
 from contextvars import Context, copy_context
 from itertools import islice
@@ -120,7 +121,7 @@ class Window(Generic[T]):
         name = self._names[index]
         try:
             if asyncio.get_running_loop().get_task_factory() is not None:
-                await asyncio.sleep(0)
+                await sleep(0)
             self._ended[index] = await self._step(name, self._items[index])
         except Exception as error:
             self._ended[index] = error
