@@ -1,9 +1,11 @@
 """Imports the application in the supervisor, and takes it through each fork."""
 
+import atexit
 import gc
 import multiprocessing
 import os
 import threading
+from collections.abc import Mapping
 from contextlib import suppress
 from importlib import import_module
 
@@ -14,13 +16,16 @@ from durable_flow.inputs._objects import make_working_directory_importable
 from durable_flow.worker._frameworks import Framework, load_framework
 from durable_flow.worker._limits import Limits
 from durable_flow.worker._logging import configure_logging
-from durable_flow.worker._preload import checks
+from durable_flow.worker._preload import background, checks, subprocesses, threads
 from durable_flow.worker._preload.descriptors import (
     Connection,
+    list_appended_files,
     list_connections,
     reopen_files_for_reading,
 )
+from durable_flow.worker._preload.exit_handlers import ExitHandlers
 from durable_flow.worker._preload.libraries import Libraries
+from durable_flow.worker._preload.rotation import share_rotations
 from durable_flow.worker._processes.child import Child
 from durable_flow.worker._serving import Settings, run_here
 from durable_flow.worker._targets import import_target, load_workflows
@@ -34,7 +39,12 @@ class PreloadedApplication:
     """
 
     def __init__(
-        self, settings: Settings, store_options: dict[str, object], limits: Limits
+        self,
+        settings: Settings,
+        store_options: dict[str, object],
+        limits: Limits,
+        *,
+        atexit_in_supervisor: bool,
     ) -> None:
         checks.check_platform()
         self._settings = settings
@@ -43,20 +53,32 @@ class PreloadedApplication:
         self._supervisor = os.getpid()
         self._connections: list[Connection] = []
         self._threads: list[threading.Thread] = []
+        self._native_threads: set[int] = set()
+        self._sockets_of_sentry: set[int] = set()
+        self._atexit_in_supervisor = atexit_in_supervisor
         self._framework = _import_application(settings)
         gc.unfreeze()  # the application may have frozen its objects, which hides them
+        self._futures = background.wait_for_futures()
+        background.wait_for_sentry()
         self._libraries = Libraries()
         self._close_connections()
         gc.collect()  # which closes those that nothing refers to
-        checks.check_before_fork()
+        self._unshareable = checks.list_unshareable()
+        checks.refuse([one for one in self._unshareable if one.name not in self._futures.opened])
+        self._subprocesses = subprocesses.list_piped_subprocesses()
+        self._rotations = share_rotations()
+        self._appended_files = list_appended_files()
+        self._exit_handlers = ExitHandlers()
         gc.freeze()  # a collection in a fork would write to each object, and so copy each page
 
     def before_fork(self) -> None:
+        self._sockets_of_sentry = background.list_sockets_of_sentry()
         self._close_connections()  # again, because the supervisor's log may have used them
         self._connections = list_connections()
         self._threads = [
             one for one in threading.enumerate() if not self._libraries.is_renewed(one)
         ]
+        self._native_threads = threads.list_native_threads()
 
     def _close_connections(self) -> None:
         if self._framework:
@@ -65,15 +87,42 @@ class PreloadedApplication:
 
     def serve(self) -> None:
         # The application's fork hooks have run, and may have closed some and opened others.
-        inherited = [one.cut() for one in self._connections if one.is_open]
+        inherited = {one.status.st_ino: one.cut() for one in self._connections if one.is_open}
         child = Child.take(self._limits, is_fork=True)
         with child.reporting_errors():
-            reopen_files_for_reading()
+            if self._atexit_in_supervisor:
+                self._exit_handlers.leave_to_supervisor()
+                atexit.register(self._libraries.flush_reports, self._exit_handlers.has_method_of)
+            self._reopen_files()
             self._libraries.renew_in_fork()
             if child.is_first:
-                checks.check_connections(inherited, self._supervisor)
-                checks.warn_of_lost_threads(self._threads, self._supervisor)
+                self._check_connections(inherited)
+                self._warn()
             run_here(self._settings, self._store_options, child)
+
+    def _reopen_files(self) -> None:
+        reopen_files_for_reading()
+        for rotation in self._rotations:  # first, or a handler would not notice its new file
+            rotation.follow()
+        for file in self._appended_files:
+            file.reopen_if_rotated()
+
+    def _check_connections(self, by_inode: Mapping[int, Connection]) -> None:
+        of_import: list[Connection] = []
+        of_futures: list[Connection] = []
+        for inode, connection in by_inode.items():
+            if connection.descriptor not in self._sockets_of_sentry:
+                (of_futures if inode in self._futures.sockets else of_import).append(connection)
+        checks.refuse(checks.list_unaware(of_import, self._supervisor))
+        checks.warn_of_late(self._unshareable + checks.list_unaware(of_futures, self._supervisor))
+
+    def _warn(self) -> None:
+        threads.warn_of_lost_threads(self._threads, self._supervisor)
+        threads.warn_of_native_threads(self._native_threads, self._supervisor)
+        subprocesses.warn_of_subprocesses(self._subprocesses)
+        background.warn_of_futures(self._futures.unfinished)
+        if not self._atexit_in_supervisor:
+            self._exit_handlers.log_unknown()
 
     def flush_files(self) -> None:
         self._libraries.flush_files()

@@ -1,16 +1,23 @@
-"""Refuses what a fork cannot use, and warns of the threads that a fork lacks."""
+"""Refuses what a fork cannot use."""
 
 import gc
+import operator
 import os
 import sys
-import threading
-from collections.abc import Collection, Generator
-from contextlib import contextmanager, suppress
+from collections.abc import Callable, Collection
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import partial
 
 from durable_core.errors import Misconfigured
 from durable_core.events import log
 from durable_flow.worker._preload.descriptors import DESCRIPTORS, Connection, list_sqlite_files
-from durable_flow.worker._preload.heap import find_instances, is_tied_to_process
+from durable_flow.worker._preload.heap import (
+    find_instances,
+    is_tied_to_process,
+    name_holder,
+    unfrozen,
+)
 
 
 def check_platform() -> None:
@@ -21,39 +28,51 @@ def check_platform() -> None:
         )
 
 
-def check_before_fork() -> None:
-    """Refuses what no hook or client can mend after a fork. Raises: `Misconfigured`."""
-    found = [f"the SQLite database {path}" for path in sorted(_list_sqlite_databases())]
+@dataclass(frozen=True, slots=True)
+class Unshareable:
+    """Something that the import has left open, and a test for the object that stands for it."""
+
+    name: str
+    is_object: Callable[[object], bool]
+
+
+def list_unshareable() -> list[Unshareable]:
+    """Returns what no hook or client can mend after a fork."""
+    databases = _find_sqlite_databases()
+    found = [(f"the SQLite database {path}", databases[path]) for path in sorted(databases)]
     # It may not have connected yet. Its threads do that, and it cannot be opened a second time.
     pools = find_instances("psycopg_pool:ConnectionPool", "psycopg_pool:AsyncConnectionPool")
     found += [
-        f"the psycopg pool {pool.name!r} (pass open=False, and call open() before each use)"
+        (f"the psycopg pool {pool.name!r} (pass open=False, and call open() before each use)", pool)
         for pool in pools
         if not pool.closed
     ]
     # Even before its first use it has pipes, on which a process would get the results of another.
     executors = find_instances("concurrent.futures.process:ProcessPoolExecutor")
-    found += ["a ProcessPoolExecutor" for one in executors if not one._shutdown_thread]
-    pools = find_instances("multiprocessing.pool:Pool")
-    found += [f"a multiprocessing {type(one).__name__}" for one in pools if one._state == "RUN"]
-    _refuse(found)
+    found += [("a ProcessPoolExecutor", one) for one in executors if not one._shutdown_thread]
+    pools = [one for one in find_instances("multiprocessing.pool:Pool") if one._state == "RUN"]
+    found += [(f"a multiprocessing {type(one).__name__}", one) for one in pools]
+    return [Unshareable(name, partial(operator.is_, one)) for name, one in found]
 
 
-def _list_sqlite_databases() -> set[str]:
-    paths = list_sqlite_files()
+def _find_sqlite_databases() -> dict[str, object]:
+    """Returns each path with its connection, or with a placeholder."""
+    databases = dict.fromkeys(list_sqlite_files(), object())
     for connection in find_instances("sqlite3:Connection"):  # a new file has no header yet
         with suppress(Exception):  # it is closed, or of another thread
             cursor = connection.cursor()
             cursor.row_factory = None
-            paths.update(os.fsdecode(path) for _, _, path in cursor.execute("PRAGMA database_list"))
-    return paths - {""}  # each process has its own copy of one in memory
+            for _, _, path in cursor.execute("PRAGMA database_list"):
+                databases[os.fsdecode(path)] = connection
+    databases.pop("", None)  # each process has its own copy of one in memory
+    return databases
 
 
-def check_connections(inherited: Collection[Connection], supervisor: int) -> None:
-    """In a fork, refuses the connections whose owners would use them. Raises: `Misconfigured`."""
+def list_unaware(inherited: Collection[Connection], supervisor: int) -> list[Unshareable]:
+    """In a fork, returns the connections whose owners would go on using them."""
     if not inherited:
-        return
-    with _unfrozen():
+        return []
+    with unfrozen():
         sockets = {one.fileno(): one for one in find_instances("socket:socket")}
         unaware = [
             one
@@ -64,37 +83,40 @@ def check_connections(inherited: Collection[Connection], supervisor: int) -> Non
         del sockets
         if unaware:
             gc.collect()  # a fork hook may have dropped the owner
-    _refuse(sorted({f"a connection to {one.peer}" for one in unaware if one.is_open}))
+    return [
+        Unshareable(f"a connection to {one.peer}", partial(_has_descriptor, one.descriptor))
+        for one in unaware
+        if one.is_open
+    ]
 
 
-def warn_of_lost_threads(threads: Collection[threading.Thread], supervisor: int) -> None:
-    """In a fork, names the supervisor's threads that nothing starts again."""
-    restarted = {thread.name for thread in threading.enumerate()}
-    missing = [thread for thread in threads if thread.name not in restarted]
-    with _unfrozen():
-        lost = [thread.name for thread in missing if not is_tied_to_process(thread, supervisor)]
-    if lost:
-        log.warning(
-            "with --preload, the threads that the import has started run only in the supervisor: "
-            "%s. If each process needs one, start it in the function of --observer",
-            ", ".join(lost),
-        )
+def _has_descriptor(descriptor: int, candidate: object) -> bool:
+    """A driver that is written in C has no `socket`, but its connection has `fileno`."""
+    with suppress(Exception):  # it is closed
+        fileno = getattr(type(candidate), "fileno", None)
+        return fileno is not None and bool(fileno(candidate) == descriptor)
+    return False
 
 
-def _refuse(found: Collection[str]) -> None:
+def refuse(found: Collection[Unshareable]) -> None:
+    """Raises: `Misconfigured`, unless nothing was found."""
     if found:
         raise Misconfigured(
-            f"--preload cannot fork, because importing the application leaves open "
-            f"{' and '.join(found)}, which processes cannot share: open it at first use, close "
-            "it at the end of the import, or run the command without --preload"
+            f"--preload cannot fork, because importing the application {_explain(found)}"
         )
 
 
-@contextmanager
-def _unfrozen() -> Generator[None]:
-    """The functions of `gc` do not see frozen objects."""
-    gc.unfreeze()
-    try:
-        yield
-    finally:
-        gc.freeze()
+def warn_of_late(found: Collection[Unshareable]) -> None:
+    """Names what was opened while the command waited for futures. No job may need it."""
+    if found:
+        log.warning("with --preload, a future of the import %s", _explain(found))
+
+
+def _explain(found: Collection[Unshareable]) -> str:
+    names = " and ".join(dict.fromkeys(one.name for one in found))
+    holders = dict.fromkeys(filter(None, (name_holder(one.is_object) for one in found)))
+    held = f". Held by {' and '.join(holders)}" if holders else ""
+    return (
+        f"leaves open {names}, which processes cannot share: open it at first use, close it at the "
+        f"end of the import, or run the command without --preload{held}"
+    )

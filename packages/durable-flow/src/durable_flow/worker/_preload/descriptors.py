@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Self
 
 DESCRIPTORS = Path("/proc/self/fd")
-_STANDARD_STREAMS = (0, 1, 2)
+STANDARD_STREAMS = (0, 1, 2)
 _SQLITE_HEADER = b"SQLite format 3\0"
 
 
@@ -47,7 +47,7 @@ class Connection:
 def list_connections() -> list[Connection]:
     """Returns this process's connections, except copies of a standard stream, as to journald."""
     sockets = {number: status for number, status in _list_open() if stat.S_ISSOCK(status.st_mode)}
-    streams = {sockets[number].st_ino for number in _STANDARD_STREAMS if number in sockets}
+    streams = {sockets[number].st_ino for number in STANDARD_STREAMS if number in sockets}
     return [
         Connection(number, status, peer)
         for number, status in sockets.items()
@@ -91,9 +91,51 @@ def reopen_files_for_reading() -> None:
                     os.dup2(own.fileno(), number, inheritable=os.get_inheritable(number))
 
 
+@dataclass(frozen=True, slots=True)
+class AppendedFile:
+    """A file that is open for appending, such as the log of any library."""
+
+    descriptor: int
+    status: os.stat_result
+    path: str
+    flags: int
+
+    def reopen_if_rotated(self) -> None:
+        """Gives this process the file that now has the path, as a new import would."""
+        with suppress(OSError):  # it has been closed, or its folder is gone
+            is_open = os.path.samestat(os.fstat(self.descriptor), self.status)
+            if is_open and not is_at(self.path, self.status):
+                mode = stat.S_IMODE(self.status.st_mode)
+                with open(os.open(self.path, self.flags | os.O_CREAT, mode), "ab") as current:
+                    is_inheritable = os.get_inheritable(self.descriptor)
+                    os.dup2(current.fileno(), self.descriptor, inheritable=is_inheritable)
+
+
+def list_appended_files() -> list[AppendedFile]:
+    """Returns those that have a name."""
+    import fcntl  # Windows has none
+
+    files: list[AppendedFile] = []
+    for number in _list_files():
+        with suppress(OSError):  # another thread has closed it
+            flags = fcntl.fcntl(number, fcntl.F_GETFL)
+            path = os.readlink(DESCRIPTORS / str(number))
+            status = os.fstat(number)
+            if flags & os.O_APPEND and is_at(path, status):
+                files.append(AppendedFile(number, status, path, flags))
+    return files
+
+
+def is_at(path: str, file: os.stat_result) -> bool:
+    """Returns whether a path leads to a file."""
+    with suppress(FileNotFoundError):
+        return os.path.samestat(os.stat(path), file)
+    return False
+
+
 def _list_files() -> Collection[int]:
     files = {number for number, status in _list_open() if stat.S_ISREG(status.st_mode)}
-    return files.difference(_STANDARD_STREAMS)
+    return files.difference(STANDARD_STREAMS)
 
 
 def _list_open() -> Generator[tuple[int, os.stat_result]]:

@@ -2,8 +2,9 @@
 
 import gc
 import sys
-from collections.abc import Mapping
-from contextlib import suppress
+from collections import deque
+from collections.abc import Callable, Generator, Mapping
+from contextlib import contextmanager, suppress
 from types import FrameType, FunctionType, ModuleType
 from typing import Any, cast  # noqa: TID251 # the classes are known only by name
 
@@ -26,12 +27,13 @@ def _imported_class(name: str) -> type | None:
     return found if isinstance(found, type) else None
 
 
-def is_tied_to_process(resource: object, pid: int) -> bool:
+def is_tied_to_process(resource: object, pid: int, package: str | None = None) -> bool:
     """Returns whether an owner of a socket or a thread has noted the id of this process.
 
-    That is how redis-py and PyMongo notice a fork, after which they make another one.
+    That is how redis-py and PyMongo notice a fork, after which they make another one. With
+    `package`, only that package's objects count, also those that an owner has as attributes.
     """
-    namespaces = {id(_attributes_of(module)) for module in list(sys.modules.values())}
+    namespaces = {id(attributes_of(module)) for module in list(sys.modules.values())}
     owned = [resource]
     for _ in range(_MAX_DISTANCE):
         owners = [
@@ -39,10 +41,50 @@ def is_tied_to_process(resource: object, pid: int) -> bool:
             for one in gc.get_referrers(*owned)
             if one is not owned and id(one) not in namespaces and not _is_code(one)
         ]
-        if any(_has_noted(owner, pid) for owner in owners):
+        candidates = owners if package is None else _with_parts(owners, package)
+        if any(_has_noted(candidate, pid) for candidate in candidates):
             return True
         owned = owners[:_MAX_OWNERS]
     return False
+
+
+def _with_parts(owners: list[object], package: str) -> list[object]:
+    parts = [part for owner in owners for part in list(attributes_of(owner).values())]
+    return [one for one in owners + parts if _name_of_class(one).startswith(f"{package}.")]
+
+
+def name_holder(is_held: Callable[[object], bool]) -> str | None:
+    """Names the module variable nearest to such an object, as in `shop.mail (smtplib.SMTP)`."""
+    namespaces = {name: attributes_of(module) for name, module in list(sys.modules.items())}
+    pending = deque(
+        (value, f"{module}.{variable} ({_name_of_class(value)})")
+        for module, namespace in namespaces.items()
+        for variable, value in list(namespace.items())
+    )
+    seen = set(map(id, namespaces.values()))
+    while pending:
+        found, holder = pending.popleft()
+        if id(found) not in seen:
+            seen.add(id(found))
+            if is_held(found):
+                return holder
+            pending.extend((part, holder) for part in gc.get_referents(found))
+    return None
+
+
+def _name_of_class(instance: object) -> str:
+    kind = type(instance)
+    return f"{getattr(kind, '__module__', '')}.{kind.__qualname__}".removeprefix("builtins.")
+
+
+@contextmanager
+def unfrozen() -> Generator[None]:
+    """The functions of `gc` do not see frozen objects."""
+    gc.unfreeze()
+    try:
+        yield
+    finally:
+        gc.freeze()
 
 
 def _is_code(found: object) -> bool:
@@ -52,11 +94,11 @@ def _is_code(found: object) -> bool:
 def _has_noted(owner: object, pid: int) -> bool:
     return any(
         type(value) is int and value == pid and type(name) is str and "pid" in name.lower()
-        for name, value in list(_attributes_of(owner).items())
+        for name, value in list(attributes_of(owner).items())
     )
 
 
-def _attributes_of(owner: object) -> Mapping[object, object]:
+def attributes_of(owner: object) -> Mapping[object, object]:
     """Runs no `__getattr__` of the application."""
     with suppress(AttributeError):
         owner = object.__getattribute__(owner, "__dict__")

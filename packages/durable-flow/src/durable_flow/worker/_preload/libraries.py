@@ -14,8 +14,15 @@ from contextlib import suppress
 from typing import Any  # noqa: TID251 # see above
 
 from durable_flow.worker._preload.heap import find_instances
+from durable_flow.worker._preload.threads import package_of
 
 _FILES = ("io:TextIOWrapper", "io:BufferedWriter", "io:BufferedRandom")
+_TELEMETRY_PROVIDERS = (
+    "opentelemetry.sdk.trace:TracerProvider",
+    "opentelemetry.sdk.metrics:MeterProvider",
+    "opentelemetry.sdk.logs:LoggerProvider",
+    "opentelemetry.sdk._logs:LoggerProvider",
+)
 
 
 def _close_store(store_thread: Any) -> None:
@@ -98,6 +105,18 @@ _RENEWERS: dict[Callable[[Any], None], tuple[str, ...]] = {
 }
 
 
+def _keep_listening(listener: Any) -> None:
+    """Through a queue that processes share, `stop` in a fork would end the supervisor's thread."""
+    inherited = listener._thread
+    enqueue_sentinel = listener.enqueue_sentinel
+
+    def end_own_thread() -> None:
+        if listener._thread not in (inherited, None):
+            enqueue_sentinel()
+
+    listener.enqueue_sentinel = end_own_thread
+
+
 class Libraries:
     """The objects of these libraries that the import has made."""
 
@@ -107,16 +126,14 @@ class Libraries:
         self._renewable = {renew: find_instances(*names) for renew, names in _RENEWERS.items()}
         self._queue_handlers = find_instances("logging.handlers:QueueHandler")
         self._listeners = [
-            listener
-            for listener in find_instances("logging.handlers:QueueListener")
-            if listener._thread and isinstance(listener.queue, queue.Queue | queue.SimpleQueue)
+            one for one in find_instances("logging.handlers:QueueListener") if one._thread
         ]
+        self._providers = find_instances(*_TELEMETRY_PROVIDERS)
 
     def is_renewed(self, thread: threading.Thread) -> bool:
-        """Returns whether a fork gets another such thread, from `renew_in_fork` or from Sentry."""
-        module = getattr(getattr(thread, "_target", None), "__module__", None) or ""
+        """Returns whether a fork gets another such thread, or is served by the supervisor's."""
         return (
-            module.startswith("sentry_sdk.")
+            package_of(thread) in ("sentry_sdk", "multiprocessing")
             or any(thread in executor._threads for executor in self._renewable[_renew_executor])
             or any(thread is listener._thread for listener in self._listeners)
         )
@@ -135,7 +152,10 @@ class Libraries:
             for one in found:
                 renew(one)
         for listener in self._listeners:
-            self._restart(listener)
+            if isinstance(listener.queue, queue.Queue | queue.SimpleQueue):
+                self._restart(listener)
+            else:
+                _keep_listening(listener)
         if numpy_random := sys.modules.get("numpy.random"):
             numpy_random.seed()  # as Python does for `random`
 
@@ -147,6 +167,17 @@ class Libraries:
         listener.queue = records
         listener._thread = None
         listener.start()
+
+    def flush_reports(self, has_exit_handler: Callable[[object], bool]) -> None:
+        """Sends the logs, events and telemetry that an application's own handler would have."""
+        for listener in self._listeners:
+            if listener._thread and not has_exit_handler(listener):
+                listener.stop()
+        if sentry := sys.modules.get("sentry_sdk"):
+            sentry.flush()
+        for provider in self._providers:
+            if not has_exit_handler(provider):
+                provider.force_flush()
 
     def flush_files(self) -> None:
         """Flushes all open files, as the end of an interpreter does."""

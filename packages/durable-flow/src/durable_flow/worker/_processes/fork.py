@@ -131,6 +131,8 @@ def _fork() -> int:
         with warnings.catch_warnings():
             # Python warns of any thread. The first process names those that matter.
             warnings.filterwarnings("ignore", ".*multi-threaded", DeprecationWarning)
+            # A fork lacks the watchdog's thread, and would wait for it to set or cancel a timer.
+            faulthandler.cancel_dump_traceback_later()
             return os.fork()
     finally:
         if os.getpid() == supervisor:  # in the fork, `logging` has reset them

@@ -1,0 +1,110 @@
+"""Waits for the work that the import has left to threads, which a fork lacks."""
+
+import socket
+import sys
+import threading
+import time
+import traceback
+import weakref
+from collections.abc import Callable, Collection
+from dataclasses import dataclass
+
+from durable_core.events import log
+from durable_flow.worker._preload.checks import list_unshareable
+from durable_flow.worker._preload.descriptors import list_connections
+from durable_flow.worker._preload.heap import attributes_of, find_instances
+from durable_flow.worker._preload.threads import package_of
+
+FUTURES_PATIENCE = 30.0  # seconds
+SENTRY_PATIENCE = 10.0
+_POLL = 0.02
+
+
+@dataclass(frozen=True, slots=True)
+class Futures:
+    """What the wait for the futures has left.
+
+    Attributes:
+        unfinished: How many have not ended.
+        opened: The name of each `Unshareable` that was opened during the wait.
+        sockets: The inode of each connection that was.
+    """
+
+    unfinished: int = 0
+    opened: Collection[str] = ()
+    sockets: Collection[int] = ()
+
+
+def wait_for_futures() -> Futures:
+    """Waits for the import's futures, and for those that they submit."""
+    unfinished = _list_unfinished()
+    if not unfinished:
+        return Futures()
+    opened = {one.name for one in list_unshareable()}
+    sockets = {one.status.st_ino for one in list_connections()}
+    log.info("waiting up to %g s for the futures of the import", FUTURES_PATIENCE)
+    deadline = time.monotonic() + FUTURES_PATIENCE
+    while unfinished and time.monotonic() < deadline:
+        for has_ended in unfinished:
+            _wait_until(has_ended, deadline)
+        unfinished = _list_unfinished()
+    return Futures(
+        len(unfinished),
+        {one.name for one in list_unshareable()} - opened,
+        {one.status.st_ino for one in list_connections()} - sockets,
+    )
+
+
+def _list_unfinished() -> list[Callable[[], bool]]:
+    """Returns a function for each, which says whether the future has ended since."""
+    if threading.active_count() == 1:  # nothing would end one
+        return []
+    # A thread may be in the middle of making a future or an item.
+    futures = [one for one in find_instances("concurrent.futures:Future") if hasattr(one, "_state")]
+    unfinished = {id(future): future.done for future in futures if not future.done()}
+    # An executor keeps its item until the future's callbacks have run too.
+    for item in find_instances("concurrent.futures.thread:_WorkItem"):
+        if hasattr(item, "future"):
+            unfinished[id(item.future)] = _watch_for_release(item)
+    return list(unfinished.values())
+
+
+def _watch_for_release(item: object) -> Callable[[], bool]:
+    reference = weakref.ref(item)
+    return lambda: reference() is None
+
+
+def warn_of_futures(unfinished: int) -> None:
+    """Says what follows from the futures that have outlasted the wait."""
+    if unfinished:
+        log.warning(
+            "with --preload, %d of the import's futures had not ended after %g s, and a job that "
+            "waits for one will hang: call its result() at the end of the import, or submit it in "
+            "the function of --observer",
+            unfinished,
+            FUTURES_PATIENCE,
+        )
+
+
+def wait_for_sentry() -> None:
+    """Waits for the events that are on their way. Sentry's `flush` would log them as dropped."""
+    queues = [worker._queue for worker in find_instances("sentry_sdk.worker:BackgroundWorker")]
+    deadline = time.monotonic() + SENTRY_PATIENCE
+    _wait_until(lambda: not any(queue.unfinished_tasks for queue in queues), deadline)
+
+
+def list_sockets_of_sentry() -> set[int]:
+    """Returns the descriptors on which Sentry's threads are sending. No fork will use them."""
+    senders = {one.ident for one in threading.enumerate() if package_of(one) == "sentry_sdk"}
+    values: list[object] = []
+    for sender in filter(None, senders):
+        if innermost := sys._current_frames().get(sender):  # pyright: ignore[reportPrivateUsage]
+            for frame, _ in traceback.walk_stack(innermost):
+                owner = frame.f_locals.get("self")
+                values += [owner, *attributes_of(owner).values()]
+    return {value.fileno() for value in values if isinstance(value, socket.socket)}
+
+
+def _wait_until(condition: Callable[[], bool], deadline: float) -> None:
+    while not condition() and time.monotonic() < deadline:
+        time.sleep(_POLL)

@@ -1,0 +1,90 @@
+"""Finds the `atexit` handlers of the import, of which each fork has a copy."""
+
+import atexit
+import logging
+from collections.abc import Callable
+from functools import partial
+from types import BuiltinMethodType, MethodType
+
+from durable_core.events import log
+
+# Their handlers flush or close only what belongs to the process that runs them.
+_HARMLESS_PACKAGES = (
+    "durable_flow",
+    "logging",
+    "multiprocessing.util",
+    "opentelemetry",
+    "sentry_sdk",
+)
+
+
+class _Matcher:
+    """Is equal to the handlers that a function accepts.
+
+    `atexit` lists no handlers, but `unregister` compares its argument with each. Wrapping
+    `register` would be too late: `manage.py` imports the application before the command begins.
+    """
+
+    def __init__(self, accepts: Callable[[object], object]) -> None:
+        self._accepts = accepts
+
+    def __eq__(self, handler: object) -> bool:
+        return bool(self._accepts(handler))
+
+    def __hash__(self) -> int:
+        return id(self)
+
+    def __call__(self) -> None:
+        """`unregister` is declared to take a function."""
+
+
+class ExitHandlers:
+    """The handlers that are registered now."""
+
+    def __init__(self) -> None:
+        self._all: list[object] = []
+        atexit.unregister(_Matcher(self._all.append))
+        self._unknown = [handler for handler in self._all if not _is_harmless(handler)]
+
+    def has_method_of(self, owner: object) -> bool:
+        """Returns whether an object has a handler of its own that each fork keeps."""
+        return any(_owner_of(one) is owner and _is_harmless(one) for one in self._all)
+
+    def leave_to_supervisor(self) -> None:
+        """In a fork, unregisters the handlers that may undo the import for all processes."""
+        unknown = set(map(id, self._unknown))
+        atexit.unregister(_Matcher(lambda handler: id(handler) in unknown))
+
+    def log_unknown(self) -> None:
+        """Names those handlers. This is no warning, because many libraries have a harmless one."""
+        if self._unknown:
+            log.info(
+                "these exit handlers of the import run whenever a process ends: %s. If one removes "
+                "or stops what the other processes use, pass --atexit-in-supervisor",
+                ", ".join(sorted(set(map(_name_of, self._unknown)))),
+            )
+
+
+def _is_harmless(handler: object) -> bool:
+    name = _name_of(handler)
+    return (
+        name.startswith(tuple(f"{package}." for package in _HARMLESS_PACKAGES))
+        or name == "weakref.finalize._exitfunc"  # a fork has disowned the import's finalizers
+        or issubclass(type(_owner_of(handler)), logging.Handler)
+    )
+
+
+def _unwrap(handler: object) -> object:
+    return _unwrap(handler.func) if isinstance(handler, partial) else handler
+
+
+def _owner_of(handler: object) -> object:
+    function = _unwrap(handler)
+    return function.__self__ if isinstance(function, MethodType | BuiltinMethodType) else None
+
+
+def _name_of(handler: object) -> str:
+    function = _unwrap(handler)
+    module = getattr(function, "__module__", None) or type(_owner_of(function)).__module__
+    name = getattr(function, "__qualname__", type(function).__qualname__)
+    return f"{'os' if module == 'posix' else module}.{name}"

@@ -1,0 +1,81 @@
+"""Keeps a process from rotating a log that another process has rotated.
+
+A handler decides by the size of its open file, or by a time that it has computed. After another
+process's rotation both are out of date, and each further rotation would delete a backup.
+"""
+
+import logging
+import os
+from collections.abc import Generator
+from contextlib import ExitStack, contextmanager, suppress
+from typing import Any  # noqa: TID251 # it replaces a method, and uses private ones
+
+from durable_flow.worker._preload.descriptors import is_at
+from durable_flow.worker._preload.heap import find_instances
+
+
+class SharedRotation:
+    """Takes the place of a handler's `shouldRollover`, in the supervisor and so in each fork."""
+
+    def __init__(self, handler: Any) -> None:
+        self._handler = handler
+        self._is_due = handler.shouldRollover
+        self._last_writer: int | None = None
+        handler.shouldRollover = self._rotate_if_due
+
+    def follow(self) -> None:
+        """Moves the handler to the file that now has the log's name."""
+        stream = self._handler.stream
+        with suppress(OSError, ValueError):  # the handler reports that when it writes
+            if stream is None:  # `delay=True`
+                if self._last_writer != os.getpid():
+                    self._compute_rollover()
+            elif not is_at(self._handler.baseFilename, os.fstat(stream.fileno())):
+                self._handler.stream = self._handler._open()
+                stream.close()
+                self._compute_rollover()
+
+    def _compute_rollover(self) -> None:
+        """As a new `TimedRotatingFileHandler` does."""
+        handler = self._handler
+        if hasattr(handler, "computeRollover"):
+            has_file = os.path.exists(handler.baseFilename)
+            # With `delay=True`, a rotation changes the folder and leaves no file.
+            changed = handler.baseFilename if has_file else os.path.dirname(handler.baseFilename)
+            rollover = handler.computeRollover(int(os.stat(changed).st_mtime))
+            handler.rolloverAt = max(handler.rolloverAt, rollover)
+
+    def _rotate_if_due(self, record: logging.LogRecord) -> bool:
+        self.follow()
+        if self._is_due(record):
+            # Nobody waits for the lock: a stuck process would stop the supervisor.
+            with suppress(BlockingIOError), _locking(self._handler.baseFilename):
+                self.follow()
+                if self._is_due(record):
+                    self._handler.doRollover()
+        self._last_writer = os.getpid()
+        return False
+
+
+def share_rotations() -> list[SharedRotation]:
+    """Adapts each rotating handler of the import."""
+    handlers = find_instances(
+        "logging.handlers:RotatingFileHandler", "logging.handlers:TimedRotatingFileHandler"
+    )
+    return [SharedRotation(one) for one in handlers if "a" in getattr(one, "mode", "")]
+
+
+@contextmanager
+def _locking(path: str) -> Generator[None]:
+    """Raises: `BlockingIOError` if another process is rotating the file."""
+    import fcntl  # Windows has none
+
+    with ExitStack() as stack:
+        try:
+            file = stack.enter_context(open(path, "rb"))
+            fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            raise
+        except OSError:  # there is no file yet, or its file system has no locks
+            pass
+        yield

@@ -1,0 +1,77 @@
+"""Warns of the supervisor's threads, which a fork lacks."""
+
+import os
+import threading
+from collections.abc import Collection
+from contextlib import suppress
+from pathlib import Path
+
+from durable_core.events import log
+from durable_flow.worker._preload.heap import is_tied_to_process, unfrozen
+
+_FLAGS = 6  # the position in a thread's `stat`, after its name
+_PF_EXITING = 4
+
+
+def package_of(thread: threading.Thread) -> str:
+    """Returns the top-level package of a thread's target."""
+    module: str = getattr(getattr(thread, "_target", None), "__module__", None) or ""
+    return module.partition(".")[0]
+
+
+def warn_of_lost_threads(threads: Collection[threading.Thread], supervisor: int) -> None:
+    """In a fork, names the supervisor's threads that nothing starts again."""
+    restarted = {thread.name for thread in threading.enumerate()}
+    missing = [thread for thread in threads if thread.name not in restarted]
+    with unfrozen():
+        lost = [thread.name for thread in missing if not _has_aware_owner(thread, supervisor)]
+    if lost:
+        log.warning(
+            "with --preload, the threads that the import has started run only in the supervisor: "
+            "%s. A job that waits for one, as for the thread of a pool, will hang. If each process "
+            "needs one, start it in the function of --observer",
+            ", ".join(lost),
+        )
+
+
+def _has_aware_owner(thread: threading.Thread, supervisor: int) -> bool:
+    if is_tied_to_process(thread, supervisor):
+        return True
+    # The object whose method the thread runs may refer to the thread only weakly.
+    runner = getattr(getattr(thread, "_target", None), "__self__", None)
+    return runner is not None and is_tied_to_process(runner, supervisor, package_of(thread))
+
+
+def list_native_threads() -> set[int]:
+    """Returns the ids of this process's threads that Python has not started."""
+    every = set(map(int, os.listdir("/proc/self/task")))
+    return every.difference([os.getpid()], (one.native_id for one in threading.enumerate()))
+
+
+def warn_of_native_threads(native: Collection[int], supervisor: int) -> None:
+    """In a fork, names the native threads that were there before the fork, and have outlived it.
+
+    A library that is prepared for a fork ends its threads first, or starts others in the fork.
+    """
+    restarted = _read_names(os.getpid(), list_native_threads())
+    missing = _read_names(supervisor, native) - restarted
+    # A memory allocator works without its thread.
+    if lost := sorted(name for name in missing if "malloc" not in name):
+        log.warning(
+            "with --preload, the native threads that the import has started run only in the "
+            "supervisor: %s. A job that uses their library may hang: move the first use of that "
+            "library, such as a query or a fit, out of the import, or run the command without "
+            "--preload",
+            ", ".join(lost),
+        )
+
+
+def _read_names(pid: int, threads: Collection[int]) -> set[str]:
+    names: set[str] = set()
+    for thread in threads:
+        with suppress(OSError):  # it has ended
+            status = Path(f"/proc/{pid}/task/{thread}/stat").read_text(errors="replace")
+            name, _, fields = status.partition("(")[2].rpartition(")")
+            if not int(fields.split()[_FLAGS]) & _PF_EXITING:
+                names.add(name)
+    return names
