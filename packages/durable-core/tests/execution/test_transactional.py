@@ -105,6 +105,29 @@ async def test_a_timeout_after_the_commit_keeps_the_result(store, path):
     assert rows(path) == ["a"]
 
 
+@pytest.mark.parametrize(("attempts", "written"), [(1, []), (2, ["a"])])
+async def test_a_lost_attempt_counts_although_it_was_rolled_back(store, path, attempts, written):
+    retry = Retry(first=timedelta(milliseconds=1), attempts=attempts, count_lost=True)
+    running = asyncio.Event()
+
+    class Hangs(Writes):
+        async def attempt(self, recorder, args, kwargs, /):
+            with closing(sqlite3.connect(path)) as connection:
+                insert(connection, "lost")
+                running.set()
+                await asyncio.Event().wait()
+
+    async def body(run):
+        await run.step("row", Hangs(path, insert), "a", retry=retry)
+
+    await start(store, "w")
+    async with Worker(store, grace=timedelta(0)).running(body):
+        await running.wait()
+    ended = await ending(store, Writes(path, insert), retry=retry)
+    assert ended == Finished("a") if written else "AttemptLost" in ended.reason
+    assert rows(path) == written
+
+
 async def test_failed_attempts_leave_no_rows(store, path):
     attempts = iter([ConnectionError, None])
 

@@ -77,6 +77,11 @@ def freezes(name: str) -> None:
         ctypes.PyDLL(None).sleep(600)  # with the GIL
 
 
+@client.job(name="freezes_once", timeout=SHORT, retry=Retry(attempts=1, count_lost=True))
+def freezes_once(name: str) -> None:
+    freezes(name)
+
+
 @client.job(name="leaks")
 def leaks(name: str) -> str:
     note(name)

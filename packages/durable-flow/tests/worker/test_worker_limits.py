@@ -187,6 +187,14 @@ def test_kill_after_ends_a_job_that_holds_the_gil(project):
     assert ", in freezes\n" in project.client.failure("freezes/late").trace
 
 
+def test_kill_after_loses_the_attempt_of_such_a_job_with_count_lost(project):
+    project.enqueue("freezes_once", "late")
+    with project.worker("--kill-after 0.1 --option lease=2", time_to_exit=0.5):
+        failed = project.outcome("freezes_once/late")
+    assert "AttemptLost" in failed.reason
+    assert len(project.runs) == 1
+
+
 def test_a_job_that_is_killed_in_every_shutdown_is_not_suspected(project):
     project.enqueue("slow", "long")
     options = "--processes 1 --grace 0 --option lease=1"

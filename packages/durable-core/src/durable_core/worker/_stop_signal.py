@@ -8,7 +8,7 @@ systemd and Heroku send SIGTERM to every process of a service, so this fails dur
 [RUN-WORK-INTERRUPTED] If a signal in `signals` comes during an attempt of a step, and the attempt
     then fails, the failure is logged and not recorded, and the workflow is requeued. The worker
     does so once for each attempt, and never after `GiveUp` or another final error, an exception in
-    `failures`, the step's `timeout`, for an `at_most_once` step, or after `drain()`.
+    `failures`, the step's `timeout`, with `at_most_once` or `count_lost`, or after `drain()`.
 """
 
 import asyncio

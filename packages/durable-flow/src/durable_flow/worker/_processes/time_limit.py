@@ -19,7 +19,8 @@ from typing import Never
 from durable_core import Worker
 from durable_core._flow.engine import bare_traceback, scope_of_turn, step_factories
 from durable_core._flow.worker import left_threads_of, name_step
-from durable_core.events import PassBegan, StepBegan, log
+from durable_core.events import PassBegan, StepBegan, StepRecorded, log
+from durable_core.keys import call_of
 from durable_core.worker.supervision import Control, RunningStep
 from durable_flow.worker._hung_threads import hung_at
 from durable_flow.worker._processes.last_stacks import LastStacks, take_stacks
@@ -141,6 +142,10 @@ class KilledSteps:
                 self._to_fail[began.workflow, began.token, step.key] = step
         if steps:
             self._channel.send(Resumed(began.workflow))
+
+    def note_record(self, recorded: StepRecorded) -> None:
+        """Spares the next attempt of a step with `count_lost`, whose killed one fails by itself."""
+        self._to_fail.pop((recorded.workflow, recorded.token, call_of(recorded.key)), None)
 
     def begin_step(self, began: StepBegan) -> None:
         """Prepares `fail_killed_step`, in the task of the step."""

@@ -1,0 +1,27 @@
+"""Tells `revive` from `cancel`, which also makes a failed workflow due. [RUN-STEP-LOST-REVIVE]"""
+
+import os
+from contextlib import suppress
+
+from durable_core._operations.store_calls import send_to_engine
+from durable_core.backend._excerpts import load_at_least
+from durable_core.contract import Checkpointer, Durable, Failed
+from durable_core.errors import NotParsed
+from durable_core.history._lost_attempts import NEEDS_REVIVE, REVIVED
+
+
+async def needs_revive(checkpointer: Checkpointer, workflow: str) -> bool:
+    """Returns whether a workflow has ever failed with a call that only `revive` runs again."""
+    with suppress(NotParsed):  # a client with another codec must not write to this history
+        records = await load_at_least(checkpointer, workflow, [NEEDS_REVIVE])
+        return bool(records.get(NEEDS_REVIVE))
+    return False
+
+
+async def note_revival(durable: Durable, workflow: str) -> None:
+    """Leaves a request in the history of such a workflow. Call this before making it due."""
+    can_read = hasattr(durable, "checkpointer")  # a joined client cannot
+    if not can_read or not await needs_revive(durable.checkpointer, workflow):
+        return
+    if isinstance(await durable.result(workflow), Failed):
+        await send_to_engine(durable, workflow, REVIVED + os.urandom(8).hex(), None)
