@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import time
 from asyncio.tasks import sleep
-from collections.abc import Sequence
-from datetime import timedelta
+from collections.abc import Mapping, Sequence
+from datetime import datetime, timedelta
 
 from redis.exceptions import ResponseError
 
@@ -60,12 +60,14 @@ from durable_redis._connection import Argument, Reply
 from durable_redis._deprecated import accepts_workflow_first, check_argument_order, partitions_of
 from durable_redis._describe import describe, prepare
 from durable_redis._format import with_readable_format
+from durable_redis._newest import find_newest
 from durable_redis._readers import Readers
 from durable_redis._schema import OF_WORKFLOW, Layout
 from durable_redis._server import LISTENING, Client, Server, nonce
 from durable_redis._upgrade import FormatCheck
 from durable_redis.effect import LuaEffect
 
+_SEARCHED_AT_ONCE = 50  # records in one script; each may be large
 _DECODED_AT_ONCE = 10_000  # records; other tasks run in between
 
 
@@ -184,15 +186,41 @@ class RedisCheckpointer:
 
     async def having(self, key: str, workflows: Sequence[str], /) -> Sequence[str]:
         """Implements `RecordSearch.having`. [CKP-HAVING]"""
-        by_partition: dict[int, list[str]] = {}
-        for workflow in workflows:
-            by_partition.setdefault(self._layout.partition_of(workflow), []).append(workflow)
         found: list[str] = []
-        for partition, asked in by_partition.items():
+        for partition, asked in self._by_partition(workflows).items():
             keys = self._layout.of_partition(partition)[:1]
             reply = parts(await self._server.run("having", keys, key, *asked))
             found += [one for one, has_key in zip(asked, reply, strict=True) if has_key == 1]
         return found
+
+    async def mentioning(self, key: str, wanted: str, workflows: Sequence[str], /) -> Sequence[str]:
+        """Implements `ValueSearch.mentioning`. [CKP-MENTIONING]"""
+        (spelling,) = self._coding.spellings([wanted])
+        found: list[str] = []
+        for partition, asked in self._by_partition(workflows).items():
+            keys = self._layout.of_partition(partition)
+            for first in range(0, len(asked), _SEARCHED_AT_ONCE):
+                some = asked[first : first + _SEARCHED_AT_ONCE]
+                reply = parts(await self._server.run("mentioning", keys, key, spelling, *some))
+                found += [one for one, has_text in zip(some, reply, strict=True) if has_text == 1]
+        return found
+
+    def _by_partition(self, workflows: Sequence[str]) -> dict[int, list[str]]:
+        by_partition: dict[int, list[str]] = {}
+        for workflow in workflows:
+            by_partition.setdefault(self._layout.partition_of(workflow), []).append(workflow)
+        return by_partition
+
+    async def newest(
+        self,
+        prefix: str,
+        tags: Mapping[str, str],
+        before: tuple[datetime, str] | None,
+        limit: int,
+        /,
+    ) -> Sequence[tuple[datetime, str]]:
+        """Implements `StartOrder.newest`. [CAT-NEWEST] [CAT-NEWEST-FILTER] [CAT-NEWEST-PAGE]"""
+        return await find_newest(self._server, self._layout, prefix, tags, before, limit)
 
     async def excerpt(
         self,

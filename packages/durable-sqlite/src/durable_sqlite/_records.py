@@ -44,6 +44,12 @@ def having(tx: Tx, key: str, workflows: Sequence[str]) -> list[str]:
     return [workflow for (workflow,) in tx.execute(_sql.HAVING, (key, json.dumps(list(workflows))))]
 
 
+def mentioning(tx: Tx, key: str, text: str, workflows: Sequence[str]) -> list[str]:
+    """Returns those of the workflows whose record under a key contains a text."""
+    rows = tx.execute(_sql.MENTIONING, (key, json.dumps(list(workflows)), text))
+    return [workflow for (workflow,) in rows]
+
+
 def excerpt(
     tx: Tx, workflow: str, keys: Sequence[str], texts: Sequence[str], last: int
 ) -> dict[str, Stored]:

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Sequence
-from datetime import timedelta
+from collections.abc import Mapping, Sequence
+from datetime import datetime, timedelta
 
 from durable_core.contract import (
     Checkpointer,
@@ -34,15 +34,16 @@ from durable_core.keys import (
     check_once,
     check_place,
     check_publish,
+    check_search,
     check_skip,
     check_wait,
     check_workflow,
     storable,
 )
-from durable_sqlite import _claims, _records, _slots, _streams, effect
+from durable_sqlite import _catalog, _claims, _records, _search, _slots, _streams, effect
 from durable_sqlite._coding import SqliteCodec, SqliteCoding, Stored
 from durable_sqlite._connection import SqliteConnection
-from durable_sqlite._transaction import Tx, duration, micros, moment
+from durable_sqlite._transaction import Tx, duration, micros, micros_at, moment
 from durable_sqlite.effect import SqliteEffect
 
 
@@ -87,6 +88,26 @@ class SqliteCheckpointer:
     async def having(self, key: str, workflows: Sequence[str], /) -> Sequence[str]:
         """Implements `RecordSearch.having`. [CKP-HAVING]"""
         return await self.connection.read(_records.having, key, workflows)
+
+    async def mentioning(self, key: str, text: str, workflows: Sequence[str], /) -> Sequence[str]:
+        """Implements `ValueSearch.mentioning`. [CKP-MENTIONING]"""
+        (spelling,) = self.coding.spellings([text])
+        return await self.connection.read(_records.mentioning, key, spelling, workflows)
+
+    async def newest(
+        self,
+        prefix: str,
+        tags: Mapping[str, str],
+        before: tuple[datetime, str] | None,
+        limit: int,
+        /,
+    ) -> Sequence[tuple[datetime, str]]:
+        """Implements `StartOrder.newest`. [CAT-NEWEST] [CAT-NEWEST-FILTER] [CAT-NEWEST-PAGE]"""
+        check_search(tags, prefix)
+        check_limit(limit)
+        place = _catalog.LATEST if before is None else (micros_at(before[0]), before[1])
+        rows = await self.connection.read(_search.newest, prefix, dict(tags), place, limit)
+        return [(moment(at), workflow) for at, workflow in rows]
 
     async def excerpt(
         self,

@@ -31,7 +31,7 @@ from durable_conformance._support.watchdog import Stuck, Watchdog
 from durable_conformance.clock import ManualClock
 from durable_conformance.harness import AnyHarness, Opening
 from durable_core import contract
-from durable_core.contract import Description, Excerpts, RecordSearch
+from durable_core.contract import Description, Excerpts, RecordSearch, StartOrder, ValueSearch
 
 Verdict: TypeAlias = Literal[
     "held", "broken", "error", "gap", "closed", "not covered", "not applicable"
@@ -182,10 +182,9 @@ class Session:
                 descriptions.append(await bench.durable.describe())
                 optional = {case.of for case in cases() if case.of is not None}
                 self._protocols = {one for one in optional if isinstance(bench.durable, one)}
-                if isinstance(bench.checkpointer, Excerpts):
-                    self._protocols.add(Excerpts)
-                if isinstance(bench.checkpointer, RecordSearch):
-                    self._protocols.add(RecordSearch)
+                for protocol in Excerpts, RecordSearch, StartOrder, ValueSearch:
+                    if isinstance(bench.checkpointer, protocol):
+                        self._protocols.add(protocol)
 
             verdict, _, seen = self._alone(
                 "describe", ask, Progress(self.harness.patience), real=False

@@ -10,7 +10,7 @@ from durable_conformance._support.case import shows
 from durable_conformance._support.context import Bench
 from durable_conformance._support.expect import answers, holds, raises, same
 from durable_core.codec import JsonCodec, coding_of
-from durable_core.contract import Excerpts, RecordSearch
+from durable_core.contract import Excerpts, RecordSearch, ValueSearch
 from durable_core.keys import inbox_key
 
 TEXTS = ("paid", 'a "b" \\ c', "größe \U0001f600", "tab\there", "%_*[a]^$.", "a/b")
@@ -159,3 +159,32 @@ async def a_search_finds_the_workflows_that_have_a_key(bench: Bench) -> None:
     found = await answers(store.having("a", [plain, other, unknown, odd]), "a search")
     same(sorted(found), sorted([plain, odd]), "the workflows that have the key")
     same(list(await answers(store.having("a", []), "a search")), [], "a search of no workflows")
+
+
+@shows("CKP-MENTIONING", of=ValueSearch)
+async def a_search_finds_the_records_that_have_a_text(bench: Bench) -> None:
+    """A string and a key count. Another record, and a workflow that is not asked for, do not."""
+    store = bench.as_a(ValueSearch, bench.checkpointer)
+    text = 'größe "%.*"'
+    as_string, as_key, without, elsewhere, unasked, unknown = (bench.workflow() for _ in range(6))
+    values = {as_string: [1, text], as_key: {text: 1}, without: "größe", unasked: text}
+    for workflow, value in values.items():
+        await bench.checkpointer.supply(workflow, "a", value)
+    await bench.checkpointer.supply(elsewhere, "b", text)
+    asked = [as_string, without, elsewhere, unknown, as_key]
+    found = await answers(store.mentioning("a", text, asked), "a search")
+    coding = coding_of(bench.checkpointer)
+    if coding is None or not coding.is_json:
+        found = [workflow for workflow in found if workflow != without]
+    same(sorted(found), sorted([as_string, as_key]), "the workflows whose record has the text")
+    same(list(await store.mentioning("a", text, [])), [], "a search of no workflows")
+
+
+@shows("CKP-MENTIONING", "codec", of=ValueSearch)
+async def another_codec_hides_no_record(bench: Bench) -> None:
+    """A record is found although its encoding does not show the text."""
+    store = (await bench.open(codec=Reversing())).checkpointer
+    workflow = bench.workflow()
+    await store.supply(workflow, "a", "paid")
+    found = await bench.as_a(ValueSearch, store).mentioning("a", "paid", [workflow])
+    same(list(found), [workflow], "a search of what another codec has encoded")

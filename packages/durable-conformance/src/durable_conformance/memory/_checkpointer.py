@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
-from datetime import timedelta
+from datetime import datetime, timedelta
 from inspect import iscoroutinefunction
 from typing import cast
 
@@ -43,6 +43,7 @@ from durable_core.keys import (
     check_once,
     check_place,
     check_publish,
+    check_search,
     check_skip,
     check_wait,
     check_workflow,
@@ -104,6 +105,29 @@ class MemoryCheckpointer:
         """Implements `RecordSearch.having`. [CKP-HAVING]"""
         await entered(self._home)
         return [one for one in workflows if key in self.memory.see(one).ledger.records]
+
+    async def mentioning(self, key: str, text: str, workflows: Sequence[str], /) -> Sequence[str]:
+        """Implements `ValueSearch.mentioning`. [CKP-MENTIONING]"""
+        await entered(self._home)
+        (spelling,) = self._coding.spellings([text])
+        histories = ((one, self.memory.see(one).ledger.records) for one in workflows)
+        return [one for one, found in histories if key in found and spelling in str(found[key])]
+
+    async def newest(
+        self,
+        prefix: str,
+        tags: Mapping[str, str],
+        before: tuple[datetime, str] | None,
+        limit: int,
+        /,
+    ) -> Sequence[tuple[datetime, str]]:
+        """Implements `StartOrder.newest`. [CAT-NEWEST] [CAT-NEWEST-FILTER] [CAT-NEWEST-PAGE]"""
+        check_search(tags, prefix)
+        check_limit(limit)
+        await entered(self._home)
+        pairs = self.memory._first_times(prefix, tags)  # pyright: ignore[reportPrivateUsage]
+        older = [pair for pair in pairs if before is None or pair < before]
+        return sorted(older, reverse=True)[:limit]
 
     async def excerpt(
         self,

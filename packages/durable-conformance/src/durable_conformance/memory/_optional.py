@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from datetime import timedelta
+from datetime import datetime, timedelta
 from functools import partial
 
 from durable_conformance import reference
@@ -100,6 +100,17 @@ class OptionalProtocols:
         check_workflow(workflow)
         await entered(self._home)
         return dict(self.memory.see(workflow).ledger.tags)
+
+    async def newest(
+        self,
+        prefix: str,
+        tags: Mapping[str, str],
+        before: tuple[datetime, str] | None,
+        limit: int,
+        /,
+    ) -> Sequence[tuple[datetime, str]]:
+        """Implements `StartOrder.newest`. [CAT-NEWEST] [CAT-NEWEST-FILTER] [CAT-NEWEST-PAGE]"""
+        return await self._checkpointer.newest(prefix, tags, before, limit)
 
     async def queues(self, /) -> Sequence[QueueSeen]:
         """Returns the queues in the order of their names. [QUE-LIST]"""

@@ -5,7 +5,7 @@ from __future__ import annotations
 import copy
 import threading
 from asyncio.tasks import sleep
-from collections.abc import Callable, Generator, Iterable, Sequence
+from collections.abc import Callable, Generator, Iterable, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
 from datetime import datetime, timedelta
@@ -374,6 +374,16 @@ class Memory:
             return [
                 self._state(workflow, failed_in.get(workflow, queue))
                 for workflow in self._ledgers.keys() | own.keys()
+            ]
+
+    def _first_times(self, prefix: str, tags: Mapping[str, str]) -> list[tuple[datetime, str]]:
+        """Returns the time of the first record, and the id, of each workflow that matches."""
+        with self._lock:
+            return [
+                (first.at, workflow)
+                for workflow, ledger in self._ledgers.items()
+                if workflow.startswith(prefix) and all(tag in ledger.tags for tag in tags.items())
+                for first in ledger.records.since(0)[:1]
             ]
 
     def _woken(self, own: str) -> list[Listed]:

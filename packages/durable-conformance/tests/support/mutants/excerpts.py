@@ -37,6 +37,14 @@ async def only_the_first(old, self, key, workflows):
     return await old(self, key, workflows[:1])
 
 
+async def any_value(old, self, key, text, workflows):
+    return await self.having(key, workflows)
+
+
+async def first_mention(old, self, *args):
+    return (await old(self, *args))[:1]
+
+
 def as_json(old, self, texts):
     return old(Coding(None, str), texts)
 
@@ -49,3 +57,5 @@ mutant("CKP-EXCERPT-COST", "it is the whole history", Checkpointer, excerpt=ever
 mutant("CKP-EXCERPT-COST", "every record is read for it", Checkpointer, excerpt=record_by_record)
 mutant("CKP-HAVING", "every workflow has the key", Checkpointer, having=all_asked)
 mutant("CKP-HAVING", "only one workflow is searched", Checkpointer, having=only_the_first)
+mutant("CKP-MENTIONING", "every record has the text", Checkpointer, mentioning=any_value)
+mutant("CKP-MENTIONING", "the search ends at a match", Checkpointer, mentioning=first_mention)
