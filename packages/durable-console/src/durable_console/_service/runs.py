@@ -17,11 +17,11 @@ from durable_console._service.concurrency import together
 from durable_console._service.formatting import count, distance, grouped
 from durable_console._service.names import NameTable, count_one_name
 from durable_console._service.run_details import Run, read_runs
-from durable_console._service.run_times import ended_at
 from durable_console._service.search import WorkflowFilter
 from durable_console._service.timed_keys import GENERATED, SCHEDULED, Found, KeyForm
 from durable_core import Store, keys, status
 from durable_core.contract import Listed, State
+from durable_flow._timeline.status import ended_at
 
 MOST_RUNS = 100
 """How many ended runs the figures are computed from."""

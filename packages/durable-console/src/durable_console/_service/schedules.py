@@ -12,10 +12,10 @@ from durable_console._service.concurrency import together
 from durable_console._service.encoded import check_codec
 from durable_console._service.formatting import count
 from durable_console._service.obstacles import Conditions, Obstacle
-from durable_console._service.run_times import ended_at
 from durable_console._service.schedule_runs import last_runs
 from durable_core import Store, keys, status
 from durable_core.contract import Listed
+from durable_flow._timeline.status import ended_at
 
 if TYPE_CHECKING:
     from durable_flow.schedule import Scheduled

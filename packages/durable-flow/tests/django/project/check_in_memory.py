@@ -32,6 +32,18 @@ def test_steps_see_the_tests_rows():
         assert client.result(book, 1) == Finished(2)
 
 
+def test_the_client_shows_runs():
+    with InMemoryWorker(book) as worker:
+        client.start(book, 1, "a", tags={"customer": 42})
+        with transaction.atomic():
+            client.start(book, 2, "gone", tags={"customer": 42})
+            transaction.set_rollback(True)
+        (run,) = client.runs(book, tags={"customer": 42})
+        worker.settle()
+        assert client.describe(book, run.id).input == "a"
+        assert client.calls(book, 1)[-1].name == "approved"
+
+
 def test_a_rollback_takes_calls_back():
     with InMemoryWorker(book) as worker:
         client.start(book, 1, "kept")

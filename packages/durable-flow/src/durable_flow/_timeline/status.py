@@ -1,0 +1,56 @@
+"""The status of a workflow, also in a store without a catalog, such as a split store."""
+
+from collections.abc import Mapping
+from datetime import datetime
+
+import durable_core
+from durable_core import Store, keys
+from durable_core.contract import Listed, State, Written
+from durable_core.history.sealing import Sealer
+
+
+def has_catalog(store: object) -> bool:
+    """Returns whether a store lists its workflows."""
+    return hasattr(store, "workflows")
+
+
+async def read_status(store: Store, workflow: str) -> Listed | None:
+    """Is `durable_core.status` for any store."""
+    if has_catalog(store):
+        return await durable_core.status(store, workflow)
+    return await status_from_history(store, workflow, await store.checkpointer.history(workflow))
+
+
+async def status_from_history(
+    store: Store, workflow: str, history: Mapping[str, Written]
+) -> Listed | None:
+    """Returns what the records and the scheduler show, or `None` for an unknown workflow."""
+    reason = None if keys.OUTCOME in history else await store.scheduler.given_up(workflow)
+    if not history and reason is None:
+        return None
+    return Sealer.of(store).reveal(_listed(workflow, history, reason))
+
+
+def ended_at(one: Listed) -> datetime | None:
+    """Returns when a workflow finished, was cancelled, or failed permanently."""
+    if one.state == "finished":
+        # After the end, a late record changes `last`, and a late wakeup may change `moved`.
+        return min(filter(None, (one.last, one.moved)), default=None)
+    return one.failed_at if one.state == "failed" else None
+
+
+def _listed(workflow: str, history: Mapping[str, Written], reason: str | None) -> Listed:
+    """Returns a workflow as a catalog would. "waiting" stands for any that has not ended."""
+    state: State = "waiting" if reason is None else "failed"
+    times = [written.at for written in history.values()]
+    return Listed(
+        workflow=workflow,
+        state="finished" if keys.OUTCOME in history else state,
+        records=len(history),
+        first=min(times, default=None),
+        last=max(times, default=None),
+        due=None,
+        held_until=None,
+        attempt=None,
+        reason=reason,
+    )

@@ -1,0 +1,138 @@
+"""Describes one run."""
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from datetime import datetime
+from functools import partial
+
+import durable_core
+from durable_core import Failed, Finished, Store, keys
+from durable_core._flow import OVERDUE, agrees_with_load, load_at_least, unparsed
+from durable_core.contract import Listed, RecordSearch, Tags, ValueSearch, offers
+from durable_core.errors import Misconfigured
+from durable_core.history import parent_of
+from durable_core.history.starts import start_note
+from durable_core.parsing import parsed
+from durable_flow._timeline.status import ended_at, read_status
+from durable_flow.runs._cursor import write_cursor
+from durable_flow.runs._info import AnyRun, RunInfo, RunStatus, Values
+
+
+@dataclass(frozen=True, slots=True)
+class Parsers:
+    """How to read the values of a run. Each function takes the run's id and the stored value."""
+
+    input: Callable[[str, object], object]
+    result: Callable[[str, object], object]
+
+
+AS_STORED = Parsers(
+    lambda workflow, stored: parsed(workflow, keys.INPUT, object, stored),
+    lambda workflow, stored: parsed(workflow, keys.OUTCOME, object, stored),
+)
+
+
+def check_store(store: object, call: str) -> None:
+    """Refuses what cannot read workflows, such as a joined or a blocking client."""
+    if not hasattr(store, "scheduler"):
+        raise Misconfigured(
+            f"{call}() needs an open store, and was given a {type(store).__name__}: in blocking "
+            f"code, write client.{call}(workflow, ...)"
+        )
+
+
+async def describe(
+    store: Store, workflow: str, parsers: Parsers | None, started: datetime | None = None
+) -> AnyRun | None:
+    """Returns a run, or `None` if the run is unknown. Without parsers the values are not read.
+
+    `started` is the time by which a list has sorted the run, which may since have begun again.
+    """
+    listed = await read_status(store, workflow)
+    if listed is None or listed.first is None or not await _was_started(store, listed):
+        return None
+    wanted = [keys.PARENT, keys.STARTED, keys.CANCEL]
+    if parsers is not None:
+        wanted.append(keys.INPUT)
+    records = await load_at_least(store.checkpointer, workflow, wanted)
+    end = await _read_end(store, listed, needs_value=parsers is not None or keys.CANCEL in records)
+    is_gone = end is None and listed.state == "finished"  # just deleted, or begun again
+    if is_gone and not await _has_record(store, workflow, keys.INPUT):
+        return None
+    key = workflow.partition("/")[2]
+    started = started or listed.first
+    run: AnyRun = RunInfo(
+        id=workflow,
+        key=key,
+        status=_status_of(end, records),
+        started=started,
+        ended=None if end is None else ended_at(listed),
+        reason=None if isinstance(end, Finished) else (end or listed).reason,
+        tags=dict(await store.tags_of(workflow)) if offers(store, Tags) else {},
+        parent=await _find_parent(store, records),
+        cursor=write_cursor(started, key),
+    )
+    if parsers is not None:
+        values = Values(
+            partial(parsers.input, workflow, records.get(keys.INPUT)),
+            lambda: parsers.result(workflow, end.value) if isinstance(end, Finished) else None,
+        )
+        values.attach_to(run)
+    return run
+
+
+async def _was_started(store: Store, listed: Listed) -> bool:
+    """A catalog also lists an id that has only a signal or a message from before its start."""
+    if listed.state in ("finished", "failed"):
+        return True
+    if listed.moved is not None and all(wait.key != keys.INPUT for wait in listed.waiting):
+        return True
+    return await _has_record(store, listed.workflow, keys.INPUT)
+
+
+async def _has_record(store: Store, workflow: str, key: str) -> bool:
+    search = store.checkpointer
+    if agrees_with_load(search, "having", RecordSearch):
+        return bool(await search.having(key, [workflow]))
+    return key in await load_at_least(store.checkpointer, workflow, [key])
+
+
+async def _read_end(
+    store: Store, listed: Listed, *, needs_value: bool
+) -> Finished[object] | Failed | None:
+    if listed.state == "failed":
+        return Failed(listed.reason or "")
+    if listed.state != "finished":
+        return None
+    if not needs_value and await _has_surely_succeeded(store, listed.workflow):
+        return Finished(None)
+    return await durable_core.result(store, listed.workflow, unparsed)
+
+
+async def _has_surely_succeeded(store: Store, workflow: str) -> bool:
+    """Only the outcome shows a cancellation for certain: a function may raise `Cancelled`."""
+    search = store.checkpointer
+    if not agrees_with_load(search, "mentioning", ValueSearch):
+        return False
+    if await search.mentioning(keys.OUTCOME, keys.CANCELLED, [workflow]):
+        return False
+    return await _has_record(store, workflow, keys.OUTCOME)
+
+
+def _status_of(end: Finished[object] | Failed | None, records: Mapping[str, object]) -> RunStatus:
+    if end is None:
+        return "open"
+    if isinstance(end, Finished):
+        return "succeeded"
+    if not end.cancelled:
+        return "failed"
+    has_deadline = start_note(records).deadline is not None  # a child gets its parent's reason
+    return "timed_out" if has_deadline and records.get(keys.CANCEL) == OVERDUE else "cancelled"
+
+
+async def _find_parent(store: Store, records: Mapping[str, object]) -> str | None:
+    """Skips the workflows into which `run.children` groups many children."""
+    parent = parent_of(records)
+    while parent is not None and parent.startswith(f"{keys.GROUP}/"):
+        parent = parent_of(await load_at_least(store.checkpointer, parent, [keys.PARENT]))
+    return parent
