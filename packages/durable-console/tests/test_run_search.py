@@ -5,6 +5,7 @@ import base64
 import html
 import json
 import re
+import shlex
 import unicodedata
 from dataclasses import dataclass
 from datetime import timedelta
@@ -47,6 +48,7 @@ def desk(monkeypatch):
         *('say \\"hi', "%_", "a.txt", "4217", "user = 4217", 'path="été"', OWNER.hex.upper()),
         *("izmir - o'brien 2026", "\u202aété.pdf\u202c", "e%20%C3%A9t%C3%A9", "`a.txt`"),
         *("user: 4217", '"user": 4217', "user=4217 größe été", 'path="e été", size=1250'),
+        *("upload=été", "Upload.path=été", "upload.path='e été' user=4217", "notes=1"),
     ],
 )
 def test_a_text_is_found_as_people_type_it(typed):
@@ -58,6 +60,7 @@ def test_a_text_is_found_as_people_type_it(typed):
     [
         *(".*", "1%e", "a_txt", "null", "folder", "upload", "user=421", "owner=4217", '""'),
         *("\u200b", "size=125", "user=4 été", "user=4217 b.txt", "été a.txt"),
+        *("upload=4217", "load=été", "upload.folder=été", "notes.path=été"),
     ],
 )
 def test_a_text_is_no_pattern_and_matches_no_syntax(typed):
@@ -140,6 +143,34 @@ async def test_a_user_and_a_file_are_searched_together(desk):
     assert "context u=3" in text_of(await desk.page("runs?name=scan&search=b.pdf"))
 
 
+@pytest.mark.parametrize("typed", ["acme a&b.pdf", "o'brien, acme", 'user=3 acme "my a&b"'])
+async def test_an_empty_answer_to_a_phrase_leads_to_a_search_for_each_word(desk, typed):
+    given = {"tenant": "acme", "path": "my a&b.pdf", "by": "O'Brien", "user": 3}
+    await start(desk.store, "scan/1", given)
+    await start(desk.store, "scan/2", {"tenant": "acme"})
+
+    printed = await desk.cli("runs", "scan", "--search", typed)
+    assert "one phrase" in printed
+    options = shlex.split(printed.partition("use: ")[2])
+    assert re.findall(r"scan/\d", await desk.cli("runs", "scan", *options)) == ["scan/1"]
+
+    page = await desk.page(f"runs?{urlencode({'name': 'scan', 'search': typed})}")
+    page = await desk.page(html.unescape(re.search(r'id="each-word" href="([^"]*)"', page)[1]))
+    assert "1 match in 2 runs" in page
+
+
+@pytest.mark.parametrize("typed", ["absent", "name=Grace absent", "name = Grace", '"a b"'])
+async def test_an_empty_answer_has_no_advice_that_would_not_help(desk, typed):
+    await start(desk.store, "scan/1", {"name": "Lovelace"})
+    assert len((await desk.cli("runs", "scan", "--search", typed)).splitlines()) == 1
+
+
+async def test_an_empty_answer_names_a_field_that_no_run_has(desk):
+    await start(desk.store, "scan/1", {"name": "Lovelace"})
+    assert "without customer=" in await desk.cli("runs", "scan", "--search=customer=Lovelace")
+    assert "without customer=" in await desk.page("runs?name=scan&search=customer%3DLovelace")
+
+
 def test_a_long_value_is_shown_around_its_match():
     found = SearchText("needle").find_in({"body": f"{'x' * 500}Needle{'y' * 500}"})
     assert found == f'body="…{"x" * 25}Needle{"y" * 25}…"'
@@ -193,7 +224,7 @@ async def test_each_store_finds_jobs_in_any_state_by_arguments_and_context(url):
             await Worker(store).settle(ingest.workflow)
             for options in {}, {"queue": "other"}, {"waiting_key": "k"}:
                 await asyncio.to_thread(ingest.options(**options).delay, Upload("next.pdf"))
-            for typed in "PDF", "user=zoë":
+            for typed in "PDF", "user=zoë", "upload=pdf":
                 found = await search_runs(store, "ingest", typed, limit=9)
                 assert [run.state for run in found.runs] == [*["due"] * 3, "failed", "finished"]
             found = await search_runs(store, "ingest", "bad", limit=9)

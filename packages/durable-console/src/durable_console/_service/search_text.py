@@ -7,7 +7,7 @@ import re
 import unicodedata
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
-from typing import cast
+from typing import NamedTuple, cast
 from urllib.parse import unquote
 from uuid import UUID
 
@@ -23,7 +23,8 @@ _QUOTES = (
     "\N{LEFT SINGLE QUOTATION MARK}\N{RIGHT SINGLE QUOTATION MARK}",
 )
 _FIELD = re.compile(r"""["']?([^=:]*?)["']?\s*[=:](.*)""", re.S)  # also as `show` prints it
-_FIELD_AMONG_WORDS = re.compile(r"""(?<!\S)(\w+=(?:"[^"]*"|[^\s,"]+)),?(?!\S)""")
+_FIELD_AMONG_WORDS = re.compile(r"""(?<!\S)(\w[\w.-]*=(?:"[^"]*"|'[^']*'|[^\s,"]+)),?(?!\S)""")
+_WORD = re.compile(r"""(?:\w[\w.-]*\s*=\s*)?(?:"[^"]*"|'[^']*'|\S+)""")
 _NOT_TYPED = re.compile(r"[\xad\u200b-\u200f\u202a-\u202e\u2060-\u2069\ufeff]")
 _AS_TYPED = {"'": "\u2018\u2019", '"': "\u201c\u201d", "-": "\u2010\u2013\u2014\u2212"}
 _SPACES = re.compile(r"\s{2,}|[^\S ]")
@@ -32,9 +33,21 @@ _MOST_WHOLE = 100  # characters of a value that is shown whole
 _AROUND = 25  # characters on each side of a match in a longer one
 
 
+class _Field(NamedTuple):
+    """A scalar, with its innermost name. `path` has each name between dots. `path` and `text` are
+    folded.
+    """
+
+    name: str
+    path: str
+    value: object
+    text: str
+
+
 class SearchText:
     """Matches a part of any value, in any case. `name=value` matches only that field.
 
+    A field includes all that it contains, and `customer.name=value` names a field inside another.
     Beside other words, as in `user=3 invoice.pdf`, each `name=value` is a further condition.
     """
 
@@ -49,9 +62,20 @@ class SearchText:
         terms = [_Term(part) for part in parts if part]
         self._terms = terms if len(terms) > 1 else []
 
+    @property
+    def words(self) -> list[str]:
+        """A text for each word and condition if some words count as a phrase, or else the text."""
+        words = [word for found in _WORD.findall(self.typed) if (word := found.strip(","))]
+        return words if len(words) > max(len(self._terms), 1) else [self.typed]
+
+    @property
+    def unseen_fields(self) -> list[str]:
+        """The names in `name=value` that no value so far has had."""
+        return [term.unseen_field for term in self._terms or [self._whole] if term.unseen_field]
+
     def find_in(self, value: object) -> str:
         """Returns the first field that matches each condition as `name=value`, or ""."""
-        fields = [(name, part, _folded(as_text(part))) for name, part in _fields_in("", value)]
+        fields = list(_fields_in("", ".", value))
         if whole := self._whole.find_in(fields):
             return whole
         found = [term.find_in(fields) for term in self._terms]
@@ -64,20 +88,23 @@ class _Term:
     def __init__(self, typed: str) -> None:
         self._spellings = _spellings_of(typed)
         field = _FIELD.fullmatch(typed)
-        self._field = _folded(field[1]) if field else ""
+        self._path = f".{_folded(field[1])}." if field else ""
         self._values = _spellings_of(field[2].strip()) if field else set[str]()
+        self.unseen_field = field[1] if field and _FIELD_AMONG_WORDS.match(typed) else ""
 
-    def find_in(self, fields: Sequence[tuple[str, object, str]]) -> str:
-        """Takes the name, the value and the folded text of each field."""
-        for name, part, text in fields:
-            if found := self._spelling_in(name, text):
-                shown = as_literal(_excerpt(part, text, found))
+    def find_in(self, fields: Sequence[_Field]) -> str:
+        """Returns the first field that matches as `name=value`, or ""."""
+        for name, path, value, text in fields:
+            if found := self._spelling_in(path, text):
+                self.unseen_field = ""
+                shown = as_literal(_excerpt(value, text, found))
                 return f"{name}={shown}" if name else shown
         return ""
 
-    def _spelling_in(self, name: str, text: str) -> str:
+    def _spelling_in(self, path: str, text: str) -> str:
         spellings = self._spellings
-        if self._values and _folded(name) == self._field:
+        if self._values and self._path in path:
+            self.unseen_field = ""
             if not _NUMBER.fullmatch(text):
                 spellings = spellings | self._values
             elif self._values & {text, text.removesuffix(".0")}:  # user=4 is not user 42
@@ -95,18 +122,18 @@ def _excerpt(part: object, folded: str, found: str) -> object:
     return f"{'…' if start else ''}{text[start:end]}{'…' if end < len(text) else ''}"
 
 
-def _fields_in(name: str, value: object) -> Iterator[tuple[str, object]]:
-    """Yields each scalar but null, with the name of its field."""
+def _fields_in(name: str, path: str, value: object) -> Iterator[_Field]:
+    """Yields each scalar but null."""
     if isinstance(value, Mapping):
         for key, member in cast("Mapping[object, object]", value).items():  # of any codec
-            yield from _fields_in(str(key), member)
+            yield from _fields_in(str(key), f"{path}{_folded(str(key))}.", member)
             if name and member is not None:  # the keys of an argument may be data
-                yield name, key
+                yield _Field(name, path, key, _folded(as_text(key)))
     elif isinstance(value, list | tuple):
         for item in cast("Sequence[object]", value):  # as above
-            yield from _fields_in(name, item)
+            yield from _fields_in(name, path, item)
     elif value is not None:
-        yield name, value
+        yield _Field(name, path, value, _folded(as_text(value)))
 
 
 def _spellings_of(typed: str) -> set[str]:
