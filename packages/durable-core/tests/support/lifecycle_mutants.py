@@ -1,5 +1,6 @@
 """Wrong engines for shutdown, signals, cancellation and readers."""
 
+import sys
 from contextlib import nullcontext
 
 from durable_core import Recorded
@@ -235,3 +236,23 @@ async def _(*_):
 )
 async def _(*_):
     pass
+
+
+@breaks(
+    "RUN-STEP-HUNG-SAFE",
+    "durable_core._introspection.stacks:_bare_entry",
+    "an entry has no instruction",
+)
+def _(real, line, inner):
+    entry = real(line, inner)
+    return type(entry)(inner, entry.tb_frame, -1, entry.tb_lineno)
+
+
+@breaks(
+    "RUN-STEP-HUNG-SAFE",
+    "durable_core._introspection.stacks:thread_of",
+    "an error of the search is raised",
+)
+def _(real, *arguments):
+    sys._current_frames()
+    return real(*arguments)

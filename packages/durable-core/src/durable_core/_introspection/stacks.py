@@ -4,14 +4,17 @@ A real frame would show its variables to an error tracker, and change while its 
 
 [RUN-STEP-HUNG] The `TimeoutError` of a step has the stack of the step function as its traceback,
     without the values of variables, and is logged with the context variables of the attempt.
+[RUN-STEP-HUNG-SAFE] Looking for the stack never changes what a timeout does: if the interpreter
+    refuses, as an audit hook may, the error only lacks that stack. The traceback is valid wherever
+    a real traceback is.
 
 Tests: `test_hung_steps.py`.
 """
 
 import sys
-import threading
 import traceback
 from collections.abc import Generator, Iterable, Sequence
+from contextlib import suppress
 from contextvars import Context, ContextVar
 from types import FrameType, FunctionType, TracebackType
 from typing import NamedTuple, TypeVar
@@ -37,10 +40,12 @@ class Line(NamedTuple):
 
 def _lines_of(entries: Iterable[tuple[FrameType, int]]) -> list[Line]:
     """Returns the stack of frames and their line numbers, such as those of `walk_tb`."""
-    return [
-        Line(frame.f_code.co_filename, number or 0, frame.f_code.co_name, _module_of(frame))
-        for frame, number in entries
-    ]
+    with suppress(Exception):
+        return [
+            Line(frame.f_code.co_filename, number or 0, frame.f_code.co_name, _module_of(frame))
+            for frame, number in entries
+        ]
+    return []
 
 
 def lines_behind(error: BaseException) -> list[Line]:
@@ -62,27 +67,54 @@ def thread_of(step: Context, attempt: ContextVar[T]) -> tuple[list[Line], Contex
 
     The threads are searched, so that a step that ends in time pays nothing.
     """
-    threads = sys._current_frames()  # pyright: ignore[reportPrivateUsage]
-    del threads[threading.get_ident()]  # avoids a reference cycle through this frame
-    for innermost in threads.values():
-        entries = list(traceback.walk_stack(innermost))
-        for depth, (frame, _) in enumerate(entries):
-            is_caller = (_module_of(frame), frame.f_code.co_name) in _CALLERS
-            context: Context | None = frame.f_locals.get("context") if is_caller else None
-            if context is not None and context.get(attempt) is step.get(attempt):
-                return _lines_of(reversed(entries[:depth])), context.copy()
+    with suppress(Exception):
+        for innermost in _other_threads():
+            entries = list(traceback.walk_stack(innermost))
+            for depth, (frame, _) in enumerate(entries):
+                is_caller = (_module_of(frame), frame.f_code.co_name) in _CALLERS
+                context: Context | None = frame.f_locals.get("context") if is_caller else None
+                if context is not None and context.get(attempt) is step.get(attempt):
+                    return _lines_of(reversed(entries[:depth])), context.copy()
     return [], None
+
+
+def _other_threads() -> list[FrameType]:
+    """Returns the innermost frame of each other thread. Our own would make a reference cycle.
+
+    Under gevent `threading.get_ident` names a greenlet, so this thread is known by its frame.
+    """
+    return [
+        frame
+        for frame in sys._current_frames().values()  # pyright: ignore[reportPrivateUsage]
+        if frame.f_code is not _other_threads.__code__
+    ]
 
 
 def bare_traceback(stack: Sequence[tuple[str, int, str, str]]) -> TracebackType | None:
     """Returns a traceback of frames without variables. The innermost line is the last."""
     trace = None
-    for file, number, function, module in reversed(stack):
-        code = _nothing.__code__.replace(co_filename=file, co_name=function, co_qualname=function)
-        # The frame of a generator that has not begun refers to no caller.
-        frame = FunctionType(code, {"__name__": module, _BARE: True})().gi_frame
-        trace = TracebackType(trace, frame, -1, number)
+    with suppress(Exception):
+        for line in reversed(stack):
+            trace = _bare_entry(Line(*line), trace)
     return trace
+
+
+def _bare_entry(line: Line, inner: TracebackType | None) -> TracebackType:
+    """Returns an entry that stands at the first instruction of code which begins at the line.
+
+    Readers take the line from the entry, from the frame or from the instruction, so all agree.
+    """
+    number = max(line.number, 1)  # some instructions have no line
+    code = _nothing.__code__.replace(
+        co_filename=line.file,
+        co_name=line.function,
+        co_qualname=line.function,
+        co_firstlineno=number,
+    )
+    namespace = {"__name__": line.module, "__file__": line.file, _BARE: True}
+    # The frame of a generator that has not begun refers to no caller.
+    frame = FunctionType(code, namespace)().gi_frame
+    return TracebackType(inner, frame, 0, number)
 
 
 def _nothing() -> Generator[None]:
