@@ -15,6 +15,7 @@ from contextlib import ExitStack, contextmanager, suppress
 from typing import Any, Never, NotRequired, TypeAlias, TypedDict, TypeVar  # noqa: TID251 # a record is what an adapter made
 
 from durable_ai._exact import is_scalar
+from durable_ai._internal_steps import internal_step
 from durable_ai._snapshots import (
     MAX_PARTS,
     Change,
@@ -56,6 +57,7 @@ async def watched_step(
     *,
     write: Callable[[T, AllChanges], object],
     read: Callable[[Any], AllChanges],
+    is_internal: bool = False,
     **options: Any,
 ) -> Any:
     """Runs a step that may change some objects, and returns its record.
@@ -67,6 +69,7 @@ async def watched_step(
         watches: The objects, each under a name that is recorded.
         write: Makes the record from the step's result and the changes.
         read: Finds the changes in a record.
+        is_internal: Whether the step runs no code of the application.
         options: Those of `Run.step`.
     """
     active = {name: watch for name, watch in watches.items() if watch is not None}
@@ -88,7 +91,8 @@ async def watched_step(
     with ExitStack() as stack:
         for watch in active.values():
             stack.enter_context(watch.reached(key))
-        record = await run.step(key, watched, returns=object, **options)
+        function = internal_step(watched) if is_internal else watched
+        record = await run.step(key, function, returns=object, **options)
         if not has_run:
             for name, changes in read(record).items():
                 if name in active:

@@ -15,6 +15,7 @@ from __future__ import annotations
 
 from typing import Literal, Never, TypeAlias
 
+from durable_ai._internal_steps import internal_step
 from durable_ai._names import names_of
 from durable_ai._questions import ASKED
 from durable_core import history
@@ -55,6 +56,7 @@ async def make_note(run: Run[Never], call: str, note: Note) -> None:
         await run.step(key, _nothing)
 
 
+@internal_step
 async def _nothing() -> None:
     # Only a step without a result can be skipped where a cancelled history of 0.4 lacks it.
     return None

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from datetime import timedelta
 from typing import Any, Literal, Never, cast  # noqa: TID251 # a record is what `ask` put there
 
+from durable_ai._internal_steps import internal_step
 from durable_ai._names import names_of
 from durable_core import Store, status, tell
 from durable_core.keys import check_duration
@@ -58,6 +59,7 @@ async def ask(
     """
     with names_of(run).step(f"{name}/{kind}") as key:
 
+        @internal_step
         async def question() -> object:
             asked = {"kind": kind, "tool": tool, "arguments": arguments}
             if tells:

@@ -10,7 +10,7 @@ from functools import partial
 import pytest
 
 from durable_conformance.memory import MemoryDurable
-from durable_core import Finished, Retry, StepFailed, Worker, in_thread, result, start
+from durable_core import Finished, Retry, StepFailed, Worker, in_thread, result, send, start
 from durable_core.errors import Misconfigured
 from durable_core.execution import step_context
 
@@ -147,3 +147,20 @@ async def test_parallel_steps_never_share_a_flask_context(how):
         with nullcontext() if how == "inherited" else step_context(app.app_context):
             assert await outcome_of(body) == Finished([1, 2, 3, 4])
         assert sorted(torn_down) == [1, 2, 3, 4]
+
+
+async def test_no_context_surrounds_a_step_of_the_library():
+    """RUN-STEP-INTERNAL"""
+
+    async def desk(run):
+        (request,) = await run.receive("request", str, after=None)
+        await run.tell("state", "open")
+        await run.tag("opened", {"state": "open"})
+        await run.reply(request, "hello")
+        return [await run.step("plain", plain), await run.step("awaited", awaited)]
+
+    store = MemoryDurable()
+    await send(store, "desk/1", "hello", start=None)
+    with step_context(Units()):
+        await Worker(store).settle(desk)
+    assert await result(store, "desk/1") == Finished([1, 2])

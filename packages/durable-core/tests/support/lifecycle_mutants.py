@@ -256,3 +256,12 @@ def _(real, line, inner):
 def _(real, *arguments):
     sys._current_frames()
     return real(*arguments)
+
+
+@breaks(
+    "RUN-STEP-INTERNAL",
+    "durable_core._engine.functions.step_contexts:is_internal_step",
+    "each step has a context",
+)
+def _(_real, _function):
+    return False

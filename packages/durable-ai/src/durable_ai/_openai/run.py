@@ -63,6 +63,7 @@ from pydantic_core import to_json, to_jsonable_python
 
 from durable_ai._answers import Answers
 from durable_ai._context import AllChanges, Watch, watch_of, watched_step
+from durable_ai._internal_steps import internal_step
 from durable_ai._names import calls_tool, names_of
 from durable_ai._openai import records, responses
 from durable_ai._openai.config import Durability, durability_of
@@ -199,6 +200,13 @@ class AgentRun:
             return await self.run.step(
                 key, partial(self._traced, key, step_function), returns=object
             )
+
+    async def _keep(self, name: str, record: object) -> Any:
+        """Records a value as the result of a step, and returns the value recorded first."""
+        if current_run() is None:  # inside another step
+            return record
+        with names_of(self.run).step(f"{self.name}/{name}") as key:
+            return await self.run.step(key, _same, record, returns=object)
 
     async def _step_in_context(
         self,
@@ -458,7 +466,7 @@ class AgentRun:
             self.answers.acts_on(name)
             with inner.current():
                 said = await invoke()
-            record = await self._step(name, partial(_same, records.write_tool_result(said, {})))
+            record = await self._keep(name, records.write_tool_result(said, {}))
         else:
             options = self.config.steps.get(tool.name, {})
             with self.answers.calling(name, ModelBehaviorError):
@@ -653,5 +661,6 @@ def _arguments(given: str | None) -> object:
         return given
 
 
+@internal_step
 async def _same(value: object) -> object:
     return value

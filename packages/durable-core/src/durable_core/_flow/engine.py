@@ -7,6 +7,7 @@ from durable_core._engine.functions.step_contexts import (
     bound_at,
     check_factory,
     entered,
+    internal_step,
     step_factories,
 )
 from durable_core._engine.records.records import Records
@@ -21,6 +22,7 @@ __all__ = [
     "bare_traceback",
     "check_factory",
     "entered",
+    "internal_step",
     "is_unwinding",
     "keep_bound",
     "scope_of_turn",
