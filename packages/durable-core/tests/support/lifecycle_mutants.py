@@ -265,3 +265,30 @@ def _(real, *arguments):
 )
 def _(_real, _function):
     return False
+
+
+@breaks(
+    "RUN-CHILD-UNRECORDED",
+    "durable_core._engine.children.unrecorded:record_ended_children",
+    "the call records the start",
+)
+async def _(_real, _records):
+    return None
+
+
+@breaks(
+    "RUN-CHILD-UNRECORDED",
+    "durable_core._engine.children.unrecorded:_is_child_of",
+    "any end under the id counts",
+)
+async def _(_real, *_):
+    return True
+
+
+@breaks(
+    "RUN-ORDER-FIRST",
+    "durable_core._engine.order.interleaving:Interleaving.notice_runnable",
+    "a rival counts only from its call",
+)
+def _(_real, _interleaving, _caller):
+    return None
