@@ -42,5 +42,5 @@ async def test_the_question_of_an_entrypoint_has_no_context(passes):
         interrupt("Pay?")
         return await pay()
 
-    (name,) = await surrounded_in(passes, lambda: langgraph.invoke(desk, "go"))
+    (name,) = await surrounded_in(passes, lambda: langgraph.run_graph(desk, "go"))
     assert "pay" in name

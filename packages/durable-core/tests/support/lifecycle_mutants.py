@@ -292,3 +292,48 @@ async def _(_real, *_):
 )
 def _(_real, _interleaving, _caller):
     return None
+
+
+@breaks(
+    "RUN-SEND-AFRESH",
+    "durable_core.worker._next_run:_drop_covered_signals",
+    "the next run gets all signals",
+)
+def _(_real, _records):
+    return []
+
+
+@breaks(
+    "RUN-SEND-AFRESH",
+    "durable_core.history._calls:entries_since_cancel",
+    "a cancel covers later signals",
+)
+def _(_real, _records):
+    return set()
+
+
+@breaks(
+    "RUN-SEND-AFRESH",
+    "durable_core.history._context:is_deadline_lifted",
+    "the next run has the old deadline",
+)
+def _(_real, _records, _signals):
+    return False
+
+
+@breaks(
+    "RUN-SEND-AFRESH",
+    "durable_core.client._signal:_values_since_cancel",
+    "a signal repeats a dropped one",
+)
+def _(real, records, key):
+    return real(records, key)[0], []
+
+
+@breaks(
+    "RUN-SEND-OPTIONS",
+    "durable_core.worker._next_run:warn_of_ignored_options",
+    "options are ignored in silence",
+)
+async def _(_real, *_):
+    return None

@@ -10,7 +10,7 @@ run follows, a signal keeps the end of the ended run. The signal's origin is the
 that end.
 """
 
-from itertools import takewhile
+from itertools import dropwhile, takewhile
 
 from durable_core import keys
 from durable_core.contract import Failed, Finished
@@ -63,6 +63,13 @@ def last_cancelled(records: History) -> str | None:
         return None
     earlier = set(takewhile(keys.CANCEL.__ne__, records))
     return max(earlier.intersection(_messages_in(records)), default="")
+
+
+def entries_since_cancel(records: History) -> set[str]:
+    """Returns the entries of the inbox that came after the last `cancel`, and none without one."""
+    if marks := cancel_marks(records):
+        return {key for key in records if key.startswith(keys.INBOX) and key > marks[-1].origin}
+    return {key for key in dropwhile(keys.CANCEL.__ne__, records) if key.startswith(keys.INBOX)}
 
 
 def has_waiting_key(workflow: str) -> bool:

@@ -1,0 +1,249 @@
+"""What a run that a message begins gets from a cancelled run, and from one that has finished."""
+
+import re
+from datetime import timedelta
+
+import pytest
+
+from durable_conformance.clock import ManualClock
+from durable_conformance.memory import MemoryDurable
+from durable_core import (
+    Again,
+    Cancelled,
+    Failed,
+    Finished,
+    Run,
+    Worker,
+    cancel,
+    last_told,
+    result,
+    send,
+    signal,
+    start,
+)
+
+HOUR = timedelta(hours=1)
+ID = "release/shop"
+TIMED_OUT = Failed("its deadline has passed", cancelled=True)
+
+
+async def release(run: Run) -> object:
+    version = await run.input(str)
+    await run.pending("starts", str, after=None)
+    if version == "again":
+        return Again("continued")
+    try:
+        await run.tell("state", version)
+        await run.awaiting("built", bool)
+    except Cancelled:
+        if version == "slow":
+            await run.sleep("cleanup", HOUR)
+        raise
+    if version == "unasked":
+        return version
+    return [version, await run.awaiting("approved", bool, timeout=timedelta(0), default=False)]
+
+
+@pytest.fixture
+def clock():
+    return ManualClock()
+
+
+@pytest.fixture
+def store(clock):
+    return MemoryDurable(clock=clock)
+
+
+async def settle(store):
+    await Worker(store).settle(release)
+    return await result(store, ID)
+
+
+async def finish(store):
+    await settle(store)
+    await signal(store, ID, "built", True)
+    return await settle(store)
+
+
+@pytest.mark.parametrize("has_begun", [False, True])
+@pytest.mark.parametrize("once", [None, "approval 1"])
+async def test_a_signal_of_a_cancelled_run_is_dropped(store, has_begun, once, caplog):
+    """RUN-SEND-AFRESH"""
+    await send(store, ID, "go", start="old")
+    if has_begun:
+        await settle(store)
+    await signal(store, ID, "approved", True, once=once)
+    await cancel(store, ID)
+    await send(store, ID, "go", start="new")
+    assert await finish(store) == Finished(["new", False])
+    assert caplog.text.count("the signal 'approved' came before the cancellation") == 1
+
+
+async def test_a_signal_after_the_message_is_for_the_new_run(store):
+    await send(store, ID, "go", start="old")
+    await settle(store)
+    await cancel(store, ID)
+    await send(store, ID, "go", start="new")
+    await signal(store, ID, "approved", True)
+    assert await finish(store) == Finished(["new", True])
+
+
+async def test_a_run_that_finishes_passes_on_its_signals(store):
+    await send(store, ID, "go", start="unasked")
+    await settle(store)
+    await signal(store, ID, "approved", True)
+    await send(store, ID, "go", start="new")
+    await signal(store, ID, "built", True)
+    assert await finish(store) == Finished(["new", True])
+
+
+@pytest.mark.parametrize("version", ["new", "again"])
+async def test_the_deadline_of_a_cancelled_run_is_lifted(store, clock, version):
+    """RUN-SEND-AFRESH"""
+    await start(store, ID, "slow", deadline=HOUR)
+    await settle(store)
+    clock.advance(HOUR)
+    await settle(store)
+    await send(store, ID, "go", start=version)
+    clock.advance(HOUR)
+    assert await settle(store) is None
+    assert isinstance(await finish(store), Finished)
+
+
+async def test_a_deadline_stays_lifted_for_later_runs(store, clock):
+    await start(store, ID, "old", deadline=HOUR)
+    await cancel(store, ID)
+    await send(store, ID, "go", start="unasked")
+    await settle(store)
+    await send(store, ID, "go", start="third")
+    await finish(store)
+    clock.advance(2 * HOUR)
+    assert await finish(store) == Finished(["third", False])
+
+
+async def test_a_run_that_finishes_passes_on_its_deadline(store, clock):
+    await start(store, ID, "unasked", deadline=HOUR)
+    await settle(store)
+    await send(store, ID, "go", start="new")
+    assert await finish(store) is None
+    clock.advance(HOUR)
+    assert await settle(store) == TIMED_OUT
+
+
+async def test_a_cancel_covers_a_message_that_came_after_the_deadline(store, clock):
+    await start(store, ID, "slow", deadline=HOUR)
+    await settle(store)
+    clock.advance(2 * HOUR)
+    await send(store, ID, "go", start="new")
+    await settle(store)
+    await cancel(store, ID)
+    clock.advance(HOUR)
+    assert await settle(store) == TIMED_OUT
+
+
+async def test_the_last_state_stays_readable_while_the_next_run_waits_for_a_worker(store):
+    await send(store, ID, "go", start="old")
+    await finish(store)
+    await send(store, ID, "go", start="new")
+    assert (await last_told(store, ID)).value == "old"
+
+
+async def order(run: Run) -> object:
+    """Returns the payments that the run has got. An "eager" run does not pack first."""
+    given = await run.input(str | list[int])
+    payments = given if isinstance(given, list) else []
+    await run.pending("starts", str, after=None)
+    if given != "eager":
+        await run.sleep("pack", HOUR)
+    if amount := await run.awaiting("paid", int, timeout=HOUR, default=0):
+        await run.sleep("book", HOUR)
+        return Again([*payments, amount])
+    return payments
+
+
+@pytest.mark.parametrize(
+    ("events", "payments"),
+    [
+        ("send work cancel 1 send", [1]),
+        ("send work cancel 1 send 1", [1]),
+        ("send work 1 cancel 1 send", [1]),
+        ("send work 1 cancel send 1 1", [1]),
+        ("send work 1 cancel send 2", [2]),
+        ("send 1 cancel 2 send", [2]),
+        ("send work 1 send cancel send", []),
+        ("send work cancel send 1 cancel send", []),
+        ("send work 1 cancel send 1 cancel send 1", [1]),
+        ("send work cancel send 1 cancel 2 send", [2]),
+        ("send work cancel send 1 work cancel send", []),
+        ("eager work cancel 1 send", [1]),
+        ("eager work cancel send 1", [1]),
+        ("eager work 1 cancel send", []),
+        ("eager work 1 cancel send 1", [1]),
+        ("eager work 1 work cancel 1 send", []),
+        ("eager work 1 work cancel send 1 1", [1]),
+        ("eager work 1 work cancel 1 send 2", [2]),
+        ("eager 1 cancel send 1", [1]),
+    ],
+    ids=str,
+)
+async def test_the_last_run_gets_each_of_its_payments_once(store, clock, policy, events, payments):
+    """RUN-SEND-AFRESH: a number is a signal without `once`."""
+    worker = Worker(store, cache=policy)
+    for event in events.split():
+        if event == "work":
+            await worker.settle(order)
+        elif event == "cancel":
+            await cancel(store, ID)
+        elif event.isdigit():
+            await signal(store, ID, "paid", int(event))
+        else:
+            await send(store, ID, "go", start=event)
+    for _ in range(8):
+        await worker.settle(order)
+        clock.advance(HOUR)
+    assert await result(store, ID) == Finished(payments)
+
+
+@pytest.mark.parametrize(
+    ("options", "ignored"),
+    [
+        ({}, ""),
+        ({"queue": "default", "tags": {"shop": 1}, "ahead": HOUR, "delay": None}, ""),
+        ({"queue": "gpu"}, "queue="),
+        ({"tags": {"shop": 2}}, "tags="),
+        ({"delay": HOUR, "ahead": timedelta(0)}, "delay=, ahead="),
+    ],
+)
+async def test_the_worker_warns_of_other_options_in_the_message(store, options, ignored, caplog):
+    """RUN-SEND-OPTIONS"""
+    await send(store, ID, "go", start="old", tags={"shop": 1, "by": "ada"}, ahead=HOUR)
+    await settle(store)
+    await cancel(store, ID)
+    await send(store, ID, "go", start="new", **options)
+    assert await finish(store) == Finished(["new", False])
+    assert "".join(re.findall("ignores (.*) of its message", caplog.text)) == ignored
+
+
+async def test_a_deadline_covers_a_signal_that_came_during_the_last_step(store, clock):
+    """RUN-SEND-AFRESH"""
+
+    async def build() -> None:
+        await signal(store, ID, "approved", True)
+        clock.advance(timedelta(seconds=2))
+
+    async def undo() -> None:
+        await send(store, ID, "go", start="new")
+
+    async def overdue_release(run):
+        if await run.input(str) == "old":
+            try:
+                await run.step("build", build)
+                await run.sleep("rest", HOUR)
+            finally:
+                await run.step("undo", undo)
+        await run.pending("starts", str, after=None)
+        return await run.awaiting("approved", bool, timeout=timedelta(0), default=False)
+
+    await start(store, ID, "old", deadline=timedelta(seconds=1))
+    await Worker(store).settle(overdue_release)
+    assert await result(store, ID) == Finished(False)
