@@ -55,7 +55,8 @@ def database(request, url_for, tmp_path):
 
 
 def test_the_store_in_the_test_database(database):
-    output = run("pytest", "check_store.py", "check_in_memory.py", database=database)
+    checks = ["check_store.py", "check_in_memory.py", "check_start_next.py"]
+    output = run("pytest", *checks, database=database)
     assert "teardown test databases" not in output
 
 

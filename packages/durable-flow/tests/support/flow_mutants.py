@@ -13,6 +13,7 @@ import details_mutants
 import hold_mutants
 import job_mutants
 import log_mutants
+import start_next_mutants
 import waiting_mutants
 
 from durable_core import Recorded
@@ -25,6 +26,7 @@ MUTANTS.extend(details_mutants.MUTANTS)
 MUTANTS.extend(hold_mutants.MUTANTS)
 MUTANTS.extend(job_mutants.MUTANTS)
 MUTANTS.extend(log_mutants.MUTANTS)
+MUTANTS.extend(start_next_mutants.MUTANTS)
 MUTANTS.extend(waiting_mutants.MUTANTS)
 breaks = MUTANTS.breaks
 

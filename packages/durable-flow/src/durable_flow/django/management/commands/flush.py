@@ -6,6 +6,7 @@ from django.db.models.signals import post_migrate
 from durable_core import Store
 from durable_flow.django._client import client
 from durable_flow.django._settings import configuration, is_in_memory
+from durable_flow.workflows._numbered import counter_of_run
 
 
 class Command(flush.Command):
@@ -35,4 +36,6 @@ async def _delete_all(store: Store) -> None:
     while page := await store.workflows(after=last):
         for listed in page:
             await store.delete(listed.workflow)
+            if counter := counter_of_run(listed.workflow):
+                await store.delete(counter)
         last = page[-1].workflow

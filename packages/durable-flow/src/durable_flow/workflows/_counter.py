@@ -1,0 +1,60 @@
+"""The counter of a key, from which `start_next` takes the numbers of the key's runs.
+
+A counter is the last entry in the stream of an id without records, so no worker runs a counter and
+retention does not delete one.
+
+[RUN-COUNTER-HIDDEN] No list or count of workflows includes a counter, even while a caller changes
+    the counter or after the caller has died.
+"""
+
+from dataclasses import dataclass
+from datetime import timedelta
+from typing import cast
+
+from durable_core import Store, client
+from durable_core.contract import Published, Streams
+from durable_core.errors import Fenced
+
+COUNTER = "durable:runs/"
+
+# Stores list a claimed id as running. An expired claim is not listed, and may still write until
+# the next claim fences it. [CKP-RECORD-LAPSED]
+_INSTANT = timedelta(microseconds=1)
+
+
+@dataclass(frozen=True, slots=True)
+class Count:
+    """The last number that a caller has taken, and the reservation under that run's id."""
+
+    number: int
+    reservation: str
+
+
+class Counter:
+    """A value with compare-and-set, in a store that has streams."""
+
+    def __init__(self, store: Store, workflow: str) -> None:
+        self._store = store
+        self._id = COUNTER + workflow
+
+    async def read(self) -> Published[Count] | None:
+        """Returns the count, or `None` if the counter is new or was deleted."""
+        return await client.last_told(self._store, self._id, Count)
+
+    async def replace(self, old: Published[Count] | None, new: Count) -> bool:
+        """Writes a count. Returns false if another caller has written since `old`, or may do so."""
+        checkpointer = self._store.checkpointer
+        holder = await checkpointer.claim(self._id, _INSTANT, _INSTANT)
+        if holder is None:
+            return False
+        try:
+            if await self.read() != old:
+                return False
+            value = {"number": new.number, "reservation": new.reservation}
+            streams = cast("Streams", checkpointer)  # or `read` had raised
+            await streams.publish(holder, "count", [value], keep=1)
+        except Fenced:
+            return False
+        finally:
+            await checkpointer.release(holder)  # under a manual clock the claim does not expire
+        return True
