@@ -177,7 +177,7 @@ def test_the_waits_for_futures_and_for_sentry_have_a_limit(project, silent_serve
 
 
 WITH_SUBPROCESSES = """
-import ctypes, multiprocessing, subprocess, weakref
+import ctypes, multiprocessing, subprocess
 
 answers = subprocess.Popen(["cat"], stdin=subprocess.PIPE, stdout=subprocess.PIPE)
 without_pipes = subprocess.Popen(["sleep", "600"])
@@ -193,10 +193,14 @@ for name in (b"query-0", b"jemalloc_bg_thd"):
 
 class Monitor:
     def __init__(self):
+        self.connected = threading.Event()
         threading.Thread(target=self.watch, daemon=True).start()
+        self.connected.wait()
 
     def watch(self):
-        threading.Event().wait()
+        link = socket.create_connection(ADDRESS)
+        self.connected.set()
+        link.recv(1)
 
 class Servers:
     def __init__(self):
@@ -210,8 +214,8 @@ aware = AwareClient()
 """
 
 
-def test_shared_pipes_and_native_threads_get_one_warning_each(project):
-    write_application(project, WITH_SUBPROCESSES)
+def test_shared_pipes_and_native_threads_get_one_warning_each(project, silent_server):
+    write_application(project, WITH_SUBPROCESSES, ADDRESS=silent_server)
     _, log = run_in_turn(project, "quick", "a", "--processes 2 --atexit-in-supervisor")
     native, pipes = [line for line in log.splitlines() if "WARNING" in line]
     assert "only in the supervisor: query-0. A job that uses their library may hang" in native
@@ -219,3 +223,23 @@ def test_shared_pipes_and_native_threads_get_one_warning_each(project):
     assert "model (pid" in pipes
     assert "sleep" not in pipes
     assert "each other's answers" in pipes
+
+
+WITH_CONSUMER = """
+connected = threading.Event()
+
+def consume():
+    link = socket.create_connection(ADDRESS)
+    connected.set()
+    link.recv(1)
+
+threading.Thread(target=consume, name="consumer", daemon=True).start()
+connected.wait()
+"""
+
+
+def test_a_refusal_names_the_thread_that_holds_a_connection(project, silent_server):
+    write_application(project, WITH_CONSUMER, ADDRESS=silent_server)
+    with project.worker("--preload") as running:
+        assert running.wait() == 1
+    assert "Held by the thread consumer" in running.log

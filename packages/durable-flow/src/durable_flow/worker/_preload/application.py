@@ -54,7 +54,7 @@ class PreloadedApplication:
         self._connections: list[Connection] = []
         self._threads: list[threading.Thread] = []
         self._native_threads: set[int] = set()
-        self._sockets_of_sentry: set[int] = set()
+        self._busy_sockets: dict[int, threading.Thread] = {}
         self._atexit_in_supervisor = atexit_in_supervisor
         self._framework = _import_application(settings)
         gc.unfreeze()  # the application may have frozen its objects, which hides them
@@ -66,17 +66,20 @@ class PreloadedApplication:
         self._unshareable = checks.list_unshareable()
         checks.refuse([one for one in self._unshareable if one.name not in self._futures.opened])
         self._subprocesses = subprocesses.list_piped_subprocesses()
+        self._replaced_threads = threads.list_replaced_threads()
         self._rotations = share_rotations()
         self._appended_files = list_appended_files()
         self._exit_handlers = ExitHandlers()
         gc.freeze()  # a collection in a fork would write to each object, and so copy each page
 
     def before_fork(self) -> None:
-        self._sockets_of_sentry = background.list_sockets_of_sentry()
+        self._busy_sockets = threads.find_busy_sockets()
         self._close_connections()  # again, because the supervisor's log may have used them
         self._connections = list_connections()
         self._threads = [
-            one for one in threading.enumerate() if not self._libraries.is_renewed(one)
+            one
+            for one in threading.enumerate()
+            if one not in self._replaced_threads and not self._libraries.is_renewed(one)
         ]
         self._native_threads = threads.list_native_threads()
 
@@ -111,10 +114,12 @@ class PreloadedApplication:
         of_import: list[Connection] = []
         of_futures: list[Connection] = []
         for inode, connection in by_inode.items():
-            if connection.descriptor not in self._sockets_of_sentry:
+            user = self._busy_sockets.get(connection.descriptor)
+            if user not in self._replaced_threads:
                 (of_futures if inode in self._futures.sockets else of_import).append(connection)
-        checks.refuse(checks.list_unaware(of_import, self._supervisor))
-        checks.warn_of_late(self._unshareable + checks.list_unaware(of_futures, self._supervisor))
+        checks.refuse(checks.list_unaware(of_import, self._busy_sockets, self._supervisor))
+        late = checks.list_unaware(of_futures, self._busy_sockets, self._supervisor)
+        checks.warn_of_late(self._unshareable + late)
 
     def _warn(self) -> None:
         threads.warn_of_lost_threads(self._threads, self._supervisor)

@@ -1,10 +1,7 @@
 """Waits for the work that the import has left to threads, which a fork lacks."""
 
-import socket
-import sys
 import threading
 import time
-import traceback
 import weakref
 from collections.abc import Callable, Collection
 from dataclasses import dataclass
@@ -12,8 +9,7 @@ from dataclasses import dataclass
 from durable_core.events import log
 from durable_flow.worker._preload.checks import list_unshareable
 from durable_flow.worker._preload.descriptors import list_connections
-from durable_flow.worker._preload.heap import attributes_of, find_instances
-from durable_flow.worker._preload.threads import package_of
+from durable_flow.worker._preload.heap import find_instances
 
 FUTURES_PATIENCE = 30.0  # seconds
 SENTRY_PATIENCE = 10.0
@@ -91,18 +87,6 @@ def wait_for_sentry() -> None:
     queues = [worker._queue for worker in find_instances("sentry_sdk.worker:BackgroundWorker")]
     deadline = time.monotonic() + SENTRY_PATIENCE
     _wait_until(lambda: not any(queue.unfinished_tasks for queue in queues), deadline)
-
-
-def list_sockets_of_sentry() -> set[int]:
-    """Returns the descriptors on which Sentry's threads are sending. No fork will use them."""
-    senders = {one.ident for one in threading.enumerate() if package_of(one) == "sentry_sdk"}
-    values: list[object] = []
-    for sender in filter(None, senders):
-        if innermost := sys._current_frames().get(sender):  # pyright: ignore[reportPrivateUsage]
-            for frame, _ in traceback.walk_stack(innermost):
-                owner = frame.f_locals.get("self")
-                values += [owner, *attributes_of(owner).values()]
-    return {value.fileno() for value in values if isinstance(value, socket.socket)}
 
 
 def _wait_until(condition: Callable[[], bool], deadline: float) -> None:

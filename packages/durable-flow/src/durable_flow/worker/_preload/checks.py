@@ -4,7 +4,8 @@ import gc
 import operator
 import os
 import sys
-from collections.abc import Callable, Collection
+import threading
+from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
@@ -34,6 +35,14 @@ class Unshareable:
 
     name: str
     is_object: Callable[[object], bool]
+    thread: threading.Thread | None = None  # which is using it
+
+    def name_holder(self) -> str | None:
+        """Names the variable that leads to the object, or else the thread."""
+        variable = name_holder(self.is_object)
+        if variable is None and self.thread is not None:
+            return f"the thread {self.thread.name}"
+        return variable
 
 
 def list_unshareable() -> list[Unshareable]:
@@ -68,7 +77,9 @@ def _find_sqlite_databases() -> dict[str, object]:
     return databases
 
 
-def list_unaware(inherited: Collection[Connection], supervisor: int) -> list[Unshareable]:
+def list_unaware(
+    inherited: Collection[Connection], users: Mapping[int, threading.Thread], supervisor: int
+) -> list[Unshareable]:
     """In a fork, returns the connections whose owners would go on using them."""
     if not inherited:
         return []
@@ -84,7 +95,11 @@ def list_unaware(inherited: Collection[Connection], supervisor: int) -> list[Uns
         if unaware:
             gc.collect()  # a fork hook may have dropped the owner
     return [
-        Unshareable(f"a connection to {one.peer}", partial(_has_descriptor, one.descriptor))
+        Unshareable(
+            f"a connection to {one.peer}",
+            partial(_has_descriptor, one.descriptor),
+            users.get(one.descriptor),
+        )
         for one in unaware
         if one.is_open
     ]
@@ -114,7 +129,7 @@ def warn_of_late(found: Collection[Unshareable]) -> None:
 
 def _explain(found: Collection[Unshareable]) -> str:
     names = " and ".join(dict.fromkeys(one.name for one in found))
-    holders = dict.fromkeys(filter(None, (name_holder(one.is_object) for one in found)))
+    holders = dict.fromkeys(filter(None, (one.name_holder() for one in found)))
     held = f". Held by {' and '.join(holders)}" if holders else ""
     return (
         f"leaves open {names}, which processes cannot share: open it at first use, close it at the "

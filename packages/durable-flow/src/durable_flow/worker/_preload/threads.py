@@ -1,13 +1,16 @@
 """Warns of the supervisor's threads, which a fork lacks."""
 
 import os
+import socket
+import sys
 import threading
+import traceback
 from collections.abc import Collection
 from contextlib import suppress
 from pathlib import Path
 
 from durable_core.events import log
-from durable_flow.worker._preload.heap import is_tied_to_process, unfrozen
+from durable_flow.worker._preload.heap import attributes_of, is_tied_to_process, unfrozen
 
 _FLAGS = 6  # the position in a thread's `stat`, after its name
 _PF_EXITING = 4
@@ -24,7 +27,7 @@ def warn_of_lost_threads(threads: Collection[threading.Thread], supervisor: int)
     restarted = {thread.name for thread in threading.enumerate()}
     missing = [thread for thread in threads if thread.name not in restarted]
     with unfrozen():
-        lost = [thread.name for thread in missing if not _has_aware_owner(thread, supervisor)]
+        lost = [thread.name for thread in missing if not is_tied_to_process(thread, supervisor)]
     if lost:
         log.warning(
             "with --preload, the threads that the import has started run only in the supervisor: "
@@ -34,12 +37,39 @@ def warn_of_lost_threads(threads: Collection[threading.Thread], supervisor: int)
         )
 
 
-def _has_aware_owner(thread: threading.Thread, supervisor: int) -> bool:
-    if is_tied_to_process(thread, supervisor):
-        return True
+def find_busy_sockets() -> dict[int, threading.Thread]:
+    """Returns the descriptors of the sockets that other threads are using, each with its thread."""
+    busy: dict[int, threading.Thread] = {}
+    for thread in threading.enumerate():
+        if thread.ident is not None and thread is not threading.current_thread():
+            busy |= dict.fromkeys(_list_sockets_on_stack(thread.ident), thread)
+    return busy
+
+
+def _list_sockets_on_stack(thread: int) -> list[int]:
+    values: list[object] = []
+    if innermost := sys._current_frames().get(thread):  # pyright: ignore[reportPrivateUsage]
+        for frame, _ in traceback.walk_stack(innermost):
+            for local in list(frame.f_locals.values()):
+                values += [local, *attributes_of(local).values()]
+    # First by `type`, because `isinstance` would evaluate a lazy object.
+    sockets = [one for one in values if issubclass(type(one), socket.SocketType)]
+    return [one.fileno() for one in sockets if isinstance(one, socket.SocketType)]
+
+
+def list_replaced_threads() -> list[threading.Thread]:
+    """Returns the threads whose library starts another in a fork, with other connections.
+
+    Only the supervisor can tell: a fork hook may part a thread from its owner.
+    """
+    others = [one for one in threading.enumerate() if one is not threading.current_thread()]
+    return [one for one in others if package_of(one) == "sentry_sdk" or _has_aware_owner(one)]
+
+
+def _has_aware_owner(thread: threading.Thread) -> bool:
     # The object whose method the thread runs may refer to the thread only weakly.
     runner = getattr(getattr(thread, "_target", None), "__self__", None)
-    return runner is not None and is_tied_to_process(runner, supervisor, package_of(thread))
+    return runner is not None and is_tied_to_process(runner, os.getpid(), package_of(thread))
 
 
 def list_native_threads() -> set[int]:
