@@ -124,3 +124,32 @@ async def test_what_another_wrote_has_to_be_on_the_disk_too(namespace: str) -> N
             await plain.arrive("w", "input", 1)
             with pytest.raises(RedisTimeoutError, match="disk"):
                 await flushed.checkpointer.supply("w", "input", 1)
+
+
+@pytest.mark.parametrize(
+    ("appendfsync", "flushed", "warnings"),
+    [("everysec", True, 1), ("always", True, 0), ("everysec", False, 0)],
+)
+async def test_opening_warns_of_a_server_that_does_not_wait_for_the_disk(
+    caplog, appendfsync, flushed, warnings
+):
+    with redis("valkey", appendfsync=appendfsync) as server:
+        async with open(server.url, flushed=flushed) as durable:
+            assert "bad" not in dict(await durable.diagnose())
+    assert len(caplog.messages) == caplog.text.count("before it is on the disk") == warnings
+
+
+@pytest.mark.parametrize(
+    "command",
+    ["CONFIG SET appendfsync no", "CONFIG SET appendonly no", "ACL SETUSER default -waitaof"],
+)
+async def test_a_server_on_which_each_flushed_write_raises_is_reported(caplog, command):
+    with redis(appendfsync="everysec", at_least="7.2") as server:
+        server.call(*command.split())
+        async with open(server.url, flushed=True) as durable:
+            (warning,) = caplog.messages
+            assert "with flushed=True each write raises" in warning
+            assert ("bad", warning) in await durable.diagnose()
+            durable._server._wait = 0.05
+            with pytest.raises((ResponseError, RedisTimeoutError)):
+                await durable.arrive("w", "input", 1)

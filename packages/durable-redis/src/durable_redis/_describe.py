@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import re
 from collections.abc import Mapping
 from datetime import timedelta
@@ -13,6 +14,8 @@ from durable_core.errors import Misconfigured
 from durable_redis._coding import parts, text
 from durable_redis._schema import VERSION, Layout
 from durable_redis._server import Server
+
+logger = logging.getLogger("durable_redis")
 
 READ_ONLY = (
     "the server is a read-only replica: no workflow can start or run on it. Use the address of the "
@@ -56,6 +59,48 @@ async def prepare(
                 f"{text(found_kind)}, and this is a {kind}: use the same scheduler, or another "
                 "queue"
             )
+    if server.flushed:
+        problems = [
+            await explain_failing_flush(server, key) or await _explain_early_flush(server, key)
+            for key in await server.key_of_each_node()
+        ]
+        for problem in dict.fromkeys(filter(None, problems)):
+            logger.warning("%s", problem)
+
+
+async def explain_failing_flush(server: Server, key: bytes) -> str | None:
+    """Returns why each flushed write raises on a key's server, with the remedy, or `None`."""
+    try:
+        _ = await server.ask("WAITAOF", "1", "0", "1", key=key)  # for at most a millisecond
+    except ResponseError as refused:
+        return (
+            f"with flushed=True each write raises, because the server refuses WAITAOF ({refused}): "
+            "use Redis 7.2 or newer with appendonly yes and a user who may call WAITAOF, or set "
+            "appendfsync always and omit flushed=True"
+        )
+    settings = await _settings(server, "*append*", key)
+    if settings.get("appendfsync") == "no":
+        return (
+            "with flushed=True each write raises, because a server with appendfsync no never "
+            "confirms that a write is on its disk: set appendfsync always"
+        )
+    return None
+
+
+async def _explain_early_flush(server: Server, key: bytes) -> str | None:
+    fields = await info(server, key=key)
+    settings = await _settings(server, "*append*", key)
+    is_always_flushed = (
+        settings.get("appendfsync") == "always"
+        and settings.get("no-appendfsync-on-rewrite") != "yes"
+    )
+    if not fields or _waits_for_disk(fields) or is_always_flushed:
+        return None
+    return (
+        "despite flushed=True, this server can confirm a write before it is on the disk, as Valkey "
+        "and Redis 7.4 before 7.4.7 do, and lose the write in a power cut: make sure that "
+        "appendfsync is always, and no-appendfsync-on-rewrite is no"
+    )
 
 
 async def eviction_policy(server: Server, key: bytes = b"") -> str | None:
@@ -80,7 +125,7 @@ async def describe(
     """
     fields, settings = await info(server), await _settings(server, "*append*")
     kept = _is_kept(fields, settings)
-    is_flushed = server.flushed and _waits_for_disk(fields)
+    is_flushed = server.flushed and _waits_for_disk(fields) and settings.get("appendfsync") != "no"
     policy = "always" if is_flushed else settings.get("appendfsync", "unknown")
     if settings.get("no-appendfsync-on-rewrite") == "yes" and policy == "always" and not is_flushed:
         policy = "no"  # while the server writes a snapshot it flushes nothing
@@ -116,10 +161,11 @@ def _waits_for_disk(fields: Mapping[str, str]) -> bool:
     """Whether the server is known to answer WAITAOF only when a write is on the disk.
 
     Redis 7.2, 7.4.7 and 8.2 do. Valkey 9.1 and Redis 7.4.0 answer at once under `everysec`.
+    Servers before 7.2 lack the command.
     """
     if "valkey_version" in fields or "redis_version" not in fields:
         return False
-    return re.fullmatch(r"7\.4\.[0-6]", fields["redis_version"]) is None
+    return re.fullmatch(r"[0-6]\..*|7\.0\..*|7\.4\.[0-6]", fields["redis_version"]) is None
 
 
 def _is_kept(fields: Mapping[str, str], settings: Mapping[str, str]) -> Word:

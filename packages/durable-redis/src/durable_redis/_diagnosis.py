@@ -7,7 +7,13 @@ from typing import Literal, TypeAlias
 
 from redis.asyncio.cluster import RedisCluster
 
-from durable_redis._describe import READ_ONLY, eviction_policy, info, may_evict
+from durable_redis._describe import (
+    READ_ONLY,
+    eviction_policy,
+    explain_failing_flush,
+    info,
+    may_evict,
+)
 from durable_redis._server import Server
 
 Finding: TypeAlias = tuple[Literal["good", "warning", "bad", "unknown"], str]
@@ -24,6 +30,8 @@ async def diagnose(server: Server, *, retention: bool) -> list[Finding]:
         found.append(_role(fields))
         found += _memory(fields)
         found += _persistence(fields)
+        if server.flushed and (problem := await explain_failing_flush(server, key)):
+            found.append(("bad", problem))
         if fields.get("cluster_enabled") == "1" and not isinstance(server.client, RedisCluster):
             advice = "the store fails when its slot moves. Use redis+cluster:// and partitions="
             found.append(("warning", f"the server is a node of a cluster, so {advice}"))
