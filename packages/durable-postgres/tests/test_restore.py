@@ -78,3 +78,24 @@ async def test_a_restore_that_leaves_only_later_functions_is_upgraded_again(
     assert await workflows_in(url) == ["w"]
     may_call = "SELECT has_function_privilege('public', 'durable_enqueue'::regproc, 'EXECUTE')"
     assert operator.execute(may_call).fetchone() == (False,)
+
+
+async def test_emptied_tables_are_named_as_the_cause(url, operator):
+    await workflows_in(url)
+    tables = operator.execute("SELECT tablename FROM pg_tables WHERE schemaname = 'public'")
+    operator.execute(f"TRUNCATE {', '.join(name for (name,) in tables)}")
+    cause = "workflow_schema, .* is empty, as after TRUNCATE"
+    for create in (True, False):
+        with pytest.raises(SchemaMismatch, match=cause):
+            async with durable_postgres.open(url, create=create):
+                pass
+    with pytest.raises(psycopg.Error, match=cause):
+        operator.execute(printed().encode())
+
+
+async def test_dropped_tables_are_named_as_the_cause(url, operator):
+    await workflows_in(url)
+    tables = operator.execute("SELECT tablename FROM pg_tables WHERE schemaname = 'public'")
+    operator.execute(f"DROP TABLE {', '.join(name for (name,) in tables)} CASCADE")
+    with pytest.raises(SchemaMismatch, match=r"workflow_schema, .* is missing"):
+        await workflows_in(url)
