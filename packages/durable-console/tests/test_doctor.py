@@ -6,6 +6,7 @@ from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable
 from durable_console.doctor import Finding, examined
 from durable_core import Run, Worker, start
+from durable_flow import schedule
 
 NOW, LONG = timedelta(0), timedelta(hours=1)
 
@@ -59,3 +60,21 @@ async def test_a_name_that_no_worker_has_is_not_all_well() -> None:
 
 async def order(_run: Run) -> None:
     pass
+
+
+async def test_a_schedule_that_sleeps_past_its_plan_is_bad_until_it_is_paused_and_resumed():
+    clock = ManualClock()
+    store = MemoryDurable(clock=clock)
+
+    async def findings():
+        return [one for one in await examined(store) if "sleeps until" in one.said]
+
+    await schedule.schedule(store, "report", "@daily")
+    assert await findings() == []
+    clock.set_back(timedelta(days=30))
+    (found,) = await findings()
+    assert found.verdict == "bad"
+    assert "Check the clock. If it is right, run `durable schedule pause report`" in found.said
+    await schedule.pause(store, "report")
+    await schedule.resume(store, "report")
+    assert await findings() == []

@@ -8,6 +8,7 @@ import sqlite3
 from typing import Literal, TypeAlias
 
 from durable_sqlite import _access, _file, _schema
+from durable_sqlite._clock_lead import check_clock
 from durable_sqlite._transaction import Tx
 
 Check: TypeAlias = tuple[Literal["good", "warning", "bad", "unknown"], str]
@@ -27,6 +28,7 @@ def diagnose(tx: Tx, path: str) -> list[Check]:
         _check_access(path),
         _check_log(path),
         _check_schema(tx, path),
+        check_clock(tx),
     )
     return [check for check in checks if check is not None]
 

@@ -12,7 +12,7 @@ from durable_sqlite._process_lock import Alive
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _MICROSECOND = timedelta(microseconds=1)
 _LATEST = (datetime.max.replace(tzinfo=UTC) - _EPOCH) // _MICROSECOND
-_DAY = 86_400_000_000
+LONGEST_RESUMED_LEAD = 86_400_000_000  # a day
 
 
 class Clock:
@@ -44,7 +44,7 @@ class Clock:
 
         It does not if that is more than a day ahead of the machine's clock.
         """
-        if last < clock() + _DAY:
+        if last < clock() + LONGEST_RESUMED_LEAD:
             self._last = (max(self._last[0], last), time.monotonic_ns())
 
 

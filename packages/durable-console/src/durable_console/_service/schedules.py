@@ -125,6 +125,21 @@ async def in_trouble(
     return [one for one in await _read_schedules(store, conditions) if one.trouble]
 
 
+async def oversleeping(store: Store, *, in_own_queue: bool) -> list[Scheduled]:
+    """Returns the schedules that sleep past their plan's next time."""
+    from durable_flow.schedule import schedules
+
+    every = await schedules(store)
+    now = await store.scheduler.now()
+    found: list[Scheduled] = []
+    for schedule in every:
+        if schedule.is_oversleeping(now):
+            own = await status(store, keys.SCHEDULE + schedule.name)
+            if own is not None and not (in_own_queue and own.other_queue):
+                found.append(schedule)
+    return found
+
+
 async def _may_be_in_trouble(store: Store, unended: Set[str]) -> bool:
     """Returns whether any schedule is awake or has a run. Their plans cost a call for each."""
     after: str | None = None

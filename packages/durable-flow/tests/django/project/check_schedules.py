@@ -8,7 +8,7 @@ from django.core.management import call_command
 
 from durable_core import Worker
 from durable_flow.django import client, job
-from durable_flow.django._schedules import apply_schedules
+from durable_flow.django._schedules import apply_schedules, list_schedules
 from durable_flow.django.testing import InMemoryWorker
 from durable_flow.schedule import pause
 
@@ -89,3 +89,8 @@ def test_the_checks_refuse_a_wrong_switch(settings, entry, message):
     settings.DURABLE = {"SCHEDULES": {"purge": entry}}
     (error,) = [one for one in checks.run_checks() if one.id == "durable.E002"]
     assert message in error.msg
+
+
+def test_a_worker_watches_the_entries_that_it_creates(deploy):
+    deploy({"purge": "@yearly", "off": {"enabled": False}})
+    assert (list_schedules(None), list_schedules("other")) == (["schedule:purge"], [])

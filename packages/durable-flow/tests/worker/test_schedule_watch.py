@@ -1,0 +1,95 @@
+"""A worker warns of a schedule that sleeps too long or is gone, and changes neither."""
+
+from datetime import UTC, datetime, timedelta
+
+import pytest
+from preloaded import write_application
+from supervised import PATIENCE
+
+from durable_conformance.servers._server import wait_until
+from durable_conformance.testing import ManualClock, MemoryDurable
+from durable_core import Worker, delete
+from durable_flow.schedule import pause, resume, schedule, schedules
+from durable_flow.schedule._oversleeping import warn_of_oversleeping
+from durable_flow.worker._schedule_watch import ScheduleWatch
+
+DAY = timedelta(days=1)
+MIDNIGHT = datetime(2030, 3, 1, tzinfo=UTC)
+
+
+async def report(run): ...
+
+
+async def start_application(store):
+    await schedule(store, "report", "@daily")
+    await Worker(store).settle({"report": report})
+
+
+async def check_declared(store):
+    await ScheduleWatch(store, ["schedule:report"]).check_declared()
+
+
+async def survey(store):
+    await ScheduleWatch(store, []).survey()
+
+
+@pytest.mark.parametrize("look", [start_application, check_declared, survey])
+async def test_a_schedule_that_sleeps_past_its_plan_is_named_once(look, caplog):
+    warn_of_oversleeping.cache_clear()
+    clock = ManualClock(MIDNIGHT)
+    store = MemoryDurable(clock=clock)
+    await start_application(store)
+    clock.set_back(timedelta(seconds=5))
+    await look(store)
+    assert caplog.messages == []
+
+    clock.set_back(30 * DAY)
+    await look(store)
+    await look(store)
+    (warning,) = caplog.messages
+    assert warning.startswith("schedule:report sleeps until 2030-03-02")
+    assert "Check the clock. If it is right, pause and resume" in warning
+    assert (await schedules(store))[0].next_run == MIDNIGHT + DAY
+
+    await pause(store, "report")
+    await resume(store, "report")
+    await start_application(store)
+    assert (await schedules(store))[0].next_run == MIDNIGHT - 30 * DAY
+
+
+async def test_a_schedule_is_named_once_each_time_that_it_is_gone(caplog):
+    store = MemoryDurable(clock=ManualClock())
+    watch = ScheduleWatch(store, ["schedule:report"])
+    for times in (1, 2):
+        await start_application(store)
+        await watch.check_declared()
+        await delete(store, "schedule:report")
+        await watch.check_declared()
+        await watch.check_declared()
+        assert caplog.text.count("schedule:report is gone") == times
+
+
+WITH_SCHEDULES = """
+from durable_flow.worker import _schedule_watch
+
+_schedule_watch._INTERVAL = 0.05
+
+@client.job(name="purge", cron="@yearly")
+def purge(): ...
+
+@client.job(name="digest", cron="@yearly", queue="mail")
+def digest(): ...
+"""
+
+
+@pytest.mark.slow
+def test_a_replacement_misses_a_deleted_schedule_and_does_not_create_it(project):
+    write_application(project, WITH_SCHEDULES)
+    with project.worker("--max-runs 5") as running:
+        project.enqueue("quick", *"abcde")
+        running.workers(2)
+        project.client.delete("schedule:purge")
+        wait_until(lambda: "schedule:purge is gone" in running.log, "it is missed", PATIENCE)
+        assert running.stop() == 0
+    assert "schedule:digest" not in running.log
+    assert project.client.schedules() == []
