@@ -11,6 +11,7 @@ from datetime import datetime, timedelta
 import blocking_mutants
 import details_mutants
 import hold_mutants
+import inbox_mutants
 import job_mutants
 import log_mutants
 import start_next_mutants
@@ -24,6 +25,7 @@ MUTANTS = Mutants()
 MUTANTS.extend(blocking_mutants.MUTANTS)
 MUTANTS.extend(details_mutants.MUTANTS)
 MUTANTS.extend(hold_mutants.MUTANTS)
+MUTANTS.extend(inbox_mutants.MUTANTS)
 MUTANTS.extend(job_mutants.MUTANTS)
 MUTANTS.extend(log_mutants.MUTANTS)
 MUTANTS.extend(start_next_mutants.MUTANTS)

@@ -13,7 +13,7 @@ from durable_core._engine.functions.step_contexts import (
 from durable_core._engine.records.records import Records
 from durable_core._introspection.stacks import bare_traceback
 from durable_core._log import LIBRARY_PACKAGES
-from durable_core.run import Run
+from durable_core.run import Again, Run
 from durable_core.run._progress import _running_step  # pyright: ignore[reportPrivateUsage]
 
 __all__ = [
@@ -25,6 +25,7 @@ __all__ = [
     "internal_step",
     "is_unwinding",
     "keep_bound",
+    "leave_to_next_iteration",
     "scope_of_turn",
     "step_factories",
     "store_of_step",
@@ -35,6 +36,17 @@ def keep_bound(run: Run, error: BaseException) -> None:
     """In a step that has caught an error: the worker will log it with what the step has bound."""
     if (on_raised := run._records.on_raised) is not None:  # pyright: ignore[reportPrivateUsage]
         on_raised(error, bound_at(error))
+
+
+def leave_to_next_iteration(run: Run, read: str) -> bool:
+    """If the workflow function has returned `Again`, keeps a read's messages and returns true."""
+    active = run._pass  # pyright: ignore[reportPrivateUsage]
+    task = active.calls.main_task
+    if task is None or not task.done() or task.cancelled() or task.exception() is not None:
+        return False
+    if is_late := isinstance(task.result(), Again):
+        active.waits.leave_unread(read)
+    return is_late
 
 
 def store_of_step(call: str) -> tuple[object, AbstractEventLoop] | None:

@@ -1,0 +1,123 @@
+"""`Inbox`, and `BlockingInbox` for a workflow that is a plain function."""
+
+from collections.abc import Callable
+from datetime import timedelta
+from typing import Generic, Never, TypeVar, cast
+
+from durable_core import Entry, Run
+from durable_core.errors import Misconfigured, shortened
+from durable_core.parsing import Parser
+from durable_flow.inbox._reader import Reader
+from durable_flow.workflows._blocking_run import BlockingRun
+
+T = TypeVar("T")
+
+
+class Inbox(Generic[T]):
+    """Passes a workflow's messages to a handler, whenever the workflow calls `read` or `until`.
+
+    [RUN-INBOX] On each pass the handler gets each message once, oldest first, also if several
+        branches wait. `Again` keeps exactly the messages that the inbox has not come to.
+    [RUN-INBOX-ERROR] If a message is mistyped or the handler raises, the call handles the other
+        messages that it has read, and then raises the first error. The next call goes on after
+        those messages.
+    [RUN-INBOX-UNTIL] `until` handles the messages that have come before it first checks the
+        condition. Messages and replays do not move the end of its timeout.
+
+    Args:
+        run: The run of an async workflow.
+        key: The prefix of the calls' names: `chat 0`, `chat 1` and so on for `chat`.
+        returns: The type or parser of a message.
+        handle: A plain function that changes the workflow's state. Every replay calls it again.
+
+    Raises:
+        Misconfigured: `handle` is async, or `run` is a `BlockingRun`.
+
+    Example:
+        ```python
+        prompts: list[Entry[str]] = []
+        inbox = Inbox(run, "chat", str, prompts.append)
+        await inbox.until(lambda: prompts)
+        ```
+    """
+
+    def __init__(
+        self, run: Run[Never], key: str, returns: Parser[T], handle: Callable[[Entry[T]], object], /
+    ) -> None:
+        if not isinstance(cast("object", run), Run):
+            raise Misconfigured(
+                f"Inbox {key!r} takes the run of an async workflow, and was given "
+                f"{shortened(run)}: in a plain `def` workflow, use BlockingInbox"
+            )
+        self._run = run
+        self._reader = Reader(run.workflow, key, returns, handle)
+
+    async def read(self) -> None:
+        """Handles the messages that have come, without waiting.
+
+        Raises:
+            NotParsed: A message from `send` does not fit the inbox's type.
+        """
+        self._reader.hand_over(await self._reader.pending(self._run))
+
+    async def until(
+        self, condition: Callable[[], object], /, *, timeout: timedelta | None = None
+    ) -> None:
+        """Handles the messages that have come, and further ones until a condition is true.
+
+        Args:
+            condition: A plain function of the workflow's state. Only a message or the timeout
+                makes the inbox check the condition again.
+            timeout: How long to wait in all.
+
+        Raises:
+            TimeoutError: The condition is still false after `timeout`.
+            NotParsed: A message from `send` does not fit the inbox's type.
+        """
+        deadline = self._reader.begin_wait(condition, timeout)
+        await self.read()
+        while not self._reader.is_met(condition):
+            self._reader.hand_over(await self._reader.receive(self._run, deadline))
+
+
+class BlockingInbox(Generic[T]):
+    """The `Inbox` of a plain `def` workflow, with the same arguments and records.
+
+    The handler and the condition run in the workflow's thread.
+
+    Example:
+        ```python
+        votes: list[Entry[str]] = []
+        inbox = BlockingInbox(run, "votes", str, votes.append)
+        inbox.until(lambda: len(votes) >= 2, timeout=timedelta(days=1))
+        ```
+    """
+
+    def __init__(
+        self,
+        run: BlockingRun[Never],
+        key: str,
+        returns: Parser[T],
+        handle: Callable[[Entry[T]], object],
+        /,
+    ) -> None:
+        if not isinstance(cast("object", run), BlockingRun):
+            raise Misconfigured(
+                f"BlockingInbox {key!r} takes the run of a plain `def` workflow, and was given "
+                f"{shortened(run)}: in an async workflow, use Inbox"
+            )
+        self._run = run
+        self._reader = Reader(run.workflow, key, returns, handle)
+
+    def read(self) -> None:
+        """Handles the messages that have come, without waiting. See `Inbox.read`."""
+        self._reader.hand_over(self._run.call(self._reader.pending))
+
+    def until(
+        self, condition: Callable[[], object], /, *, timeout: timedelta | None = None
+    ) -> None:
+        """Handles messages until a condition is true, or raises `TimeoutError`. See `Inbox`."""
+        deadline = self._reader.begin_wait(condition, timeout)
+        self.read()
+        while not self._reader.is_met(condition):
+            self._reader.hand_over(self._run.call(self._reader.receive, deadline))
