@@ -1,0 +1,285 @@
+"""The rows and recipes for users of Temporal and DBOS, and the guides that they lead to."""
+
+import asyncio
+import logging
+from datetime import timedelta
+
+import pytest
+
+from durable_conformance.testing import ManualClock, MemoryDurable, Messages, crash_everywhere
+from durable_core import (
+    Again,
+    DetailedError,
+    Failed,
+    Finished,
+    GiveUp,
+    Retry,
+    Run,
+    Worker,
+    workflows,
+)
+from durable_flow import workflow
+from durable_flow.logs import log_once
+from examples.tests.pages import Page
+
+SECOND, DAY = timedelta(seconds=1), timedelta(days=1)
+
+
+@pytest.fixture
+def page(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    return Page("coming-from")
+
+
+@pytest.fixture
+def clock():
+    return ManualClock()
+
+
+@pytest.fixture
+def store(clock):
+    return MemoryDurable(clock=clock)
+
+
+@pytest.fixture
+def run_out(page, store, clock):
+    """Starts a workflow with the key 1, unless it is there, and skips time as the guide does."""
+
+    async def run(function, value=None, beside=()):
+        await function.start(store, 1, value)
+        return await page["skip_time"](store, clock, [function, *beside], function.id(1))
+
+    return run
+
+
+# Temporal
+
+
+@pytest.mark.parametrize(("count_lost", "attempts"), [(False, 2), (True, 1)])
+async def test_only_count_lost_keeps_an_interrupted_step_from_running_again(
+    store, run_out, count_lost, attempts
+):
+    begun, has_begun = [], asyncio.Event()
+
+    async def pay() -> None:
+        begun.append("pay")
+        if not has_begun.is_set():
+            has_begun.set()
+            await asyncio.Future()
+
+    @workflow
+    async def payout(run: Run) -> None:
+        await run.step("pay", pay, retry=Retry(attempts=1, count_lost=count_lost))
+
+    await payout.start(store, 1)
+    working = asyncio.create_task(Worker(store).run([payout]))
+    await has_begun.wait()
+    working.cancel()
+    await asyncio.gather(working, return_exceptions=True)
+    assert isinstance(await run_out(payout), Failed if count_lost else Finished)
+    assert len(begun) == attempts
+
+
+@pytest.mark.parametrize(("filters", "lines"), [([], 2), ([log_once], 1)])
+async def test_a_replay_logs_again_without_the_filter(run_out, caplog, monkeypatch, filters, lines):
+    log = logging.getLogger("moving")
+    monkeypatch.setattr(log, "filters", filters)
+
+    @workflow
+    async def trial(run: Run) -> None:
+        log.warning("begun")
+        await run.sleep("trial", DAY)
+
+    await run_out(trial)
+    assert caplog.messages.count("begun") == lines
+
+
+async def test_details_reach_the_client(run_out):
+    async def charge() -> None:
+        raise DetailedError("declined", details=51)
+
+    @workflow
+    async def order(run: Run) -> None:
+        await run.step("charge", charge, failures=(DetailedError,))
+
+    assert (await run_out(order)).details_as(int) == 51
+
+
+async def test_an_ended_key_starts_again_only_with_start_next(store, clock):
+    page = Page("starting")
+    deploy = page["deploy"]
+    await deploy.start(store, "shop", "v0")
+    for number in (1, 2):
+        await page["approve_deploy"](store, "shop")
+        await Worker(store).settle(deploy)
+        clock.advance(SECOND)
+        await deploy.start(store, "shop", "ignored")
+        assert await page["request_deploy"](store, "shop", f"v{number}") == f"started shop#{number}"
+    assert await page["request_deploy"](store, "shop", "v3") == "shop#2 is still open"
+    assert await deploy.result(store, "shop") == Finished("v0")
+    runs = await deploy.runs(store, prefix="shop#", values=True)
+    assert [(run.input, run.status) for run in runs] == [("v2", "open"), ("v1", "succeeded")]
+
+
+async def test_the_agent_runs_a_confirmed_plan():
+    answers = {"chat 1": Messages("book"), "chat 4": Messages("yes")}
+    survived = await crash_everywhere(Page("signals")["agent"], answers)
+    assert survived.value == "ran the plan to book"
+
+
+async def test_the_agent_takes_no_confirmation_from_before_its_plan(store, run_out):
+    page = Page("signals")
+    agent = page["agent"]
+
+    async def make_plan(prompt: str) -> str:
+        await agent.send(store, 1, "yes")
+        return prompt
+
+    page["make_plan"] = make_plan
+    await agent.send(store, 1, "book", start=None)
+    assert await run_out(agent) == Finished("not confirmed")
+
+
+@pytest.mark.parametrize(
+    "answers",
+    [{"bids 1": Messages(5, 7, 6)}, {"bids 1": Messages(5, "much", 7), "bids 3": Messages(6)}],
+)
+async def test_the_auction_skips_a_mistyped_bid(answers):
+    assert (await crash_everywhere(Page("signals")["auction"], answers)).value == 7
+
+
+async def test_gather_swallows_a_cancellation_without_the_guides_lines(page, store, run_out):
+    @workflow
+    async def careless(run: Run, reviewers: list[str]) -> int:
+        votes = [run.awaiting(name, bool) for name in reviewers]
+        return (await asyncio.gather(*votes, return_exceptions=True)).count(True)
+
+    for function, end in [(careless, Finished(0)), (page["review"], Failed("", cancelled=True))]:
+        assert await run_out(function, ["ada", "bob"]) is None
+        await function.cancel(store, 1)
+        assert await run_out(function, ["ada", "bob"]) == end
+
+
+async def test_time_is_skipped_through_children_and_again(clock, run_out):
+    @workflow
+    async def day(run: Run) -> None:
+        await run.sleep("day", DAY)
+
+    @workflow
+    async def week(run: Run, number: int) -> Again[int] | bool:
+        await run.child("day", day, number)
+        return Again(number + 1) if number < 7 else await run.awaiting("close", bool)
+
+    began = clock.now()
+    assert await run_out(week, 1, beside=[day]) is None
+    assert clock.now() - began == 7 * DAY
+
+
+async def test_only_a_stalled_page_times_out_and_is_copied_again(page, run_out, monkeypatch):
+    loop = asyncio.get_running_loop()
+    real_time, copied, seconds = type(loop).time, [], []
+    monkeypatch.setattr(loop, "time", lambda: real_time(loop) + sum(seconds))
+
+    async def copy_page(number: int) -> None:
+        copied.append(number)
+        seconds.append(31 if copied == [0, 1, 2, 3, 4] else 10)
+        await asyncio.sleep(0.001)
+
+    page["copy_page"] = copy_page
+    assert await run_out(page["mirror"], 6) == Finished(None)
+    assert copied == [0, 1, 2, 3, 4, 4, 5]
+
+
+async def test_retention_keeps_a_failed_run_until_it_is_cancelled(store, clock, run_out):
+    async def refuse() -> None:
+        raise GiveUp("no")
+
+    @workflow
+    async def order(run: Run) -> None:
+        await run.step("refuse", refuse)
+
+    await run_out(order)
+    assert await store.sweep(clock.now() + DAY) == 0
+    await order.cancel(store, 1)
+    await Worker(store).settle(order)
+    assert await store.sweep(clock.now() + DAY) == 1
+
+
+# DBOS
+
+
+@pytest.mark.parametrize(
+    ("options", "attempts"),
+    [({}, 20), ({"retry": Retry(attempts=1)}, 1), ({"retry": Retry(), "failures": (OSError,)}, 1)],
+)
+async def test_how_often_a_step_runs_that_keeps_raising(run_out, options, attempts):
+    calls = []
+
+    async def buy() -> None:
+        calls.append("buy")
+        raise OSError
+
+    @workflow
+    async def trade(run: Run) -> None:
+        await run.step("buy", buy, **options)
+
+    assert isinstance(await run_out(trade), Failed)
+    assert len(calls) == attempts
+
+
+async def test_a_helper_calls_steps_inside_a_workflow_only(page, store, run_out):
+    quote, items = page["quote"], ["tea", "milk"]
+    assert await page["total_of"](items) == 7
+    assert (await crash_everywhere(quote, value=items)).value == 7
+    await run_out(quote, items)
+    assert [call.name for call in await quote.calls(store, 1)] == ["price_of 1", "price_of 2"]
+    assert (await quote.describe(store, 1)).input == items
+
+
+async def test_a_topic_is_read_one_message_at_a_time(page):
+    answers = {"line 0": Messages("a", "b"), "line 2": Messages("end")}
+    assert (await crash_everywhere(page["transcript"], answers)).value == ["a", "b"]
+
+
+async def test_one_cancel_ends_a_series_which_is_then_listed_as_finished(store, clock):
+    @workflow
+    async def tick(run: Run, number: int) -> Again[int]:
+        await run.sleep("pause", DAY)
+        return Again(number + 1)
+
+    await tick.start(store, 1, 0)
+    for _ in range(3):
+        await Worker(store).settle(tick)
+        clock.advance(DAY)
+    await tick.cancel(store, 1)
+    await Worker(store).settle(tick)
+    assert [one.state for one in await workflows(store)] == ["finished"]
+    assert [run.status for run in await tick.runs(store)] == ["cancelled"]
+
+
+async def test_steps_begin_for_three_seconds_after_a_cancel(store, clock, run_out):
+    begun = []
+
+    async def send(number: int) -> None:
+        begun.append(number)
+        if number == 0:
+            await letters.cancel(store, 1)
+        clock.advance(1.1 * SECOND)
+
+    @workflow
+    async def letters(run: Run) -> None:
+        for number in range(10):
+            await run.step(f"send {number}", send, number)
+
+    assert await run_out(letters) == Failed("", cancelled=True)
+    assert begun == [0, 1, 2]
+
+
+async def test_work_resumes_when_a_dead_workers_lease_has_expired(page, store, clock):
+    quote = page["quote"]
+    await quote.start(store, 1, ["tea"])
+    await store.checkpointer.claim(quote.id(1), DAY, 60 * SECOND)
+    for seconds, end in [(59, None), (2, Finished(3))]:
+        clock.advance(seconds * SECOND)
+        await Worker(store).settle(quote)
+        assert await quote.result(store, 1) == end
