@@ -77,7 +77,7 @@ async def test_resume_refuses_a_body_that_hid_a_suspension(body):
     """
     store = MemoryDurable()
     with pytest.raises(
-        Swallowed, match="'w' returned and swallowed the wait for 'a', 'b', 'c'"
+        Swallowed, match="'w' ended and swallowed the wait for 'a', 'b', 'c'"
     ) as refused:
         await advance(store, body)
     assert refused.value.keys == ("a", "b", "c")
@@ -99,7 +99,7 @@ async def test_a_worker_logs_a_hidden_suspension_once(caplog):
     assert await result(store, "hider/1") is None
     [said] = caplog.messages
     assert said.startswith("workflow 'hider/")  # whichever comes first
-    assert "returned and swallowed the wait for 'a', 'b', 'c'" in said
+    assert "ended and swallowed the wait for 'a', 'b', 'c'" in said
 
 
 async def test_resume_restarts_a_workflow_that_returns_again():
