@@ -1,0 +1,163 @@
+"""A `StepFailed` that the workflow has *collected*, to raise it once all branches have ended.
+
+A suspension ends the waiting branches too, so the function raises the failure too early.
+Tests: `test_collected.py`.
+
+[RUN-COLLECTED] If the function swallows a suspension and then raises a `StepFailed`, the workflow
+    waits while a branch is in a backoff, a sleep, a limit or a child, and logs that once. If the
+    function awaits only signals and messages, the workflow fails, with a warning that names them. A
+    failure that ends a plain `gather`, a `TaskGroup` or `FIRST_EXCEPTION` does not wait.
+
+Example of RUN-COLLECTED: "mail" has used up its attempts, and "text" waits for its retry. The
+workflow fails when "text" has ended.
+
+    outcomes = await asyncio.gather(
+        run.step("mail", mail, retry=RETRY),
+        run.step("text", text, retry=RETRY),
+        return_exceptions=True,
+    )
+    for outcome in outcomes:
+        if isinstance(outcome, BaseException):
+            raise outcome
+
+[RUN-COLLECTED-CANCEL] A cancellation during that wait raises `Cancelled` in the failed calls, and
+    reviving the workflow after that wait gives those calls new attempts. Both leave out a failure
+    for which the workflow may have compensated: one that is followed by a call of its own branch,
+    of a creator of that branch, or of a task that these create afterwards.
+"""
+
+import sys
+from collections.abc import Iterable, Mapping
+
+from durable_core._engine.branches import Branch, branch, ticks
+from durable_core._engine.cancellation.background import tasks_awaited_by
+from durable_core._engine.failure_report import leaves
+from durable_core._engine.records.records import Records
+from durable_core._engine.suspension import Call, Calls
+from durable_core._log import log
+from durable_core.contract import Wait
+from durable_core.errors import StepFailed, Suspended
+
+_HAS_WAITED = "life:collected"  # a marker: a failure has waited for other branches
+_MOST_NAMES = 10  # in a line of the log
+
+
+def _is_for_sender(wait: Wait) -> bool:
+    """Returns whether a wait is for a signal or a message, which the failure may have prevented."""
+    return wait.kind in ("value", "message")
+
+
+class CollectedFailures:
+    """Follows the calls of one pass that have raised `StepFailed`.
+
+    Attributes:
+        failed: The branch of each such call, and the tick of the failure. Most passes have none.
+        is_raised_early: Whether the function has raised one only because the pass has suspended.
+    """
+
+    def __init__(self, calls: Calls, records: Records) -> None:
+        self._calls = calls
+        self._records = records
+        self.failed: dict[str, tuple[Branch, int]] = {}
+        self.is_raised_early: bool = False
+        self._acted_at: dict[Branch, int] = {}  # the last call, or creation of a calling task
+        self._awaited: list[Wait] = []  # by the function, when the pass suspended
+        self._is_cancelling_tasks = False  # likewise
+
+    # Whether the workflow has acted on a failure
+
+    def note_failure(self, key: str) -> None:
+        """Notes that a call raises `StepFailed` in the running task."""
+        place = branch.get(None)
+        if place is not None and not self._calls.state.is_closed:
+            self.failed[key] = (place, next(ticks))
+            self._calls.before_suspension = self._note_suspension
+
+    def note_call(self) -> None:
+        """Notes that the running task makes a call after a failure."""
+        if isinstance(handled := sys.exception(), StepFailed):  # it may have awaited the branch
+            self.failed.pop(handled.key, None)
+        place, tick = branch.get(None), next(ticks)
+        while place is not None and self._acted_at.get(place, -1) < tick:
+            self._acted_at[place] = tick
+            place, tick = place.creator, place.created_at
+
+    def uncompensated(self) -> list[str]:
+        """Returns the collected failures that only calls of other branches have followed.
+
+            await asyncio.gather(ship(run), invoice_later(run), return_exceptions=True)
+
+        The calls of `invoice_later` undo nothing, so `revive` and `cancel` still get to "ship".
+        Test: `test_twin_reviving_runs_the_failed_call_again`.
+        """
+        if not self.is_raised_early and _HAS_WAITED not in self._records:
+            return []
+        return [key for key, failure in self.failed.items() if not self._has_acted(*failure)]
+
+    def _has_acted(self, place: Branch | None, since: int) -> bool:
+        while place is not None and self._acted_at.get(place, -1) < since:
+            place = place.creator
+        return place is not None
+
+    # Whether the failure waits
+
+    def _note_suspension(self, waits: Mapping[Call, Wait]) -> None:
+        """Notes what the function waits for, while its tasks still show that.
+
+            asyncio.create_task(remind_daily(run))
+            await asyncio.gather(send(run), run.awaiting("received", bool), return_exceptions=True)
+
+        If the reminder's sleep counted, the failure of `send` would wait forever.
+        Test: `test_twin_it_fails_if_only_senders_are_awaited`.
+        """
+        tasks = tasks_awaited_by(self._calls.main_task)
+        in_foreground = [wait for call, wait in waits.items() if call.task in tasks]
+        self._awaited = in_foreground or list(self._calls.state.suspended)
+        self._is_cancelling_tasks = any(task.cancelling() for task in tasks)
+
+    def note_raised(self, error: BaseException) -> None:
+        """Notes the error with which the function ends.
+
+        A `TaskGroup` that has cancelled its tasks raises the failure together with the suspension
+        of their cleanup. Test: `test_twin_a_failure_that_is_not_collected_does_not_wait`.
+        """
+        has_failure = any(isinstance(leaf, StepFailed) for leaf in leaves(error))
+        has_suspension = any(isinstance(leaf, Suspended) for leaf in leaves(error))
+        has_ended_group = has_suspension and self._is_cancelling_tasks
+        self.is_raised_early = has_failure and bool(self._awaited) and not has_ended_group
+
+    @property
+    def has_to_wait(self) -> bool:
+        """Whether the function has raised the failure before a branch that ends by itself."""
+        return self.is_raised_early and not all(map(_is_for_sender, self._awaited))
+
+    def may_be_due(self, waits: Iterable[Wait]) -> bool:
+        """Returns whether a suspension at these waits may end the wait of a failure."""
+        return _HAS_WAITED in self._records and all(map(_is_for_sender, waits))
+
+    async def report_wait(self, error: BaseException) -> None:
+        """Records and logs, once, that a failure waits."""
+        if _HAS_WAITED not in self._records:
+            await self._records.note(_HAS_WAITED, None)
+            log.warning(
+                "%s: %s has failed, and the workflow first waits for %s",
+                self._records.workflow,
+                _listed(leaf.key for leaf in leaves(error) if isinstance(leaf, StepFailed)),
+                _listed(wait.key for wait in self._awaited if not _is_for_sender(wait)),
+            )
+
+    def warn_of_dropped_waits(self) -> None:
+        """Logs the signals and messages for which a failure does not wait."""
+        if self.is_raised_early and not self.has_to_wait:
+            log.warning(
+                "%s: fails without waiting for %s, since a signal or a message may never come. To "
+                "wait for it, first raise the `Suspended` among the outcomes of the branches",
+                self._records.workflow,
+                _listed(wait.key for wait in self._awaited),
+            )
+
+
+def _listed(keys: Iterable[str]) -> str:
+    names = list(map(repr, keys))
+    more = len(names) - _MOST_NAMES
+    return ", ".join(names[:_MOST_NAMES]) + (f" and {more} more" if more > 0 else "")

@@ -1,0 +1,347 @@
+"""A failure that the function raises after all branches have ended drops none of them."""
+
+import asyncio
+
+import pytest
+from orders import HOUR, ORDER, Orders
+
+from durable_core import (
+    Cancelled,
+    Failed,
+    Finished,
+    Retry,
+    StepFailed,
+    Suspended,
+    Worker,
+    cancel,
+    result,
+    revive,
+    signal,
+    start,
+)
+from durable_flow import workflow
+from durable_flow.limit import Limit
+
+CANCELLED = Failed("enough", cancelled=True)
+ONCE = Retry(attempts=1)
+LATER = Retry(attempts=2, first=HOUR, most=HOUR)
+HOURLY = Limit("invoices", per_hour=1)
+
+
+class Shop(Orders):
+    """Its "ship" fails, and its "invoice" comes only after a wait."""
+
+    def __init__(self, cache):
+        super().__init__(cache)
+        self.outages.update(ship=1, connect=1)
+
+    async def work(self, body, hours=6):
+        worker = Worker(self.store, cache=self.cache)
+        for _ in range(hours):
+            await worker.settle({"order": body, "ship": self.exhausted, "invoice": self.sleep})
+            self.clock.advance(HOUR / 2)
+        return await result(self.store, ORDER)
+
+    async def begin(self, body, **options):
+        await start(self.store, ORDER, **options)
+        return await self.work(body, hours=1)
+
+    # The ways to fail
+
+    async def exhausted(self, run):
+        await self.step(run, "ship", retry=ONCE)
+
+    async def declared(self, run):
+        await self.step(run, "ship", failures=(ConnectionError,))
+
+    async def failed_item(self, run):
+        await run.each("ship", self.do, ["ship"], retry=ONCE)
+
+    async def failed_child(self, run):
+        await run.child("ship", "ship/1", returns=object)
+
+    # The ways to wait
+
+    async def sleep(self, run):
+        await run.sleep("due", HOUR)
+        await self.step(run, "invoice")
+
+    async def backoff(self, run):
+        await self.step(run, "connect", retry=LATER)
+        await self.step(run, "invoice")
+
+    async def item(self, run):
+        await run.each("connect", self.do, ["connect"], retry=LATER)
+        await self.step(run, "invoice")
+
+    async def limit(self, run):
+        await self.step(run, "offer", limit=HOURLY)
+        await self.step(run, "invoice", limit=HOURLY)
+
+    async def child(self, run):
+        await run.child("invoice", "invoice/1", returns=object)
+
+
+REVIVABLE = [Shop.exhausted, Shop.failed_item, Shop.failed_child]
+FAILURES = [*REVIVABLE, Shop.declared]
+WAITS = [Shop.sleep, Shop.backoff, Shop.item, Shop.limit, Shop.child]
+
+
+@pytest.fixture
+def shop(policy):
+    return Shop(policy)
+
+
+async def raise_first(*branches):
+    for outcome in await asyncio.gather(*branches, return_exceptions=True):
+        if isinstance(outcome, BaseException):
+            raise outcome
+
+
+async def raise_all(*branches):
+    outcomes = await asyncio.gather(*branches, return_exceptions=True)
+    raise BaseExceptionGroup("some have failed", list(filter(None, outcomes)))
+
+
+async def after_wait(*branches, return_when=asyncio.ALL_COMPLETED):
+    tasks = list(map(asyncio.create_task, branches))
+    await asyncio.wait(tasks, return_when=return_when)
+    for task in tasks:
+        task.result()
+
+
+async def first_exception(*branches):
+    await after_wait(*branches, return_when=asyncio.FIRST_EXCEPTION)
+
+
+async def in_group(*branches):
+    async with asyncio.TaskGroup() as group:
+        for one in branches:
+            group.create_task(one)
+
+
+async def collected_in_group(*branches):
+    await in_group(raise_first(*branches))
+
+
+def has_failed(ended):
+    return isinstance(ended, Failed) and not ended.cancelled
+
+
+def refunding(shop, *branches):
+    async def order(run):
+        try:
+            await raise_first(*(one(shop, run) for one in branches))
+        except Cancelled:
+            await shop.step(run, "refund")
+            raise
+
+    return order
+
+
+async def receipt(shop, run):
+    await run.awaiting("received", bool)
+
+
+@pytest.mark.parametrize("failure", FAILURES)
+@pytest.mark.parametrize("wait", WAITS)
+async def test_the_waiting_branch_ends_first(shop, failure, wait):
+    """RUN-COLLECTED"""
+    order = refunding(shop, failure, wait)
+    assert await shop.begin(order) is None
+    assert has_failed(await shop.work(order))
+    assert (shop.tried["ship"], shop.tried["invoice"]) == (1, 1)
+
+
+@pytest.mark.parametrize("collect", [raise_first, raise_all, after_wait, collected_in_group])
+@pytest.mark.parametrize("is_def", [False, True])
+async def test_each_way_to_collect_waits_and_logs_it_once(collect, is_def, caplog):
+    """RUN-COLLECTED"""
+    shop = Shop(None)
+
+    async def invoice(run):
+        await run.sleep("grace", HOUR)
+        await shop.sleep(run)
+
+    async def order(run):
+        await collect(shop.exhausted(run), invoice(run))
+
+    @workflow(name="order")
+    def blocking(run):
+        run.call(order)
+
+    await start(shop.store, ORDER)
+    assert has_failed(await shop.work(blocking if is_def else order))
+    assert shop.done == ["invoice"]
+    assert caplog.text.count("'ship' has failed, and the workflow first waits for") == 1
+
+
+@pytest.mark.parametrize("wait", WAITS)
+async def test_it_waits_for_the_branch_and_not_for_a_signal_beside_it(wait, caplog):
+    """RUN-COLLECTED"""
+    shop = Shop(None)
+    order = refunding(shop, Shop.declared, wait, receipt)
+    assert await shop.begin(order) is None
+    assert has_failed(await shop.work(order))
+    assert "invoice" in shop.done
+    assert "fails without waiting for 'received'" in caplog.text
+
+
+async def test_a_cache_does_not_keep_a_failure_that_has_waited_at_a_signal(policy):
+    """RUN-COLLECTED: a history grows long enough for the cache only while the failure waits."""
+    shop = Shop(None)
+    order = refunding(shop, Shop.declared, Shop.sleep, receipt)
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr("durable_core._engine.passes.keeping.Keeping.keep", lambda *_: False)
+        await shop.begin(order)
+    shop.cache = policy
+    assert has_failed(await shop.work(order))
+
+
+@pytest.mark.parametrize("has_reminder", [False, True])
+async def test_twin_it_fails_if_only_senders_are_awaited(has_reminder):
+    """RUN-COLLECTED"""
+    shop = Shop(None)
+
+    async def order(run):
+        background = [asyncio.create_task(shop.sleep(run))] if has_reminder else []
+        notes = run.receive("notes", str, after=None, timeout=HOUR)
+        await raise_first(shop.declared(run), receipt(shop, run), notes)
+        await asyncio.gather(*background)
+
+    assert has_failed(await shop.begin(order))
+
+
+async def test_twin_the_form_in_the_warning_waits_for_a_signal(shop):
+    """RUN-COLLECTED"""
+
+    async def order(run):
+        branches = shop.declared(run), receipt(shop, run)
+        outcomes = await asyncio.gather(*branches, return_exceptions=True)
+        for kind in (Suspended, BaseException):
+            for outcome in outcomes:
+                if isinstance(outcome, kind):
+                    raise outcome
+
+    assert await shop.begin(order) is None
+    await signal(shop.store, ORDER, "received", True)
+    assert has_failed(await shop.work(order))
+
+
+@pytest.mark.parametrize("failure", [Shop.declared, Shop.failed_child])
+@pytest.mark.parametrize("join", [asyncio.gather, in_group, first_exception])
+async def test_twin_a_failure_that_is_not_collected_does_not_wait(failure, join):
+    """RUN-COLLECTED: nor on a replay, nor for the sleep of a cleanup."""
+    shop = Shop(None)
+    shop.outages["ship"] = 2
+
+    async def invoice(run):
+        try:
+            await run.sleep("due", 9 * HOUR)
+        finally:
+            await run.sleep("cool down", 9 * HOUR)
+
+    async def order(run):
+        await join(failure(shop, run), invoice(run))
+
+    assert has_failed(await shop.begin(order))
+    assert await revive(shop.store, ORDER)
+    assert has_failed(await shop.work(order, hours=1))
+
+
+@pytest.mark.parametrize("failure", FAILURES)
+@pytest.mark.parametrize("wait", WAITS)
+@pytest.mark.parametrize("has_ended", [False, True])
+async def test_cancel_raises_cancelled_at_the_failed_call(failure, wait, has_ended):
+    """RUN-COLLECTED-CANCEL"""
+    shop = Shop(None)
+    order = refunding(shop, failure, wait)
+    await shop.begin(order)
+    if has_ended:
+        await shop.work(order)
+    await cancel(shop.store, ORDER, "enough")
+    assert await shop.work(order) == CANCELLED
+    assert [shop.tried[step] for step in ("ship", "invoice", "refund")] == [1, has_ended, 1]
+
+
+async def test_a_deadline_raises_cancelled_at_the_failed_call(shop):
+    """RUN-COLLECTED-CANCEL"""
+    order = refunding(shop, Shop.exhausted, Shop.sleep)
+    await shop.begin(order, deadline=HOUR / 4)
+    assert (await shop.work(order)).cancelled
+    assert shop.done == ["refund"]
+
+
+async def test_twin_each_failed_branch_cleans_up(shop):
+    """RUN-COLLECTED-CANCEL"""
+    shop.outages.update(hotel=1, flight=1, car=1)
+
+    async def book(run, name, retry):
+        try:
+            await shop.step(run, name, retry=retry)
+        except Cancelled:
+            await run.sleep(f"notice of {name}", HOUR)
+            await shop.step(run, f"free {name}")
+            raise
+
+    async def order(run):
+        retries = {"hotel": ONCE, "flight": ONCE, "car": LATER}
+        await raise_first(*(book(run, name, retry) for name, retry in retries.items()))
+
+    await shop.begin(order)
+    await cancel(shop.store, ORDER, "enough")
+    assert await shop.work(order) == CANCELLED
+    assert sorted(shop.done) == ["free car", "free flight", "free hotel"]
+
+
+async def test_cancel_keeps_the_retry_of_a_cleanup_in_another_branch(shop):
+    """RUN-COLLECTED-CANCEL, RUN-CANCEL-CLEANUP"""
+
+    async def rent(shop, run):
+        try:
+            await shop.step(run, "rent")
+        finally:
+            await shop.step(run, "connect", retry=LATER)
+
+    order = refunding(shop, Shop.exhausted, rent)
+    await shop.begin(order)
+    await cancel(shop.store, ORDER, "enough")
+    assert await shop.work(order) == CANCELLED
+    assert shop.done == ["rent", "connect", "refund"]
+
+
+@pytest.mark.parametrize("failure", REVIVABLE)
+@pytest.mark.parametrize("wait", WAITS)
+async def test_twin_reviving_runs_the_failed_call_again(failure, wait):
+    """RUN-COLLECTED-CANCEL"""
+    shop = Shop(None)
+    order = refunding(shop, failure, wait)
+    await shop.begin(order)
+    assert has_failed(await shop.work(order))
+    await revive(shop.store, ORDER)
+    assert await shop.work(order) == Finished(None)
+    assert (shop.done.count("ship"), shop.done.count("invoice")) == (1, 1)
+
+
+@pytest.mark.parametrize("in_task", [False, True])
+@pytest.mark.parametrize("is_cancelled", [False, True])
+async def test_twin_a_compensated_failure_is_not_compensated_again(shop, in_task, is_cancelled):
+    """RUN-COLLECTED-CANCEL: nor is the step revived."""
+
+    async def ship(shop, run):
+        try:
+            await shop.exhausted(run)
+        except StepFailed:
+            undo = shop.step(run, "pay back")
+            await (asyncio.gather(undo) if in_task else undo)
+            raise
+
+    order = refunding(shop, ship, Shop.sleep)
+    await shop.begin(order)
+    if is_cancelled:
+        await cancel(shop.store, ORDER, "enough")
+    else:
+        await shop.work(order)
+        await revive(shop.store, ORDER)
+    assert (await shop.work(order)).cancelled is is_cancelled
+    assert [step for step in shop.done if step != "invoice"] == ["pay back"]
