@@ -44,6 +44,10 @@ async def part(run, name: str) -> None:
     pass
 
 
+async def work(number: int) -> None:
+    pass
+
+
 async def hold(run, key):
     async with run.hold(key, LOCK):
         pass
@@ -62,10 +66,10 @@ READS = {
 CALLS = READS | {
     "backlog": lambda run, key: run.receive(key, int, after=None, limit=1),
     "signal": lambda run, key: run.awaiting(key, bool),
-    "step": lambda run, key: run.step(key, asyncio.sleep, 0),
-    "limited": lambda run, key: run.step(key, asyncio.sleep, 0, limit=LOCK),
-    "cancellable": lambda run, key: run.step(key, asyncio.sleep, 0, cancellable=True),
-    "each": lambda run, key: run.each(key, asyncio.sleep, [0, 0]),
+    "step": lambda run, key: run.step(key, work, 0),
+    "limited": lambda run, key: run.step(key, work, 0, limit=LOCK),
+    "cancellable": lambda run, key: run.step(key, work, 0, cancellable=True),
+    "each": lambda run, key: run.each(key, work, [0, 0]),
     "transact": lambda run, key: run.transact(key, lambda _: 1, int),
     "sleep": lambda run, key: run.sleep(key, ZERO),
     "now": lambda run, key: run.now(key),
@@ -91,8 +95,9 @@ async def test_a_loop_of_any_calls_ends_within_three_seconds(names):
 
     @as_order
     async def order(run):
-        await run.step("withdraw", shop.withdraw)
         for number in range(ROUNDS):
+            if number == 1:  # the first round has shown that the calls work
+                await run.step("withdraw", shop.withdraw)
             for name in names:
                 await CALLS[name](run, f"{name} {number}")
             if number not in ended_rounds:
@@ -108,7 +113,7 @@ async def test_a_loop_of_any_calls_ends_within_three_seconds(names):
     await Worker(shop.store).settle([order, part])
 
     assert await order.result(shop.store, 1) == CANCELLED
-    assert ended_rounds <= {0, 1, 2, 3}
+    assert ended_rounds <= {0, 1, 2, 3, 4}
 
 
 @pytest.mark.parametrize("read", READS)
@@ -246,14 +251,19 @@ async def test_twin_a_cancellable_step_of_a_cleanup_stops_after_a_read():
     """RUN-STEP-CANCELLABLE"""
     shop = Shop()
 
+    async def search() -> None:
+        shop.apply("search")
+        await asyncio.Event().wait()
+
     async def order(run):
         try:
             await shop.ship(run)
         except StepFailed:
             await run.pending("read", int, after=None)
-            await run.step("search", asyncio.Event().wait, cancellable=True)
+            await run.step("search", search, cancellable=True)
 
     assert await shop.run(order) == CANCELLED
+    assert shop.done == ["search"]
 
 
 async def test_twin_a_deadline_ends_a_loop_of_reads(shop):
