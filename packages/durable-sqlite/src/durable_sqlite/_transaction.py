@@ -7,6 +7,7 @@ import time
 from collections.abc import Callable
 from datetime import UTC, datetime, timedelta
 
+from durable_sqlite._machine_clock import MachineClock
 from durable_sqlite._process_lock import Alive
 
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
@@ -26,7 +27,7 @@ class Clock:
     """
 
     def __init__(self) -> None:
-        self._last = (0, time.monotonic_ns())  # one value, because several threads read the clock
+        self._last = (0, time.perf_counter_ns())  # one value, as several threads read the clock
 
     def __repr__(self) -> str:
         return f"<Clock at {self._last[0]}>"
@@ -34,7 +35,7 @@ class Clock:
     def read(self) -> int:
         """Returns the time."""
         last, then = self._last
-        steady = time.monotonic_ns()
+        steady = time.perf_counter_ns()
         now = max(clock(), last + (steady - then) * 9 // 10_000)
         self._last = (now, steady)
         return now
@@ -45,7 +46,7 @@ class Clock:
         It does not if that is more than a day ahead of the machine's clock.
         """
         if last < clock() + LONGEST_RESUMED_LEAD:
-            self._last = (max(self._last[0], last), time.monotonic_ns())
+            self._last = (max(self._last[0], last), time.perf_counter_ns())
 
 
 class Changes:
@@ -94,9 +95,8 @@ class Tx:
         self.now = max(self.now + 1, self._clock.read())
 
 
-def clock() -> int:
-    """Reads the machine's clock."""
-    return time.time_ns() // 1_000
+clock: Callable[[], int] = MachineClock().read
+"""Reads the machine's clock. All connections of a process share it, so that their times agree."""
 
 
 def micros(duration: timedelta) -> int:

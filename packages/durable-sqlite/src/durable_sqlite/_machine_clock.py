@@ -1,0 +1,30 @@
+"""The machine's clock in microseconds, also where it ticks only every 15.6 ms.
+
+That is so on Windows before Python 3.13. The store gives each write a later time than the last. On
+a clock that stands still, a wakeup would then be in the future for every other connection.
+"""
+
+import time
+
+_TWO_TICKS = 32_000_000  # nanoseconds
+
+
+class MachineClock:
+    """Fills the time between two ticks from `perf_counter`, which is precise on every system.
+
+    The estimate runs a thousandth slow, so that a precise clock always overtakes it.
+    """
+
+    def __init__(self) -> None:
+        self._last = (0, time.perf_counter_ns())  # one value, as several threads read the clock
+
+    def read(self) -> int:
+        """Returns the microseconds since 1970."""
+        last, then = self._last
+        now = time.time_ns()
+        steady = time.perf_counter_ns()
+        estimate = last + (steady - then) * 999 // 1_000
+        if now < estimate < now + _TWO_TICKS:  # beyond that, the clock was set back
+            return estimate // 1_000
+        self._last = (now, steady)
+        return now // 1_000
