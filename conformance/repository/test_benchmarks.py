@@ -26,6 +26,13 @@ def test_the_benchmark_of_compression_prints_times_and_sizes() -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.skipif(sys.platform != "linux", reason="reads the CPU time of processes from /proc")
+def test_the_benchmark_of_copying_prints_a_row_of_figures() -> None:
+    command = [sys.executable, "-m", "conformance.benchmarks.copying", "sqlite", "--workflows=100"]
+    assert "\n| sqlite | 100 | " in subprocess.check_output(command, text=True)
+
+
+@pytest.mark.slow
 def test_the_questions_of_a_night_shift_are_asked_among_copies() -> None:
     """Each answer comes with its cost, and shows that the copies are in the states that they were
     copied from.

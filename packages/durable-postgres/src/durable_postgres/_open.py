@@ -54,6 +54,26 @@ def _choose_single_node(in_url: str | None, option: bool) -> bool:
     return option or in_url == "true"
 
 
+def make_pool(url: str, connections: int) -> WarmPool:
+    """Returns a pool that is yet to be opened, for a URL as libpq takes it."""
+    try:
+        conninfo_to_dict(url)
+    except ProgrammingError:  # its text repeats the address, and with it the password
+        raise Misconfigured(
+            "the database URL cannot be parsed: write postgresql://user:password@host/name, "
+            "and pass options of the store, such as schema, separately"
+        ) from None
+    return WarmPool(
+        url,
+        connection_class=_Connection,
+        min_size=1,
+        max_size=connections,
+        open=False,
+        kwargs={"autocommit": True},
+        reconnect_timeout=2.0,
+    )
+
+
 @asynccontextmanager
 async def open(
     url: StoreUrl,
@@ -86,22 +106,7 @@ async def open(
     url, single_node_in_url = take_parameter(url, "single_node")
     layout = _choose_layout(layout_in_url, layout)
     single_node = _choose_single_node(single_node_in_url, single_node)
-    try:
-        conninfo_to_dict(url)
-    except ProgrammingError:  # its text repeats the address, and with it the password
-        raise Misconfigured(
-            "the database URL cannot be parsed: write postgresql://user:password@host/name, "
-            "and pass options of the store, such as schema, separately"
-        ) from None
-    pool = WarmPool(
-        url,
-        connection_class=_Connection,
-        min_size=1,
-        max_size=connections,
-        open=False,
-        kwargs={"autocommit": True},
-        reconnect_timeout=2.0,
-    )
+    pool = make_pool(url, connections)
     async with (
         pool,
         PostgresDurable.on(

@@ -225,10 +225,7 @@ class Server:
         for key in await self.key_of_each_node():
             cursor = b"0"
             for _ in islice(count(), pages):
-                reply = await self._ask(
-                    "short", key, ("SCAN", cursor, "MATCH", pattern, "COUNT", _SCANNED)
-                )
-                cursor, keys = cast("tuple[bytes, list[bytes]]", reply)  # as SCAN replies
+                cursor, keys = await self.scan_page(key, cursor, pattern)
                 found.update(keys)
                 if on_page is not None:
                     on_page(len(found))
@@ -236,6 +233,11 @@ class Server:
                     break
             is_complete = is_complete and cursor == b"0"
         return found, is_complete
+
+    async def scan_page(self, key: bytes, cursor: bytes, pattern: str) -> tuple[bytes, list[bytes]]:
+        """Returns the next cursor and some matching keys, from the server that has `key`."""
+        reply = await self._ask("short", key, ("SCAN", cursor, "MATCH", pattern, "COUNT", _SCANNED))
+        return cast("tuple[bytes, list[bytes]]", reply)  # as SCAN replies
 
     async def key_of_each_node(self) -> list[bytes]:
         """Returns a key for each primary that has slots.

@@ -31,7 +31,7 @@ def open(
     percent-encoded. See `SqliteConnection` and `SqliteDurable` for the options. Raises:
     `Misconfigured` for a URL that names no file.
     """
-    path = _path_of(normalize(url))
+    path = path_of(normalize(url))
     return SqliteDurable.at(
         path,
         queue=queue,
@@ -44,7 +44,8 @@ def open(
     )
 
 
-def _path_of(url: str) -> str:
+def path_of(url: str) -> str:
+    """Returns the file of a normalized URL. Raises: `Misconfigured`."""
     from urllib.parse import unquote, urlsplit  # imported lazily: it is slow to load
 
     try:

@@ -1,0 +1,1 @@
+"""`durable copy`, from each store into Postgres."""

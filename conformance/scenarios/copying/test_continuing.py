@@ -1,0 +1,127 @@
+"""Workflows continue in the copy. `compatibility/test_copied.py` has more of them."""
+
+import asyncio
+from datetime import UTC, datetime
+
+import pytest
+
+import durable_core
+from conformance.scenarios.copying.support import (
+    HOUR,
+    MINUTE,
+    NOW,
+    answers_of,
+    as_copied,
+    copy,
+    fill,
+    from_each_store,
+    from_redis,
+    sql,
+)
+from durable_core import Again, Finished, JsonCodec, Run, Worker
+from durable_flow import workflow
+from durable_redis._server import Server
+
+pytestmark = pytest.mark.slow
+
+
+async def until(store, workflow_id, *states):
+    while (await durable_core.status(store, workflow_id)).state not in states:  # noqa: ASYNC110
+        await asyncio.sleep(0.01)
+
+
+class ReversingCodec:
+    def encode(self, value):
+        return "\\\t\n" + JsonCodec().encode(value)[::-1]
+
+    def decode(self, encoded):
+        return JsonCodec().decode(encoded[:2:-1])
+
+
+@workflow
+async def account(run: Run, total: int) -> Again[int] | int:
+    for request in await run.receive('"\\ä\N{SNOWMAN}', int, after=None):
+        if request.value == 0:
+            return total
+        total += request.value
+    return Again(total)
+
+
+@from_each_store
+async def test_a_loop_with_a_codec_counts_no_message_twice(old, new):
+    async with durable_core.open(old, codec=ReversingCodec()) as store:
+        await account.start(store, 1, 0)
+        await account.send(store, 1, 30, once="read")
+        async with Worker(store).running([account]):
+            await until(store, "account/1", "waiting")
+        await account.send(store, 1, 20, once="unread")
+    await copy(old, new)
+    async with durable_core.open(new, codec=ReversingCodec()) as store:
+        for once, amount in {"read": 30, "unread": 20, "new": 50, "end": 0}.items():
+            await account.send(store, 1, amount, once=once)
+        async with Worker(store).running([account]):
+            assert await account.result(store, 1, wait=MINUTE) == Finished(100)
+
+
+@from_each_store
+async def test_a_backlog_keeps_its_queue_its_order_and_its_priorities(old, new):
+    async with durable_core.open(old) as store:
+        for name in "c", "a", "b":
+            await durable_core.start(store, name, queue="gpu")
+        await durable_core.start(store, "urgent", queue="gpu", ahead=HOUR)
+        await durable_core.start(store, "delayed", queue="gpu", ahead=999 * HOUR, delay=HOUR)
+    await copy(old, new)
+    async with durable_core.open(new) as store, durable_core.open(new, queue="gpu") as gpu:
+
+        async def take():
+            (turn,) = await gpu.begin(NOW, HOUR)
+            return turn.holder.workflow
+
+        assert await take() == "urgent"
+        await store.deliver("delayed", "wake up")
+        assert [await take() for _ in range(4)] == ["delayed", "c", "a", "b"]
+
+
+@from_each_store
+async def test_the_last_possible_time_is_copied(old, new):
+    async with durable_core.open(old) as store:
+        await durable_core.start(store, "never", ahead=HOUR)
+        delivery = await store.scheduler.next_delivery(NOW)
+        await store.scheduler.wake_at(delivery, datetime.max.replace(tzinfo=UTC))
+    await copy(old, new)
+    async with durable_core.open(new) as store:
+        assert (await durable_core.status(store, "never")).due.year == 9999
+
+
+@from_each_store
+async def test_a_stream_keeps_its_entries_when_it_grows(old, new, request):
+    await fill(old)
+    async with durable_core.open(old) as store:
+        holder = await store.checkpointer.claim("order/1", HOUR, HOUR)
+        for number in range(3):
+            last = await store.checkpointer.publish(holder, "step", [number])
+            await asyncio.sleep(0.02)  # on Redis, a gap of 20,000 numbers
+        await store.checkpointer.release(holder)
+        expected = as_copied(await answers_of(store), request.node.callspec.params["old"])
+    await copy(old, new)
+    async with durable_core.open(new) as store:
+        assert await answers_of(store) == expected
+        holder = await store.checkpointer.claim("order/1", HOUR, HOUR)
+        assert await store.checkpointer.publish(holder, "step", list(range(3, 503))) == last + 500
+        entries = await store.checkpointer.published("order/1")
+    assert [entry.value for entry in entries] == list(range(503))
+
+
+@from_redis
+async def test_more_than_a_page_is_copied_once_although_scan_repeats_keys(old, new, monkeypatch):
+    scan_page = Server.scan_page
+
+    async def repeating(*arguments):
+        cursor, page = await scan_page(*arguments)
+        return cursor, page * 2
+
+    monkeypatch.setattr(Server, "scan_page", repeating)
+    async with durable_core.open(old) as store:
+        await durable_core.start_many(store, {f"order/{n}": n for n in range(1_001)})
+    await copy(old, new)
+    assert sql(new, "SELECT count(*) FROM workflow_queue") == [(1_001,)]

@@ -1,0 +1,105 @@
+"""After the copy, a forgotten worker finds nothing to do in the source."""
+
+import asyncio
+import re
+import shlex
+
+import pytest
+
+import durable_core
+from conformance.compatibility import dumps
+from conformance.scenarios.copying.support import (
+    HOUR,
+    NOW,
+    cli,
+    copy,
+    fill,
+    from_each_store,
+    has_workflows,
+    paused_in,
+)
+from durable_core import GiveUp, Run, Worker
+from durable_flow import workflow
+
+pytestmark = pytest.mark.slow
+
+
+@workflow
+async def task(run: Run, what: str) -> None:
+    if what == "sleeping":
+        await run.sleep("nap", HOUR)
+    elif what == "waiting":
+        await run.awaiting("go", bool)
+    elif what == "failed":
+        raise GiveUp("no")
+
+
+async def run_printed(output, verb, url):
+    for line in output.splitlines():
+        if line.startswith(f"  durable queue {verb}") and url in shlex.split(line):
+            await cli(*shlex.split(line)[1:])
+
+
+@from_each_store
+async def test_each_queue_of_an_unfinished_workflow_is_paused_until_the_undo(old, new):
+    for state in "sleeping", "waiting", "failed", "finished":
+        async with durable_core.open(old, queue=state) as store, Worker(store).running([task]):
+            await task.start(store, state, state)
+            while (await durable_core.status(store, task.id(state))).state != state:  # noqa: ASYNC110
+                await asyncio.sleep(0.01)
+    async with durable_core.open(old) as store:
+        await task.start(store, 1, "", queue="-it's: later", delay=HOUR)
+        await task.start(store, 2, "", queue="held")
+        await store.pause_queue("held")
+        assert "-it's: later" not in [one.queue for one in await store.queues()]
+
+    output = await copy(old, new)
+    assert await paused_in(old) == [
+        "-it's: later",
+        "default",
+        "failed",
+        "held",
+        "sleeping",
+        "waiting",
+    ]
+    async with durable_core.open(old, queue="waiting") as forgotten:
+        await task.signal(forgotten, "waiting", "go", True)
+        assert not await forgotten.begin(NOW, HOUR)
+    await run_printed(output, "resume", old)
+    assert await paused_in(old) == await paused_in(new) == ["held"]
+    assert "The target has paused queues" in output
+    assert output.count("durable queue resume held") == 1
+
+
+@from_each_store
+async def test_keep_source_writes_nothing(old, new, request):
+    kind = request.node.callspec.params["old"]
+    await fill(old, queue="gpu")
+    before = dumps.dump(kind, old)
+    output = await copy(old, new, "--keep-source")
+    assert dumps.dump(kind, old) == before
+    for advice in "would repeat steps", "Move all clients", "own tables", "SQLite and Lua effects":
+        assert advice in output
+
+
+async def test_a_failed_pause_says_that_the_copy_is_complete_and_what_is_left(old, new):
+    await fill(old, queue="gpu")
+    trigger = """
+        CREATE TRIGGER broken BEFORE INSERT ON workflow_paused WHEN NEW.queue = 'gpu'
+        BEGIN SELECT raise(ABORT, 'no room'); END"""
+    dumps.restore("sqlite", old, trigger)
+    output = await cli("copy", old, new, code=1)
+    assert re.search("the copy is complete, but pausing .* no room", output)
+    assert has_workflows(new)
+    dumps.restore("sqlite", old, "DROP TRIGGER broken")
+    await run_printed(output, "pause", old)
+    assert await paused_in(old) == ["default", "gpu"]
+
+
+async def test_a_worker_that_starts_between_the_commit_and_the_pause_is_named(old, new):
+    await fill(old)
+    trigger = """
+        CREATE TRIGGER poll BEFORE INSERT ON workflow_paused
+        BEGIN INSERT INTO workflow_worker VALUES ('late', strftime('%s') * 1000000); END"""
+    dumps.restore("sqlite", old, trigger)
+    assert "the copy is complete, but the worker late" in await cli("copy", old, new, code=1)

@@ -1,0 +1,1 @@
+"""Copies a stopped store into an empty Postgres store."""

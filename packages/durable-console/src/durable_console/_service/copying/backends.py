@@ -1,0 +1,121 @@
+"""What `durable copy` needs of a store's package, which has it in its module `_copy`.
+
+A store is read as batches of plain rows. Values stay encoded, so no codec is needed. Instants and
+durations are microseconds. The rows are never stored: they are no data format.
+
+| Kind | Columns |
+| --- | --- |
+| `record` | workflow, position from 1, key, value, time, took, token, worker, sender's id |
+| `sent` | workflow, sender's id, key, time: what a restart removed. An empty id has the last key |
+| `claim` | workflow, token, moved, worker, waits as JSON, queue, reason, traceback, failed |
+| `wakeup` | workflow, queue, time in the queue's order, attempt, lapses, 1 if taken, reason |
+| `priority` | workflow, ahead, and the queue and time of a wakeup that is yet to be moved ahead |
+| `tag` | workflow, name, value |
+| `entry` | workflow, number, time, step, token, value. Without gaps if the stream may grow |
+| `slot` | name, workflow, token, step, end. Only slots with `keep` |
+| `waiter` | name, ticket, workflow, queue, since, when it asks again |
+| `rank` | name, ticket, workflow, queue, the position that this waiter keeps in the queue |
+| `paused` | queue |
+| `codec` | 1 if a program has used the default codec, 0 if another one. Only Postgres knows |
+
+The packages are released separately, so a change of the rows raises `ROWS_VERSION` in all of them.
+"""
+
+from __future__ import annotations
+
+import importlib
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Sequence
+from contextlib import AbstractAsyncContextManager
+from datetime import datetime
+from importlib.metadata import version
+from types import ModuleType
+from typing import Protocol, TypeAlias
+
+from durable_core import Store
+from durable_core.backend import urls
+from durable_core.errors import Misconfigured
+
+ROWS_VERSION = 1
+
+Row: TypeAlias = tuple[object, ...]
+# A kind, at least one row, and false if these rows may expire by themselves.
+Batch: TypeAlias = tuple[str, list[Row], bool]
+
+
+class Source(Protocol):
+    """A store that was opened without a write."""
+
+    store: Store
+
+    async def estimate_rows(self) -> int:
+        """Checks the version, and returns roughly how many rows there are: zero if it is empty."""
+        ...
+
+    def read(self) -> AsyncGenerator[Batch]:
+        """Yields all that the store holds."""
+        ...
+
+
+class Target(Protocol):
+    """An empty store, or the place for one. Opening has checked that, and has written nothing."""
+
+    store: Store | None
+
+    async def now(self) -> datetime:
+        """Returns the server's time."""
+        ...
+
+    async def fill(
+        self,
+        batches: AsyncIterator[Batch],
+        verify: Callable[[AsyncIterator[Batch]], Awaitable[None]],
+    ) -> Sequence[str]:
+        """Creates a missing schema, and commits the rows if `verify` accepts them as read back.
+
+        Returns the queues of the unfinished workflows.
+        """
+        ...
+
+
+def source_opener(url: str) -> Callable[..., AbstractAsyncContextManager[Source]]:
+    """Returns the function that opens a normalized URL, with the options of its store."""
+    scheme = url.partition("://")[0]
+    kind = "redis" if scheme == "unix" else urls.STORES.get(scheme)
+    if kind is None:
+        raise Misconfigured(
+            f"a store at {scheme}:// cannot be copied: the source must be SQLite, Redis or Postgres"
+        )
+    opener: Callable[..., AbstractAsyncContextManager[Source]] = _load(kind).open_source
+    return opener
+
+
+def target_opener(url: str) -> Callable[..., AbstractAsyncContextManager[Target]]:
+    """Returns the same for the target."""
+    scheme = url.partition("://")[0]
+    if urls.STORES.get(scheme) != "postgres":
+        raise Misconfigured(f"the target must be a Postgres store, postgresql://…, not {scheme}://")
+    opener: Callable[..., AbstractAsyncContextManager[Target]] = _load("postgres").open_target
+    return opener
+
+
+def _load(kind: str) -> ModuleType:
+    package, distribution = f"durable_{kind}", f"durable-{kind}"
+    try:
+        module = importlib.import_module(f"{package}._copy")
+    except ModuleNotFoundError as error:
+        if error.name == package:
+            raise Misconfigured(
+                f"the copy needs {distribution}: install it from the repository, not from PyPI"
+            ) from None
+        if error.name == f"{package}._copy":
+            raise _too_old(distribution) from None
+        raise
+    if module.ROWS_VERSION != ROWS_VERSION:
+        raise _too_old(distribution if module.ROWS_VERSION < ROWS_VERSION else "durable-console")
+    return module
+
+
+def _too_old(distribution: str) -> Misconfigured:
+    return Misconfigured(
+        f"{distribution} {version(distribution)} is too old for this copy: upgrade it"
+    )

@@ -1,0 +1,51 @@
+"""Reads a whole store, in one snapshot."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator, Callable
+from contextlib import AbstractAsyncContextManager, aclosing, asynccontextmanager
+from dataclasses import dataclass
+
+from durable_postgres import _open
+from durable_postgres._coding import number
+from durable_postgres._copy.tables import TABLES, Batch
+from durable_postgres._copy.transaction import begin
+from durable_postgres.durable import PostgresDurable
+
+_HAS_DATA = """
+SELECT EXISTS (SELECT FROM {schema}.workflow_checkpoint)
+    OR EXISTS (SELECT FROM {schema}.workflow_stream)
+"""
+
+
+@dataclass(frozen=True, slots=True)
+class Source:
+    """The source of a copy."""
+
+    store: PostgresDurable
+
+    async def estimate_rows(self) -> int:
+        """Counts the rows. Without records and entries it returns zero."""
+        counts = [f"(SELECT count(*) FROM {{schema}}.{table.name})" for table in TABLES.values()]
+        async with begin(self.store.checkpointer.connections, is_snapshot=True) as transaction:
+            (has_data,) = await transaction.execute(_HAS_DATA)
+            (total,) = await transaction.execute(f"SELECT {' + '.join(counts)}")
+        return number(total) if has_data else 0
+
+    async def read(self) -> AsyncGenerator[Batch]:
+        """Yields the rows."""
+        async with (
+            begin(self.store.checkpointer.connections, is_snapshot=True) as transaction,
+            aclosing(transaction.read()) as batches,
+        ):
+            async for batch in batches:
+                yield batch
+
+
+@asynccontextmanager
+async def open_source(url: str, **options: object) -> AsyncGenerator[Source]:
+    """Opens a store without migrating it."""
+    options["create"] = False
+    open_store: Callable[..., AbstractAsyncContextManager[PostgresDurable]] = _open.open
+    async with open_store(url, **options) as store:
+        yield Source(store)
