@@ -37,3 +37,8 @@ def _(_real, _records):
 @breaks("RUN-STEP-LOST-REVIVE", f"{REVIVALS}:note_revival", "revive counts as a second cancel")
 async def _(_real, *_arguments):
     return None
+
+
+@breaks("RUN-WORK-CUT-OFF", f"{ATTEMPT}._keep_interruption", "nothing is noted")
+def _(_real, *_arguments):
+    return None

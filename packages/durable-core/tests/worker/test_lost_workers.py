@@ -9,7 +9,7 @@ from tracking import sentry
 
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable
-from durable_core import Run, Worker, history, start
+from durable_core import Finished, Retry, Run, Worker, history, start
 
 HOUR = timedelta(hours=1)
 
@@ -93,3 +93,25 @@ async def test_a_loss_shows_the_tracker_no_record():
     assert "threads" in events[0]
     assert "hunter2" not in repr(events)
     assert "_crash_loops" not in repr(events[0]["threads"])
+
+
+async def test_only_an_interrupted_attempt_is_noted_and_it_does_not_count():
+    """RUN-WORK-CUT-OFF"""
+    store = MemoryDurable(clock=ManualClock())
+    running = asyncio.Event()
+
+    async def hang_once() -> None:
+        if not running.is_set():
+            running.set()
+            await asyncio.Event().wait()
+
+    async def flow(run: Run) -> None:
+        await run.step("export", hang_once, retry=Retry(attempts=1))
+
+    await start(store, "nap/1")
+    async with Worker(store, grace=timedelta(0)).running({"nap": flow}):
+        await running.wait()
+    await Worker(store).settle({"nap": flow})
+    assert await store.result("nap/1") == Finished(None)
+    ((attempt,),) = await markers(store)
+    assert attempt[:3] == ["export", 1, "shutdown"]

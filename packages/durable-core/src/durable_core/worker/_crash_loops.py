@@ -96,7 +96,8 @@ class CrashLoopDetector:
     async def _mark(self, turn: Turn, records: Mapping[str, object], marker: object) -> None:
         holder, lapses = turn.holder, turn.delivery.lapses
         checkpointer = self._settings.durable.checkpointer
-        await checkpointer.record(holder, history.began_key(holder.token), marker)
+        key = history.began_key(holder.token)
+        await checkpointer.record(holder, key, marker, took=self._silence_before(turn))
         if unnoted_losses(records, lapses):
             in_a_row = f" ({lapses} in a row)" if lapses > 1 else ""
             message = "%s: an attempt was lost%s: its worker crashed, was killed or stalled"
@@ -104,6 +105,15 @@ class CrashLoopDetector:
             # Test: `test_a_loss_shows_the_tracker_no_record`.
             asyncio.get_running_loop().call_soon(log.warning, message, holder.workflow, in_a_row)
             await sleep(0)  # before the workflow can end this process too
+
+    def _silence_before(self, turn: Turn) -> timedelta | None:
+        """Returns the time since the lost worker's last heartbeat, which its lease has followed.
+
+        After a further loss the workflow may have been postponed, so the due time says nothing.
+        """
+        if turn.delivery.lapses != 1:
+            return None
+        return max(turn.holder.at - turn.delivery.due, timedelta(0)) + self._settings.lease
 
     async def excuse(self, holder: Pass) -> None:
         """Voids the marker of a pass whose process is likely to be killed for another reason."""

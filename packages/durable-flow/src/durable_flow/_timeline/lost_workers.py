@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from datetime import datetime, timedelta
+from typing import NamedTuple
 
 from durable_core import keys
 from durable_core._flow import unnoted_losses
@@ -15,24 +16,44 @@ REASON = "its worker crashed, was killed or stalled"
 _CLOCK_TOLERANCE = timedelta(milliseconds=1)
 
 
-def losses(one: Listed, history: Mapping[str, Written], now: datetime) -> list[datetime]:
-    """Returns when each loss was noticed, the oldest first."""
-    found: list[datetime] = []
-    markers: dict[str, object] = {}
+class Loss(NamedTuple):
+    """When a worker was missed, and about when it sent its last heartbeat, if that is known."""
+
+    noticed: datetime
+    last_seen: datetime | None = None
+
+
+def losses(
+    one: Listed, history: Mapping[str, Written], now: datetime, lease: timedelta | None = None
+) -> list[Loss]:
+    """Returns the losses, the oldest first."""
+    found: list[Loss] = []
+    last_count: dict[str, object] = {}  # the only marker that `unnoted_losses` reads
     for key, written in history.items():
-        if key.startswith(keys.BEGAN):
-            match written.value:
-                case {"lost": int(lapses)} | {"lapses": int(lapses)}:
-                    found += [written.at] * unnoted_losses(markers, lapses)
-                case _:
-                    pass
-            markers[key] = written.value
+        match written.value if key.startswith(keys.BEGAN) else None:
+            case {"lost": int(lapses)} | {"lapses": int(lapses)}:
+                last_seen = None if written.took is None else written.at - written.took
+                found += [Loss(written.at, last_seen)] * unnoted_losses(last_count, lapses)
+                last_count = {key: written.value}
+            case {"requeued": int()}:
+                last_count = {key: written.value}
+            case _:
+                pass
     if one.state in ("finished", "failed"):
         return found
     # The store's count also has the losses that no pass has noted yet.
     noticed = min(one.due or now, now)
     if one.state == "running":
         noticed = one.moved or now
-        if any(at >= noticed - _CLOCK_TOLERANCE for at in found):
+        if any(loss.noticed >= noticed - _CLOCK_TOLERANCE for loss in found):
             return found
-    return found + [noticed] * unnoted_losses(markers, one.lapses)
+    unnoted = Loss(noticed, _last_heartbeat(one, lease))
+    return found + [unnoted] * unnoted_losses(last_count, one.lapses)
+
+
+def _last_heartbeat(one: Listed, lease: timedelta | None) -> datetime | None:
+    """A workflow whose lease has just expired is due one lease after the last heartbeat."""
+    has_just_expired = one.state == "due" and one.lapses == 1
+    if not has_just_expired or lease is None or one.due is None or one.moved is None:
+        return None
+    return max(one.moved, one.due - lease)

@@ -168,6 +168,7 @@ def _error_of(step: Overdue) -> TimeoutError:
         f"step {step.key!r} of workflow {step.workflow!r} took longer than its timeout, and "
         "--kill-after has killed its process"
     )
+    vars(error)["durable_killed"] = True  # so that its record has no duration
     stacks = take_stacks(step)
     if len(stacks) == 1:
         return error.with_traceback(bare_traceback(stacks[0]))

@@ -1,0 +1,169 @@
+"""Reads the attempts of steps that have no result: the failed, interrupted and lost ones."""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from collections import defaultdict
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from datetime import datetime, timedelta
+from typing import Literal
+
+from durable_core import keys
+from durable_core._flow import Interrupted, read_begun_key, read_interruptions
+from durable_core.contract import Listed, Written
+from durable_core.history import attempt_count, attempt_key, call_of, read_attempt
+from durable_flow._timeline import lost_workers
+from durable_flow._timeline.lost_workers import Loss
+from durable_flow._timeline.waits import running_steps
+from durable_flow._timeline.wording import error_line, in_words_of_jobs
+
+_CLOCK_TOLERANCE = timedelta(milliseconds=1)
+_REASONS = {
+    "shutdown": "interrupted by its worker's shutdown",
+    "cancel": "interrupted by the cancellation",
+    "budget": "interrupted at the end of its budget",
+    "workflow": "interrupted by its workflow",
+}
+
+
+@dataclass(frozen=True, slots=True)
+class Attempt:
+    """An attempt of a step or a child that has no result.
+
+    Attributes:
+        due: The time of the next attempt.
+        end: A "lost" attempt has no duration, and `ended` only gives the attempt its place.
+        is_recorded: Whether the engine has recorded a failure, which counts for `retry=`.
+        has_start: Whether `began` is known. Otherwise that equals `ended`.
+        last_seen: About when a lost worker sent its last heartbeat.
+    """
+
+    began: datetime
+    ended: datetime
+    reason: str
+    due: datetime | None
+    worker: str = ""
+    end: Literal["raised", "interrupted", "lost"] = "raised"
+    is_recorded: bool = True
+    has_start: bool = True
+    last_seen: datetime | None = None
+
+
+def began_of(written: Written) -> datetime:
+    """Returns when the work on a record began."""
+    return written.at - (written.took or timedelta(0))
+
+
+class Attempts:
+    """The attempts in one history.
+
+    Attributes:
+        by_call: The attempts of each call over all rounds, oldest first.
+        other_losses: The lost workers that none of these attempts shows.
+    """
+
+    def __init__(self, one: Listed, history: Mapping[str, Written], losses: Sequence[Loss]) -> None:
+        self._listed = one
+        self._running = {step.name for step in running_steps(one)}
+        self._history = history
+        self._last_token = max((written.token or 0 for written in history.values()), default=0)
+        self._losses = sorted(losses, key=lambda loss: loss.noticed)
+        self._noticed = [loss.noticed for loss in self._losses]
+        self._shown: set[int] = set()  # indexes of losses
+        # both by step and position
+        self._markers: dict[tuple[str, int], Written] = {}
+        self._notes = defaultdict[tuple[str, int], list[tuple[Interrupted, str]]](list)
+        calls: list[str] = []
+        for key, written in history.items():
+            if key.startswith(keys.ATTEMPT):
+                self._markers[read_begun_key(key)] = written
+            elif key.startswith(keys.AGAIN):
+                calls.append(call_of(key))
+            for note in read_interruptions(key, written.value):
+                self._notes[note.step, note.position].append((note, written.worker))
+        calls += [step for step, _ in (*self._markers, *self._notes)]
+        self.by_call: dict[str, tuple[Attempt, ...]] = {
+            call: tuple(self._of_call(call)) for call in dict.fromkeys(calls)
+        }
+        self.other_losses: list[Loss] = [
+            loss for index, loss in enumerate(self._losses) if index not in self._shown
+        ]
+
+    def _of_call(self, call: str) -> Iterator[Attempt]:
+        for position in range(1, attempt_count(self._history, call) + 2):
+            if (call, position) in self._markers:
+                yield from self._with_marker(call, position)
+            else:
+                yield from self._without_marker(call, position)
+
+    def _without_marker(self, call: str, position: int) -> Iterator[Attempt]:
+        for note, worker in self._notes.get((call, position), ()):
+            yield _interrupted(note, worker)
+        if (failed := self._failed(call, position)) is None:
+            return
+        if failed.end == "lost":  # the pass after `--kill-after` has reported it
+            failed = self._with_loss(failed, bisect_right(self._noticed, failed.ended) - 1)
+        yield failed
+
+    def _with_marker(self, step: str, position: int) -> Iterator[Attempt]:
+        """Yields an attempt with `count_lost` once, however many records tell of it."""
+        marker = self._markers[step, position]
+        failed = self._failed(step, position)
+        if failed is not None and failed.end == "raised":
+            yield failed
+            return
+        notes = [note for note, _ in self._notes.get((step, position), ())]
+        is_current = attempt_key(step, position) not in self._history
+        if is_current and not notes and (self._has_result(step) or self._is_running(step, marker)):
+            return
+        if failed is None and notes and notes[0].cause == "raised":
+            return  # the workflow's last failure shows it
+        reason = _REASONS.get(notes[0].cause, "") if notes else lost_workers.REASON
+        lost = failed or Attempt(marker.at, marker.at, reason, None, end="lost", is_recorded=False)
+        lost = replace(lost, began=marker.at, has_start=True, worker=marker.worker)
+        yield lost if notes else self._with_loss(lost, bisect_right(self._noticed, marker.at))
+
+    def _failed(self, call: str, position: int) -> Attempt | None:
+        written = self._history.get(attempt_key(call, position))
+        if written is None or (failed := read_attempt(written.value)) is None:
+            return None
+        reason = in_words_of_jobs(error_line(failed.kind, failed.message))
+        attempt = Attempt(began_of(written), written.at, reason, failed.due, written.worker)
+        match written.value:
+            case {"lost": True}:
+                return replace(attempt, end="lost", has_start=False, worker="")
+            case _:
+                return attempt
+
+    def _has_result(self, step: str) -> bool:
+        """Returns false also for a result that an operator has supplied."""
+        result = self._history.get(step) or self._history.get(keys.FAILED + step)
+        return result is not None and result.token is not None
+
+    def _is_running(self, step: str, marker: Written) -> bool:
+        one = self._listed
+        if one.last is not None and marker.at > one.last:  # the history is newer than the status
+            return True
+        if one.moved is None:  # without a catalog, only a later pass shows the loss
+            is_of_last_pass = marker.token == self._last_token
+            return is_of_last_pass and one.state not in ("finished", "failed")
+        is_of_last_pass = marker.at >= one.moved - _CLOCK_TOLERANCE
+        return one.state == "running" and (is_of_last_pass or step in self._running)
+
+    def _with_loss(self, attempt: Attempt, index: int) -> Attempt:
+        """Lets an attempt stand for the loss of its worker."""
+        if not 0 <= index < len(self._losses):
+            return attempt
+        loss = self._losses[index]
+        if attempt.is_recorded and loss.noticed > attempt.ended:
+            return attempt
+        self._shown.add(index)
+        if loss.last_seen is not None and attempt.has_start:
+            return replace(attempt, last_seen=max(loss.last_seen, attempt.began))
+        return replace(attempt, last_seen=loss.last_seen)
+
+
+def _interrupted(note: Interrupted, worker: str) -> Attempt:
+    reason = _REASONS[note.cause]
+    return Attempt(note.began, note.ended, reason, None, worker, "interrupted", is_recorded=False)
