@@ -15,12 +15,11 @@ Test: `test_a_background_task_that_the_cleanup_ends_does_not_cut_it_short`.
     directly or through tasks, unless `Cancelled` would enter a block of another task.
 """
 
-import asyncio
 from collections.abc import Collection
 
 from durable_core._engine.suspension import Calls
 from durable_core._introspection.cleanup_blocks import waiting_frames
-from durable_core._introspection.tasks import Task, awaited_futures
+from durable_core._introspection.tasks import tasks_awaited_by
 from durable_core._introspection.unwinding import may_run_code
 from durable_core.errors import Cancelled
 
@@ -33,15 +32,3 @@ def calls_in_background(calls: Calls, cancelled: Cancelled) -> Collection[str]:
     if any(may_run_code(frame, cancelled) for task in background for frame in waiting_frames(task)):
         return ()
     return {call.key for call in waiting if call.task in background}
-
-
-def tasks_awaited_by(main_task: Task | None) -> set[Task]:
-    """Returns a task, and all tasks that the task waits for."""
-    found: set[Task] = set()
-    pending: list[object] = [main_task]
-    while pending:
-        task = pending.pop()
-        if isinstance(task, asyncio.Task) and task not in found:
-            found.add(task)  # pyright: ignore[reportUnknownArgumentType]
-            pending += awaited_futures(task)  # pyright: ignore[reportUnknownArgumentType]
-    return found

@@ -9,12 +9,11 @@ other. Tests: `test_cancel_shield_timeouts.py`. [RUN-CANCEL-SHIELD-TIMEOUT]
 from collections.abc import Collection, Iterable
 from weakref import WeakSet
 
-from durable_core._engine.cancellation.background import tasks_awaited_by
 from durable_core._engine.cancellation.strays import Strays
 from durable_core._engine.lane.timers import Timer, Timers
 from durable_core._engine.suspension import Call
 from durable_core._introspection.cleanup_blocks import waiting_frames
-from durable_core._introspection.tasks import Task
+from durable_core._introspection.tasks import Task, tasks_awaited_by
 from durable_core._introspection.unwinding import awaits_only_once
 from durable_core.history.waiters import AWAITED_END
 

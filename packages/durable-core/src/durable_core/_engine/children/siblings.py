@@ -14,11 +14,16 @@ Test: `test_a_compensation_follows_the_steps_beside_a_failed_child`.
 
 from collections.abc import Collection
 
-from durable_core._engine.cancellation.background import tasks_awaited_by
 from durable_core._engine.suspension import Calls
 from durable_core._introspection.cleanup_blocks import waiting_frames
 from durable_core._introspection.futures import has_error_gathered
-from durable_core._introspection.tasks import Task, awaited_futures, is_in_wait, members_of_groups
+from durable_core._introspection.tasks import (
+    Task,
+    awaited_futures,
+    is_in_wait,
+    members_of_groups,
+    tasks_awaited_by,
+)
 from durable_core._introspection.unwinding import classes_handled
 from durable_core.errors import StepFailed
 

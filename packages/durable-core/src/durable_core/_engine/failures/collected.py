@@ -30,10 +30,10 @@ import sys
 from collections.abc import Iterable, Mapping
 
 from durable_core._engine.branches import Branch, branch, ticks
-from durable_core._engine.cancellation.background import tasks_awaited_by
 from durable_core._engine.failure_report import leaves
 from durable_core._engine.records.records import Records
 from durable_core._engine.suspension import Call, Calls
+from durable_core._introspection.tasks import tasks_awaited_by
 from durable_core._log import log
 from durable_core.contract import Wait
 from durable_core.errors import StepFailed, Suspended

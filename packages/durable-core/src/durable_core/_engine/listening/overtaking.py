@@ -12,10 +12,9 @@ Test: `test_a_compensation_that_overtakes_its_step_is_logged`.
     cancelled.
 """
 
-from durable_core._engine.cancellation.background import tasks_awaited_by
 from durable_core._engine.suspension import Calls
 from durable_core._introspection.futures import error_in, futures_around
-from durable_core._introspection.tasks import handled_exceptions
+from durable_core._introspection.tasks import handled_exceptions, tasks_awaited_by
 from durable_core._log import log
 from durable_core.errors import Cancelled
 
