@@ -117,8 +117,8 @@ def _bare_entry(line: Line, inner: TracebackType | None) -> TracebackType:
     return TracebackType(inner, frame, 0, number)
 
 
-def _nothing() -> Generator[None]:
-    yield
+# On one line: since Python 3.13 the frame of a discarded generator stands at its first statement.
+def _nothing() -> Generator[None]: yield  # fmt: skip
 
 
 def keep_bare(error: BaseException) -> None:
