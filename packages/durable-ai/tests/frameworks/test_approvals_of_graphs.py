@@ -17,6 +17,7 @@ from langgraph.func import entrypoint, task
 from langgraph.graph import START, MessagesState, StateGraph
 from langgraph.prebuilt import ToolNode
 from langgraph.types import Command, Send, interrupt
+from pydantic import ValidationError
 
 from durable_ai.langgraph import questions, run_graph
 from durable_conformance.memory import MemoryDurable
@@ -441,3 +442,68 @@ async def test_questions_that_0_4_recorded_keep_their_answers():
     asked, _ = await converse(payments(pay, [5, 500]), None, {"messages": ["pay"]}, store=store)
 
     assert (asked, paid) == ([], [5])
+
+
+@pytest.mark.parametrize("place", PLACES)
+async def test_an_answer_that_misses_its_schema_is_asked_for_again(place, caplog):
+    replies = iter([1, "two", "still two", 2, 3])
+    graph = place(lambda: [interrupt(name, response_schema=int) for name in "abc"])
+
+    assert await converse(graph, lambda _: next(replies)) == (list("abbbc"), [1, 2, 3])
+    assert ["misses its `response_schema`" in line for line in caplog.messages] == [True] * 2
+
+
+@pytest.mark.parametrize("place", PLACES)
+async def test_a_node_may_catch_the_error_of_such_an_answer(place):
+    """A twin."""
+
+    def work():
+        try:
+            return [interrupt("a", response_schema=int)]
+        except ValidationError:
+            return ["to a clerk"]
+
+    assert await converse(place(work), lambda _: "one") == (["a"], ["to a clerk"])
+
+
+async def test_a_tool_s_refused_answer_repeats_no_other_tool():
+    paid, replies = [], iter([1, "two", 2])
+
+    @tool
+    def pay(to: str) -> int:
+        """Pays."""
+        paid.append(interrupt(to, response_schema=int))
+        return paid[-1]
+
+    calls = [{"name": "pay", "args": {"to": to}, "id": to} for to in "ab"]
+    graph = StateGraph(MessagesState).add_node(ToolNode([pay])).add_edge(START, "tools").compile()
+    given = {"messages": ["Pay.", AIMessage("", tool_calls=calls)]}
+
+    assert await converse(graph, lambda _: next(replies), given) == (list("abb"), ["1", "2"])
+    assert paid == [1, 2]
+
+
+@pytest.mark.parametrize("place", [in_node, in_entrypoint])
+async def test_a_history_that_has_handled_a_refused_answer_keeps_its_path(place, monkeypatch):
+    graph, store = place(lambda: [interrupt("a", response_schema=int)]), MemoryDurable()
+
+    async def desk(run: Run) -> object:
+        try:
+            return await run_graph(graph, {"done": []}, name="desk")
+        except ValidationError:
+            await run.step("hand over", asyncio.sleep, 0, returns=object)
+            return await run.awaiting("clerk", int)
+
+    with monkeypatch.context() as earlier:
+        earlier.setattr(
+            "durable_ai._langgraph.interrupts.Interrupts.question_behind", lambda *_: None
+        )
+        await start(store, DESK)
+        await Worker(store).settle({"desk": desk})
+        [question] = await questions(store, DESK)
+        await answer(store, DESK, question.key, "one")
+        await Worker(store).settle({"desk": desk})
+    await answer(store, DESK, "clerk", 1)
+    await Worker(store).settle({"desk": desk})
+
+    assert await result(store, DESK) == Finished(1)

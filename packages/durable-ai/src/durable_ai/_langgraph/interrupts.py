@@ -16,12 +16,13 @@ import inspect
 import re
 import threading
 import time
+import traceback
 from collections.abc import Awaitable, Callable, Generator, Sequence
 from contextlib import contextmanager
 from contextvars import ContextVar
 from dataclasses import dataclass, field, replace
 from types import FrameType
-from typing import Any, TypeAlias, TypeVar  # noqa: TID251 # a record is what a step put there
+from typing import Any, TypeAlias, TypeVar, cast  # noqa: TID251 # a record is what a step put there
 
 from langchain_core.runnables import RunnableConfig
 from langchain_core.runnables.config import patch_config
@@ -29,6 +30,7 @@ from langgraph._internal._constants import CONFIG_KEY_SCRATCHPAD
 from langgraph.checkpoint.serde.base import SerializerProtocol
 from langgraph.errors import GraphInterrupt
 from langgraph.types import Interrupt
+from pydantic import ValidationError
 
 from durable_ai._exact import is_plain
 from durable_ai._langgraph.sameness import Comparison, Shape, shape_of
@@ -60,6 +62,7 @@ class Unanswered(GraphInterrupt):
         call: The call of a `ToolNode` that asks, if any.
         is_changed: It stands in the place of the question that was answered last.
         needs_another_run: That run may show that it differs from an answered one only by chance.
+        refused: The step whose answer to this question has missed the `response_schema`, if any.
     """
 
     def __init__(self, question: object, call: str | None) -> None:
@@ -67,6 +70,7 @@ class Unanswered(GraphInterrupt):
         self.call = call
         self.is_changed = False
         self.needs_another_run = False
+        self.refused: str | None = None
 
 
 @dataclass(slots=True)
@@ -111,8 +115,28 @@ class Interrupts:
             self.finished |= one.record.get("finished", {})
         self._recorded = set(self.finished)
         self._taken = {number for call in self.finished.values() for number in call["taken"]}
+        refused = {one.record.get("refused") for one in answered}
+        self._taken |= {number for number, one in enumerate(answered) if one.key in refused}
+        self._if_refused: dict[FrameType, Unanswered] = {}  # by the frame of `interrupt`
         self._node: _Asker | None = None
         self._lock = threading.Lock()  # synchronous tools ask from threads
+
+    @property
+    def has_answers(self) -> bool:
+        """Whether the node has asked before."""
+        return bool(self._answered)
+
+    def question_behind(self, error: BaseException) -> Unanswered | None:
+        """Returns the question to ask again, if `interrupt` has raised the error for its answer."""
+        if isinstance(error, BaseExceptionGroup):
+            members = cast("BaseExceptionGroup[BaseException]", error).exceptions  # any group
+            found = map(self.question_behind, members)
+        elif isinstance(error, ValidationError):
+            frames = (frame for frame, _ in traceback.walk_tb(error.__traceback__))
+            found = map(self._if_refused.get, frames)
+        else:
+            return None
+        return next(filter(None, found), None)
 
     def config_for(self, config: RunnableConfig) -> RunnableConfig:
         """Returns the configuration under which `interrupt` comes here for its answer."""
@@ -138,6 +162,10 @@ class Interrupts:
                 except Unanswered as asked:
                     if not asked.needs_another_run:
                         raise
+                except Exception as error:
+                    if (again := self.question_behind(error)) is None:
+                        raise
+                    raise again from None
             self._taken.difference_update(taken)
 
     @contextmanager
@@ -168,6 +196,8 @@ class Interrupts:
         record = record_of_question(asked.args[0][0].value, self.serde) | {"at": _now()}
         if asked.is_changed:
             record["changed"] = True
+        if asked.refused is not None:
+            record["refused"] = asked.refused
         if asked.call is not None:
             new = self.finished.keys() - self._recorded
             record["call"] = asked.call
@@ -192,6 +222,8 @@ class Interrupts:
                 number = self._find_answer(asker, asking.f_locals["value"], asking)
             self._taken.add(number)
             asker.taken.append(number)
+            again = self._if_refused[asking] = Unanswered(asking.f_locals["value"], asker.call)
+            again.refused = self._answered[number].key
         return number
 
     def _find_answer(self, asker: _Asker, question: object, frame: FrameType) -> int:

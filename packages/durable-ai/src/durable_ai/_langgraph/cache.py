@@ -1,0 +1,119 @@
+"""Asks LangGraph's cache from inside a step, so that a hit is recorded like any result.
+
+LangGraph asks before it runs a node, and so would replace a record with a newer entry. It is
+therefore given no cache policy for what is a step. The keys and entries here are the same as its
+own. Tests: `test_cache_of_graphs.py`.
+"""
+
+# What LangGraph exports is typed in part.
+# pyright: reportMissingTypeStubs=false
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from itertools import takewhile
+from typing import Any, Never, TypeAlias  # noqa: TID251 # a state holds anything
+
+from langgraph._internal._constants import CACHE_NS_WRITES
+from langgraph.cache.base import BaseCache, FullKey
+from langgraph.pregel._call import identifier
+from langgraph.types import CachePolicy
+from xxhash import xxh3_128_hexdigest
+
+from durable_core import history, keys
+from durable_core.events import log
+from durable_core.run import Run
+from durable_core.run.current import history_of, is_recorded
+
+Writes: TypeAlias = list[tuple[str, Any]]
+
+
+@dataclass(frozen=True, slots=True)
+class Entry:
+    """The place in a cache for what a node or a task writes, given one input."""
+
+    cache: BaseCache[Any]
+    key: FullKey
+    ttl: int | None
+
+    async def read(self) -> Writes:
+        """Returns the cached writes, which are empty for a miss."""
+        found = await self.cache.aget((self.key,))
+        return [(channel, value) for channel, value in found.get(self.key, ())]
+
+    async def fill(self, writes: Iterable[tuple[str, Any]]) -> None:
+        """Caches the writes. An error is only logged, or the step would run again."""
+        try:
+            await self.cache.aset({self.key: (list(writes), self.ttl)})
+        except Exception as error:
+            log.warning("%s was not cached: %s", self.key[0][-1], type(error).__name__)
+
+
+def entry_of(
+    cache: BaseCache[Any] | None,
+    policy: CachePolicy[Any] | None,
+    owner: object,
+    args: Sequence[object],
+    kwargs: Mapping[str, object],
+    node: str | None = None,
+) -> Entry | None:
+    """Returns the entry for a call of `owner`, a node or a task's function, if that is cached."""
+    if cache is None or policy is None:
+        return None
+    namespace = [CACHE_NS_WRITES, identifier(owner) or "__dynamic__"]
+    if node is not None:
+        namespace.append(node)
+    key = policy.key_func(*args, **kwargs)
+    digest = xxh3_128_hexdigest(key.encode() if isinstance(key, str) else key)
+    return Entry(cache, (tuple(namespace), digest), policy.ttl)
+
+
+class CachedSteps:
+    """The steps of one call of `run_graph` that ask a cache."""
+
+    def __init__(self, run: Run[Never]) -> None:
+        self._run = run
+        self._looked_up: dict[str, list[Any]] = {}
+
+    async def unrecorded_hit(self, key: str, entry: Entry | None) -> Writes:
+        """Returns the hit from which a cancelled workflow has gone on without a record, if any.
+
+        An older history has no record of its hits. A step there would raise `Cancelled`, and skip
+        the cleanup of all that followed.
+        Test: `test_a_history_without_a_record_of_its_hit_keeps_its_price`.
+        """
+        records = history_of(self._run)
+        if entry is None or keys.CANCEL not in records or key in records:
+            return []
+        point = history.cancellation_point(records)
+        is_chosen = point is not None and point.call == key
+        if is_chosen or keys.TOLD + key in records:  # an earlier pass has raised `Cancelled` here
+            return []
+        before_cancel = set(map(keys.call_of, takewhile(keys.CANCEL.__ne__, records)))
+        if before_cancel.isdisjoint(map(keys.call_of, self._run.unasked)):
+            return []
+        return await entry.read()
+
+    async def look_up(
+        self, key: str, name: str, entry: Entry | None, pack: Callable[[Writes], list[Any]]
+    ) -> list[Any] | None:
+        """Records the hit or the miss of a subgraph or a function, which is no step itself.
+
+        Returns `None` if it is not cached, or if the steps under its `name` have begun without
+        such a record. A record counts even if a deploy has removed the policy.
+        """
+
+        async def read() -> list[Any]:
+            return [] if entry is None else pack(await entry.read())
+
+        if key not in self._looked_up:  # LangGraph comes here again after each answer
+            if not is_recorded(self._run, key) and (entry is None or self._has_begun(name)):
+                return None
+            if hit := await self.unrecorded_hit(key, entry):
+                return pack(hit)
+            self._looked_up[key] = await self._run.step(key, read, returns=list[Any])
+        return self._looked_up[key]
+
+    def _has_begun(self, name: str) -> bool:
+        return any(keys.call_of(key).startswith(f"{name}/") for key in history_of(self._run))
