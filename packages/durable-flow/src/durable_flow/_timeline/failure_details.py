@@ -1,0 +1,31 @@
+"""The details of failures, as people read them. `None` stands for a failure without details."""
+
+from collections.abc import Mapping
+
+from durable_core._flow import as_noted, details_in, details_of
+from durable_core.contract import Failed, Listed, Written
+from durable_core.history import attempt_keys
+
+
+def of_workflow(one: Listed, records: Mapping[str, object]) -> object:
+    """Returns the details of a workflow's permanent failure."""
+    if one.state != "failed":
+        return None
+    return _readable(details_of(as_noted(records, Failed(one.reason or ""))))
+
+
+def of_call(name: str, end: Written | None, records: Mapping[str, object]) -> object:
+    """Returns the details of a failed call, from its `end` or else from its last attempt."""
+    if end is not None:
+        return _readable(details_in(end.value))
+    attempts = list(attempt_keys(records, name))
+    last = records[attempts[-1]] if attempts else None
+    match last:
+        case {"raised": object() as caught}:
+            return _readable(details_in(caught))
+        case other:
+            return _readable(details_in(other))
+
+
+def _readable(details: Mapping[str, object] | None) -> object:
+    return None if details is None else details.get("value", details.get("refused"))
