@@ -13,7 +13,7 @@ import pytest
 
 from durable_core.errors import SchemaMismatch
 from durable_core.keys import inbox_key
-from durable_sqlite import SqliteDurable, _schema
+from durable_sqlite import SqliteDurable, _schema, open
 from durable_sqlite.effect import Guard
 
 NOW = timedelta(0)
@@ -231,3 +231,15 @@ def test_effects_may_not_write_to_any_table_of_the_schema(table):
     guard = Guard()
     guard.effect = True
     assert guard(sqlite3.SQLITE_DELETE, table, None, "main", None) == sqlite3.SQLITE_DENY
+
+
+@pytest.mark.parametrize("create", [True, False])
+@pytest.mark.parametrize("table", ["workflow_schema", "workflow_counter"])
+async def test_an_emptied_table_is_named_as_the_cause(tmp_path, table, create):
+    path = tmp_path / "emptied.db"
+    connection = sqlite3.connect(path)
+    connection.executescript(f"{_schema.missing(None)} DELETE FROM {table};")
+    connection.close()
+    with pytest.raises(SchemaMismatch, match=f"the table {table} of .* is empty"):
+        async with open(f"sqlite:///{path}", create=create):
+            pass

@@ -193,7 +193,20 @@ def _version(connection: sqlite3.Connection, path: str) -> int:
             f"{path!r} has schema version {version}, which needs a durable-sqlite that knows "
             f"version {oldest}, and this one knows {VERSION}: upgrade it"
         )
+    if connection.execute(_sql.COUNTER_EXISTS).fetchall():  # so the tables are the store's
+        if not rows:
+            raise _emptied(path, "workflow_schema")
+        if not connection.execute(_sql.LAST_NUMBER_AT).fetchall():
+            raise _emptied(path, "workflow_counter")
     return version
+
+
+def _emptied(path: str, table: str) -> SchemaMismatch:
+    return SchemaMismatch(
+        f"the table {table} of {path!r} is empty, as after deleting all rows or a restore of only "
+        "the schema: restore a backup with its data, or begin again with a new file. Tests that "
+        "empty tables must leave out those of the store"
+    )
 
 
 def _foreign(path: str, error: sqlite3.OperationalError) -> Exception:
