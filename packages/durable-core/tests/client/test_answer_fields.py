@@ -13,7 +13,18 @@ import pydantic
 import pytest
 
 from durable_conformance.memory import MemoryDurable
-from durable_core import Finished, NotAsked, Worker, answer, optional, result, start
+from durable_conformance.testing import ManualClock
+from durable_core import (
+    Finished,
+    NotAsked,
+    NotEncodable,
+    Worker,
+    answer,
+    optional,
+    result,
+    signal,
+    start,
+)
 from durable_core.parsing import type_stored
 
 
@@ -161,3 +172,29 @@ def test_a_huge_class_is_described_less_deeply():
 )
 def test_a_plain_type_needs_no_description(declared):
     assert "shape" not in type_stored(declared)
+
+
+@pytest.fixture
+def clock():
+    return ManualClock()
+
+
+@pytest.fixture
+def store(clock):
+    return MemoryDurable(clock=clock)
+
+
+async def test_the_error_of_an_answers_serializer_does_not_quote_the_value(store):
+    class Card(pydantic.BaseModel):
+        number: str
+
+        @pydantic.field_serializer("number")
+        def refuse(self, number):
+            raise ValueError(f"{number} is secret")
+
+    await start(store, "w")
+    await Worker(store).settle(lambda run: run.awaiting("card", dict))
+    with pytest.raises(NotEncodable) as refused:
+        await signal(store, "w", "card", Card(number="4111-1111"))
+    assert (refused.value.workflow, refused.value.key) == ("w", "card")
+    assert "4111-1111" not in f"{refused.value} {refused.value.__cause__}"

@@ -5,19 +5,34 @@ from __future__ import annotations
 import asyncio
 import sys
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from datetime import timedelta
 from decimal import Decimal
 from enum import Enum
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Literal, assert_type
 
 import pydantic
 import pytest
 
+import durable_core
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable
-from durable_core import Again, Run, Worker, client, keys, optional
+from durable_core import (
+    Again,
+    Run,
+    Worker,
+    ask,
+    cancel,
+    client,
+    keys,
+    optional,
+    result,
+    send,
+    start,
+)
 from durable_core._values.wait_types import split_type
 from durable_core.client import Store
 from durable_core.contract import Client, Failed, Finished, Recorded, Turn, Wait
@@ -29,11 +44,14 @@ from durable_core.errors import (
     NotParsed,
     ReservedKey,
 )
+from durable_core.history._calls import cancel_marks
+from durable_core.history.bad_ends import BadEnd, bad_end_key
 from durable_core.parsing import Parser
 
 ZERO = timedelta(0)
 SECOND = timedelta(seconds=1)
 MINUTE = timedelta(minutes=1)
+DAY = timedelta(days=1)
 
 
 @pytest.fixture
@@ -454,3 +472,94 @@ async def test_answer_is_taken_beside_a_long_step() -> None:
         await client.answer(durable, "order/1", "approved", True)
         is_answered.set()
         assert await client.result(durable, "order/1", wait=timedelta(minutes=1)) == Finished(True)
+
+
+@pytest.fixture
+def clock():
+    return ManualClock()
+
+
+@pytest.fixture
+def store(clock):
+    return MemoryDurable(clock=clock)
+
+
+@pytest.fixture
+def joined(store):
+    """A third party's joined client, which can only write."""
+    names = ("arrive", "deliver", "delete", "start_many", "deliver_or_start")
+    return SimpleNamespace(**{name: getattr(store, name) for name in names})
+
+
+async def next_turn(store):
+    [turn] = await store.begin(timedelta(0), DAY)
+    return turn
+
+
+async def test_a_joined_client_leaves_the_request_to_cancel(store, joined):
+    await start(store, "w")
+    await cancel(joined, "w", "why")
+    assert (await store.checkpointer.load("w"))[keys.CANCEL] == "why"
+
+
+async def test_a_joined_client_cannot_ask(joined):
+    with pytest.raises(Misconfigured, match="cannot reply to a message in an open transaction"):
+        await ask(joined, "w", "question")
+
+
+async def test_a_joined_client_moves_a_queued_workflow_ahead(store, joined, clock):
+    await start(store, "first")
+    clock.advance(timedelta(seconds=1))
+    await start(store, "second")
+    await start(joined, "second", ahead=DAY)
+    assert (await next_turn(store)).holder.workflow == "second"
+
+
+async def test_a_joined_client_allows_that_another_input_is_from_again(store, joined, caplog):
+    await start(store, "w", 1)
+    assert await start(joined, "w", 2) == Recorded(1, first=False)
+    assert "another input, unless that is from Again" in caplog.text
+
+
+async def test_giving_up_succeeds_if_that_alone_ends_the_workflow(store, monkeypatch):
+    await start(store, "w")
+    turn, arrive = await next_turn(store), store.arrive
+
+    async def arrive_late(workflow, key, value, **options):
+        if key == keys.CANCEL:
+            await store.finish(turn, None)
+        return await arrive(workflow, key, value, **options)
+
+    monkeypatch.setattr(store, "arrive", arrive_late)
+    await cancel(store, "w", give_up="refund")
+    assert keys.CANCEL not in await store.checkpointer.load("w")
+
+
+@pytest.mark.parametrize(("has_failed", "marks"), [(True, ["second"]), (False, [])])
+async def test_a_second_cancel_covers_later_calls_until_the_end(store, has_failed, marks):
+    await send(store, "w", "early", start=1)
+    await cancel(store, "w", "first")
+    await send(store, "w", "late", start=2)
+    turn = await next_turn(store)
+    await (store.fail(turn, "why", None) if has_failed else store.finish(turn, None))
+    with suppress(NotAsked):
+        await cancel(store, "w", "second")
+    assert [mark.value for mark in cancel_marks(await store.checkpointer.load("w"))] == marks
+
+
+async def test_the_failure_of_an_earlier_call_is_no_result_and_is_not_watched(monkeypatch):
+    store, job = MemoryDurable(), "job/waiting:a"
+    for number in range(2):
+        await send(store, job, None, start=number)
+    await store.checkpointer.supply(job, bad_end_key(1), BadEnd("why", False, "").as_record())
+    await store.fail(await next_turn(store), "why", None)
+    monkeypatch.setattr(store, "watch", None)  # it would return immediately, again and again
+    assert await result(store, job, wait=timedelta(milliseconds=50)) is None
+
+
+def test_a_redis_store_that_has_not_registered_sockets_gets_their_urls(monkeypatch):
+    redis = SimpleNamespace(value="redis:open", load=lambda: lambda url: f"opens {url}")
+    monkeypatch.setattr(
+        "importlib.metadata.entry_points", lambda group, name: [redis] if name == "redis" else []
+    )
+    assert durable_core.open("unix:///never/opened.sock") == "opens unix:///never/opened.sock"

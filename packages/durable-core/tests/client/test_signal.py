@@ -17,15 +17,19 @@ from durable_core import (
     NotEncodable,
     Recorded,
     Run,
+    SizeLimits,
+    TooLarge,
     Worker,
     delete,
     result,
     revive,
     send,
+    set_limits,
     signal,
     start,
     status,
 )
+from durable_core.history.signals import signals_in
 from durable_split import SplitDurable
 
 DAY = timedelta(days=1)
@@ -388,3 +392,49 @@ async def test_a_signal_keeps_its_typed_value(world):
     await send(world.store, "w", "hello")
     await world.work(body)
     assert [(moment, moment.tzinfo) for moment in got] == [(due, due.tzinfo)]
+
+
+@pytest.fixture
+def clock():
+    return ManualClock()
+
+
+@pytest.fixture
+def store(clock):
+    return MemoryDurable(clock=clock)
+
+
+async def test_a_signal_that_loses_to_a_rival_is_kept_for_a_later_wait(store, monkeypatch):
+    await start(store, "w")
+    await Worker(store).settle(lambda run: run.awaiting("ok", str))
+    arrive = store.arrive
+
+    async def arrive_second(workflow, key, value, **options):
+        await arrive(workflow, key, "rival")
+        return await arrive(workflow, key, value, **options)
+
+    monkeypatch.setattr(store, "arrive", arrive_second)
+    assert await signal(store, "w", "ok", "mine") == Recorded("rival", first=False)
+    assert [one.value for one in signals_in(await store.checkpointer.load("w"))] == ["mine"]
+
+
+async def test_a_late_signal_that_is_too_large_is_refused_only_if_it_is_awaited(store, clock):
+    async def body(run):
+        await run.awaiting("ok", str, timeout=DAY, default="no")
+        await run.sleep("pause", DAY)
+        await asyncio.gather(run.awaiting("ok", str), run.awaiting("other", str))
+
+    async def next_day():
+        await Worker(store).settle(body)
+        clock.advance(DAY)
+        await Worker(store).settle(body)
+
+    set_limits(store, SizeLimits(value=200))
+    fits_unwrapped = "x" * 190
+    await start(store, "w")
+    await next_day()
+    assert await signal(store, "w", "ok", fits_unwrapped) == Recorded("no", first=False)
+    await next_day()
+    with pytest.raises(TooLarge) as refused:
+        await signal(store, "w", "ok", fits_unwrapped)
+    assert refused.value.key == "ok"

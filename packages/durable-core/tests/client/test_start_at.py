@@ -1,11 +1,12 @@
 """`delay=` as a moment."""
 
-from datetime import date, datetime, timedelta
+from datetime import date, datetime, timedelta, timezone
 from zoneinfo import ZoneInfo
 
 import pytest
 from shop import HOUR, SECOND, Shop
 
+from durable_conformance.testing import ManualClock, MemoryDurable
 from durable_core import Failed, Finished, Run, send, start, start_many, status
 from durable_core.history.starts import describe_start
 
@@ -83,3 +84,19 @@ async def test_an_invalid_moment_is_refused_before_anything_is_written(call, del
     with pytest.raises((TypeError, ValueError), match=f"the delay of workflow 'w' {said}"):
         await STARTS[call](shop.store, delay=delay)
     assert await status(shop.store, "w") is None
+
+
+@pytest.fixture
+def clock():
+    return ManualClock()
+
+
+@pytest.fixture
+def store(clock):
+    return MemoryDurable(clock=clock)
+
+
+async def test_a_delay_before_the_year_1_in_utc_is_refused(store):
+    moment = datetime.min.replace(tzinfo=timezone(timedelta(hours=1)))
+    with pytest.raises(ValueError, match="delay of workflow 'w' is outside the years 1 to 9999"):
+        await start(store, "w", delay=moment)

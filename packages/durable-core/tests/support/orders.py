@@ -4,7 +4,7 @@ from collections import Counter
 from datetime import timedelta
 
 from durable_conformance.testing import ManualClock, MemoryDurable
-from durable_core import Retry, Worker, result, start
+from durable_core import Retry, Worker, cancel, result, start
 
 HOUR = timedelta(hours=1)
 ORDER = "order/1"
@@ -53,3 +53,10 @@ class Orders:
 
     async def records(self):
         return await self.store.checkpointer.load(ORDER)
+
+
+async def cancel_and_work(shop, order):
+    """Cancels an order, which need not have had a pass, and returns how it ends."""
+    await start(shop.store, ORDER)
+    await cancel(shop.store, ORDER, "enough")
+    return await shop.work(order)

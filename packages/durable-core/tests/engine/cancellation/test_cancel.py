@@ -7,16 +7,28 @@ from collections.abc import Awaitable, Callable
 from datetime import timedelta
 
 import pytest
+from orders import ORDER, Orders, cancel_and_work
 
 from durable_conformance.memory import MemoryDurable
 from durable_conformance.passes import Sleeping
 from durable_conformance.testing import ManualClock, crash_everywhere
-from durable_core import Cancelled, Failed, Finished, Run, cancel, result, start
+from durable_core import (
+    Cancelled,
+    Failed,
+    Finished,
+    Run,
+    SizeLimits,
+    cancel,
+    result,
+    set_limits,
+    start,
+)
 from durable_core.errors import NotAsked, OutcomeUnknown
 from durable_core.worker import Worker
 from probe import Probe
 
 DAY = timedelta(days=1)
+CANCELLED = Failed("enough", cancelled=True)
 
 
 class Shop:
@@ -354,3 +366,41 @@ async def test_cancel_reaches_a_step_inside_an_asyncio_timeout() -> None:
     await shop.run()
     assert await result(shop.durable, "order/42") == Failed("", cancelled=True)
     assert shop.ran == ["charge", "refund"]
+
+
+@pytest.fixture
+def shop():
+    return Orders()
+
+
+async def test_a_running_step_function_still_makes_its_own_calls(shop):
+    """RUN-CANCEL"""
+
+    async def order(run: Run):
+        async def pack() -> None:
+            await cancel(shop.store, ORDER, "enough")
+            shop.clock.advance(timedelta(seconds=10))  # so the next call looks for that
+            await shop.step(run, "label")
+
+        await run.step("pack", pack)
+        await shop.step(run, "ship")
+
+    assert await shop.run(order) == CANCELLED
+    assert shop.done == ["label"]
+
+
+async def test_a_history_at_its_limit_still_takes_a_cleanup(shop):
+    """RUN-SIZE"""
+
+    async def order(run: Run):
+        await shop.step(run, "charge")
+        try:
+            await run.awaiting("shipped", bool)
+        except Cancelled:
+            await shop.step(run, "refund")
+            raise
+
+    await shop.run(order)
+    set_limits(shop.store, SizeLimits(records=len(await shop.records())))
+    assert await cancel_and_work(shop, order) == CANCELLED
+    assert shop.done == ["charge", "refund"]

@@ -6,7 +6,7 @@ from datetime import timedelta
 
 import anyio
 import pytest
-from orders import HOUR, ORDER, Orders
+from orders import HOUR, ORDER, Orders, cancel_and_work
 
 from durable_conformance.passes import Completed
 from durable_conformance.testing import crash_everywhere
@@ -15,6 +15,7 @@ from durable_core import (
     Cancelled,
     Failed,
     Finished,
+    Retry,
     Run,
     Worker,
     cancel,
@@ -22,6 +23,7 @@ from durable_core import (
     result,
     start,
 )
+from durable_core._engine.cancellation.cancellation import Cancellation
 from probe import Effect
 
 CANCELLED = Failed("enough", cancelled=True)
@@ -614,3 +616,56 @@ async def test_a_race_that_one_branch_has_not_read_does_not_stop_the_cleanup_of_
 
     assert await cancelled(shop, order) == CANCELLED
     assert shop.done == ["release"]
+
+
+@pytest.mark.parametrize("around", [asyncio.ensure_future, asyncio.shield])
+async def test_it_reaches_a_function_through_a_task_that_waits_at_an_event(shop, around):
+    """RUN-CANCEL-BRANCHES, RUN-CANCEL-SHIELD-OUTSIDE"""
+
+    async def order(run: Run):
+        async def wait():
+            try:
+                await asyncio.Event().wait()
+            except Cancelled:
+                await shop.step(run, "release")
+                raise
+
+        _paid = around(run.awaiting("paid", bool))
+        await asyncio.create_task(wait())
+
+    assert await cancel_and_work(shop, order) == CANCELLED
+    assert shop.done == ["release"]
+
+
+async def test_only_shielded_calls_are_next_at_the_gate_while_a_cleanup_waits(shop, monkeypatch):
+    """RUN-CANCEL-BRANCHES: a replay asks this before it fires a timer."""
+    release, forecasts = Cancellation.release, []
+
+    def watched(self, at_gate, branches):
+        if self.is_delivered and shop.tried["return a"] and "return a" not in shop.done:
+            forecasts.append(({call.key for call in at_gate}, self.next_released(at_gate)))
+        return release(self, at_gate, branches)
+
+    async def order(run: Run):
+        async def rent(name):
+            try:
+                await run.awaiting(name, bool)
+            finally:
+                await shop.step(run, f"return {name}", retry=Retry(attempts=3))
+
+        async def renew():
+            await run.sleep("pause", HOUR / 2)
+            for number in range(10):
+                await shop.step(run, f"renew {number}")
+
+        renting = asyncio.gather(rent("a"), rent("b"))
+        _shield = asyncio.shield(renew())
+        await renting
+
+    monkeypatch.setattr(Cancellation, "release", watched)
+    shop.outages["return a"] = 2
+    await start(shop.store, ORDER)
+    await shop.work(order, hours=1)  # a shield has to begin before the cancellation
+    assert await cancel_and_work(shop, order) == CANCELLED
+    at_gate, released = forecasts[0]
+    assert (len(at_gate), at_gate - set(released)) == (2, {"b"})

@@ -2,11 +2,14 @@
 
 import asyncio
 import inspect
+import sys
 from contextlib import suppress
+from dataclasses import replace
 from datetime import timedelta
+from unittest import mock
 
 import pytest
-from orders import HOUR, ORDER, Orders
+from orders import HOUR, ORDER, Orders, cancel_and_work
 
 from durable_core import (
     Cancelled,
@@ -19,6 +22,7 @@ from durable_core import (
     revive,
     start,
 )
+from durable_core._engine.cancellation.cancellation import Cancellation
 
 CANCELLED = Failed("enough", cancelled=True)
 SLOWLY = Retry(attempts=3, first=2 * HOUR, most=2 * HOUR)
@@ -336,3 +340,106 @@ async def test_a_return_after_it_was_never_raised_is_reported(shop, caplog):
         assert "to its return" in text
         assert "return_exceptions" in text
         assert lines[0] in text
+
+
+async def test_a_wait_in_a_cleanup_does_not_get_what_another_branch_has_overlooked(shop):
+    """RUN-CANCEL-RACE"""
+
+    async def order(run: Run):
+        async def race():
+            await asyncio.wait([asyncio.ensure_future(run.awaiting("paid", bool))])
+
+        async def reserve():
+            try:
+                await run.awaiting("packed", bool)
+            finally:
+                await run.sleep("grace", HOUR)
+                await shop.step(run, "release")
+
+        async with asyncio.TaskGroup() as group:
+            group.create_task(race())
+            await asyncio.sleep(0)
+            group.create_task(reserve())
+
+    assert await cancel_and_work(shop, order) == CANCELLED
+    assert shop.done == ["release"]
+
+
+async def test_the_function_of_a_cleanup_step_makes_its_own_calls(shop):
+    """RUN-CANCEL-CLEANUP"""
+
+    async def order(run: Run):
+        async def tidy() -> None:
+            await shop.step(run, "unlock")
+
+        try:
+            pass
+        finally:
+            await run.step("tidy", tidy)
+        await shop.step(run, "ship")
+
+    assert await cancel_and_work(shop, order) == CANCELLED
+    assert shop.done == ["unlock"]
+
+
+@pytest.mark.skipif(sys.version_info < (3, 12), reason="tasks start eagerly from 3.12 on")
+async def test_an_eager_task_of_a_cleanup_is_protected(shop):
+    """RUN-CANCEL-CLEANUP: also if its creator is a task that a cleanup has created."""
+
+    async def tidy(run: Run):
+        await asyncio.sleep(0)  # from here on, no frame shows the `finally`
+        await asyncio.gather(shop.step(run, "unlock"), shop.step(run, "release"))
+
+    async def order(run: Run):
+        try:
+            pass
+        finally:
+            await asyncio.create_task(tidy(run))
+        await shop.step(run, "ship")
+
+    asyncio.get_running_loop().set_task_factory(asyncio.eager_task_factory)
+    assert await cancel_and_work(shop, order) == CANCELLED
+    assert shop.done == ["unlock", "release"]
+
+
+async def test_two_cleanups_that_wait_for_one_future_are_both_cut_short(shop, caplog):
+    """RUN-CANCEL-BRANCHES"""
+
+    async def order(run: Run):
+        released = asyncio.Future()
+
+        async def rent(name):
+            try:
+                await run.awaiting(name, bool)
+            except Cancelled:
+                await released
+
+        await asyncio.gather(rent("a"), rent("b"))
+
+    assert await cancel_and_work(shop, order) == CANCELLED
+    assert caplog.text.count("its cleanup is cut short") == 2
+    assert "ERROR" not in caplog.text
+
+
+async def test_a_late_check_of_a_cleanup_step_leaves_the_store_alone(shop, monkeypatch):
+    """RUN-CANCEL-CLEANUP, RUN-CLOSED"""
+    check, checked = Cancellation.check, []
+
+    async def watched(self, call, **options):
+        checked.append((self, replace(call)))
+        return await check(self, call, **options)
+
+    async def order(run: Run):
+        try:
+            await run.awaiting("paid", bool)
+        finally:
+            await shop.step(run, "release")
+
+    monkeypatch.setattr(Cancellation, "check", watched)
+    assert await cancel_and_work(shop, order) == CANCELLED
+    cancellation, call = checked[-1]
+    assert call.key == "release"
+    shop.clock.advance(HOUR)  # a running pass would poll now
+    with mock.patch.object(cancellation, "poll_once") as poll:
+        assert await check(cancellation, call, is_protectable=True) is None
+    poll.assert_not_called()

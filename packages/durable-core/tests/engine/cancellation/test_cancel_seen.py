@@ -5,7 +5,7 @@ import inspect
 from contextlib import ExitStack, suppress
 
 import pytest
-from orders import HOUR, ORDER, Orders
+from orders import HOUR, ORDER, Orders, cancel_and_work
 
 from durable_core import (
     Cancelled,
@@ -269,3 +269,21 @@ async def test_no_warning_names_a_wait_of_the_engine(shop, caplog, monkeypatch):
 
     assert await cancelled(shop, body) == CANCELLED
     assert repr(keys.CANCEL) not in caplog.text
+
+
+async def test_a_function_may_catch_it_from_a_task_whose_creator_is_gone(shop, caplog):
+    """RUN-CANCEL-BRANCHES, RUN-CANCEL-WENT-ON"""
+
+    async def order(run: Run):
+        tasks = []
+
+        async def spawn():
+            tasks.append(asyncio.ensure_future(run.awaiting("paid", bool)))
+
+        await asyncio.create_task(spawn())
+        with suppress(Cancelled):
+            await tasks[0]
+        return await shop.step(run, "release")
+
+    assert await cancel_and_work(shop, order) == Finished("release")
+    assert not caplog.messages

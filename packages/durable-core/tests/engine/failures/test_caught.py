@@ -18,9 +18,11 @@ from durable_core import (
     Run,
     StepFailed,
     cancel,
+    keys,
     revive,
     start,
 )
+from durable_core.errors import DuplicateStep
 from durable_flow.fork import fork
 
 
@@ -699,3 +701,59 @@ async def test_a_fork_keeps_the_exceptions_before_its_point(shop, before, done):
     await fork(shop.store, ORDER, "order/2", before=before)
     await shop.work(lambda run: in_except(shop, run))
     assert shop.done == done
+
+
+async def test_a_loop_in_a_postponed_cleanup_is_not_refused_forever(shop):
+    """RUN-CAUGHT-CLEANUP"""
+    spun = []
+
+    async def order(run: Run):
+        try:
+            await shop.step(run, "ship")
+        finally:
+            for _ in range(1_000):
+                with suppress(ConnectionError):
+                    await shop.step(run, "release")
+                    break
+            else:
+                spun.append(True)
+
+    await shop.run(order, ship=1)
+    assert (shop.done, spun) == (["release"], [])
+
+
+async def test_a_loop_that_repeats_an_earlier_step_too_records_no_exception(shop):
+    """RUN-CAUGHT"""
+
+    async def order(run: Run):
+        while True:
+            with suppress(ConnectionError):
+                await shop.step(run, "pack")
+                return await shop.step(run, "ship")
+
+    assert await shop.run(order, ship=1) == Finished("ship")
+    assert [key for key in await shop.records() if key.startswith(keys.AGAIN)] == []
+
+
+async def test_arguments_whose_comparison_raises_are_no_repetition(shop):
+    """RUN-STEP-NAME"""
+
+    class Array:
+        __hash__ = None
+
+        def __eq__(self, other):
+            raise ValueError("the truth value of an array is ambiguous")
+
+    async def train(_) -> None:
+        pass
+
+    async def order(run: Run):
+        await run.step("train", train, Array())
+        with suppress(ConnectionError):
+            await shop.step(run, "ship")
+        try:
+            await run.step("train", train, Array())
+        except DuplicateStep:
+            return "duplicate"
+
+    assert await shop.run(order, attempts=1, ship=1) == Finished("duplicate")

@@ -14,6 +14,7 @@ from orders import HOUR, Orders
 
 from durable_core import Finished, GiveUp, Run, StepFailed
 from durable_core._engine.records.exception_form import form_of_exception, rebuild
+from durable_core.errors import NotEncodable
 
 
 class Reason(enum.Enum):
@@ -131,3 +132,32 @@ def test_a_record_cannot_name_a_class_that_is_no_exception():
     named = {"attributes": {"thing": {"class": "fractions:Fraction", "value": 1}}}
     assert vars(rebuild("order/1", "ship", form | named).thing) == {}
     assert isinstance(rebuild("order/1", "ship", form | {"classes": ["builtins:dict"]}), StepFailed)
+
+
+@pytest.fixture
+def shop():
+    return Orders()
+
+
+async def test_an_exception_that_the_store_refuses_is_recorded_in_short(shop, monkeypatch):
+    """RUN-CAUGHT-CLASS"""
+    record = shop.store.checkpointer.record
+
+    async def record_if_small(holder, key, value, **options):
+        if len(repr(value)) > 2_000:
+            raise NotEncodable("it is too large")
+        return await record(holder, key, value, **options)
+
+    monkeypatch.setattr(shop.store.checkpointer, "record", record_if_small)
+
+    async def ship() -> None:
+        raise ConnectionError("away", ["x" * 100] * 100)
+
+    async def order(run: Run):
+        try:
+            await run.step("ship", ship)
+        except ConnectionError as error:
+            await run.sleep("pause", HOUR)
+            return len(error.args)
+
+    assert await shop.run(order) == Finished(0)

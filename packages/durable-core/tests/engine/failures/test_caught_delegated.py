@@ -1,9 +1,13 @@
 """Branches that wait for a sign of a task whose cleanup is postponed, or that is cancelled."""
 
 import asyncio
+from contextlib import suppress
 
 import pytest
+from orders import Orders
 from shop import HOUR, Shop
+from timed_orders import TimedOrders
+from timed_world import in_virtual_time
 
 from durable_core import Cancelled, Finished, Retry, Run, cancel, start
 from durable_core._engine.failures import postponed
@@ -154,3 +158,74 @@ async def test_a_cleanup_does_not_wait_for_a_task_that_is_cancelled_too(caplog):
         await shop.settle(order)
     assert (await shop.result("w")).cancelled
     assert "cut short" in caplog.text
+
+
+@pytest.fixture
+def shop():
+    return Orders()
+
+
+async def test_the_cleanup_of_a_task_that_is_cancelled_for_a_failure_waits_for_the_retry(shop):
+    """RUN-CAUGHT-CLEANUP"""
+
+    async def order(run: Run):
+        async def reserve():
+            try:
+                await asyncio.Event().wait()
+            finally:
+                await shop.step(run, "release")
+
+        reserving = asyncio.create_task(reserve())
+        [shipped] = await asyncio.gather(shop.step(run, "ship"), return_exceptions=True)
+        reserving.cancel()
+        await asyncio.gather(reserving, return_exceptions=True)
+        if isinstance(shipped, Exception):
+            raise shipped
+
+    assert await shop.run(order, ship=1) == Finished(None)
+    assert shop.done == ["ship", "release"]
+
+
+async def test_a_call_of_a_step_function_does_not_wait_for_a_postponed_cleanup(shop):
+    """RUN-CAUGHT-CLEANUP: a step that has begun runs to its end."""
+
+    async def order(run: Run):
+        refused = asyncio.Event()
+
+        async def pack() -> None:
+            await refused.wait()
+            await shop.step(run, "label")
+
+        packing = asyncio.ensure_future(run.step("pack", pack))
+        await asyncio.sleep(0)
+        try:
+            await shop.step(run, "ship")
+        finally:
+            with suppress(ConnectionError):
+                await shop.step(run, "release")
+            refused.set()
+            await packing
+
+    assert await shop.run(order, ship=1) == Finished(None)
+    assert shop.done == ["label", "ship", "release"]
+
+
+@in_virtual_time
+async def test_a_postponed_cleanup_may_wait_for_a_step_that_is_running():
+    """RUN-CAUGHT-CLEANUP: it does not get the exception at its event meanwhile."""
+    shop, seen = TimedOrders(), []
+    shop.outages["ship"] = 1
+
+    async def order(run: Run):
+        packed = asyncio.Event()
+        packing = asyncio.ensure_future(shop.step(run, "pack", 3))
+        packing.add_done_callback(lambda _: packed.set())
+        try:
+            await shop.step(run, "ship", 0.5)
+        finally:
+            with suppress(ConnectionError):
+                await shop.step(run, "release")
+            seen.append(await packed.wait())
+
+    assert await shop.run(order, None) == Finished(None)
+    assert seen == [True, True]

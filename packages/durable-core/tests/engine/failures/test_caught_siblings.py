@@ -1,13 +1,17 @@
 """A branch that gets its turn while a step's exception ends the workflow has not acted on it."""
 
 import asyncio
-from contextlib import AsyncExitStack, asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
 
 import anyio
 import pytest
-from orders import Orders
+from orders import HOUR, ORDER, Orders
+from timed_orders import TimedOrders
+from timed_world import in_virtual_time
 
-from durable_core import Finished, Run
+from durable_core import Failed, Finished, Retry, Run, history, keys, revive
+from durable_core.errors import Suspended
+from durable_core.execution import ALIVE, BUDGET, resume
 from durable_flow import workflow
 from durable_flow.blocking import BlockingRun
 
@@ -167,3 +171,103 @@ async def test_the_call_follows_once_the_failure_of_the_group_is_caught(attempts
 
     assert await shop.run(order, attempts, ship=1) == Finished("refund")
     assert shop.done.count("refund") == shop.tried["ship"] == 1
+
+
+@pytest.fixture
+def shop():
+    return Orders()
+
+
+async def test_a_step_is_revived_although_a_sibling_made_a_call_while_it_was_parked(shop):
+    """RUN-STEP-RETRY"""
+
+    async def order(run: Run):
+        async def notify():
+            await shop.step(run, "mail")
+            await run.sleep("pause", HOUR)
+
+        await asyncio.gather(notify(), shop.step(run, "ship", retry=Retry(attempts=1)))
+
+    assert isinstance(await shop.run(order, ship=1), Failed)
+    await revive(shop.store, ORDER)
+    assert await shop.work(order) == Finished(None)
+
+
+async def exception_records(shop):
+    return [key for key in await shop.records() if key.startswith(keys.AGAIN)]
+
+
+def tasks_behind_a_lock(shop, run, *names):
+    lock = asyncio.Lock()
+
+    async def one(name):
+        async with lock:
+            await asyncio.sleep(0)
+            await shop.step(run, name)
+
+    return [asyncio.create_task(one(name)) for name in names]
+
+
+async def test_under_resume_a_sibling_beside_a_cleanup_records_nothing(shop):
+    """RUN-CAUGHT-CLEANUP"""
+
+    async def order(run: Run):
+        shipping, mailing = tasks_behind_a_lock(shop, run, "ship", "mail")
+        try:
+            await asyncio.gather(shipping, mailing)
+        finally:
+            await mailing
+
+    shop.outages["ship"] = 1
+    holder = await shop.store.checkpointer.claim(ORDER, BUDGET, ALIVE)
+    with pytest.raises(ConnectionError):
+        await resume(shop.store.checkpointer, holder, order)
+    assert (shop.done, await exception_records(shop)) == (["mail"], [])
+
+
+async def test_exceptions_are_recorded_once_although_their_write_is_cancelled(shop, monkeypatch):
+    """RUN-CAUGHT"""
+    record, tasks = shop.store.checkpointer.record, []
+
+    async def cancelling(holder, key, value, **options):
+        recorded = await record(holder, key, value, **options)
+        if key == history.attempt_key("ship", 2) and tasks[0].cancel():
+            await asyncio.sleep(0)
+        return recorded
+
+    async def order(run: Run):
+        for _ in range(2):
+            with suppress(ConnectionError):
+                return await shop.step(run, "ship")
+        tasks.append(asyncio.ensure_future(shop.step(run, "mail")))
+        await asyncio.wait(tasks)
+        return await shop.step(run, "refund")
+
+    monkeypatch.setattr(shop.store.checkpointer, "record", cancelling)
+    assert await shop.run(order, ship=2) == Finished("refund")
+    assert len(await exception_records(shop)) == 2
+
+
+@in_virtual_time
+async def test_a_branch_does_not_get_the_exception_once_the_pass_has_suspended():
+    """RUN-CAUGHT-CLEANUP"""
+    shop, seen, shared = TimedOrders(), [], asyncio.Event()
+    shop.outages["ship"] = 1
+
+    async def order(run: Run):
+        with suppress(ConnectionError):
+            try:
+                await shop.step(run, "ship")
+            finally:
+                await shop.step(run, "release")
+        try:
+            await shop.step(run, "refund")
+        except Suspended:
+            try:
+                await shared.wait()
+            except BaseException as error:
+                seen.append(type(error))
+                raise
+
+    assert await shop.run(order, None) == Finished(None)
+    assert (seen, shop.done) == ([asyncio.CancelledError], ["release", "refund"])

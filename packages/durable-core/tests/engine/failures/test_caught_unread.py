@@ -6,7 +6,8 @@ from contextlib import suppress
 import pytest
 from orders import HOUR, ORDER, Orders
 
-from durable_core import Failed, Finished, Run, start
+from durable_core import Failed, Finished, Run, cancel, start
+from durable_core._engine.failures.failures import Failures
 from durable_flow import workflow
 from durable_flow.blocking import BlockingRun
 
@@ -249,3 +250,55 @@ async def test_a_return_that_only_hides_the_suspension_does_not_prevent_the_retr
 
     assert await shop.run(order, ship=1) == Finished(None)
     assert shipments(shop) == ["ship"]
+
+
+async def test_an_unread_exception_causes_no_retry_of_a_cancelled_workflow(shop, caplog):
+    """RUN-CAUGHT-UNREAD: the next pass raises `Cancelled` at that step."""
+
+    async def ship() -> None:
+        await cancel(shop.store, ORDER, "enough")
+        shop.clock.advance(HOUR / 360)  # so the next call looks for that
+        raise ConnectionError
+
+    async def order(run: Run):
+        ended = asyncio.Event()
+
+        async def shipping():
+            try:
+                await run.step("ship", ship)
+            finally:
+                ended.set()
+
+        async def mailing():
+            await ended.wait()
+            await shop.step(run, "mail")
+
+        first = asyncio.create_task(shipping())
+        await asyncio.create_task(mailing())
+        await first
+
+    assert await shop.run(order) == Failed("enough", cancelled=True)
+    assert shop.done == []
+    assert "attempt 1 failed" not in caplog.text
+
+
+async def test_a_suspension_after_the_return_does_not_retry_an_unread_exception(shop, monkeypatch):
+    """RUN-CAUGHT-CLEANUP: the return counts, so the next pass runs the postponed cleanup."""
+    settle = Failures.settle
+
+    def as_suspended(self, error, *, is_suspended):
+        return settle(self, error, is_suspended=True)
+
+    async def order(run: Run):
+        async def ship():
+            try:
+                await shop.step(run, "ship")
+            finally:
+                await shop.step(run, "release")
+
+        await asyncio.wait([asyncio.create_task(ship())])
+        await asyncio.sleep(0)
+
+    monkeypatch.setattr(Failures, "settle", as_suspended)
+    assert await shop.run(order, ship=1) == Finished(None)
+    assert (shop.tried["ship"], shop.done) == (1, ["release"])

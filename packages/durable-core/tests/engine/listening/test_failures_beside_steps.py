@@ -2,14 +2,32 @@
 
 import asyncio
 from contextlib import suppress
+from contextvars import Context
+from types import SimpleNamespace
 
 import anyio
 import pytest
 from timed_orders import TimedOrders
-from timed_world import CACHES, W, in_virtual_time, now, until
+from timed_world import (
+    CACHES,
+    W,
+    World,
+    beside_step,
+    child_ended,
+    in_virtual_time,
+    now,
+    race,
+    seconds,
+    until,
+)
 
 from durable_conformance.testing import replay
-from durable_core import Finished, GiveUp, Run, StepFailed, signal
+from durable_core import Finished, GiveUp, Run, StepFailed, Worker, result, revive, signal, start
+from durable_core._engine.listening import watch
+from durable_core._engine.listening.revived import RevivedChild
+from probe import Held
+
+CHILD = f"child/{W}"
 
 
 async def declined(run: Run):
@@ -188,3 +206,54 @@ async def test_a_compensation_that_overtakes_its_step_is_logged(after_a_throw, r
     assert (await asyncio.gather(shop.run(order, None), reject()))[0] == Finished(None)
     expected = "w/1: step 'undo' begins after gather has raised PermissionError, while step 'book'"
     assert [line.startswith(expected) for line in caplog.messages] == [True] * (remedy is None)
+
+
+def with_revived_child(parent):
+    """Returns a workflow function whose child fails, and once revived at 10 ends at 13.2."""
+
+    async def ship() -> int:
+        if now() < 10:
+            raise GiveUp("out of stock")
+        await until(13.2)
+        return 7
+
+    async def body(run):
+        if run.workflow == CHILD:
+            return await run.step("ship", ship)
+        return await beside_step(parent)(run)
+
+    return body
+
+
+@pytest.mark.parametrize(("patience", "expected"), [(0.1, None), (3.3, 7), (60, 7)])
+@in_virtual_time
+async def test_a_wait_for_a_revived_child_can_end_without_a_turn_to_poll(
+    monkeypatch, patience, expected
+):
+    """RUN-LISTEN-COST: by a timeout, by the look before one, or by a search for the outcome."""
+    world = World(monkeypatch)
+
+    async def parent(run):
+        if now() < 10:
+            return await child_ended(run)
+        return await race(child_ended(run), asyncio.sleep(patience))
+
+    store = world.store
+    await start(store, W)
+    async with Worker(store, grace=seconds(0)).running(with_revived_child(parent)):
+        await until(10)
+        monkeypatch.setattr(watch, "_IN_TURN", 0)
+        await revive(store, W)
+        await until(14)
+        assert await result(store, W) == Finished(expected)
+
+
+async def test_a_revived_child_is_not_asked_again_while_a_poll_is_in_flight():
+    """RUN-LISTEN-COST"""
+    parent, ask = SimpleNamespace(is_waiting=True, wake_with_news=int), Held(None)
+    child = RevivedChild(parent, CHILD, ask, Context())
+    for _ in range(2):
+        child.poll_soon()
+    ask.go.set()
+    await child.poll
+    assert ask.runs == 1

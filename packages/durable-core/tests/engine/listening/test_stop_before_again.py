@@ -218,3 +218,26 @@ async def test_again_removes_the_messages_before_the_one_that_nobody_has_seen(mo
             await send(store, W, number)
             await asyncio.sleep(0.5)
         assert await world.result() == Finished(2)
+
+
+@in_virtual_time
+async def test_a_wait_that_times_out_during_the_last_step_before_again_is_not_logged(
+    monkeypatch, caplog
+):
+    """RUN-SIGNAL-UNSEEN: it has read nothing that the next iteration could miss."""
+    world = World(monkeypatch)
+
+    async def listen(run):
+        return await run.awaiting("stop", bool, timeout=seconds(1), default=False)
+
+    async def body(run):
+        if await run.input(bool | None):
+            return "ended"
+        stop = asyncio.create_task(listen(run))
+        await run.step("mail", take, 2)
+        stop.cancel()
+        return Again(True)
+
+    async with world.working(body):
+        assert await world.result() == Finished("ended")
+    assert "ended during the last step" not in caplog.text

@@ -4,6 +4,7 @@ import asyncio
 from datetime import timedelta
 
 from durable_conformance.passes import Completed
+from durable_core import keys
 from durable_core.keys import ORDER
 from probe import Effect
 
@@ -70,3 +71,28 @@ async def test_a_step_that_is_cancelled_just_after_its_release_stays_cancelled(p
 
     assert await probe.advance(lambda run: body(run, until_released)) == Completed(True)
     assert await probe.advance(lambda run: body(run, equally_long)) == Completed(True)
+
+
+async def recorded(probe, *markers, **results):
+    for key, value in results.items():
+        await probe.supply_now(key, value)
+    for number, marker in enumerate(markers, 1):
+        await probe.supply_now(f"{keys.ORDER}{number}", marker)
+
+
+async def test_a_call_that_something_outside_has_begun_is_begun_by_it_again(probe):
+    """RUN-ORDER-TIMER: the replay goes on as soon as the workflow has made the call."""
+
+    async def body(run):
+        quote = asyncio.ensure_future(run.step("quote", Effect(1), returns=int))
+        await asyncio.to_thread(int)
+        await run.step("fallback", Effect(1), returns=int)
+        was_quoted = quote.done()
+        await quote
+        return was_quoted
+
+    order = [{"event": "began", "call": "fallback"}, "fallback", "quote"]
+    await recorded(probe, {"order": order}, fallback=1, quote=1)
+    before = await probe.inner.load("w")
+    assert await probe.advance(body) == Completed(False)
+    assert await probe.inner.load("w") == before
