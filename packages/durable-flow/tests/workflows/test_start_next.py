@@ -4,7 +4,9 @@ import asyncio
 import sqlite3
 from contextlib import closing
 from datetime import timedelta
+from uuid import uuid4
 
+import psycopg
 import pytest
 from shop import Shop
 
@@ -48,7 +50,7 @@ async def store(request, tmp_path):
     if request.param == "memory":
         yield MemoryDurable()
         return
-    url = f"sqlite:///{tmp_path}/runs.db"
+    url = f"sqlite:///{tmp_path}/{uuid4()}.db"  # a mutant's forks share the folder
     if request.param == "postgres":
         url = request.getfixturevalue("postgres_database")
     elif request.param == "redis":
@@ -261,6 +263,34 @@ async def test_no_list_shows_a_counter_while_it_changes(store, monkeypatch):
     await deploy.start_next(store, 7, "new")
     await look()
     assert seen == 3 * [({"deploy/7#1"}, 1, [])]
+
+
+@pytest.mark.slow
+async def test_a_list_that_began_earlier_shows_no_counter(postgres_database, monkeypatch):
+    """RUN-COUNTER-HIDDEN: in Postgres, `now()` is the start of the transaction."""
+
+    async def never_release(*_): ...
+
+    async with durable_core.open(postgres_database) as store:
+        monkeypatch.setattr(type(store.checkpointer), "release", never_release)
+        with psycopg.connect(postgres_database) as reader:
+            reader.execute("SELECT now()")
+            await deploy.start_next(store, 7, "new")
+            listed = reader.execute("SELECT workflow FROM workflow_overview").fetchall()
+    assert listed == [("deploy/7#1",)]
+
+
+async def test_a_caller_that_is_overtaken_before_its_claim_starts_nothing(store, monkeypatch):
+    """RUN-START-NEXT"""
+    real = type(store.checkpointer).claim
+
+    async def overtaken(*args):
+        monkeypatch.undo()
+        assert (await deploy.start_next(store, 7, "same")).is_new
+        return await real(*args)
+
+    monkeypatch.setattr(type(store.checkpointer), "claim", overtaken)
+    assert await deploy.start_next(store, 7, "same") == Started("7#1", is_new=False)
 
 
 async def test_numbers_begin_again_without_the_counter_and_the_runs(store):

@@ -43,6 +43,8 @@ class Counter:
 
     async def replace(self, old: Published[Count] | None, new: Count) -> bool:
         """Writes a count. Returns false if another caller has written since `old`, or may do so."""
+        if await self.read() != old:  # a claim would only fence the caller that is up to date
+            return False
         checkpointer = self._store.checkpointer
         holder = await checkpointer.claim(self._id, _INSTANT, _INSTANT)
         if holder is None:
