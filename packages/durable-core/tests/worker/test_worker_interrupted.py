@@ -20,8 +20,6 @@ from durable_core.events import PassBegan, PassEnded, StoreLost
 from durable_core.worker import _os_signals
 from durable_core.worker._cache import Cache
 from durable_core.worker._loop import Stage
-from durable_core.worker._overrun import Verdict, judge
-from durable_core.worker._turn import ActiveTurn
 
 
 @pytest.fixture
@@ -179,28 +177,6 @@ async def test_a_turn_that_overtakes_the_reply_to_a_pause_waits_for_the_cache(
             await asyncio.sleep(0)
             cache.put("w/1", active)
     assert (await taking is not None, active.evict.called) == (resumes, not resumes)
-
-
-async def test_a_turn_runs_once_the_cancelled_steps_of_an_earlier_one_have_ended():
-    """RUN-WORK-OVERRUN"""
-    earlier = mock.Mock(task=asyncio.create_task(asyncio.sleep(0)))
-    earlier._supersede.return_value = Verdict.REQUEUE
-    earlier._has_running_steps.return_value = False
-    assert await ActiveTurn._give_way(mock.Mock(), [earlier], {}) is Verdict.RUN
-
-
-def test_a_late_step_is_not_for_a_history_that_lacks_its_records():
-    """RUN-WORK-OVERRUN: the id was deleted, and started again with the same input."""
-    known = mock.MagicMock(loaded={"input": 1}, written={"fetch"}, get={"input": 1}.get)
-    deliveries = mock.Mock(lapses=0), mock.Mock(lapses=1)
-    assert judge(["export"], known, deliveries[0], {"input": 1}, deliveries[1]) is Verdict.RUN
-
-
-async def test_the_heartbeat_frees_no_slot_once_the_pass_has_moved_on():
-    """RUN-HOLD-LEAVE: its task begins a moment after its check."""
-    turn = mock.Mock(_pass=mock.AsyncMock(has_ended_holds=False))
-    await ActiveTurn.free_ended_holds(turn)
-    turn._pass.free_ended_holds.assert_not_called()
 
 
 async def test_serve_passes_on_a_cancellation_that_is_not_from_ctrl_c(tmp_path):

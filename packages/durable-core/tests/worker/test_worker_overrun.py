@@ -297,3 +297,25 @@ async def test_a_new_workflow_with_the_same_id_does_not_get_the_result():
         store.may_ask.set()
         await store.redeliver()
         assert await result(store, "report/1", wait=LONG) == Finished(2)
+
+
+async def test_a_new_workflow_with_the_same_id_and_input_does_not_get_the_result():
+    """RUN-WORK-OVERRUN: its history lacks the step that came before the late one."""
+    store, export = Store(), Export()
+
+    async def fetch() -> None:
+        pass
+
+    async def report(run: Run) -> int:
+        await run.step("fetch", fetch)
+        return await run.step("export", export.run)
+
+    async with exporting(store, export, report):
+        store.may_ask.clear()
+        await store.elapse(BUDGET)
+        await store.delete("report/1")
+        await start(store, "report/1", "May")
+        [_crashed] = await MemoryDurable(memory=store.memory).begin(timedelta(0), BUDGET)
+        store.may_ask.set()
+        await store.redeliver()
+        assert await result(store, "report/1", wait=LONG) == Finished(2)

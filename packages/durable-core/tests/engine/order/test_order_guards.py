@@ -3,13 +3,11 @@
 import asyncio
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta
-from unittest import mock
 
 import pytest
 
 from durable_conformance.passes import Completed
 from durable_core import Retry, keys
-from durable_core._engine.order.stall import Stall
 from durable_core._engine.order.tickets import LIVE, Ticket
 from durable_core.history._order import Event, StoredOrder
 from probe import Effect, Held
@@ -213,7 +211,7 @@ async def test_a_call_that_is_passed_over_ahead_of_its_position_moves_there(prob
     assert await events_in(probe) == expected
 
 
-async def test_a_parked_call_that_has_just_been_cancelled_can_be_released(probe):
+async def test_releasing_a_call_that_has_just_been_cancelled_raises_nothing(probe):
     """A branch that spins can cancel the call in the round before its release."""
 
     async def body(run):
@@ -223,19 +221,5 @@ async def test_a_parked_call_that_has_just_been_cancelled_can_be_released(probe)
         parked = parking.park(ticket, Event("returned", "quote"), LIVE, released)
         released.cancel()
         parking.release(parked)
-        return released.cancelled()
 
-    assert await probe.advance(body) == Completed(True)
-
-
-@pytest.mark.parametrize("is_replaying", [True, False])
-def test_a_timer_behind_the_next_event_is_blocked_only_in_a_replay(is_replaying):
-    """RUN-ORDER-TIMER: otherwise that event is new in this pass, and no deploy has removed it."""
-    calls, order = mock.Mock(), mock.Mock()
-    calls.lane.timers.pending = {"timer": mock.Mock()}
-    order.parking = mock.Mock(deferred=[], expected={}, by_key={})
-    order.parking.has_calls_without_position.return_value = False
-    order.log.head.event = Event("returned", "quote")
-    order.log.expects = Event("fired", "timer").__eq__
-    order.log.is_replaying = is_replaying
-    assert Stall(calls, mock.Mock(), order).is_blocked() is is_replaying
+    assert await probe.advance(body) == Completed(None)

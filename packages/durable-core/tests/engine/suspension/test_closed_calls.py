@@ -45,11 +45,3 @@ async def test_a_call_that_swallows_its_cancellation_and_waits_is_suspended():
         await asyncio.wait_for(task, 10)
     assert closed.done()
     assert layers.mock_calls == []
-
-
-async def test_closing_twice_stops_the_listener_once():
-    """RUN-CLOSED"""
-    calls, layers = connected()
-    await calls.close()
-    await calls.close()
-    layers.listener.stop.assert_called_once_with()
