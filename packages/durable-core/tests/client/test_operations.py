@@ -66,7 +66,7 @@ async def test_an_unreadable_child_does_not_keep_its_parent_from_ending(unreadab
 
 async def test_an_unreadable_workflow_keeps_no_slot_taken_for_children(unreadable):
     """RUN-HOLD-CHILDREN"""
-    assert not await held_children.is_kept(unreadable, "stock", mock.Mock(), ["child/1"])
+    assert not await held_children.is_still_held(unreadable, "stock", mock.Mock(), ["child/1"])
     assert await held_children.children_in_store(unreadable, "child/1") == []
 
 

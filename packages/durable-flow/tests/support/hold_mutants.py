@@ -117,7 +117,9 @@ async def _(_real, *_arguments):
     return None
 
 
-@breaks("RUN-HOLD-CHILDREN", f"{CHILDREN}:is_kept_after_failure", "a waiter does not see them")
+@breaks(
+    "RUN-HOLD-CHILDREN", f"{CHILDREN}:is_still_held_after_failure", "a waiter does not see them"
+)
 async def _(_real, *_arguments):
     return False
 

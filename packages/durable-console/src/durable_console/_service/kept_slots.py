@@ -1,6 +1,6 @@
 """The children for which the slot of a failed or deleted holder stays taken."""
 
-from durable_core._flow import children_in_store, has_failed, is_kept, read_bequest
+from durable_core._flow import children_in_store, has_failed, is_still_held, read_bequest
 from durable_core.contract import Durable, KeptSlot
 
 
@@ -9,4 +9,4 @@ async def kept_for(store: Durable, limit: str, slot: KeptSlot) -> list[str]:
     children = await read_bequest(store, limit, slot)
     if not children and await has_failed(store, slot.workflow):
         children = await children_in_store(store, slot.workflow)
-    return [child for child in children if await is_kept(store, limit, slot, [child])]
+    return [child for child in children if await is_still_held(store, limit, slot, [child])]

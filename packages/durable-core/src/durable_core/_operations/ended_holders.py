@@ -14,7 +14,7 @@ from durable_core._log import log
 from durable_core._operations.held_children import (
     close_bequest,
     has_failed,
-    is_kept_after_failure,
+    is_still_held_after_failure,
     waits_for,
 )
 from durable_core._operations.holds import Held, held_in, holds_above, slots_of, wake_next
@@ -97,7 +97,7 @@ def _has_ended(records: Mapping[str, object], slot: KeptSlot) -> bool:
 
 async def _drop_if_failed(store: Durable, limit: str, slot: KeptSlot) -> bool:
     """Drops the slot of a failed workflow under a claim, so no revived pass relies on the slot."""
-    if not await has_failed(store, slot.workflow) or await is_kept_after_failure(
+    if not await has_failed(store, slot.workflow) or await is_still_held_after_failure(
         store, limit, slot
     ):
         return False

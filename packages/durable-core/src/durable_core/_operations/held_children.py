@@ -47,7 +47,9 @@ def _has_ended_with_family(records: history.History, end: str) -> bool:
     return False
 
 
-async def is_kept(store: Durable, limit: str, slot: KeptSlot, children: Iterable[str]) -> bool:
+async def is_still_held(
+    store: Durable, limit: str, slot: KeptSlot, children: Iterable[str]
+) -> bool:
     """Returns whether one of a holder's children keeps its slot taken."""
     for child in children:
         if await _judge(store, limit, slot, child) is _Child.KEEPS_IT:
@@ -55,9 +57,9 @@ async def is_kept(store: Durable, limit: str, slot: KeptSlot, children: Iterable
     return False
 
 
-async def is_kept_after_failure(store: Durable, limit: str, slot: KeptSlot) -> bool:
-    """Is `is_kept` for the children in the holder's history."""
-    return await is_kept(store, limit, slot, await children_in_store(store, slot.workflow))
+async def is_still_held_after_failure(store: Durable, limit: str, slot: KeptSlot) -> bool:
+    """Is `is_still_held` for the children in the holder's history."""
+    return await is_still_held(store, limit, slot, await children_in_store(store, slot.workflow))
 
 
 async def children_in_store(store: Durable, workflow: str) -> list[str]:
@@ -125,7 +127,7 @@ async def bequeath(
 async def close_bequest(store: Durable, limit: str, slot: KeptSlot) -> bool:
     """Deletes the bequest of a slot, if there is one. Returns `False` while a child keeps it."""
     if children := await read_bequest(store, limit, slot):
-        if await is_kept(store, limit, slot, children):
+        if await is_still_held(store, limit, slot, children):
             return False
         await store.delete(_bequest_id(limit, slot))
     return True

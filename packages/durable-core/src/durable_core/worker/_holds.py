@@ -11,7 +11,7 @@ from durable_core._engine.passes import WorkerPass
 from durable_core._engine.records.claim import Claim
 from durable_core._engine.records.records import Records
 from durable_core._operations.ended_holders import free_above, free_if_ended
-from durable_core._operations.held_children import bequeath, is_kept, open_children
+from durable_core._operations.held_children import bequeath, is_still_held, open_children
 from durable_core._operations.holds import Held, open_holds, slots_of
 from durable_core.contract import Durable
 from durable_core.errors import DurableError, Unread
@@ -73,7 +73,7 @@ async def _kept_for_children(
         if active is not None and active.has_left(held):
             continue
         for slot in await slots_of(store, records.workflow, held):
-            if await is_kept(store, held.limit, slot, children):
+            if await is_still_held(store, held.limit, slot, children):
                 kept.append(held)
     return kept
 

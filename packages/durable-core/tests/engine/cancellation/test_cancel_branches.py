@@ -367,7 +367,7 @@ async def test_a_callback_may_pass_it_on_to_the_function(shop):
     assert await cancelled(shop, order) == Finished("apologize")
 
 
-async def test_or_to_a_future_that_the_function_gathers(probe):
+async def test_a_callback_may_pass_it_on_to_a_gathered_future(probe):
     """RUN-CANCEL-BRANCHES"""
 
     async def order(run: Run):

@@ -55,7 +55,7 @@ class Unread:
         return (error for error in found if isinstance(error, Exception))
 
 
-class Privacy:
+class Visibility:
     """Knows whether an error that is raised in the running task can have shown itself to others.
 
     A `finally` may give other branches a sign, and so does an `asyncio.wait` on waking. `gather`
@@ -78,7 +78,7 @@ class Privacy:
             self._gives_sign = is_caller_in_try(task, error)
 
     @property
-    def is_kept(self) -> bool:
+    def is_unseen(self) -> bool:
         """Whether the error lies in the task, and only asking the task reveals the error.
 
             asyncio.create_task(run.step("ship", ship))  # raises

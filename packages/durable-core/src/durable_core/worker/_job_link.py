@@ -1,4 +1,4 @@
-"""Finds the failure handler of a job, and starts it when the job ends badly.
+"""Starts what follows the end of a job: its failure handler, or the next run of a `waiting_key`.
 
 The workflow function cannot start the handler: the function does not run at all once the workflow
 counts as killing its process, and does not know which errors the worker retries.
@@ -84,7 +84,7 @@ def as_handled(function: object) -> Handled | None:
     return cast("Handled", function) if has_handler else None  # only jobs have that method
 
 
-class FailureLink:
+class JobLink:
     """One turn's duties to a job's failure handler, and to the next run of a `waiting_key`.
 
     Attributes:
