@@ -22,6 +22,7 @@ from durable_flow.blocking import BlockingClient
 from durable_flow.jobs import eager
 from durable_flow.store import current_store
 from durable_flow.workflows import Started, _numbered
+from durable_sqlite import _transaction
 
 HOUR = timedelta(hours=1)
 SERVERS = [pytest.param(name, marks=pytest.mark.slow) for name in ("postgres", "redis")]
@@ -265,11 +266,22 @@ async def test_no_list_shows_a_counter_while_it_changes(store, monkeypatch):
     assert seen == 3 * [({"deploy/7#1"}, 1, [])]
 
 
+async def never_release(*_): ...
+
+
+async def test_a_list_that_has_read_the_clock_earlier_shows_no_counter(tmp_path, monkeypatch):
+    async with durable_core.open(f"sqlite:///{tmp_path}/runs.db") as store:
+        monkeypatch.setattr(type(store.checkpointer), "release", never_release)
+        earlier = _transaction.clock()
+        await deploy.start_next(store, 7, "new")
+        monkeypatch.setattr(_transaction.Tx, "tick", lambda tx: setattr(tx, "now", earlier))
+        assert [one.workflow for one in await workflows(store)] == ["deploy/7#1"]
+        assert (await store.counts())["running"] == 0
+
+
 @pytest.mark.slow
 async def test_a_list_that_began_earlier_shows_no_counter(postgres_database, monkeypatch):
     """RUN-COUNTER-HIDDEN: in Postgres, `now()` is the start of the transaction."""
-
-    async def never_release(*_): ...
 
     async with durable_core.open(postgres_database) as store:
         monkeypatch.setattr(type(store.checkpointer), "release", never_release)

@@ -119,6 +119,10 @@ def claim(tx: Tx, workflow: str, budget: int, alive: int, worker: str) -> tuple[
     if live_until(tx, workflow) is not None:
         return None
     (token,) = numbers(tx, 1)
+    if budget == 1:
+        # A claim of one microsecond has expired before its commit. But a list that has read the
+        # clock just before would show it as running, so let it end at time zero.
+        budget = -tx.now
     grant(tx, workflow, token, budget, alive, worker)
     return token, tx.now
 
