@@ -1,0 +1,73 @@
+"""The manual's table "What each store can do" agrees with the stores."""
+
+import re
+from importlib.resources import files
+from importlib.util import find_spec
+from pathlib import Path
+
+import pytest
+
+from conformance.harnesses.sqlite import SplitSqliteHarness
+from conformance.scenarios.place import MINUTE, Place
+from durable_core import Run, contract, send
+from durable_core.contract import offers
+from durable_core.errors import Misconfigured
+from durable_flow import workflow
+
+PAGE = Path(__file__).parents[2] / "docs" / "choosing-a-store.md"
+
+
+@workflow
+async def order(run: Run) -> None:
+    pass
+
+
+def column_of(title):
+    table = PAGE.read_text().partition("## What each store can do")[2]
+    header, _, *rows = (row.split(" | ") for row in re.findall(r"(?m)^\| (.*) \|$", table))
+    column = header.index(title)
+    return {re.match(r"\[(.*?)]", row[0])[1]: row[column].startswith("yes") for row in rows}
+
+
+async def accepts(call):
+    try:
+        await call
+    except Misconfigured:
+        return False
+    return True
+
+
+async def applies_an_effect_once(place, store):
+    holder = await store.checkpointer.claim("effect/1", MINUTE, MINUTE)
+    for _ in range(2):
+        await store.checkpointer.transact(holder, "pay", place.effects.add("paid", 1))
+    return await place.effects.applied("paid") == 1
+
+
+async def features_of(place, store):
+    package = type(store).__module__.partition(".")[0]
+    schema = files(package) / "current.sql"
+    return {
+        "Exactly-once steps": await applies_an_effect_once(place, store),
+        "ORM steps": offers(store, contract.Host),
+        "Start in your own transaction": offers(store, contract.Joiner),
+        "SQL functions": schema.is_file() and "durable_start(" in schema.read_text("utf-8"),
+        # a job with a waiting key is started by a message
+        "Waiting keys": await accepts(send(store, "order/1", "call", start=None)),
+        "Priority": offers(store, contract.Prioritizer),
+        "Limits": offers(store.checkpointer, contract.Places) or offers(store, contract.Places),
+        "Fair limits": offers(store, contract.WaitList),
+        "Streams": offers(store.checkpointer, contract.Streams) or offers(store, contract.Streams),
+        "Tags": await accepts(order.start(store, 2, tags={"customer": 42})),
+        "Lists of runs": await accepts(order.runs(store)),
+        "CLI and web console": offers(store, contract.Catalog),
+        "Copy to Postgres": find_spec(f"{package}._copy") is not None,
+    }
+
+
+@pytest.mark.parametrize("title", ["SQLite", "Postgres", "Redis", "Split"])
+async def test_a_store_can_do_what_its_column_says(title, started, tmp_path):
+    given = (SplitSqliteHarness(), "") if title == "Split" else started.given(title.lower())
+    place = Place.fresh(*given, tmp_path)
+    async with place.open() as store:
+        assert await features_of(place, store) == column_of(title)
