@@ -1,5 +1,5 @@
-# What `.ci/run` and `.ci/nightly` share. They set END, the seconds in which everything has to be over, so that whatever hangs is
-# named before somebody else ends the run. Then they source this file in the repository's root, call `stage`, and end with `finish`.
+# What `.ci/run` and `.ci/nightly` share. They set END, the seconds in which everything has to be over, so that a stage that hangs is
+# stopped and named. Then they source this file in the repository's root, call `stage`, and end with `finish`.
 unset VIRTUAL_ENV UV_PROJECT_ENVIRONMENT PYTHONDONTWRITEBYTECODE
 export CI="${CI:-true}" PY_COLORS=0 NO_COLOR=1 UV_PYTHON_DOWNLOADS=never PIP_DISABLE_PIP_VERSION_CHECK=1
 room=$(mktemp -d)
