@@ -5,13 +5,17 @@ import re
 import griffe  # type: ignore[import-not-found, unused-ignore]
 
 CLAUSE = re.compile(r"^\[([A-Z]{3}-[A-Z-]+)\] (.*(?:\n[ ]+\S.*)*)\n?", re.MULTILINE)
+REASON = re.compile(r"^\nReason for ([A-Z]{3}-[A-Z-]+): (.*(?:\n\S.*)*)\n?", re.MULTILINE)
 MENTION = re.compile(r"\s*\[([A-Z]{3}-[A-Z-]+)\]")
 
 
 def in_order(text: str, *, is_contract: bool) -> str:
     """Return the docstring as Markdown, with its clauses as a list at its end."""
-    clauses = [f"- **{name}**: {' '.join(said.split())}" for name, said in CLAUSE.findall(text)]
-    rest = CLAUSE.sub("", text).rstrip()
+    stated = dict(CLAUSE.findall(text))
+    for name, reason in REASON.findall(text):
+        stated[name] += f" *Why:* {reason}"
+    clauses = [f"- **{name}**: {' '.join(said.split())}" for name, said in stated.items()]
+    rest = CLAUSE.sub("", REASON.sub("", text)).rstrip()
     if is_contract:  # who reads the contract wants nothing else
         return MENTION.sub(r" (\1)", "\n".join([rest, "", *clauses]))
     rest = MENTION.sub("", rest)

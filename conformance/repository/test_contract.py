@@ -6,6 +6,7 @@ Those of the stores are counted where their tests are, in
 """
 
 import ast
+import re
 from pathlib import Path
 
 import engine_mutants
@@ -57,7 +58,7 @@ def test_every_clause_of_the_engine_has_a_mutant() -> None:
 
 
 def test_every_reason_is_that_of_a_clause() -> None:
-    page = (ROOT / "docs" / "explanation" / "rationale.md").read_text()
-    explained = {line.split("**")[1] for line in page.splitlines() if line.startswith("- **")}
+    sources = "".join(path.read_text() for path in ROOT.glob("packages/*/src/**/*.py"))
+    explained = set(re.findall(r"Reason for ([A-Z-]+):", sources))
     assert explained
     assert explained <= CLAUSES.keys()

@@ -5,18 +5,26 @@
     nothing and is never acknowledged, although the store is reachable. After `crashes` in a row the
     workflow fails permanently; lease expiries alone never fail a workflow. A worker runs a crashed
     workflow only after the worker has survived without the workflow: for a third of a lease, and
-    four times as long after each further crash, up to 64 times. So an application that always
-    crashes within five leases of starting fails no workflow permanently.
+    four times as long after each further crash, but for at most 64/3 leases. With the default
+    `crashes`, an application that always crashes within five leases of starting therefore fails no
+    workflow permanently.
 
 Example of RUN-WORK-SUSPECT: a step runs out of memory each time, and its process is killed. The
 first two losses are not counted as crashes. With `crashes=3`, the workflow runs three more times
 and then fails permanently. With a lease of 30 seconds, the last two of these runs wait until their
 worker has been up for 10 and for 40 seconds.
 
+Reason for RUN-WORK-SUSPECT: An expired lease may be a network failure, so a suspect workflow is
+marked before it runs, and only those marks count as crashes. Suspects run in groups, to tell which
+one kills the process: alone they would take hours, and all together they would die together again.
+A group that has run for three leases lets the next begin, but a last chance is never shared,
+because a crash may come late. The delay quadruples after each crash, to rule out an application
+that dies by itself.
+
 [RUN-WORK-KILLED] A pass that is running when a signal stops the worker is no crash, also if the
     process is then killed: the count of crashes starts over.
 [RUN-WORK-LOST] From the first expiry on, the next pass logs and records that a worker was lost.
-    That record is for operators, and changes no count of crashes, also for a worker of 0.5.
+    That record is for operators, and changes no count of crashes, also for an older worker.
 """
 
 import asyncio

@@ -240,6 +240,9 @@ class Claim:
             then requeues the workflow, or counts a failed attempt if the store accepts all other
             requests.
 
+        Reason for RUN-STORE: Workflow code never sees a store outage, which it would mistake for a
+        failed step.
+
         Why not raise the store's error: the workflow would mistake the error for a failure of the
         step, and the step function's work should not be done again. Errors of this library,
         `ValueError` and `TypeError` would only recur, and are not retried.
