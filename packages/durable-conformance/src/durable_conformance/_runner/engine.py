@@ -182,9 +182,10 @@ class Session:
                 descriptions.append(await bench.durable.describe())
                 optional = {case.of for case in cases() if case.of is not None}
                 self._protocols = {one for one in optional if isinstance(bench.durable, one)}
-                for protocol in Excerpts, RecordSearch, StartOrder, ValueSearch:
-                    if isinstance(bench.checkpointer, protocol):
-                        self._protocols.add(protocol)
+                of_records: list[type] = [Excerpts, RecordSearch, StartOrder, ValueSearch]
+                self._protocols |= {
+                    one for one in of_records if isinstance(bench.checkpointer, one)
+                }
 
             verdict, _, seen = self._alone(
                 "describe", ask, Progress(self.harness.patience), real=False

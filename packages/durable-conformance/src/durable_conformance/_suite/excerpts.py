@@ -161,20 +161,21 @@ async def a_search_finds_the_workflows_that_have_a_key(bench: Bench) -> None:
     same(list(await answers(store.having("a", []), "a search")), [], "a search of no workflows")
 
 
-@shows("CKP-MENTIONING", of=ValueSearch)
+@shows("CKP-MENTIONING", "codec", of=ValueSearch)
 async def a_search_finds_the_records_that_have_a_text(bench: Bench) -> None:
     """A string and a key count. Another record, and a workflow that is not asked for, do not."""
-    store = bench.as_a(ValueSearch, bench.checkpointer)
+    checkpointer = (await bench.open(codec=JsonCodec())).checkpointer
+    store = bench.as_a(ValueSearch, checkpointer)
     text = 'größe "%.*"'
     as_string, as_key, without, elsewhere, unasked, unknown = (bench.workflow() for _ in range(6))
     values = {as_string: [1, text], as_key: {text: 1}, without: "größe", unasked: text}
     for workflow, value in values.items():
-        await bench.checkpointer.supply(workflow, "a", value)
-    await bench.checkpointer.supply(elsewhere, "b", text)
+        await checkpointer.supply(workflow, "a", value)
+    await checkpointer.supply(elsewhere, "b", text)
     asked = [as_string, without, elsewhere, unknown, as_key]
     found = await answers(store.mentioning("a", text, asked), "a search")
-    coding = coding_of(bench.checkpointer)
-    if coding is None or not coding.is_json:
+    coding = coding_of(checkpointer)
+    if coding is not None and not coding.is_json:
         found = [workflow for workflow in found if workflow != without]
     same(sorted(found), sorted([as_string, as_key]), "the workflows whose record has the text")
     same(list(await store.mentioning("a", text, [])), [], "a search of no workflows")
