@@ -38,6 +38,7 @@ _LAYOUT_OPTIONS = {
     "show_root_toc_entry",
 }
 _NO_DUNDERS = 'filters: ["!^_"]'  # hides no public name
+_ONLY_CLAUSES = '--8<-- ".ci/clauses.yml"'  # includes options that hide the heading
 # An entry of `Args:` or `Attributes:`
 _DESCRIBED = re.compile(r"^    (\w+): ", re.MULTILINE)
 
@@ -205,7 +206,7 @@ def _documented(source: Source, pages: Path) -> Iterator[Definition]:
             root = source.find(path)
             if root is None:
                 raise ValueError(f"{page.name} has `::: {path}`, and the source has no such name")
-            if options.get("show_root_heading") == "false":
+            if options.get("show_root_heading") == "false" or _ONLY_CLAUSES in block:
                 continue  # only the text of its docstring is shown
             parts = path.split(".")
             for end in range(len(parts)):

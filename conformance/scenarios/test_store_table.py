@@ -60,6 +60,7 @@ async def features_of(place, store):
         "Streams": offers(store.checkpointer, contract.Streams) or offers(store, contract.Streams),
         "Tags": await accepts(order.start(store, 2, tags={"customer": 42})),
         "Lists of runs": await accepts(order.runs(store)),
+        "Start a key again": await accepts(order.start_next(store, "shop")),
         "CLI and web console": offers(store, contract.Catalog),
         "Copy to Postgres": find_spec(f"{package}._copy") is not None,
     }
