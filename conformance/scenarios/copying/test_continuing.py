@@ -1,6 +1,7 @@
 """Workflows continue in the copy. `compatibility/test_copied.py` has more of them."""
 
 import asyncio
+import logging
 from datetime import UTC, datetime
 
 import pytest
@@ -18,8 +19,9 @@ from conformance.scenarios.copying.support import (
     from_redis,
     sql,
 )
-from durable_core import Again, Finished, JsonCodec, Run, Worker
+from durable_core import Again, Finished, GiveUp, JsonCodec, Retry, Run, Worker
 from durable_flow import workflow
+from durable_flow.logs import log_once
 from durable_redis._server import Server
 
 pytestmark = pytest.mark.slow
@@ -125,3 +127,69 @@ async def test_more_than_a_page_is_copied_once_although_scan_repeats_keys(old, n
         await durable_core.start_many(store, {f"order/{n}": n for n in range(1_001)})
     await copy(old, new)
     assert sql(new, "SELECT count(*) FROM workflow_queue") == [(1_001,)]
+
+
+@workflow
+async def deploy(run: Run, version: str) -> str:
+    return version
+
+
+@from_each_store
+async def test_the_numbers_of_start_next_go_on_although_all_runs_were_purged(old, new):
+    async with durable_core.open(old) as store, Worker(store).running([deploy]):
+        for version in "ab":
+            started = await deploy.start_next(store, "shop", version)
+            await deploy.result(store, started.key, wait=MINUTE)
+        assert await store.sweep(await store.scheduler.now() + HOUR) == 2
+    await copy(old, new)
+    async with durable_core.open(new) as store:
+        assert not await store.workflows()
+        assert not any((await store.counts()).values())
+        assert (await deploy.start_next(store, "shop", "c")).key == "shop#3"
+
+
+@from_each_store
+async def test_a_lost_attempt_still_counts(old, new):
+    began = asyncio.Event()
+
+    async def send() -> None:
+        if not began.is_set():
+            began.set()
+            await asyncio.Future()
+
+    async def payout(run):
+        await run.step("send", send, retry=Retry(attempts=1, count_lost=True))
+
+    async with durable_core.open(old) as store, Worker(store, grace=NOW).running(payout):
+        await durable_core.start(store, "payout/1")
+        await began.wait()
+    await copy(old, new)
+    async with durable_core.open(new) as store, Worker(store).running(payout):
+        assert "AttemptLost" in (await durable_core.result(store, "payout/1", wait=MINUTE)).reason
+
+
+@from_each_store
+async def test_a_logged_line_is_not_repeated_and_a_failure_keeps_its_details(old, new, caplog):
+    log = logging.Logger("trials")
+    log.addHandler(caplog.handler)
+    log.addFilter(log_once)
+
+    async def trial(run):
+        log.warning("%s begins", run.workflow)
+        missing = await run.awaiting("missing", int)
+        raise GiveUp("no stock", details={"missing": missing})
+
+    async with durable_core.open(old) as store, Worker(store).running(trial):
+        for one in "trial/1", "trial/2":
+            await durable_core.start(store, one)
+            await until(store, one, "waiting")
+        await durable_core.signal(store, "trial/1", "missing", 1)
+        await until(store, "trial/1", "failed")
+    await copy(old, new)
+    async with durable_core.open(new) as store, Worker(store).running(trial):
+        await durable_core.signal(store, "trial/2", "missing", 2)
+        for number in 1, 2:
+            failed = await durable_core.result(store, f"trial/{number}", wait=MINUTE)
+            assert failed.details_as(dict[str, int]) == {"missing": number}
+    lines = [one.getMessage() for one in caplog.records if one.name == "trials"]
+    assert lines == ["trial/1 begins", "trial/2 begins"]
