@@ -7,14 +7,18 @@ Run `python -m conformance.benchmarks.copying sqlite redis postgres`. The source
 from __future__ import annotations
 
 import argparse
+import asyncio
 import subprocess
 import sys
 import time
+from datetime import timedelta
 
+import durable_core
 from conformance.benchmarks.datastores import KINDS
 from conformance.benchmarks.night_shift import cpu_of, filled
 from conformance.benchmarks.tables import format_table
 from durable_conformance import servers
+from durable_core.contract import Roster, offers
 
 HEADER = "Source", "Workflows", "Command's CPU, s", "Servers' CPU, s", "Elapsed, s", "Memory, MB"
 # The command reports its own peak: `ru_maxrss` would begin at that of this process.
@@ -28,9 +32,18 @@ print(time.process_time(), status.partition("VmHWM:")[2].split()[0])
 """
 
 
+async def announce_stopped(url: str) -> None:
+    """`settle` has filled the store, and its worker would count as alive for two minutes."""
+    async with durable_core.open(url) as store:
+        assert offers(store, Roster)
+        for seen in await store.workers():
+            await store.announce(seen.worker, 1, None, timedelta(0))
+
+
 def measure(kind: str, workflows: int) -> list[str]:
     """Returns a row of the table."""
     with filled(kind, workflows) as (url, cpu_of_source), servers.postgres() as target:
+        asyncio.run(announce_stopped(url))
         command = [sys.executable, "-c", MEASURED, "copy", url, target.url]
         served_before = cpu_of_source() + cpu_of(target.pids)
         began = time.perf_counter()

@@ -17,7 +17,8 @@ async def check_is_stopped(store: Store, which: str) -> None:
     """Refuses a store that has a worker or a running pass, in any queue."""
     if (worker := await find_worker(store)) is not None:
         raise Misconfigured(
-            f"the worker {worker!r} uses the {which}: stop it, or wait two minutes after a kill"
+            f"the worker {worker!r} uses the {which}: stop it. If it was killed, or has run with "
+            "settle(), wait two minutes"
         )
     if running := await store.workflows(state="running", limit=1):
         raise Misconfigured(
@@ -32,7 +33,7 @@ async def find_worker(store: Store) -> str | None:
     for profile in profiles:
         if profile.is_active:
             return profile.worker
-    # A worker of an early release announces neither its start nor its end.
+    # `settle`, and the workers of early releases, announce neither their start nor their end.
     stopped = {profile.worker for profile in profiles}
     now = await store.scheduler.now()
     for seen in await store.workers():
