@@ -11,7 +11,7 @@ from collections.abc import AsyncGenerator, Callable, Generator
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, closing, contextmanager
 from dataclasses import dataclass
 from datetime import UTC, datetime
-from typing import TypeAlias
+from typing import TypeAlias, cast
 
 from durable_core.errors import SchemaMismatch
 from durable_sqlite import _access, _open, _sql
@@ -95,7 +95,8 @@ class Source:
 async def open_source(url: str, **options: object) -> AsyncGenerator[Source]:
     """Opens a file without creating or migrating it."""
     options["create"] = False
-    open_store: Callable[..., AbstractAsyncContextManager[SqliteDurable]] = _open.open
+    # The options come from the command line, and the store checks them.
+    open_store = cast("Callable[..., AbstractAsyncContextManager[SqliteDurable]]", _open.open)
     async with open_store(url, **options) as store:
         yield Source(store, _open.path_of(url))
 

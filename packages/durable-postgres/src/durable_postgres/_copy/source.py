@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncGenerator, Callable
 from contextlib import AbstractAsyncContextManager, aclosing, asynccontextmanager
 from dataclasses import dataclass
+from typing import cast
 
 from durable_postgres import _open
 from durable_postgres._coding import number
@@ -46,6 +47,7 @@ class Source:
 async def open_source(url: str, **options: object) -> AsyncGenerator[Source]:
     """Opens a store without migrating it."""
     options["create"] = False
-    open_store: Callable[..., AbstractAsyncContextManager[PostgresDurable]] = _open.open
+    # The options come from the command line, and the store checks them.
+    open_store = cast("Callable[..., AbstractAsyncContextManager[PostgresDurable]]", _open.open)
     async with open_store(url, **options) as store:
         yield Source(store)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
 from contextlib import AbstractAsyncContextManager, AsyncExitStack, aclosing, asynccontextmanager
 from datetime import UTC, datetime
+from typing import cast
 
 from psycopg.errors import LockNotAvailable
 
@@ -131,7 +132,8 @@ async def open_target(url: str, **options: object) -> AsyncGenerator[Target]:
         raise Misconfigured(_TWO_STEPS)
     may_create = options.pop("create", True)
     schema = _checked_schema(options.get("schema"))
-    open_store: Callable[..., AbstractAsyncContextManager[PostgresDurable]] = _open.open
+    # The options come from the command line, and the store checks them.
+    open_store = cast("Callable[..., AbstractAsyncContextManager[PostgresDurable]]", _open.open)
     opening = open_store(url, create=False, **options)  # refuses an unknown option
     async with AsyncExitStack() as exits:
         pool = await exits.enter_async_context(_open.make_pool(address, 2))

@@ -62,7 +62,7 @@ class Transaction:
                     size += sum([len(one) for one in row if isinstance(one, str)])
                     if len(rows) == _MOST_ROWS or size > _MOST_SIZE:
                         yield kind, rows, True
-                        rows, size = [], 0
+                        rows, size = list[Row](), 0
             if rows:
                 yield kind, rows, True
 

@@ -9,7 +9,7 @@ from collections import defaultdict
 from collections.abc import AsyncGenerator, Callable, Iterable, Iterator
 from contextlib import aclosing, asynccontextmanager
 from itertools import count
-from typing import TypeAlias
+from typing import TypeAlias, cast
 
 from durable_core.errors import SchemaMismatch
 from durable_redis._coding import number, parts, text
@@ -63,7 +63,7 @@ class Source:
                         yield batch
 
         # Many limits have one row each, so a batch has the rows of several keys.
-        found, size = [], 0
+        found, size = list[Rows](), 0
         async with aclosing(keys.scan(self._server, self._layout)) as scanned:
             async for key in scanned:
                 async for rows in self._rows_of(key):
@@ -72,7 +72,7 @@ class Source:
                     if size >= _PAGE:
                         for batch in _batches(found):
                             yield batch
-                        found, size = [], 0
+                        found, size = list[Rows](), 0
         for batch in _batches(found):
             yield batch
 
@@ -181,7 +181,8 @@ async def open_source(url: str, **options: object) -> AsyncGenerator[Source]:
     options.pop("stream", None)  # the stream only mirrors the queue
     options.pop("retention", None)  # with it, reading would purge the names of expired workflows
     client, others = client_of(url)
-    make_store: Callable[..., _UnchangedStore] = _UnchangedStore
+    # The options come from the command line, and the store checks them.
+    make_store = cast("Callable[..., _UnchangedStore]", _UnchangedStore)
     store = make_store(client, **options)
     store.owns(client, *others)
     async with store:
