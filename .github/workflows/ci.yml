@@ -57,6 +57,21 @@ jobs:
           python-version: ${{ matrix.python }}
       - run: uv run --no-default-groups --group test --group servers pytest -n 4 packages conformance examples docs
 
+  windows:
+    runs-on: windows-latest
+    timeout-minutes: 45
+    strategy:
+      fail-fast: false
+      matrix:
+        python: ["3.11", "3.14"] # the clocks of 3.11 tick every 15.6 ms
+    steps:
+      - uses: actions/checkout@v7.0.1
+      - uses: astral-sh/setup-uv@v8.2.0
+        with:
+          python-version: ${{ matrix.python }}
+      - run: uv run --package durable-sqlite python -m examples.payments
+      - run: uv run --no-default-groups --group test pytest -n 4
+
   slow:
     runs-on: ubuntu-latest
     timeout-minutes: 90

@@ -64,7 +64,7 @@ class Gaps(NamedTuple):
 
 def released_places() -> set[str]:
     """Returns the places that were released without a page, and so cannot be hidden."""
-    lines = Path(__file__).with_name("released_names.txt").read_text().splitlines()
+    lines = Path(__file__).with_name("released_names.txt").read_text("utf-8").splitlines()
     return {line for line in lines if not line.startswith("#")}
 
 
@@ -152,7 +152,7 @@ class Source:
                     yield module, file
 
     def _names_in(self, module: str, file: Path) -> list[str]:
-        names = set(_defined_in(ast.parse(file.read_text())))
+        names = set(_defined_in(ast.parse(file.read_text("utf-8"))))
         found = self.find(module)
         if isinstance(found, griffe.Module):
             names.update(map(str, found.exports or ()))
@@ -199,7 +199,7 @@ def _with_members(member: Member) -> Iterator[tuple[str, Definition]]:
 def _documented(source: Source, pages: Path) -> Iterator[Definition]:
     """Yields what mkdocstrings renders for the lines `::: path` of the pages."""
     for page in sorted(pages.glob("*.md")):
-        for path, block in _DIRECTIVE.findall(page.read_text()):
+        for path, block in _DIRECTIVE.findall(page.read_text("utf-8")):
             options: dict[str, str] = dict(_OPTION.findall(block.replace(_NO_DUNDERS, "")))
             if unknown := options.keys() - _MODELLED_OPTIONS - _LAYOUT_OPTIONS:
                 raise ValueError(f"{page.name}: tell {__name__} what the options {unknown} render")

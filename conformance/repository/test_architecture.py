@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 ROOT = Path(__file__).parents[2]
-PAGE = (ROOT / "docs/explanation/architecture.md").read_text()
+PAGE = (ROOT / "docs/explanation/architecture.md").read_text("utf-8")
 PATH = r"[\w/]+(?:/|\.py|\.sql|\.lua)"
 
 
@@ -34,4 +34,6 @@ def test_the_worker_reaches_into_no_part_of_a_pass():
     """What the worker needs of a part becomes a member of `WorkerPass`."""
     part = re.compile(r"\b(?:_pass|active)\.(?:calls|replay|steps|waits|early|rejections|_\w+)\b")
     files = files_in(ROOT / "packages/durable-core/src/durable_core/worker")
-    assert [(file.name, use) for file in files for use in part.findall(file.read_text())] == []
+    assert [
+        (file.name, use) for file in files for use in part.findall(file.read_text("utf-8"))
+    ] == []

@@ -58,7 +58,7 @@ def test_the_comparison_prints_a_row_for_each_store_and_draws_a_chart(tmp_path) 
     command = [sys.executable, "-m", "conformance.benchmarks.comparison", *options]
     found = subprocess.check_output(command, text=True)
     assert (found.count("| durable, "), found.count("| floor, ")) == (3, 3)
-    assert chart.read_text().count("durable, Postgres") == 2
+    assert chart.read_text("utf-8").count("durable, Postgres") == 2
 
 
 @pytest.mark.slow

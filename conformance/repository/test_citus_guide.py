@@ -24,7 +24,7 @@ pytestmark = [
     pytest.mark.skipif(not shutil.which("psql"), reason="needs psql and pg_dump"),
 ]
 
-PAGE = (Path(__file__).parents[2] / "docs/reference/citus.md").read_text()
+PAGE = (Path(__file__).parents[2] / "docs/reference/citus.md").read_text("utf-8")
 BLOCK = re.compile(r"```(\w+)\n(.*?)```", re.DOTALL)
 SECTIONS = {
     text.partition("\n")[0]: BLOCK.findall(text) for text in re.split(r"^## ", PAGE, flags=re.M)
@@ -91,7 +91,7 @@ async def ordered(store, order, workflow):
 
 
 def test_every_section_with_a_block_is_followed():
-    followed = re.findall(r'\.follow\("([^"]+)"\)', Path(__file__).read_text())
+    followed = re.findall(r'\.follow\("([^"]+)"\)', Path(__file__).read_text("utf-8"))
     assert {heading for heading, blocks in SECTIONS.items() if blocks} == set(followed)
 
 

@@ -43,7 +43,7 @@ def test_every_clause_of_the_engine_has_a_test() -> None:
         *ROOT.glob("packages/durable-flow/tests/**/test_*.py"),
         *ROOT.glob("packages/durable-conformance/tests/testing/test_*.py"),
     ):
-        for node in ast.parse(path.read_text()).body:
+        for node in ast.parse(path.read_text("utf-8")).body:
             if isinstance(node, (ast.FunctionDef, ast.AsyncFunctionDef)):
                 shown |= set((ast.get_docstring(node) or "").partition(":")[0].split(", "))
     assert ENGINE - shown == set()
@@ -58,7 +58,7 @@ def test_every_clause_of_the_engine_has_a_mutant() -> None:
 
 
 def test_every_reason_is_that_of_a_clause() -> None:
-    sources = "".join(path.read_text() for path in ROOT.glob("packages/*/src/**/*.py"))
+    sources = "".join(path.read_text("utf-8") for path in ROOT.glob("packages/*/src/**/*.py"))
     explained = set(re.findall(r"Reason for ([A-Z-]+):", sources))
     assert explained
     assert explained <= CLAUSES.keys()

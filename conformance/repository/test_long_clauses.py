@@ -11,7 +11,7 @@ END_OF_SENTENCE = re.compile(r"[.?](?:\s|$)")
 def test_each_long_clause_has_an_example():
     has_example = {}
     for file in ROOT.glob("packages/*/src/**/*.py"):
-        source = file.read_text()
+        source = file.read_text("utf-8")
         for clause in CLAUSE.finditer(source):
             _, name, text = clause.groups()
             if len(END_OF_SENTENCE.findall(text)) > 4:

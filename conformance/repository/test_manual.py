@@ -14,13 +14,15 @@ from durable_core.contract import Checkpointer, Scheduler
 ROOT = Path(__file__).parents[2]
 DOCS = ROOT / "docs"
 PAGES = sorted(DOCS.rglob("*.md"))
-CONFIG = (ROOT / "mkdocs.yml").read_text()
+CONFIG = (ROOT / "mkdocs.yml").read_text("utf-8")
 REDIRECT = re.compile(r"^ +(\S+\.md): (\S+)$", re.MULTILINE)
 
 
 def test_the_references_of_options_and_limits_are_up_to_date():
     for path, text in settings_reference.pages().items():
-        assert path.read_text() == text, "run `python -m conformance.repository.settings_reference`"
+        assert path.read_text("utf-8") == text, (
+            "run `python -m conformance.repository.settings_reference`"
+        )
 
 
 def test_every_page_is_in_the_menu_once():
@@ -30,8 +32,8 @@ def test_every_page_is_in_the_menu_once():
 
 def test_every_page_of_a_release_exists_or_redirects():
     redirects = dict(REDIRECT.findall(CONFIG))
-    pages = {str(page.relative_to(DOCS)) for page in PAGES}
-    released = Path(__file__).with_name("released_pages.txt").read_text().split()
+    pages = {page.relative_to(DOCS).as_posix() for page in PAGES}
+    released = Path(__file__).with_name("released_pages.txt").read_text("utf-8").split()
     assert set(released) - pages - set(redirects) == set()
     assert pages & set(redirects) == set()
     assert {target.partition("#")[0] for target in redirects.values()} <= pages
@@ -51,7 +53,9 @@ def test_the_starter_store_has_every_method_and_parameter(protocol):
 
 
 def needs(package):
-    project = tomllib.loads((ROOT / "packages" / package / "pyproject.toml").read_text())["project"]
+    project = tomllib.loads((ROOT / "packages" / package / "pyproject.toml").read_text("utf-8"))[
+        "project"
+    ]
     return set(re.findall(r"durable-[a-z]+", " ".join(project["dependencies"])))
 
 
@@ -59,7 +63,7 @@ def test_no_install_line_asks_an_index_for_our_packages():
     """Somebody else may own those names there."""
     readmes = [*ROOT.glob("*.md"), *ROOT.glob("packages/*/README.md"), ROOT / "examples/README.md"]
     for page in [*PAGES, *readmes, DOCS / "llms.txt"]:
-        text = page.read_text()
+        text = page.read_text("utf-8")
         commands = re.findall(r"(?:pip install|uv add) [^`\n&]*", text)
         requirements = re.findall(r"(?:^durable-\S+ @ .*\n)+", text, re.MULTILINE)
         for command in commands:

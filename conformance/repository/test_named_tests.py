@@ -11,20 +11,22 @@ ENGINE = ROOT / "packages/durable-core/src/durable_core/_engine"
 
 def existing_tests():
     files = [*ROOT.glob("packages/*/tests/**/*.py"), *ROOT.glob("conformance/**/test_*.py")]
-    functions = {name for file in files for name in DEFINED.findall(file.read_text())}
+    functions = {name for file in files for name in DEFINED.findall(file.read_text("utf-8"))}
     return functions | {file.name for file in files}
 
 
 def test_each_test_that_the_source_names_exists():
     sources = ROOT.glob("packages/*/src/**/*.py")
-    named = {(file.name, name) for file in sources for name in NAMED.findall(file.read_text())}
+    named = {
+        (file.name, name) for file in sources for name in NAMED.findall(file.read_text("utf-8"))
+    }
     existing = existing_tests()
     assert len(named) > 50
     assert sorted((file, name) for file, name in named if name not in existing) == []
 
 
 def test_a_module_for_a_special_case_begins_with_a_program_and_names_its_test():
-    sources = {file: file.read_text() for file in ENGINE.rglob("*.py")}
+    sources = {file: file.read_text("utf-8") for file in ENGINE.rglob("*.py")}
     cases = {file: text for file, text in sources.items() if text.startswith('"""Special case')}
     assert len(cases) > 5
     for file, text in cases.items():

@@ -58,7 +58,9 @@ def counts(text: str) -> Counter[str]:
 
 def blocks(language: str) -> list[str]:
     """Give the blocks of the page in a language."""
-    return re.findall(rf"^```{language}\n(.*?)^```$", HOW_TO.read_text(), re.MULTILINE | re.DOTALL)
+    return re.findall(
+        rf"^```{language}\n(.*?)^```$", HOW_TO.read_text("utf-8"), re.MULTILINE | re.DOTALL
+    )
 
 
 def test_the_starter_store_fails_as_the_page_shows(python: Path, tmp_path: Path) -> None:

@@ -206,5 +206,5 @@ async def test_a_forked_process_that_leaves_the_worker_keeps_its_own_handlers(mo
 
 
 def test_signals_are_handled_on_a_system_without_fork(monkeypatch):
-    monkeypatch.delattr(os, "register_at_fork")
+    monkeypatch.delattr(os, "register_at_fork", raising=False)
     assert runpy.run_path(_os_signals.__file__)["StopRequests"]().count(signals.SIGTERM)

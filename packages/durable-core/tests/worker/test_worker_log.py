@@ -75,7 +75,7 @@ def test_work_log_the_first_mistake_is_printed_without_any_logging_configured(
         [sys.executable, "shop.py"], cwd=tmp_path, capture_output=True, text=True, check=True
     ).stderr
     without_marks = re.sub(r"^ +[~^]+\n", "", printed, flags=re.MULTILINE)
-    assert without_marks.replace(f"{tmp_path}/", "") == PRINTED
+    assert without_marks.replace(f"{tmp_path}{os.sep}", "") == PRINTED
 
 
 async def logged(
