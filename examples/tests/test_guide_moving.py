@@ -148,6 +148,24 @@ async def test_the_auction_skips_a_mistyped_bid(answers):
     assert (await crash_everywhere(Page("signals")["auction"], answers)).value == 7
 
 
+async def test_a_workflow_class_pauses_between_steps_and_shows_its_state(page, store, run_out):
+    crawler, visited = page["crawler"], []
+
+    async def visit(url: str) -> None:
+        visited.append(url)
+        if url == "a":
+            await crawler.send(store, 1, "pause")
+
+    page["visit"] = visit
+    assert await run_out(crawler, ["a", "b"]) is None
+    await crawler.signal(store, 1, "commands", "resume")
+    assert await run_out(crawler, ["a", "b"]) is None
+    assert (visited, (await crawler.last_told(store, 1, str)).value) == (["a"], "paused")
+    await crawler.send(store, 1, "resume")
+    assert await run_out(crawler, ["a", "b"]) == Finished(None)
+    assert (visited, (await crawler.last_told(store, 1, str)).value) == (["a", "b"], "at b")
+
+
 async def test_gather_swallows_a_cancellation_without_the_guides_lines(page, store, run_out):
     @workflow
     async def careless(run: Run, reviewers: list[str]) -> int:
