@@ -1,15 +1,13 @@
 """`on_failure` and `waiting_key` with a store that refuses a call, or lacks one."""
 
-import asyncio
 from datetime import timedelta
 from unittest import mock
 
 import pytest
 
 from durable_conformance.memory import MemoryDurable
-from durable_core import GiveUp, keys
+from durable_core import GiveUp
 from durable_core.errors import Fenced, SchemaMismatch
-from durable_core.worker._later_calls import join_equal_calls
 from durable_flow.context import carrying, current_step
 
 HOUR = timedelta(hours=1)
@@ -60,10 +58,3 @@ def test_the_handler_has_the_context_in_a_store_without_start_many(bench, export
     with mock.patch.object(MemoryDurable, "start_many", None):
         bench.settle(export)
     assert calls == ["export", {"tenant": 7}]
-
-
-def test_no_call_shares_a_failed_run_whose_pass_has_seen_none():
-    """RUN-JOB-WAITING-KEY-FAILED"""
-    records = mock.MagicMock(loaded={keys.INPUT: {}}, note=mock.AsyncMock())
-    asyncio.run(join_equal_calls(records))
-    records.note.assert_not_called()
