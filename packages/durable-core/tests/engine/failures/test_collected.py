@@ -1,6 +1,7 @@
 """A failure that the function raises after all branches have ended drops none of them."""
 
 import asyncio
+from functools import partial
 
 import pytest
 from orders import HOUR, ORDER, Orders
@@ -345,3 +346,68 @@ async def test_twin_a_compensated_failure_is_not_compensated_again(shop, in_task
         await revive(shop.store, ORDER)
     assert (await shop.work(order)).cancelled is is_cancelled
     assert [step for step in shop.done if step != "invoice"] == ["pay back"]
+
+
+@pytest.mark.parametrize("failure", REVIVABLE)
+@pytest.mark.parametrize("learns_by", ["task", "both tasks", "event"])
+@pytest.mark.parametrize("is_cancelled", [False, True])
+async def test_twin_another_branch_has_compensated(failure, learns_by, is_cancelled):
+    """RUN-COLLECTED-CANCEL"""
+    shop = Shop(None)
+
+    async def order(run):
+        has_failed = asyncio.Event()
+
+        async def ship():
+            try:
+                await failure(shop, run)
+            except StepFailed:
+                has_failed.set()
+                raise
+
+        async def pack():
+            await has_failed.wait()
+            await asyncio.sleep(0.001)
+
+        async def pay_back():
+            if learns_by == "event":
+                await has_failed.wait()
+            else:
+                await asyncio.wait(tasks[:1] if learns_by == "task" else tasks)
+            if has_failed.is_set():
+                await shop.step(run, "pay back")
+
+        tasks = [asyncio.create_task(ship()), asyncio.create_task(pack())]
+        try:
+            await raise_first(*tasks, pay_back(), run.sleep("due", HOUR))
+        except Cancelled:
+            await shop.step(run, "refund")
+            raise
+
+    await shop.begin(order)
+    if is_cancelled:
+        await cancel(shop.store, ORDER, "enough")
+    else:
+        await shop.work(order)
+        await revive(shop.store, ORDER)
+    assert (await shop.work(order)).cancelled is is_cancelled
+    assert shop.done == ["pay back"]
+
+
+async def test_the_next_branch_at_a_semaphore_compensates_nothing():
+    """RUN-COLLECTED-CANCEL"""
+    shop = Shop(None)
+
+    async def order(run):
+        semaphore = asyncio.Semaphore()
+
+        async def in_turn(branch, shop, run):
+            async with semaphore:
+                await branch(shop, run)
+
+        await refunding(shop, partial(in_turn, Shop.exhausted), partial(in_turn, Shop.sleep))(run)
+
+    await shop.begin(order)
+    await cancel(shop.store, ORDER, "enough")
+    assert await shop.work(order) == CANCELLED
+    assert shop.done == ["refund"]

@@ -23,22 +23,27 @@ workflow fails when "text" has ended.
 [RUN-COLLECTED-CANCEL] A cancellation during that wait raises `Cancelled` in the failed calls, and
     reviving the workflow after that wait gives those calls new attempts. Both leave out a failure
     for which the workflow may have compensated: one that is followed by a call of its own branch,
-    of a creator of that branch, or of a task that these create afterwards.
+    of a branch that awaits that branch or that the failure wakes, of a creator of these, or of a
+    task that any of them creates afterwards. To get a lock or a semaphore is not to be woken.
 """
 
+import asyncio
 import sys
 from collections.abc import Iterable, Mapping
+from contextvars import Context
 
 from durable_core._engine.branches import Branch, branch, ticks
 from durable_core._engine.failure_report import leaves
 from durable_core._engine.records.records import Records
 from durable_core._engine.suspension import Call, Calls
-from durable_core._introspection.tasks import tasks_awaited_by
+from durable_core._introspection.futures import callbacks_of
+from durable_core._introspection.tasks import Task, is_in_function, tasks_awaited_by
 from durable_core._log import log
 from durable_core.contract import Wait
 from durable_core.errors import StepFailed, Suspended
 
 _HAS_WAITED = "life:collected"  # a marker: a failure has waited for other branches
+_ACQUISITIONS = ("Lock.acquire", "Semaphore.acquire")
 _MOST_NAMES = 10  # in a line of the log
 
 
@@ -51,16 +56,19 @@ class CollectedFailures:
     """Follows the calls of one pass that have raised `StepFailed`.
 
     Attributes:
-        failed: The branch of each such call, and the tick of the failure. Most passes have none.
+        failed: For each such call, the branches that may know of the failure, and the failure's
+            tick. Most passes have none.
         is_raised_early: Whether the function has raised one only because the pass has suspended.
     """
 
     def __init__(self, calls: Calls, records: Records) -> None:
         self._calls = calls
         self._records = records
-        self.failed: dict[str, tuple[Branch, int]] = {}
+        self.failed: dict[str, tuple[set[Branch | None], int]] = {}
         self.is_raised_early: bool = False
         self._acted_at: dict[Branch, int] = {}  # the last call, or creation of a calling task
+        self._cause = -1  # of the lane, at the last failure
+        self._informed: set[Branch | None] = set()  # of the failures of that cause
         self._awaited: list[Wait] = []  # by the function, when the pass suspended
         self._is_cancelling_tasks = False  # likewise
 
@@ -69,9 +77,29 @@ class CollectedFailures:
     def note_failure(self, key: str) -> None:
         """Notes that a call raises `StepFailed` in the running task."""
         place = branch.get(None)
-        if place is not None and not self._calls.state.is_closed:
-            self.failed[key] = (place, next(ticks))
-            self._calls.before_suspension = self._note_suspension
+        if place is None or self._calls.state.is_closed:
+            return
+        lane = self._calls.lane
+        if lane.causes != self._cause:
+            self._cause, self._informed = lane.causes, set()
+        awaiters = [context.get(branch) for _, context in callbacks_of(asyncio.current_task())]
+        self._informed.update([place, *awaiters])
+        self.failed[key] = (self._informed, next(ticks))
+        lane.when_woken = self._note_woken
+        self._calls.before_suspension = self._note_suspension
+
+    def _note_woken(self, task: Task, context: Context) -> None:
+        """Notes a branch that a failure wakes, and that may compensate for the failure.
+
+            await shipping_failed.wait()  # an event
+            await run.step("pay back", pay_back)
+
+        Test: `test_twin_another_branch_has_compensated`.
+        """
+        lane = self._calls.lane
+        is_by_failure = lane.causes == self._cause and lane.runs_branch()
+        if is_by_failure and not any(is_in_function(task, name) for name in _ACQUISITIONS):
+            self._informed.add(context.get(branch))
 
     def note_call(self) -> None:
         """Notes that the running task makes a call after a failure."""
@@ -92,7 +120,11 @@ class CollectedFailures:
         """
         if not self.is_raised_early and _HAS_WAITED not in self._records:
             return []
-        return [key for key, failure in self.failed.items() if not self._has_acted(*failure)]
+        return [
+            key
+            for key, (informed, tick) in self.failed.items()
+            if not any(self._has_acted(place, tick) for place in informed)
+        ]
 
     def _has_acted(self, place: Branch | None, since: int) -> bool:
         while place is not None and self._acted_at.get(place, -1) < since:
