@@ -411,3 +411,37 @@ async def test_the_next_branch_at_a_semaphore_compensates_nothing():
     await cancel(shop.store, ORDER, "enough")
     assert await shop.work(order) == CANCELLED
     assert shop.done == ["refund"]
+
+
+@pytest.mark.parametrize("collect", [raise_first, raise_all])
+@pytest.mark.parametrize("outages", [0, 1, 2])
+async def test_a_branch_cleans_up_beside_a_compensated_failure(collect, outages):
+    """RUN-COLLECTED-CANCEL: the charge comes only because the failure waits."""
+    shop = Shop(None)
+    shop.outages["refund"] = outages
+
+    async def ship(run):
+        try:
+            await shop.exhausted(run)
+        except StepFailed:
+            await shop.step(run, "apologize")
+            raise
+
+    async def rent(run):
+        await run.sleep("begins", HOUR)
+        await shop.step(run, "charge")
+        try:
+            await run.sleep("ends", 9 * HOUR)
+        except Cancelled:
+            await shop.step(run, "refund", retry=LATER)
+            raise
+
+    async def order(run):
+        await collect(ship(run), rent(run))
+
+    await shop.begin(order)
+    await shop.work(order)
+    await cancel(shop.store, ORDER, "enough")
+    is_refunded = outages < 2
+    assert (await shop.work(order)).cancelled is is_refunded
+    assert shop.done == ["apologize", "charge"] + ["refund"] * is_refunded

@@ -25,6 +25,7 @@ workflow fails when "text" has ended.
     for which the workflow may have compensated: one that is followed by a call of its own branch,
     of a branch that awaits that branch or that the failure wakes, of a creator of these, or of a
     task that any of them creates afterwards. To get a lock or a semaphore is not to be woken.
+    Beside such a failure the waiting branches get `Cancelled`, and the workflow ends as cancelled.
 """
 
 import asyncio
@@ -40,7 +41,7 @@ from durable_core._introspection.futures import callbacks_of
 from durable_core._introspection.tasks import Task, is_in_function, tasks_awaited_by
 from durable_core._log import log
 from durable_core.contract import Wait
-from durable_core.errors import StepFailed, Suspended
+from durable_core.errors import Cancelled, StepFailed, Suspended
 
 _HAS_WAITED = "life:collected"  # a marker: a failure has waited for other branches
 _ACQUISITIONS = ("Lock.acquire", "Semaphore.acquire")
@@ -69,6 +70,7 @@ class CollectedFailures:
         self._acted_at: dict[Branch, int] = {}  # the last call, or creation of a calling task
         self._cause = -1  # of the lane, at the last failure
         self._informed: set[Branch | None] = set()  # of the failures of that cause
+        self._before_delivery: set[str] = set()  # the failed calls, unless one fails afterwards
         self._awaited: list[Wait] = []  # by the function, when the pass suspended
         self._is_cancelling_tasks = False  # likewise
 
@@ -87,6 +89,10 @@ class CollectedFailures:
         self.failed[key] = (self._informed, next(ticks))
         lane.when_woken = self._note_woken
         self._calls.before_suspension = self._note_suspension
+        if self._calls.gate is not None and self._calls.gate.is_delivered:
+            self._before_delivery.clear()
+        else:
+            self._before_delivery.add(key)
 
     def _note_woken(self, task: Task, context: Context) -> None:
         """Notes a branch that a failure wakes, and that may compensate for the failure.
@@ -118,7 +124,7 @@ class CollectedFailures:
         The calls of `invoice_later` undo nothing, so `revive` and `cancel` still get to "ship".
         Test: `test_twin_reviving_runs_the_failed_call_again`.
         """
-        if not self.is_raised_early and _HAS_WAITED not in self._records:
+        if not self.is_raised_early and not self.has_waited:
             return []
         return [
             key
@@ -163,13 +169,32 @@ class CollectedFailures:
         """Whether the function has raised the failure before a branch that ends by itself."""
         return self.is_raised_early and not all(map(_is_for_sender, self._awaited))
 
+    @property
+    def has_waited(self) -> bool:
+        """Whether a failure of this workflow has let other branches go on."""
+        return _HAS_WAITED in self._records
+
+    def hides_cancellation(self, error: BaseException) -> bool:
+        """Returns whether an error is only a failure that was waiting when `Cancelled` came.
+
+            await asyncio.gather(ship_or_apologize(run), rent(run), return_exceptions=True)
+
+        `rent` has cleaned up, and the function raises the first outcome. No cleanup has failed.
+        Test: `test_a_branch_cleans_up_beside_a_compensated_failure`.
+        """
+        return self.has_waited and all(
+            isinstance(leaf, StepFailed) and leaf.key in self._before_delivery
+            for leaf in leaves(error)
+            if not isinstance(leaf, Cancelled)
+        )
+
     def may_be_due(self, waits: Iterable[Wait]) -> bool:
         """Returns whether a suspension at these waits may end the wait of a failure."""
-        return _HAS_WAITED in self._records and all(map(_is_for_sender, waits))
+        return self.has_waited and all(map(_is_for_sender, waits))
 
     async def report_wait(self, error: BaseException) -> None:
         """Records and logs, once, that a failure waits."""
-        if _HAS_WAITED not in self._records:
+        if not self.has_waited:
             await self._records.note(_HAS_WAITED, None)
             log.warning(
                 "%s: %s has failed, and the workflow first waits for %s",
