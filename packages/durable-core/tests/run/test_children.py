@@ -27,7 +27,7 @@ from durable_core import (
     status,
 )
 from durable_core.contract import Recorded, Turn
-from durable_core.errors import Fenced
+from durable_core.errors import Fenced, with_details
 from durable_core.events import Event, PassEnded, Retried
 from durable_core.worker import Worker
 from family import BODIES, DAY, careful, child, parent
@@ -350,6 +350,22 @@ async def test_a_refused_retry_of_a_child_keeps_its_reason_and_advises_no_retry(
         assert "broken/1: the retry is refused" in caplog.text
         assert "durable retry" not in caplog.text
         assert ("no luck" in caplog.text) == log_messages
+
+
+async def test_a_refused_retry_of_a_child_keeps_its_details_and_its_traceback():
+    async def out_of_stock(run):
+        raise with_details(GiveUp("no luck"), 2)
+
+    store = MemoryDurable()
+    functions = {"careful": careful, "broken": out_of_stock}
+    await start(store, "careful/1")
+    await Worker(store).settle(functions)
+    for _ in range(2):
+        assert await revive(store, "broken/1")
+        await Worker(store).settle(functions)
+        failed = await result(store, "broken/1")
+        assert (failed, failed.details_as(int)) == (REFUSED, 2)
+        assert "in out_of_stock" in (await store.failure("broken/1")).trace
 
 
 class Refusing(MemoryDurable):
