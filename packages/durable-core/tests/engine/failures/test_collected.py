@@ -415,9 +415,8 @@ async def test_the_next_branch_at_a_semaphore_compensates_nothing():
 
 @pytest.mark.parametrize("collect", [raise_first, raise_all])
 @pytest.mark.parametrize("outages", [0, 1, 2])
-async def test_a_branch_cleans_up_beside_a_compensated_failure(collect, outages):
+async def test_a_branch_cleans_up_beside_a_compensated_failure(shop, collect, outages):
     """RUN-COLLECTED-CANCEL: the charge comes only because the failure waits."""
-    shop = Shop(None)
     shop.outages["refund"] = outages
 
     async def ship(run):
@@ -445,3 +444,12 @@ async def test_a_branch_cleans_up_beside_a_compensated_failure(collect, outages)
     is_refunded = outages < 2
     assert (await shop.work(order)).cancelled is is_refunded
     assert shop.done == ["apologize", "charge"] + ["refund"] * is_refunded
+
+
+async def test_cancel_gets_to_the_failed_call_after_a_shielded_branch(shop):
+    """RUN-COLLECTED-CANCEL"""
+    order = refunding(shop, Shop.exhausted, lambda shop, run: asyncio.shield(shop.sleep(run)))
+    await shop.begin(order)
+    await cancel(shop.store, ORDER, "enough")
+    assert await shop.work(order) == CANCELLED
+    assert shop.done == ["invoice", "refund"]
