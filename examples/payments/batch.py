@@ -26,7 +26,7 @@ from examples.payments.stores import insisted, options
 WORKERS: Final = 3
 KILLS: Final = 20
 STALLED: Final = 35.0
-"""The batch is abandoned when no order has ended for this many seconds."""
+"""The batch is abandoned after this many seconds without the end of an order, or a kill."""
 
 WAIT: Final = timedelta(minutes=1)
 """The limit for opening and closing the shop, which includes the start of a worker process."""
@@ -127,8 +127,9 @@ async def settled(
             await asyncio.sleep(0.5)
             # Reread all of them: a failover may lose a result, and that workflow then resumes.
             outcomes = await insisted(lambda: ended(store, [plan.order.id for plan in plans]))
-            if len(outcomes) > most:
-                until, most = time.monotonic() + STALLED, len(outcomes)
+            # On a slow machine, the first order may end only after the last kill.
+            if (reached := len(outcomes) + workers.kills) > most:
+                until, most = time.monotonic() + STALLED, reached
             progress(outcomes, workers)
         killing.cancel()
     return outcomes
