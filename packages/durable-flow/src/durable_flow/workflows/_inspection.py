@@ -118,8 +118,8 @@ def refuse_method(
         name = getattr(function, "__name__", "function")
         raise Misconfigured(
             f"workflow {name!r} gets the run first, and takes `{first.name}` there, as a method "
-            f"does: write a function `{name}(run, input)`, or pass a bound method, as in "
-            f"`workflow(instance.{name})`"
+            f"does: write a function `{name}(run, input)` that creates the instance, or "
+            f"`workflow(instance.{name})` if all runs may share one"
         )
 
 
