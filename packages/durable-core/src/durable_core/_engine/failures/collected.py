@@ -114,7 +114,7 @@ class CollectedFailures:
         place, tick = branch.get(None), next(ticks)
         while place is not None and self._acted_at.get(place, -1) < tick:
             self._acted_at[place] = tick
-            place, tick = place.creator, place.created_at
+            tick, place = place.created_at, place.creator
 
     def uncompensated(self) -> list[str]:
         """Returns the collected failures that only calls of other branches have followed.
