@@ -13,9 +13,11 @@
 """
 
 import logging
+from typing import Never
 
+from durable_core import Run
 from durable_core._flow import attempting
-from durable_core._flow.engine import LIBRARY_PACKAGES, is_unwinding
+from durable_core._flow.engine import LIBRARY_PACKAGES
 from durable_core.run.current import current_run
 from durable_flow._repeats import Repeats
 
@@ -73,10 +75,18 @@ def is_repeat(text: str, /) -> bool:
     """
     if (run := current_run()) is None:
         return False
-    if is_unwinding(run):
+    if _is_unwinding(run):
         return True
     records = run._records  # pyright: ignore[reportPrivateUsage]
     repeats = records.at_end_of_turn
     if not isinstance(repeats, Repeats):
         repeats = records.at_end_of_turn = Repeats(records)
     return repeats.is_repeat(str(text))
+
+
+def _is_unwinding(run: Run[Never]) -> bool:
+    """Returns whether the workflow's code runs without effect, and a later pass runs it again."""
+    replay = run._pass.replay  # pyright: ignore[reportPrivateUsage]
+    state = replay.calls.state
+    is_interrupted = bool(state.suspended) or state.lost is not None or state.is_cancelled
+    return is_interrupted or replay.skipping.is_trial

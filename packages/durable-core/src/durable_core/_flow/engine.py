@@ -13,7 +13,7 @@ from durable_core._engine.functions.step_contexts import (
 from durable_core._engine.records.records import Records
 from durable_core._introspection.stacks import bare_traceback
 from durable_core._log import LIBRARY_PACKAGES
-from durable_core.run import Again, Run
+from durable_core.run import Run
 from durable_core.run._progress import _running_step  # pyright: ignore[reportPrivateUsage]
 
 __all__ = [
@@ -23,9 +23,7 @@ __all__ = [
     "check_factory",
     "entered",
     "internal_step",
-    "is_unwinding",
     "keep_bound",
-    "leave_to_next_iteration",
     "scope_of_turn",
     "step_factories",
     "store_of_step",
@@ -38,17 +36,6 @@ def keep_bound(run: Run, error: BaseException) -> None:
         on_raised(error, bound_at(error))
 
 
-def leave_to_next_iteration(run: Run, read: str) -> bool:
-    """If the workflow function has returned `Again`, keeps a read's messages and returns true."""
-    active = run._pass  # pyright: ignore[reportPrivateUsage]
-    task = active.calls.main_task
-    if task is None or not task.done() or task.cancelled() or task.exception() is not None:
-        return False
-    if is_late := isinstance(task.result(), Again):
-        active.waits.leave_unread(read)
-    return is_late
-
-
 def store_of_step(call: str) -> tuple[object, AbstractEventLoop] | None:
     """Returns the store, if any, and the event loop of the calling step; `None` outside a workflow.
 
@@ -58,11 +45,3 @@ def store_of_step(call: str) -> tuple[object, AbstractEventLoop] | None:
         return None
     active, _ = found
     return active.records.claim.store, active.steps.loop
-
-
-def is_unwinding(run: Run) -> bool:
-    """Returns whether the workflow's code runs without effect, and a later pass runs it again."""
-    replay = run._pass.replay  # pyright: ignore[reportPrivateUsage]
-    state = replay.calls.state
-    is_interrupted = bool(state.suspended) or state.lost is not None or state.is_cancelled
-    return is_interrupted or replay.skipping.is_trial
