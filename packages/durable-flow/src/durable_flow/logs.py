@@ -6,13 +6,15 @@
 [RUN-REPEAT-FAILED] A turn that fails or is requeued notes only the texts from before its last
     record, and none that was used while an exception was handled. A crash notes none.
 [RUN-REPEAT-UNWINDING] While a suspension, a shutdown or a lost claim unwinds the workflow, each
-    text is a repeat, and is not counted: a later pass runs that `finally` again.
+    text is a repeat, and is not counted: a later pass runs that `finally` again. That does not
+    hold for the handler of an error in that `finally`, or for a task that outlives the turn.
 [RUN-REPEAT-LIMIT] A history has at most 1,000 notes, or a tenth of `SizeLimits.records`, with
     10,000 texts in all. If a pass misses a text of the last note, the turn notes only its last 20
     new texts, and only if the history has grown since. A text that is not noted repeats.
 """
 
 import logging
+import sys
 from typing import Never
 
 from durable_core import Run
@@ -76,7 +78,7 @@ def is_repeat(text: str, /) -> bool:
     if (run := current_run()) is None:
         return False
     if _is_unwinding(run):
-        return True
+        return _will_run_again(run)
     records = run._records  # pyright: ignore[reportPrivateUsage]
     repeats = records.at_end_of_turn
     if not isinstance(repeats, Repeats):
@@ -85,8 +87,24 @@ def is_repeat(text: str, /) -> bool:
 
 
 def _is_unwinding(run: Run[Never]) -> bool:
-    """Returns whether the workflow's code runs without effect, and a later pass runs it again."""
+    """Returns whether the pass is interrupted or a trial, so that its code has no effect."""
     replay = run._pass.replay  # pyright: ignore[reportPrivateUsage]
     state = replay.calls.state
     is_interrupted = bool(state.suspended) or state.lost is not None or state.is_cancelled
     return is_interrupted or replay.skipping.is_trial
+
+
+def _will_run_again(run: Run[Never]) -> bool:
+    """Returns whether a later pass comes to the calling code of such a pass.
+
+    Tests: `test_an_error_while_the_workflow_suspends_is_logged`,
+    `test_a_callback_logs_while_its_workflow_waits`.
+    """
+    handled = interruption = sys.exception()
+    while isinstance(interruption, Exception):
+        interruption = interruption.__context__
+    if interruption is not None:
+        return handled is interruption
+    calls = run._pass.calls  # pyright: ignore[reportPrivateUsage]
+    has_turn_ended = calls.main_task is None or calls.state.is_kept
+    return not has_turn_ended

@@ -356,3 +356,40 @@ def test_a_job_in_eager_mode_logs_each_attempt(world):
     with eager():
         handle = job.delay()
     assert (world.lines, world.ids) == (["attempt"] * 2, {handle.id})
+
+
+async def test_a_callback_logs_while_its_workflow_waits(world):
+    """RUN-REPEAT-UNWINDING"""
+    sent = asyncio.get_running_loop().create_future()
+
+    @workflow
+    async def flow(run: Run) -> None:
+        sent.add_done_callback(lambda _: log.warning("sent for %s", run.workflow))
+        await run.awaiting("paid", bool)
+
+    await flow.start(world.store, 1)
+    await world.settle(flow, rounds=1)
+    sent.set_result(None)
+    await asyncio.sleep(0)
+    assert world.lines == ["sent for flow/1"]
+
+
+async def test_an_error_while_the_workflow_suspends_is_logged(world):
+    """RUN-REPEAT-UNWINDING"""
+    errors = [OSError()]
+
+    @workflow
+    async def flow(run: Run) -> None:
+        try:
+            await run.sleep("nap", HOUR)
+        finally:
+            try:
+                if errors:
+                    raise errors.pop()
+            except OSError:
+                log.exception("not closed")
+            log.warning("end")
+
+    await flow.start(world.store, 1)
+    await world.settle(flow)
+    assert world.lines == ["not closed", "end"]
