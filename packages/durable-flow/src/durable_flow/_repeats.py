@@ -9,6 +9,7 @@ import hashlib
 import logging
 import sys
 from collections import Counter
+from collections.abc import Callable
 from dataclasses import dataclass
 from typing import cast
 
@@ -49,6 +50,7 @@ class Repeats:
         self._earlier = {digest: count for note in self._notes for digest, count in note.items()}
         self._counts: Counter[str] = Counter()
         self._new: list[_Use] = []
+        self.if_not_waiting: list[Callable[[], None]] = []  # called unless the turn ends at a wait
 
     @property
     def _next_key(self) -> str:
@@ -68,7 +70,10 @@ class Repeats:
     async def __call__(self, is_waiting: bool, /) -> None:
         """Writes the note of a turn, if a text was new. Safe to repeat."""
         uses, self._new = self._new, []
+        callbacks, self.if_not_waiting = self.if_not_waiting, []
         if not is_waiting:
+            for callback in callbacks:
+                callback()
             uses = [use for use in uses if self._will_replay(use)]
         counts = list({use.digest: use.count for use in uses}.items())
         if counts and self._are_texts_varying():

@@ -7,7 +7,8 @@
     record, and none that was used while an exception was handled. A crash notes none.
 [RUN-REPEAT-UNWINDING] While a suspension, a shutdown or a lost claim unwinds the workflow, each
     text is a repeat, and is not counted: a later pass runs that `finally` again. That does not
-    hold for the handler of an error in that `finally`, or for a task that outlives the turn.
+    hold for the handler of an error in that `finally`, or for a task that outlives the turn. If
+    a suspending pass fails, `log_once` logs the dropped lines after all.
 [RUN-REPEAT-LIMIT] A history has at most 1,000 notes, or a tenth of `SizeLimits.records`, with
     10,000 texts in all. If a pass misses a text of the last note, the turn notes only its last 20
     new texts, and only if the history has grown since. A text that is not noted repeats.
@@ -15,6 +16,7 @@
 
 import logging
 import sys
+from functools import partial
 from typing import Never
 
 from durable_core import Run
@@ -53,13 +55,26 @@ def log_once(record: logging.LogRecord, /) -> bool:
 
 
 def _is_repeated_line(record: logging.LogRecord) -> bool:
-    if current_run() is None or str(record.name).partition(".")[0] in LIBRARY_PACKAGES:
+    run = current_run()
+    if run is None or str(record.name).partition(".")[0] in LIBRARY_PACKAGES:
         return False
     try:
         message = record.getMessage()
     except Exception:  # the handler reports it, and the workflow goes on
         return False
-    return is_repeat(f"{record.name} {record.levelno} {message}")
+    is_dropped = is_repeat(f"{record.name} {record.levelno} {message}")
+    if is_dropped and run._pass.calls.state.suspended:  # pyright: ignore[reportPrivateUsage]
+        _repeats_of(run).if_not_waiting.append(partial(_log_after_all, record))
+    return is_dropped
+
+
+def _log_after_all(record: logging.LogRecord) -> None:
+    """Logs a dropped line of a pass that has failed while it suspended.
+
+    Test: `test_a_finally_that_fails_the_workflow_keeps_its_line`.
+    """
+    vars(record)[_VERDICT] = False
+    logging.getLogger(record.name).handle(record)
 
 
 def is_repeat(text: str, /) -> bool:
@@ -79,11 +94,15 @@ def is_repeat(text: str, /) -> bool:
         return False
     if _is_unwinding(run):
         return _will_run_again(run)
+    return _repeats_of(run).is_repeat(str(text))
+
+
+def _repeats_of(run: Run[Never]) -> Repeats:
     records = run._records  # pyright: ignore[reportPrivateUsage]
     repeats = records.at_end_of_turn
     if not isinstance(repeats, Repeats):
         repeats = records.at_end_of_turn = Repeats(records)
-    return repeats.is_repeat(str(text))
+    return repeats
 
 
 def _is_unwinding(run: Run[Never]) -> bool:

@@ -15,6 +15,7 @@ from durable_conformance.testing import ManualClock, MemoryDurable, crash_everyw
 from durable_core import (
     Again,
     Cancelled,
+    GiveUp,
     Retry,
     Run,
     Worker,
@@ -393,3 +394,19 @@ async def test_an_error_while_the_workflow_suspends_is_logged(world):
     await flow.start(world.store, 1)
     await world.settle(flow)
     assert world.lines == ["not closed", "end"]
+
+
+async def test_a_finally_that_fails_the_workflow_keeps_its_line(world):
+    """RUN-REPEAT-UNWINDING"""
+
+    @workflow
+    async def flow(run: Run) -> None:
+        try:
+            await run.sleep("nap", HOUR)
+        finally:
+            log.warning("closing")
+            raise GiveUp("not closed")
+
+    await flow.start(world.store, 1)
+    await world.settle(flow)
+    assert (world.lines, world.ids) == (["closing"], {"flow/1"})
