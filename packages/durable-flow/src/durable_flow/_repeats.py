@@ -13,7 +13,8 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import cast
 
-from durable_core._flow.engine import Records
+from durable_core._flow.engine import Records, failed_steps_in
+from durable_core.history import attempt_keys, read_attempt
 
 _NOTE = "life:repeats:"  # followed by a number
 _MOST_NOTES = 1_000
@@ -58,14 +59,27 @@ class Repeats:
 
     def is_repeat(self, text: str) -> bool:
         """Counts a text, and returns whether an earlier pass has had it as often."""
+        error = sys.exception()
+        if error is not None and (revivals := self._count_revivals(error)):
+            text = f"{text}\0{revivals}"
         digest = hashlib.blake2s(text.encode(errors="surrogatepass"), digest_size=8).hexdigest()
         self._counts[digest] += 1
         count = self._counts[digest]
         if count <= self._earlier.get(digest, 0):
             return True
-        is_handling_error = sys.exception() is not None
+        is_handling_error = error is not None
         self._new.append(_Use(digest, count, len(self._records.written), is_handling_error))
         return False
+
+    def _count_revivals(self, error: BaseException) -> int:
+        """Returns how many new rounds of attempts the calls behind an error have had.
+
+        After each, the same text is about another failure.
+        Test: `test_a_failure_after_a_revival_is_logged_although_its_handler_waits`.
+        """
+        records = self._records
+        attempts = [key for step in failed_steps_in(error) for key in attempt_keys(records, step)]
+        return sum(read_attempt(records[key]) is None for key in attempts)
 
     async def __call__(self, is_waiting: bool, /) -> None:
         """Writes the note of a turn, if a text was new. Safe to repeat."""

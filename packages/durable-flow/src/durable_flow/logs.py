@@ -4,7 +4,8 @@
     that ends at a wait notes its new texts, in one record. A turn without a new text writes
     nothing.
 [RUN-REPEAT-FAILED] A turn that fails or is requeued notes only the texts from before its last
-    record, and none that was used while an exception was handled. A crash notes none.
+    record, and none that was used while an exception was handled. A crash notes none. In the
+    handler of a step's exception, each text is new again once the step has been revived.
 [RUN-REPEAT-UNWINDING] While a suspension, a shutdown or a lost claim unwinds the workflow, each
     text is a repeat, and is not counted: a later pass runs that `finally` again. That does not
     hold for the handler of an error in that `finally`, or for a task that outlives the turn. If

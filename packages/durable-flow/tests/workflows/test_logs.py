@@ -410,3 +410,27 @@ async def test_a_finally_that_fails_the_workflow_keeps_its_line(world):
     await flow.start(world.store, 1)
     await world.settle(flow)
     assert (world.lines, world.ids) == (["closing"], {"flow/1"})
+
+
+async def test_a_failure_after_a_revival_is_logged_although_its_handler_waits(world):
+    """RUN-REPEAT-FAILED: the failure of "ask" is only replayed."""
+    broken = failing(3)
+
+    @workflow
+    async def flow(run: Run) -> None:
+        try:
+            await run.step("ask", broken)
+        except ConnectionError:
+            log.exception("not asked")
+        try:
+            await run.step("ship", broken)
+        except ConnectionError:
+            log.exception("not shipped")
+            await run.sleep("nap", HOUR)
+            raise
+
+    await flow.start(world.store, 1)
+    await world.settle(flow)
+    await revive(world.store, flow.id(1))
+    await world.settle(flow)
+    assert world.lines == ["attempt", "not asked", *["attempt", "not shipped"] * 2]

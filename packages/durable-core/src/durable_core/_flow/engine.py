@@ -2,6 +2,7 @@
 
 from asyncio import AbstractEventLoop
 
+from durable_core._engine.failure_report import failed_steps_in
 from durable_core._engine.functions.sentry import scope_of_turn
 from durable_core._engine.functions.step_contexts import (
     bound_at,
@@ -22,6 +23,7 @@ __all__ = [
     "bare_traceback",
     "check_factory",
     "entered",
+    "failed_steps_in",
     "internal_step",
     "keep_bound",
     "scope_of_turn",
