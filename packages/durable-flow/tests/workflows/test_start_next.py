@@ -218,6 +218,45 @@ def test_a_job_keeps_the_options_of_its_decorator(tmp_path):
             client.start_next("sync/8")
 
 
+def test_eager_mode_runs_the_job_and_opens_no_store(tmp_path):
+    client = BlockingClient(f"sqlite:///{tmp_path}/app.db")
+
+    @client.job(name="sync")
+    def sync(source: int = 0, pages: int = 1, *, factor: int = 1) -> int:
+        return source + pages * factor
+
+    with eager() as handles:
+        assert client.current(sync, 7) == "7"
+        assert client.start_next(sync, 7) == Started("7#1", is_new=True)
+        with pytest.raises(Misconfigured, match="source"):
+            client.start_next(sync, 7, {"source": "seven"})
+        with pytest.raises(TypeError, match="start option"):
+            client.start_next(sync, 7, source=7)
+        assert client.start_next(sync, 7, {"pages": 2, "factor": 3}).key == "7#2"
+        assert client.current(sync, 7) == "7#2"
+        assert [handle.result() for handle in handles] == [Finished(1), Finished(6)]
+    assert not list(tmp_path.iterdir())
+
+
+def test_eager_mode_finds_or_replaces_a_run_that_waits():
+    client, ran = BlockingClient("memory://"), []
+
+    @client.job(name="sync")
+    def sync(version: int) -> None:
+        ran.append(version)
+
+    @client.job(name="request")
+    def request() -> None:
+        client.start_next(sync, 7, {"version": 1})
+        assert client.start_next(sync, 7, {"version": 2}) == Started("7#1", is_new=False)
+        client.start_next(sync, 7, {"version": 3}, replace=True)
+
+    with eager():
+        request.delay()
+        assert sync.handle("7#1").result().cancelled
+    assert ran == [3]
+
+
 def test_an_eager_job_starts_the_next_run(tmp_path):
     with BlockingClient(f"sqlite:///{tmp_path}/app.db") as client, eager():
 

@@ -8,8 +8,9 @@ from ledger.models import Entry
 from ledger.workflows import book
 
 from durable_core.errors import Misconfigured
-from durable_flow.django import client
+from durable_flow.django import client, job
 from durable_flow.django.testing import InMemoryWorker
+from durable_flow.jobs import eager
 from durable_flow.workflows import Started
 
 
@@ -52,3 +53,17 @@ def test_it_is_refused_in_a_transaction_and_works_on_commit(text):
         transaction.on_commit(lambda: client.start_next(book, 1, text))
     assert client.current(book, 1) == "1#1"
     assert [one.workflow for one in client.workflows()] == ["book/1#1"]
+
+
+@job
+def enter(text: str) -> None:
+    Entry.objects.create(text=text)
+
+
+@pytest.mark.django_db
+def test_eager_mode_runs_a_job_but_not_in_the_applications_block():
+    with eager():
+        assert [client.start_next(enter, 1, {"text": text}).key for text in "ab"] == ["1#1", "1#2"]
+        with transaction.atomic(), pytest.raises(Misconfigured, match="on_commit"):
+            client.start_next(enter, 1, {"text": "c"})
+    assert Entry.objects.count() == 2

@@ -1,0 +1,77 @@
+"""`start_next` and `current` for a job in eager mode, which has no store and so no counter."""
+
+from collections.abc import Mapping
+from functools import partial
+from typing import Self, Unpack, cast
+
+from durable_core.history.starts import StartOptions, describe_start
+from durable_flow.jobs._eager_mode import eager_run
+from durable_flow.jobs._eager_runs import EagerRuns
+from durable_flow.jobs._enqueuing import KeyKind, Request
+from durable_flow.jobs._handle import JobHandle
+from durable_flow.jobs._workflow import JobWorkflow
+from durable_flow.workflows import Key, Started
+from durable_flow.workflows._numbered import REPLACED, check_fixed_key, key_of_run
+
+
+class EagerNumberedRuns:
+    """The numbered runs of one job."""
+
+    def __init__(self, job: JobWorkflow[object], runs: EagerRuns) -> None:
+        self._job = job
+        self._runs = runs
+
+    @classmethod
+    def of(cls, workflow: object) -> Self | None:
+        """Returns `None` unless the workflow is that of a job in eager mode."""
+        if not isinstance(workflow, JobWorkflow):
+            return None
+        job = cast("JobWorkflow[object]", workflow)  # with any result
+        runs = job.host.eager_runs()
+        return None if runs is None else cls(job, runs)
+
+    def current(self, key: Key) -> str:
+        """Is `Workflow.current`."""
+        return key_of_run(self._job.id(key), self._last_number(key))
+
+    def start_next(
+        self,
+        key: Key,
+        arguments: Mapping[str, object] | None = None,
+        /,
+        *,
+        replace: bool = False,
+        **options: Unpack[StartOptions],
+    ) -> Started:
+        """Is `Workflow.start_next`, and runs the job as `delay` does."""
+        job, runs = self._job, self._runs
+        number = self._last_number(key)
+        handle = JobHandle(job, key_of_run(job.id(key), number + 1), runs)
+        run = eager_run(job, self._request(handle.id, arguments, options), None)
+        last_key = key_of_run(job.id(key), number)
+        last = runs.find(job.id(last_key))
+        if last is not None and last.ended is None:
+            if not replace:
+                return Started(last_key, is_new=False)
+            runs.cancel(last, REPLACED)
+        job.host.after_commit(None, partial(runs.submit, run, handle))
+        return Started(str(handle.key), is_new=True)
+
+    def _request(
+        self, workflow: str, arguments: Mapping[str, object] | None, options: StartOptions
+    ) -> Request:
+        """Checks a start, and returns the call that a worker would make of it."""
+        job = self._job
+        describe_start(workflow, arguments, options)
+        checked = job.check_input(workflow, arguments) or {}
+        stored = cast("Mapping[str, object]", checked)  # a dict stays one
+        positional = [] if job.settings.keywords else list(job.signature.parameters)
+        return Request(workflow, stored, positional, False, KeyKind.GIVEN, options)
+
+    def _last_number(self, key: Key) -> int:
+        fixed = self._job.id(key)
+        check_fixed_key(fixed)
+        number = 0
+        while self._runs.find(f"{fixed}#{number + 1}") is not None:
+            number += 1
+        return number
