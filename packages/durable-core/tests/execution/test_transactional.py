@@ -301,3 +301,13 @@ async def test_an_integration_has_to_implement_attempt():
             pass
 
     assert "NotImplementedError" in (await ending(MemoryDurable(), Bare(insert))).reason
+
+
+@pytest.mark.parametrize("options", [{}, {"retry": Retry(attempts=1)}, {"failures": (Exception,)}])
+async def test_the_details_of_a_failure_outlast_the_rollback(store, path, options):
+    def refuse(connection, text) -> Row:
+        raise durable_core.DetailedError("refused", details=insert(connection, text))
+
+    failed = await ending(store, Writes(path, refuse), **options)
+    assert failed.details_as(Row) == Row("a")
+    assert rows(path) == []

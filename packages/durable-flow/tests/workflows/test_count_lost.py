@@ -10,9 +10,11 @@ from killing import World
 import durable_core
 from durable_conformance.testing import crash_everywhere
 from durable_core import Cancelled, Failed, Finished, Retry, Run, Worker, revive
+from durable_core._flow import WAITING_PREFIX
 from durable_flow import workflow
 from durable_flow.blocking import BlockingClient, BlockingRun
 from durable_flow.jobs import current_job, eager
+from durable_flow.jobs._waiting_key import enqueue_or_join
 from durable_flow.limit import Limit
 
 ONCE = Retry(attempts=1, count_lost=True)
@@ -159,3 +161,15 @@ async def test_crash_everywhere_accepts_retries_and_races():
         return first + second + await run.step("third", flaky, retry=ONCE)
 
     assert (await crash_everywhere(flow)).value == 3
+
+
+async def test_the_next_call_of_a_waiting_key_does_not_repeat_a_lost_run(world):
+    @job(name="w", retry=ONCE)
+    async def pay(name: str) -> str:
+        return await world.work(name)
+
+    key = f"w/{WAITING_PREFIX}1"
+    for name in "first", "second":
+        await enqueue_or_join(world.store, key, {"name": name}, [], {})
+        assert "AttemptLost" in (await world.settle([pay], key)).reason
+    assert world.begun == ["first", "second"]
