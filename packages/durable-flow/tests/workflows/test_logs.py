@@ -434,3 +434,23 @@ async def test_a_failure_after_a_revival_is_logged_although_its_handler_waits(wo
     await revive(world.store, flow.id(1))
     await world.settle(flow)
     assert world.lines == ["attempt", "not asked", *["attempt", "not shipped"] * 2]
+
+
+async def test_each_failure_of_the_workflows_own_code_is_logged(world):
+    """RUN-REPEAT-FAILED"""
+    errors = [OSError(), OSError()]
+
+    @workflow
+    async def flow(run: Run) -> None:
+        try:
+            if errors:
+                raise errors.pop()
+        except OSError:
+            log.exception("no settings")
+            raise
+        finally:
+            await run.step("audit", nothing)
+
+    await flow.start(world.store, 1)
+    await world.settle(flow)
+    assert world.lines == ["no settings"] * 2

@@ -397,3 +397,14 @@ async def test_a_dead_caller_holds_up_its_key_only_for_a_while(monkeypatch):
     shop.clock.advance(2 * HOUR)
     assert await deploy.start_next(shop.store, 7, "new", deadline=HOUR) == Started("7#1", True)
     assert await finish(shop.store, "7#1") == Finished("new False")
+
+
+@pytest.mark.slow
+async def test_the_counter_outlasts_a_run_that_redis_expires(own_redis):
+    async with durable_core.open(own_redis.url, retention=timedelta(milliseconds=50)) as store:
+        await part.start_next(store, 7, "old")
+        await settle(store)
+        async with asyncio.timeout(30):
+            while await store.checkpointer.load("part/7#1"):  # noqa: ASYNC110
+                await asyncio.sleep(0.01)
+        assert await part.start_next(store, 7, "new") == Started("7#2", is_new=True)
