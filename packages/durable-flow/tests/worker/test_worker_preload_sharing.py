@@ -156,6 +156,40 @@ def test_the_first_fork_waits_for_futures_and_has_no_watchdog(project, silent_se
     assert "Held by application.link" in warning
 
 
+WITH_CALLBACK = """
+import concurrent.futures, gc, time
+
+def load():
+    global last_error
+    try:
+        1 / 0
+    except ZeroDivisionError as error:
+        last_error = error
+    time.sleep(0.2)
+
+loaded = []
+pool = concurrent.futures.ThreadPoolExecutor(1)
+pool.submit(load).add_done_callback(lambda _: time.sleep(0.5) or loaded.append("model"))
+
+gc.disable()
+garbage = [concurrent.futures.Future()]
+garbage.append(garbage)
+del garbage
+
+@client.job(name="classifies")
+def classifies(name: str) -> list[str]:
+    note(name)
+    return loaded
+"""
+
+
+def test_the_first_fork_waits_for_a_callback_and_not_for_an_ended_or_a_dropped_future(project):
+    write_application(project, WITH_CALLBACK)
+    results, log = run_in_turn(project, "classifies", "a")
+    assert results == [["model"]]
+    assert "WARNING" not in log
+
+
 WITH_ENDLESS_WORK = """
 import concurrent.futures, sentry_sdk, time
 from durable_flow.worker._preload import background, descriptors

@@ -8,6 +8,7 @@ import traceback
 from collections.abc import Collection
 from contextlib import suppress
 from pathlib import Path
+from types import FrameType
 
 from durable_core.events import log
 from durable_flow.worker._preload.heap import attributes_of, is_tied_to_process, unfrozen
@@ -41,17 +42,22 @@ def find_busy_sockets() -> dict[int, threading.Thread]:
     """Returns the descriptors of the sockets that other threads are using, each with its thread."""
     busy: dict[int, threading.Thread] = {}
     for thread in threading.enumerate():
-        if thread.ident is not None and thread is not threading.current_thread():
-            busy |= dict.fromkeys(_list_sockets_on_stack(thread.ident), thread)
+        if thread is not threading.current_thread():
+            busy |= dict.fromkeys(_list_sockets_on_stack(thread), thread)
     return busy
 
 
-def _list_sockets_on_stack(thread: int) -> list[int]:
+def list_frames(thread: threading.Thread) -> list[FrameType]:
+    """Returns the stack of another thread, which is empty unless the thread is running."""
+    innermost = sys._current_frames().get(thread.ident or 0)  # pyright: ignore[reportPrivateUsage]
+    return [frame for frame, _ in traceback.walk_stack(innermost)] if innermost else []
+
+
+def _list_sockets_on_stack(thread: threading.Thread) -> list[int]:
     values: list[object] = []
-    if innermost := sys._current_frames().get(thread):  # pyright: ignore[reportPrivateUsage]
-        for frame, _ in traceback.walk_stack(innermost):
-            for local in list(frame.f_locals.values()):
-                values += [local, *attributes_of(local).values()]
+    for frame in list_frames(thread):
+        for local in list(frame.f_locals.values()):
+            values += [local, *attributes_of(local).values()]
     # First by `type`, because `isinstance` would evaluate a lazy object.
     sockets = [one for one in values if issubclass(type(one), socket.SocketType)]
     return [one.fileno() for one in sockets if isinstance(one, socket.SocketType)]
