@@ -152,8 +152,42 @@ def test_the_first_fork_waits_for_futures_and_has_no_watchdog(project, silent_se
         assert results_of(project, "classifies", "a") == ["model"]
         assert running.stop() == 0
     (warning,) = [line for line in running.log.splitlines() if "WARNING" in line]
-    assert "a future of the import leaves open a connection" in warning
+    assert "a thread of the import leaves open a connection" in warning
     assert "Held by application.link" in warning
+
+
+WITH_LATE_OPENINGS = """
+import concurrent.futures, sqlalchemy, sqlite3, time
+
+engine = sqlalchemy.create_engine("sqlite:///prices.db")
+with engine.begin() as connection:
+    connection.exec_driver_sql("CREATE TABLE prices (price)")
+
+def load():
+    global prices
+    while not Path("go").exists():
+        time.sleep(0.01)
+    prices = sqlite3.connect("prices.db")
+
+loading = concurrent.futures.ThreadPoolExecutor(1).submit(load)
+
+# As a pool of that future would, which connects a moment after the wait.
+@sqlalchemy.event.listens_for(engine, "engine_disposed", once=True)
+def connect(_):
+    global link
+    if loading.done():
+        link = socket.create_connection(ADDRESS)
+"""
+
+
+def test_the_wait_for_a_future_causes_no_refusal(project, silent_server):
+    write_application(project, WITH_LATE_OPENINGS, ADDRESS=silent_server)
+    with project.worker("--preload") as running:
+        wait_until(lambda: "for the futures" in running.log, "the command waits", PATIENCE)
+        project.release()
+        assert results_of(project, "quick", "a") == ["a"]
+        assert running.stop() == 0
+    assert "prices.db and a connection to 127.0.0.1" in running.log
 
 
 WITH_CALLBACK = """

@@ -58,13 +58,12 @@ class PreloadedApplication:
         self._atexit_in_supervisor = atexit_in_supervisor
         self._framework = _import_application(settings)
         gc.unfreeze()  # the application may have frozen its objects, which hides them
-        self._futures = background.wait_for_futures()
-        background.wait_for_sentry()
+        self._wait = background.wait_for_threads()
         self._libraries = Libraries()
         self._close_connections()
         gc.collect()  # which closes those that nothing refers to
         self._unshareable = checks.list_unshareable()
-        checks.refuse([one for one in self._unshareable if one.name not in self._futures.opened])
+        checks.refuse([one for one in self._unshareable if not self._wait.is_late(one.key)])
         self._subprocesses = subprocesses.list_piped_subprocesses()
         self._replaced_threads = threads.list_replaced_threads()
         self._rotations = share_rotations()
@@ -112,20 +111,20 @@ class PreloadedApplication:
 
     def _check_connections(self, by_inode: Mapping[int, Connection]) -> None:
         of_import: list[Connection] = []
-        of_futures: list[Connection] = []
+        of_threads: list[Connection] = []
         for inode, connection in by_inode.items():
             user = self._busy_sockets.get(connection.descriptor)
             if user not in self._replaced_threads:
-                (of_futures if inode in self._futures.sockets else of_import).append(connection)
+                (of_threads if self._wait.is_late(inode) else of_import).append(connection)
         checks.refuse(checks.list_unaware(of_import, self._busy_sockets, self._supervisor))
-        late = checks.list_unaware(of_futures, self._busy_sockets, self._supervisor)
+        late = checks.list_unaware(of_threads, self._busy_sockets, self._supervisor)
         checks.warn_of_late(self._unshareable + late)
 
     def _warn(self) -> None:
         threads.warn_of_lost_threads(self._threads, self._supervisor)
         threads.warn_of_native_threads(self._native_threads, self._supervisor)
         subprocesses.warn_of_subprocesses(self._subprocesses)
-        background.warn_of_futures(self._futures.unfinished)
+        background.warn_of_futures(self._wait.unfinished)
         if not self._atexit_in_supervisor:
             self._exit_handlers.log_unknown()
 

@@ -20,38 +20,45 @@ _POLL = 0.02
 
 
 @dataclass(frozen=True, slots=True)
-class Futures:
-    """What the wait for the futures has left.
+class Wait:
+    """What the wait has found. The command refuses only what was open before the wait.
 
     Attributes:
-        unfinished: How many have not ended.
-        opened: The name of each `Unshareable` that was opened during the wait.
-        sockets: The inode of each connection that was.
+        unfinished: How many futures have not ended.
+        open_before: The `key` of each `Unshareable` and the inode of each connection, or `None` if
+            there was nothing to wait for.
     """
 
     unfinished: int = 0
-    opened: Collection[str] = ()
-    sockets: Collection[int] = ()
+    open_before: Collection[object] | None = None
+
+    def is_late(self, key: object) -> bool:
+        """Returns whether something was opened after the wait had begun."""
+        return self.open_before is not None and key not in self.open_before
 
 
-def wait_for_futures() -> Futures:
-    """Waits for the import's futures, and for those that they submit."""
+def wait_for_threads() -> Wait:
+    """Waits for the import's futures, and then for the events that Sentry is sending."""
     unfinished = _list_unfinished()
-    if not unfinished:
-        return Futures()
-    opened = {one.name for one in list_unshareable()}
-    sockets = {one.status.st_ino for one in list_connections()}
+    has_sent_all = _watch_sentry()
+    if not unfinished and has_sent_all():
+        return Wait()
+    sockets = [one.status.st_ino for one in list_connections()]
+    others = [one.key for one in list_unshareable()]
+    left = _wait_for_futures(unfinished) if unfinished else 0
+    _wait_until(_watch_sentry(), time.monotonic() + SENTRY_PATIENCE)
+    return Wait(left, {*sockets, *others})
+
+
+def _wait_for_futures(unfinished: list[Callable[[], bool]]) -> int:
+    """Also waits for the futures that these submit. Returns how many have not ended."""
     log.info("waiting up to %g s for the futures of the import", FUTURES_PATIENCE)
     deadline = time.monotonic() + FUTURES_PATIENCE
     while unfinished and time.monotonic() < deadline:
         for has_ended in unfinished:
             _wait_until(has_ended, deadline)
         unfinished = _list_unfinished()
-    return Futures(
-        len(unfinished),
-        {one.name for one in list_unshareable()} - opened,
-        {one.status.st_ino for one in list_connections()} - sockets,
-    )
+    return len(unfinished)
 
 
 def _list_unfinished() -> list[Callable[[], bool]]:
@@ -98,11 +105,10 @@ def warn_of_futures(unfinished: int) -> None:
         )
 
 
-def wait_for_sentry() -> None:
-    """Waits for the events that are on their way. Sentry's `flush` would log them as dropped."""
+def _watch_sentry() -> Callable[[], bool]:
+    """Returns a test of whether all events are sent. Sentry's `flush` would log them as dropped."""
     queues = [worker._queue for worker in find_instances("sentry_sdk.worker:BackgroundWorker")]
-    deadline = time.monotonic() + SENTRY_PATIENCE
-    _wait_until(lambda: not any(queue.unfinished_tasks for queue in queues), deadline)
+    return lambda: not any(queue.unfinished_tasks for queue in queues)
 
 
 def _wait_until(condition: Callable[[], bool], deadline: float) -> None:

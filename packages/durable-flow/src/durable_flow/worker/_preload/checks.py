@@ -1,7 +1,6 @@
 """Refuses what a fork cannot use."""
 
 import gc
-import operator
 import os
 import sys
 import threading
@@ -36,6 +35,7 @@ class Unshareable:
     name: str
     is_object: Callable[[object], bool]
     thread: threading.Thread | None = None  # which is using it
+    key: object = None  # is equal for the same object in a later listing
 
     def name_holder(self) -> str | None:
         """Names the variable that leads to the object, or else the thread."""
@@ -61,12 +61,16 @@ def list_unshareable() -> list[Unshareable]:
     found += [("a ProcessPoolExecutor", one) for one in executors if not one._shutdown_thread]
     pools = [one for one in find_instances("multiprocessing.pool:Pool") if one._state == "RUN"]
     found += [(f"a multiprocessing {type(one).__name__}", one) for one in pools]
-    return [Unshareable(name, partial(operator.is_, one)) for name, one in found]
+    return [Unshareable(name, partial(_is_same, one), key=(name, id(one))) for name, one in found]
+
+
+def _is_same(held: object, candidate: object) -> bool:
+    return held is not None and held is candidate
 
 
 def _find_sqlite_databases() -> dict[str, object]:
-    """Returns each path with its connection, or with a placeholder."""
-    databases = dict.fromkeys(list_sqlite_files(), object())
+    """Returns each path with its connection, or with `None` if this thread cannot use that."""
+    databases: dict[str, object] = dict.fromkeys(list_sqlite_files())
     for connection in find_instances("sqlite3:Connection"):  # a new file has no header yet
         with suppress(Exception):  # it is closed, or of another thread
             cursor = connection.cursor()
@@ -122,9 +126,9 @@ def refuse(found: Collection[Unshareable]) -> None:
 
 
 def warn_of_late(found: Collection[Unshareable]) -> None:
-    """Names what was opened while the command waited for futures. No job may need it."""
+    """Names what was opened while the command waited for threads. No job may need it."""
     if found:
-        log.warning("with --preload, a future of the import %s", _explain(found))
+        log.warning("with --preload, a thread of the import %s", _explain(found))
 
 
 def _explain(found: Collection[Unshareable]) -> str:
