@@ -116,6 +116,33 @@ def test_the_flag_leaves_the_exit_handlers_of_the_import_to_the_supervisor(proje
     assert "exit handlers" not in log
 
 
+WITH_TEMPORARY_FILES = """
+import tempfile
+
+def remove(file):
+    file.close()
+
+def write_certificates():
+    first, second = tempfile.NamedTemporaryFile(), tempfile.NamedTemporaryFile()
+    atexit.register(remove, first)
+    atexit.register(remove, file=second)
+    return first.name, second.name
+
+certificates = write_certificates()
+
+@client.job(name="calls")
+def calls(name: str) -> list[bool]:
+    note(name)
+    return [os.path.exists(path) for path in certificates]
+"""
+
+
+def test_the_flag_finalizes_no_argument_of_a_handler_in_a_fork(project):
+    write_application(project, WITH_TEMPORARY_FILES)
+    results, _ = run_in_turn(project, "calls", "ab", "--atexit-in-supervisor")
+    assert results == [[True, True]] * 2
+
+
 def test_the_flag_needs_preload():
     with pytest.raises(Misconfigured, match="--atexit-in-supervisor needs --preload"):
         worker.run(["application"], atexit_in_supervisor=True)

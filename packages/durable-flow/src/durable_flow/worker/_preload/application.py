@@ -69,6 +69,8 @@ class PreloadedApplication:
         self._rotations = share_rotations()
         self._appended_files = list_appended_files()
         self._exit_handlers = ExitHandlers()
+        if atexit_in_supervisor:
+            self._exit_handlers.keep_arguments()
         gc.freeze()  # a collection in a fork would write to each object, and so copy each page
 
     def before_fork(self) -> None:

@@ -1,6 +1,7 @@
 """Finds the `atexit` handlers of the import, of which each fork has a copy."""
 
 import atexit
+import gc
 import logging
 from collections.abc import Callable
 from functools import partial
@@ -45,6 +46,19 @@ class ExitHandlers:
         self._all: list[object] = []
         atexit.unregister(_Matcher(self._all.append))
         self._unknown = [handler for handler in self._all if not _is_harmless(handler)]
+        self._arguments: list[object] = []
+
+    def keep_arguments(self) -> None:
+        """Or `unregister` would finalize an argument, such as a temporary file, in each fork.
+
+        Before Python 3.14, the arguments are in a tuple and a dict to which no object refers. Since
+        then, they share a tuple with their handler.
+        """
+        objects = gc.get_objects()
+        referred = {id(part) for one in objects for part in gc.get_referents(one)}
+        roots = [one for one in objects if type(one) in (tuple, dict) and id(one) not in referred]
+        entries = [one for one in gc.get_referrers(*self._unknown) if type(one) is tuple]
+        self._arguments = roots + entries
 
     def has_method_of(self, owner: object) -> bool:
         """Returns whether an object has a handler of its own that each fork keeps."""
