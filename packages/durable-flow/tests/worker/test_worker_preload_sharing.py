@@ -320,6 +320,38 @@ def test_shared_pipes_and_native_threads_get_one_warning_each(project, silent_se
     assert "each other's answers" in pipes
 
 
+WITH_TOUCHY_OBJECTS = """
+class CleanUp:
+    path = "certificate"
+
+    def __call__(self):
+        pass
+
+    def __eq__(self, other):
+        return self.path == other.path
+
+class CurrentTenant:
+    @property
+    def __dict__(self):
+        raise LookupError("outside of a request")
+
+def watch():
+    tenant = CurrentTenant()
+    threading.Event().wait()
+
+atexit.register(CleanUp())
+threading.Thread(target=watch, daemon=True).start()
+"""
+
+
+def test_an_object_that_raises_when_it_is_inspected_does_not_stop_the_start(project):
+    write_application(project, WITH_TOUCHY_OBJECTS)
+    results, log = run_in_turn(project, "quick", "a", "--atexit-in-supervisor")
+    assert results == ["a"]
+    if sys.version_info < (3, 14):  # later, Python does not ask the handler
+        assert log.count("cannot list all exit handlers") == 1
+
+
 WITH_CONSUMER = """
 connected = threading.Event()
 

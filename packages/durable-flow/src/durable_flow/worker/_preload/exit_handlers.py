@@ -4,6 +4,7 @@ import atexit
 import gc
 import logging
 from collections.abc import Callable
+from contextlib import suppress
 from functools import partial
 from types import BuiltinMethodType, MethodType
 
@@ -44,7 +45,15 @@ class ExitHandlers:
 
     def __init__(self) -> None:
         self._all: list[object] = []
-        atexit.unregister(_Matcher(self._all.append))
+        try:
+            atexit.unregister(_Matcher(self._all.append))
+        except Exception as error:
+            log.warning(
+                "--preload cannot list all exit handlers, because the __eq__ of one raises %r. "
+                "That handler and the later ones run in each process, also with "
+                "--atexit-in-supervisor",
+                error,
+            )
         self._unknown = [handler for handler in self._all if not _is_harmless(handler)]
         self._arguments: list[object] = []
 
@@ -67,7 +76,8 @@ class ExitHandlers:
     def leave_to_supervisor(self) -> None:
         """In a fork, unregisters the handlers that may undo the import for all processes."""
         unknown = set(map(id, self._unknown))
-        atexit.unregister(_Matcher(lambda handler: id(handler) in unknown))
+        with suppress(Exception):  # the supervisor has warned of it
+            atexit.unregister(_Matcher(lambda handler: id(handler) in unknown))
 
     def log_unknown(self) -> None:
         """Names those handlers. This is no warning, because many libraries have a harmless one."""

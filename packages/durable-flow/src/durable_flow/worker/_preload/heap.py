@@ -100,6 +100,6 @@ def _has_noted(owner: object, pid: int) -> bool:
 
 def attributes_of(owner: object) -> Mapping[object, object]:
     """Runs no `__getattr__` of the application."""
-    with suppress(AttributeError):
+    with suppress(Exception):  # a proxy's `__dict__` may be a property
         owner = object.__getattribute__(owner, "__dict__")
     return cast("Mapping[object, object]", owner) if type(owner) is dict else {}  # by that check
