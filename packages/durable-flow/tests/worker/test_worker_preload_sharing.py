@@ -272,11 +272,14 @@ def test_the_waits_for_futures_and_for_sentry_have_a_limit(project, silent_serve
 
 
 WITH_SUBPROCESSES = """
-import ctypes, multiprocessing, subprocess
+import ctypes, multiprocessing.resource_tracker, subprocess
 
 answers = subprocess.Popen(["cat"], stdin=subprocess.PIPE, stdout=subprocess.PIPE)
 without_pipes = subprocess.Popen(["sleep", "600"])
 atexit.register(without_pipes.kill)
+passed = subprocess.Popen(["tail", "-f", "/dev/null"], pass_fds=[os.pipe()[1]])
+atexit.register(passed.kill)
+multiprocessing.resource_tracker.ensure_running()
 ours, theirs = multiprocessing.Pipe()
 multiprocessing.get_context("fork").Process(target=theirs.recv, name="model", daemon=True).start()
 
@@ -316,7 +319,8 @@ def test_shared_pipes_and_native_threads_get_one_warning_each(project, silent_se
     assert "only in the supervisor: query-0. A job that uses their library may hang" in native
     assert "cat (pid" in pipes
     assert "model (pid" in pipes
-    assert "sleep" not in pipes
+    assert "tail (pid" in pipes
+    assert pipes.count("(pid") == 3
     assert "each other's answers" in pipes
 
 

@@ -2,19 +2,21 @@
 
 import multiprocessing
 import os
+import stat
 from collections.abc import Collection, Iterable
 from contextlib import suppress
 from pathlib import Path
 
 from durable_core.events import log
-from durable_flow.worker._preload.descriptors import DESCRIPTORS, STANDARD_STREAMS
+from durable_flow.worker._preload.descriptors import STANDARD_STREAMS
 from durable_flow.worker._preload.heap import find_instances
 from durable_flow.worker._processes.orphans import list_children
 
 
 def list_piped_subprocesses() -> list[str]:
     """Describes each running subprocess with which this process talks."""
-    names = _find_by_standard_streams() | _find_of_multiprocessing()
+    piped = [pid for pid in list_children() if _has_piped_streams(pid) or _has_answer_pipe(pid)]
+    names = _read_names(piped) | _find_of_multiprocessing()
     return [f"{name} (pid {pid})" for pid, name in sorted(names.items())]
 
 
@@ -30,17 +32,38 @@ def warn_of_subprocesses(described: Collection[str]) -> None:
         )
 
 
-def _find_by_standard_streams() -> dict[int, str]:
-    ours = _read_links(os.getpid(), map(int, os.listdir(DESCRIPTORS)))
-    pipes = {link for link in ours if link.startswith("pipe:")}
-    inherited = _read_links(os.getpid(), STANDARD_STREAMS)
+def _has_piped_streams(pid: int) -> bool:
+    streams = _read_links(pid, (0, 1)) - _read_links(os.getpid(), STANDARD_STREAMS)
+    if streams & _list_pipes(os.getpid(), stat.S_IRUSR | stat.S_IWUSR):
+        return True
+    # The two ends of a socket pair or of a terminal have different names.
+    return any(one.startswith(("socket:", "/dev/pts/")) for one in streams)
+
+
+def _has_answer_pipe(pid: int) -> bool:
+    """Returns whether it can write to another pipe that this process reads, as with `pass_fds`."""
+    if any(one.pid == pid for one in multiprocessing.active_children()):
+        return False  # each has such a pipe, which only shows its end
+    return bool(_list_pipes(pid, stat.S_IWUSR) & _list_pipes(os.getpid(), stat.S_IRUSR))
+
+
+def _list_pipes(pid: int, access: int) -> set[str]:
+    """Leaves out the standard streams. The mode of a link in /proc is that of its descriptor."""
+    descriptors: set[int] = set()
+    with suppress(OSError):  # it has ended, or belongs to another user
+        for link in Path(f"/proc/{pid}/fd").iterdir():
+            with suppress(OSError):  # it is closed
+                if link.lstat().st_mode & access:
+                    descriptors.add(int(link.name))
+    links = _read_links(pid, descriptors.difference(STANDARD_STREAMS))
+    return {link for link in links if link.startswith("pipe:")}
+
+
+def _read_names(pids: Iterable[int]) -> dict[int, str]:
     names: dict[int, str] = {}
-    for pid in list_children():
-        streams = _read_links(pid, (0, 1)) - inherited
-        # The two ends of a socket pair or of a terminal have different names.
-        if streams & pipes or any(one.startswith(("socket:", "/dev/pts/")) for one in streams):
-            with suppress(OSError):  # it has ended
-                names[pid] = Path(f"/proc/{pid}/comm").read_text(errors="replace").strip()
+    for pid in pids:
+        with suppress(OSError):  # it has ended
+            names[pid] = Path(f"/proc/{pid}/comm").read_text(errors="replace").strip()
     return names
 
 
