@@ -3,6 +3,7 @@
 import asyncio
 import re
 from contextlib import suppress
+from html import unescape
 
 from click.testing import CliRunner
 
@@ -45,6 +46,7 @@ async def test_those_of_the_workflow_and_of_each_call(tmp_path):
     shown = await asyncio.to_thread(CliRunner().invoke, main, ["show", "order/1", "--store", url])
 
     assert re.findall(r"Details</p><pre[^>]*>([^<]*)", html) == ["&lt;b&gt;51", *"0123"]
+    assert '"details":' not in shown.output + unescape(html)  # not again in a call's record
     assert [line for line in shown.output.splitlines() if line.startswith("details")] == [
         "details <b>51",
         "details of 'declared': 0",

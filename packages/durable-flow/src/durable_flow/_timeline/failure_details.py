@@ -1,6 +1,7 @@
 """The details of failures, as people read them. `None` stands for a failure without details."""
 
 from collections.abc import Mapping
+from typing import cast
 
 from durable_core._flow import as_noted, details_in, details_of
 from durable_core.contract import Failed, Listed, Written
@@ -25,6 +26,14 @@ def of_call(name: str, end: Written | None, records: Mapping[str, object]) -> ob
             return _readable(details_in(caught))
         case other:
             return _readable(details_in(other))
+
+
+def without_details(record: object) -> object:
+    """Returns the record of a failed call, for a display that shows the details separately."""
+    if _readable(details_in(record)) is None:
+        return record
+    fields = cast("Mapping[str, object]", record)  # since it has details
+    return {name: value for name, value in fields.items() if name != "details"}
 
 
 def _readable(details: Mapping[str, object] | None) -> object:
