@@ -7,6 +7,7 @@ import time
 from datetime import timedelta
 
 import pytest
+from desk import text_of
 from killing import World
 
 from asking import ask
@@ -98,6 +99,8 @@ async def test_an_interrupted_attempt_has_its_cause_and_its_times(desk, kind, fu
     assert call.status == ("succeeded" if how == "shutdown" else "abandoned")
     assert call.failed_attempts == (attempt,)
     assert desk.times.waited < HOUR
+    if kind == "workflow":
+        assert "Time in steps 6.00 s" in text_of(desk.page.replace("<", " <"))
 
 
 @pytest.mark.parametrize("then", ["nothing", "failure", "cancel", "failure, cancel"])
