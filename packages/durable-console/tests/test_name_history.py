@@ -1,5 +1,6 @@
 """How a job has been doing: its latest runs, its share of failures and its durations."""
 
+import asyncio
 import json
 from collections import Counter
 from datetime import timedelta
@@ -114,17 +115,31 @@ async def test_generated_keys_lead_to_the_latest_runs_behind_others_and_a_backlo
 
 
 @pytest.mark.parametrize("key", [random_key, str, "0{}".format, "ü {}".format])
-async def test_other_keys_are_called_latest_only_if_they_are(desk, few, key):
+async def test_other_keys_are_called_latest_only_if_they_are(desk, few, key, monkeypatch):
     ids = await run_all(desk, "mail", 10, key)
     assert await shown(desk.store, "mail") == ("ended last", ids[:4])
     ids = await run_all(desk, "mail", 20, lambda rank: key(rank + 10))
     assert await shown(desk.store, "mail") == ("ended last", ids[:4])
     await run_all(desk, "other", 9)
+    assert await shown(desk.store, "mail") == ("enqueued last", ids[:4])
+
+    monkeypatch.setattr(runs, "_SEARCH_SECONDS", 0)
+    monkeypatch.setattr(type(desk.store), "newest", lambda *_: asyncio.Event().wait())
     coverage, sample = await shown(desk.store, "mail")
     assert (coverage, sample[0]) == ("sample", ids[0])
     text = text_of(await desk.page("runs?name=mail"))
     assert "a sample of 4 runs" in text
     assert "latest" not in text.lower()
+
+
+@pytest.mark.parametrize(("backlog", "coverage"), [(6, "enqueued last"), (7, "sample")])
+async def test_other_keys_are_found_behind_a_short_backlog(desk, few, backlog, coverage):
+    ids = await run_all(desk, "mail", 20, random_key)
+    ids = await run_all(desk, "mail", 1, str, value="bad") + ids
+    await run_all(desk, "other", 10)
+    await durable_core.start_many(desk.store, {f"mail/new {key}": 0 for key in range(backlog)})
+    said, found = await shown(desk.store, "mail")
+    assert (said, found == ids[:4]) == (coverage, coverage != "sample")
 
 
 @pytest.mark.parametrize("key", [random_key, "0{}".format, "z{}".format])

@@ -1,12 +1,15 @@
 """How a job or workflow has been doing: its latest runs, how many failed, and how long they took.
 
-No store indexes a name's runs by time. So they are all read while they are few, and otherwise
-found by their keys or among the latest changes of the store. `Coverage` says what that has yielded.
+A store need not index a name's runs by time. So they are all read while they are few, and otherwise
+found by their keys, among the latest changes of the store, or by the search of `Workflow.runs`,
+which may read every run. `Coverage` says what that has yielded.
 """
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Iterable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 from statistics import median
@@ -20,7 +23,7 @@ from durable_console._service.run_details import Run, read_runs
 from durable_console._service.search import WorkflowFilter
 from durable_console._service.timed_keys import GENERATED, SCHEDULED, Found, KeyForm
 from durable_core import Store, keys, status
-from durable_core.contract import Listed, State
+from durable_core.contract import Listed, StartOrder, State, offers
 from durable_flow._timeline.status import ended_at
 
 MOST_RUNS = 100
@@ -28,6 +31,8 @@ MOST_RUNS = 100
 
 _MOST_LISTED = 500  # runs of a name in one state, and latest changes of the store
 _MOST_IN_FLIGHT = 10  # of each state
+_AT_ONCE = 25
+_SEARCH_SECONDS = 2.0  # after which a sample has to do, since an open page repeats the search
 _ENDED: tuple[State, ...] = ("finished", "failed")
 _IN_FLIGHT: tuple[State, ...] = ("running", "retrying")
 
@@ -224,8 +229,26 @@ async def _choose_by_latest_changes(store: Store, name: str, seen: Sequence[List
     ended = [one for one in await other_queues.locate(store, of_name) if one.state in _ENDED]
     if len(ended) >= MOST_RUNS:
         return _Choice(_last_ended(ended), "ended last")
+    with suppress(TimeoutError):
+        async with asyncio.timeout(_SEARCH_SECONDS):
+            if newest := await _find_newest_ended(store, name):
+                return _Choice(_last_ended(newest), "enqueued last")
     since = recent[-1].moved if recent else None
     return _Choice(_last_ended(_distinct([*seen, *ended])), "sample", since)
+
+
+async def _find_newest_ended(store: Store, name: str) -> list[Listed]:
+    """Returns the ended runs that were enqueued last, or none if a backlog hides them."""
+    if not offers(store, StartOrder):
+        return []
+    ids = [workflow for _, workflow in await store.newest(f"{name}/", {}, None, _MOST_LISTED)]
+    ended: list[Listed] = []
+    while ids and len(ended) < MOST_RUNS:
+        batch, ids = ids[:_AT_ONCE], ids[_AT_ONCE:]
+        rows = await together(*(status(store, workflow) for workflow in batch))
+        located = await other_queues.locate(store, [one for one in rows if one is not None])
+        ended += [one for one in located if one.state in _ENDED]
+    return ended[:MOST_RUNS] if len(ended) >= MOST_RUNS else []
 
 
 def _distinct(runs: Iterable[Listed]) -> list[Listed]:
