@@ -284,3 +284,15 @@ def test_the_console_under_asgi(admin_user, async_client):
     client.start(book, 1, "a")
     async_client.force_login(admin_user)
     assert b"book/1" in async_to_sync(async_client.get)("/durable/list").content
+
+
+def test_the_client_shows_committed_runs_also_inside_a_transaction():
+    client.start(book, 1, "a", tags={"customer": 42})
+    with transaction.atomic():
+        client.start(book, 2, "b", tags={"customer": 42})
+        assert [run.key for run in client.runs(book)] == ["1"]
+        assert client.describe(book, 2) is None
+        assert client.calls(book, 1) == []
+    page = client.runs(book, tags={"customer": 42}, status="open", values=True)
+    assert [run.input for run in page] == ["b", "a"]
+    assert client.describe(book, "book/2") == page[0]
