@@ -183,7 +183,7 @@ async def _check_is_empty(transaction: Transaction) -> None:
         if found := await transaction.execute(query):
             raise Misconfigured(
                 f"schema {transaction.schema!r} is not empty: {table.name} has the {column} "
-                f"{found[0]!r}. Choose another database, or another schema with --to-option "
-                "schema=NAME. If an earlier copy has filled it, that copy is complete: check that "
-                "the source's queues are paused"
+                f"{found[0]!r}. The target is the second argument: choose another database, or "
+                "another schema with --to-option schema=NAME. If an earlier copy has filled it, "
+                "that copy is complete: check that the source's queues are paused"
             )

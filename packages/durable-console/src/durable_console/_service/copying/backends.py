@@ -93,7 +93,10 @@ def target_opener(url: str) -> Callable[..., AbstractAsyncContextManager[Target]
     """Returns the same for the target."""
     scheme = url.partition("://")[0]
     if urls.STORES.get(scheme) != "postgres":
-        raise Misconfigured(f"the target must be a Postgres store, postgresql://…, not {scheme}://")
+        raise Misconfigured(
+            f"the target, which is the second argument, must be a Postgres store, postgresql://…, "
+            f"not {scheme}://"
+        )
     opener: Callable[..., AbstractAsyncContextManager[Target]] = _load("postgres").open_target
     return opener
 
