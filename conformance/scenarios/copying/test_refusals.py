@@ -5,8 +5,9 @@ import os
 import re
 import secrets
 import signal
+import sqlite3
 import sys
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 
 import psycopg
 import pytest
@@ -97,7 +98,7 @@ async def test_wrong_arguments_create_nothing(old, new, tmp_path):
     file = str(tmp_path / "other.db")
     for arguments, cause in [
         ((old, file), "must be a Postgres store"),
-        ((file, new), "the source cannot be used"),
+        ((file, new), "other.db' does not exist"),
         (("folder:///store", new), "folder://"),
         ((new, new, "--to-option=schema=a"), "--from-option schema=NAME"),
         ((new, f" {new}"), "are the same store"),
@@ -115,6 +116,15 @@ async def test_wrong_arguments_create_nothing(old, new, tmp_path):
         assert cause in await refusal(*arguments)
     assert not has_schema(new)
     assert os.listdir(tmp_path) == []
+
+
+async def test_a_file_without_a_store_is_left_as_it_is(new, tmp_path):
+    file = tmp_path / "books.db"
+    with closing(sqlite3.connect(file)) as connection:
+        connection.execute("CREATE TABLE book (title)")
+    before = file.read_bytes()
+    assert "has no durable tables: check the path" in await refusal(str(file), new)
+    assert file.read_bytes() == before
 
 
 @from_each_store

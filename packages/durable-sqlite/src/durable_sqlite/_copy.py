@@ -8,7 +8,13 @@ import shlex
 import sqlite3
 from asyncio.tasks import sleep
 from collections.abc import AsyncGenerator, Callable, Generator
-from contextlib import AbstractAsyncContextManager, asynccontextmanager, closing, contextmanager
+from contextlib import (
+    AbstractAsyncContextManager,
+    asynccontextmanager,
+    closing,
+    contextmanager,
+    suppress,
+)
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import TypeAlias, cast
@@ -94,20 +100,34 @@ class Source:
 @asynccontextmanager
 async def open_source(url: str, **options: object) -> AsyncGenerator[Source]:
     """Opens a file without creating or migrating it."""
+    path = _open.path_of(url)
+    _check_has_store(path)
     options["create"] = False
     # The options come from the command line, and the store checks them.
     open_store = cast("Callable[..., AbstractAsyncContextManager[SqliteDurable]]", _open.open)
     async with open_store(url, **options) as store:
-        yield Source(store, _open.path_of(url))
+        yield Source(store, path)
+
+
+def _check_has_store(path: str) -> None:
+    """Opening the store would change the journal mode of a file that was named by mistake."""
+    # The store explains a file that is missing or cannot be read.
+    with suppress(sqlite3.Error, OSError), closing(_connect_read_only(path)) as connection:
+        if not connection.execute(_sql.SCHEMA_EXISTS).fetchall():
+            raise SchemaMismatch(f"{path!r} has no durable tables: check the path")
+
+
+def _connect_read_only(path: str) -> sqlite3.Connection:
+    path = os.path.realpath(path)
+    stamp = None if _access.may_write(path) else _access.at_rest(path)
+    uri = _access.uri(path, _access.read_only_options(path, stamp) if stamp else "mode=ro")
+    return sqlite3.connect(uri, uri=True, isolation_level=None)
 
 
 @contextmanager
 def _snapshot(path: str) -> Generator[sqlite3.Connection]:
     """Yields a connection that cannot write, in a transaction. Raises: `SchemaMismatch`."""
-    path = os.path.realpath(path)
-    stamp = None if _access.may_write(path) else _access.at_rest(path)
-    uri = _access.uri(path, _access.read_only_options(path, stamp) if stamp else "mode=ro")
-    with closing(sqlite3.connect(uri, uri=True, isolation_level=None)) as connection:
+    with closing(_connect_read_only(path)) as connection:
         connection.create_function("plain_waits", 1, _plain_waits)
         connection.execute(_sql.SNAPSHOT)
         _check_version(connection, path)
