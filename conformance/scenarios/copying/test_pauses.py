@@ -15,6 +15,7 @@ from conformance.scenarios.copying.support import (
     copy,
     fill,
     from_each_store,
+    from_redis,
     has_workflows,
     paused_in,
 )
@@ -103,3 +104,14 @@ async def test_a_worker_that_starts_between_the_commit_and_the_pause_is_named(ol
         BEGIN INSERT INTO workflow_worker VALUES ('late', strftime('%s') * 1000000); END"""
     dumps.restore("sqlite", old, trigger)
     assert "the copy is complete, but the worker late" in await cli("copy", old, new, code=1)
+
+
+@from_redis
+async def test_names_may_be_digits(old, new):
+    await fill(old, namespace="12", queue="1.50")
+    options = "--from-option=namespace=12", "--from-option=queue=1.50", "--to-option=schema=2024"
+    output = await copy(old, new, *options)
+    assert await paused_in(old, namespace="12") == ["1.50", "default"]
+    await run_printed(output, "resume", old)
+    assert await paused_in(old, namespace="12") == []
+    assert "order/1" in await cli("show", "order/1", "--store", new, "--option=schema=2024")
