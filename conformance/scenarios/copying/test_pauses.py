@@ -3,6 +3,8 @@
 import asyncio
 import re
 import shlex
+import subprocess
+import sys
 
 import pytest
 
@@ -15,6 +17,7 @@ from conformance.scenarios.copying.support import (
     copy,
     fill,
     from_each_store,
+    from_postgres,
     from_redis,
     has_workflows,
     paused_in,
@@ -115,3 +118,23 @@ async def test_names_may_be_digits(old, new):
     await run_printed(output, "resume", old)
     assert await paused_in(old, namespace="12") == []
     assert "order/1" in await cli("show", "order/1", "--store", new, "--option=schema=2024")
+
+
+@pytest.mark.skipif(sys.platform == "win32", reason="needs bash")
+async def test_the_undo_spells_out_control_characters(old, new):
+    queue = "é\x1b[31m's\r\n"
+    await fill(old, queue=queue)
+    output = await copy(old, new)
+    *_, line = (one for one in output.splitlines() if "durable queue resume" in one)
+    assert line.isprintable()
+    script = f'durable() {{ printf %s "$3"; }}; {line}'
+    typed = await asyncio.to_thread(subprocess.check_output, ["bash", "-c", script])
+    assert typed.decode() == queue
+
+
+@from_postgres
+async def test_the_undo_explains_its_placeholder(old, new):
+    await fill(old)
+    output = await copy(f"{old}?sslpassword=secret", new)
+    assert "FROM_URL stands for the source's URL" in output
+    assert "secret" not in output
