@@ -61,3 +61,23 @@ async def test_the_doctor_finds_a_lead_that_only_a_running_worker_has(url, caplo
             for keep, verdict in [(HOUR, "bad"), (timedelta(0), "warning")]:
                 await running.announce("web-1", 1, ["ping"], keep)
                 assert "30.0 days ahead" in dict(await findings_of(new))[verdict]
+
+
+async def test_a_restart_ends_the_failure_for_a_worker_that_was_killed(url):
+    async with open(url) as killed:
+        await work_with_lead(killed, 720 * HOUR)
+        await killed.announce("old", 1, ["ping"], HOUR)
+    async with open(url) as restarted:
+        await restarted.announce("new", 1, ["ping"], HOUR)
+        assert "bad" not in dict(await findings_of(restarted))
+        assert not await restarted.workers()
+
+
+async def test_a_new_worker_does_not_keep_hiding_the_lead_of_a_running_one(url):
+    async with open(url) as running:
+        await work_with_lead(running, 720 * HOUR)
+        async with open(url) as new:
+            for _ in range(2):
+                await running.announce("old", 1, ["ping"], HOUR)
+                await new.announce("new", 1, ["ping"], HOUR)
+            assert "in the worker old" in dict(await findings_of(new))["bad"]

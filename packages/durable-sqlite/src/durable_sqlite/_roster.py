@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from durable_core.backend.names import ROSTER_PERIOD
 from durable_core.contract import WorkerProfile
 from durable_sqlite import _sql
-from durable_sqlite._transaction import Tx, micros, moment
+from durable_sqlite._transaction import LONGEST_RESUMED_LEAD, Tx, micros, moment
 
 
 def announce(
@@ -18,6 +18,18 @@ def announce(
     tx.execute(_sql.FORGET_PROFILES, (tx.now - micros(ROSTER_PERIOD),))
     profile = worker, queue, concurrency, tx.now, tx.now + keep, json.dumps(names)
     tx.execute(_sql.ANNOUNCE, profile)
+
+
+def announce_first(
+    tx: Tx, worker: str, queue: str, concurrency: int, names: Sequence[str] | None, keep: int
+) -> None:
+    """Also forgets the workers whose clock was over a day ahead of this one's.
+
+    One that was killed would look alive until that date. One that runs announces itself again.
+    """
+    for statement in _sql.FORGET_FUTURE_PROFILES, _sql.FORGET_FUTURE_WORKERS:
+        tx.execute(statement, (tx.now + LONGEST_RESUMED_LEAD,))
+    announce(tx, worker, queue, concurrency, names, keep)
 
 
 def profiles(tx: Tx) -> list[WorkerProfile]:
