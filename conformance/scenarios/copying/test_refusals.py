@@ -107,6 +107,8 @@ async def test_wrong_arguments_create_nothing(old, new, tmp_path):
         ((old, "shop"), "the target cannot be used"),
         ((old, new, "--to-option=layout=citus"), "copy into a plain store, and then distribute"),
         ((old, f"{new}?layout=citus"), "copy into a plain store, and then distribute"),
+        ((old, new, "--to-option=layout=Citus"), "not 'Citus'"),
+        ((old, f"{new}?layout=citrus"), "not 'citrus'"),
         ((old, new, "--to-option=shema=a"), "'shema'"),
         ((old, new, "--to-option=schema"), "--to-option takes NAME=VALUE"),
         ((old, new, "--to-option=schema=" + "x" * 64), "63"),

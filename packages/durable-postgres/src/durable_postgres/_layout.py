@@ -245,7 +245,7 @@ def fetching(connection: Connection) -> Fetch:
     return lambda statement, params: fetched(connection, statement.encode(), params)
 
 
-def check_layout(name: str | None) -> None:
+def check_layout(name: object) -> None:
     """Raises `Misconfigured` for a name that is no layout's."""
     if name is not None and name not in get_args(LayoutName):
         raise Misconfigured(f"layout must be 'plain' or 'citus', not {name!r}")

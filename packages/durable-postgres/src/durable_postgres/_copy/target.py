@@ -15,6 +15,7 @@ from durable_postgres._coding import number, text
 from durable_postgres._connection import READING, Connections
 from durable_postgres._copy.tables import TABLES, Batch
 from durable_postgres._copy.transaction import Transaction, begin
+from durable_postgres._layout import check_layout
 from durable_postgres._urls import for_libpq, take_parameter
 from durable_postgres.durable import PostgresDurable
 
@@ -128,8 +129,10 @@ async def open_target(url: str, **options: object) -> AsyncGenerator[Target]:
     """
     address, layout = take_parameter(for_libpq(url), "layout")
     address, _ = take_parameter(address, "single_node")
-    if "citus" in (layout, options.get("layout")):
-        raise Misconfigured(_TWO_STEPS)
+    for wanted in layout, options.get("layout"):
+        check_layout(wanted)
+        if wanted == "citus":
+            raise Misconfigured(_TWO_STEPS)
     may_create = options.pop("create", True)
     schema = _checked_schema(options.get("schema"))
     # The options come from the command line, and the store checks them.
