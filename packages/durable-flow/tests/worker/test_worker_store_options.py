@@ -1,0 +1,9 @@
+"""How the worker command reads the values of `--option`."""
+
+from durable_flow.worker._arguments import parse_option
+
+
+def test_names_stay_text_even_if_they_look_like_numbers():
+    typed = "schema=2024", "queue=1.50", 'namespace="12"', "partitions=4"
+    expected = {"schema": "2024", "queue": "1.50", "namespace": "12", "partitions": 4}
+    assert dict(map(parse_option, typed)) == expected
