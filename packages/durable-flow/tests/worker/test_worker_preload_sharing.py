@@ -81,7 +81,29 @@ def test_no_process_rotates_a_log_again_or_stops_the_listener_of_all(project):
         assert lines_of(name) == [["a", "b", "c", "supervisor"], ["old"]], name
     assert lines_of("own") == [["a", "b", "c"], ["old"]]
     assert lines_of("shared") == [["a", "b", "c"]]
-    assert "WARNING" not in log
+    (warning,) = [line for line in log.splitlines() if "WARNING" in line]
+    assert "/own', which the import holds open" in warning
+
+
+WITH_OTHER_LOGS = """
+daily, untouched = open("daily", "a"), open("untouched", "a")
+watched = logging.handlers.WatchedFileHandler("watched")
+
+@client.job(name="rotates")
+def rotates(name: str):
+    note(name)
+    for path in map(Path, ["daily", "watched"]):
+        path.rename(f"{path}.1")
+        path.touch()
+"""
+
+
+def test_the_rotation_of_a_file_that_logging_does_not_own_gets_one_warning(project):
+    write_application(project, WITH_OTHER_LOGS)
+    _, log = run_in_turn(project, "rotates", "abc")
+    (warning,) = [line for line in log.splitlines() if "WARNING" in line]
+    assert "/daily', which the import holds open, has been rotated" in warning
+    assert "--observer" in warning
 
 
 WITH_CERTIFICATE = """

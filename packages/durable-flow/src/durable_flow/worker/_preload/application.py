@@ -25,7 +25,7 @@ from durable_flow.worker._preload.descriptors import (
 )
 from durable_flow.worker._preload.exit_handlers import ExitHandlers
 from durable_flow.worker._preload.libraries import Libraries
-from durable_flow.worker._preload.rotation import share_rotations
+from durable_flow.worker._preload.rotation import UnsharedRotations, share_rotations
 from durable_flow.worker._processes.child import Child
 from durable_flow.worker._serving import Settings, run_here
 from durable_flow.worker._targets import import_target, load_workflows
@@ -68,12 +68,14 @@ class PreloadedApplication:
         self._replaced_threads = threads.list_replaced_threads()
         self._rotations = share_rotations()
         self._appended_files = list_appended_files()
+        self._unshared_rotations = UnsharedRotations(self._appended_files)
         self._exit_handlers = ExitHandlers()
         if atexit_in_supervisor:
             self._exit_handlers.keep_arguments()
         gc.freeze()  # a collection in a fork would write to each object, and so copy each page
 
     def before_fork(self) -> None:
+        self._unshared_rotations.warn_of_rotated()
         self._busy_sockets = threads.find_busy_sockets()
         self._close_connections()  # again, because the supervisor's log may have used them
         self._connections = list_connections()

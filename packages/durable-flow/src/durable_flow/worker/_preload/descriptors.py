@@ -100,11 +100,18 @@ class AppendedFile:
     path: str
     flags: int
 
+    @property
+    def is_rotated(self) -> bool:
+        """Whether this process still has the file open, although the path no longer leads to it."""
+        with suppress(OSError):  # it has been closed
+            is_open = os.path.samestat(os.fstat(self.descriptor), self.status)
+            return is_open and not is_at(self.path, self.status)
+        return False
+
     def reopen_if_rotated(self) -> None:
         """Gives this process the file that now has the path, as a new import would."""
-        with suppress(OSError):  # it has been closed, or its folder is gone
-            is_open = os.path.samestat(os.fstat(self.descriptor), self.status)
-            if is_open and not is_at(self.path, self.status):
+        if self.is_rotated:
+            with suppress(OSError):  # its folder is gone
                 mode = stat.S_IMODE(self.status.st_mode)
                 with open(os.open(self.path, self.flags | os.O_CREAT, mode), "ab") as current:
                     is_inheritable = os.get_inheritable(self.descriptor)

@@ -6,12 +6,15 @@ process's rotation both are out of date, and each further rotation would delete 
 
 import logging
 import os
-from collections.abc import Generator
+from collections.abc import Generator, Iterable
 from contextlib import ExitStack, contextmanager, suppress
 from typing import Any  # noqa: TID251 # it replaces a method, and uses private ones
 
-from durable_flow.worker._preload.descriptors import is_at
+from durable_core.events import log
+from durable_flow.worker._preload.descriptors import AppendedFile, is_at
 from durable_flow.worker._preload.heap import find_instances
+
+_ROTATING = ("logging.handlers:RotatingFileHandler", "logging.handlers:TimedRotatingFileHandler")
 
 
 class SharedRotation:
@@ -59,10 +62,42 @@ class SharedRotation:
 
 def share_rotations() -> list[SharedRotation]:
     """Adapts each rotating handler of the import."""
-    handlers = find_instances(
-        "logging.handlers:RotatingFileHandler", "logging.handlers:TimedRotatingFileHandler"
-    )
+    handlers = find_instances(*_ROTATING)
     return [SharedRotation(one) for one in handlers if "a" in getattr(one, "mode", "")]
+
+
+class UnsharedRotations:
+    """Watches the files whose writer may keep a rotation time that a fork cannot update.
+
+    A new import would update it, but may fail beside the supervisor's, as when both bind a port.
+    """
+
+    def __init__(self, files: Iterable[AppendedFile]) -> None:
+        known = _list_known_descriptors()
+        self._files = {file.path: file for file in files if file.descriptor not in known}
+
+    def warn_of_rotated(self) -> None:
+        """Warns once for each file that another process has rotated."""
+        for path in [path for path, file in self._files.items() if file.is_rotated]:
+            del self._files[path]
+            log.warning(
+                "%r, which the import holds open, has been rotated. If your application rotates it "
+                "by time, each new process of --preload may rotate it again, and so delete old "
+                "logs: rotate by size, use logging's TimedRotatingFileHandler, or open the file "
+                "in the function of --observer",
+                path,
+            )
+
+
+def _list_known_descriptors() -> set[int]:
+    """Returns those of the handlers that never rotate, or that have a `SharedRotation`."""
+    handlers = find_instances("logging:StreamHandler")
+    standard = [one for one in handlers if type(one).__module__ in ("logging", "logging.handlers")]
+    descriptors: set[int] = set()
+    for handler in (*standard, *find_instances(*_ROTATING)):
+        with suppress(Exception):  # its stream may be any object, or none
+            descriptors.add(handler.stream.fileno())
+    return descriptors
 
 
 @contextmanager
