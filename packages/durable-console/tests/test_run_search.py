@@ -15,6 +15,7 @@ from uuid import UUID
 import pytest
 import vault
 from desk import Desk, text_of
+from pydantic import BaseModel
 
 import durable_core
 from asking import ask
@@ -23,6 +24,8 @@ from durable_console._service import latest_first, run_search
 from durable_console._service.run_search import search_runs
 from durable_console._service.search_text import SearchText
 from durable_core import Worker, start
+from durable_core.history.reasons import JOB_STEP
+from durable_flow import workflow
 from durable_flow.blocking import BlockingClient
 
 OWNER = UUID("6f1c0b52-8f0e-4d3a-9a57-0c1d2e3f4a5b")
@@ -167,8 +170,46 @@ async def test_an_empty_answer_has_no_advice_that_would_not_help(desk, typed):
 
 async def test_an_empty_answer_names_a_field_that_no_run_has(desk):
     await start(desk.store, "scan/1", {"name": "Lovelace"})
-    assert "without customer=" in await desk.cli("runs", "scan", "--search=customer=Lovelace")
-    assert "without customer=" in await desk.page("runs?name=scan&search=customer%3DLovelace")
+    assert "without customer=" in await desk.cli("runs", "scan", "--search=customer=Hopper")
+    assert "without customer=" in await desk.page("runs?name=scan&search=customer%3DHopper")
+
+
+@dataclass
+class Customer:
+    name: str
+
+
+class CustomerModel(BaseModel):
+    name: str
+
+
+@pytest.mark.parametrize("kind", [Customer, CustomerModel, dict])
+async def test_the_input_of_a_workflow_is_found_by_the_name_of_its_parameter(desk, kind):
+    @workflow
+    async def scan(run, customer: kind) -> None: ...
+
+    for key, name in enumerate(["Ada Lovelace", "Grace Hopper"]):
+        await scan.start(desk.store, key, kind(name=name))
+    for typed in "customer=Lovelace", "customer = ada", "customer.name=Lovelace name=Ada":
+        printed = await desk.cli("runs", "scan", "--search", typed)
+        page = await desk.page(f"runs?{urlencode({'name': 'scan', 'search': typed})}")
+        for answer in printed, page:
+            assert set(re.findall(r"scan/\d", answer)) == {"scan/0"}
+            assert "stands for the whole input" in answer
+    assert "No match" in await desk.cli("runs", "scan", "--search=customer.city=Lovelace")
+
+
+@pytest.mark.parametrize("inputs", [[{"user": 7}, {"size": 42}], [{"User": None, "size": 42}]])
+async def test_the_name_of_a_field_does_not_stand_for_the_input(desk, inputs):
+    for key, given in enumerate(inputs):
+        await start(desk.store, f"scan/{key}", given)
+    assert "No match" in await desk.cli("runs", "scan", "--search=user=42")
+
+
+async def test_no_name_stands_for_all_arguments_of_a_job(desk):
+    await start(desk.store, "scan/1", {"size": 42})
+    await Worker(desk.store).settle(lambda run: run.step(JOB_STEP, dict, returns=dict))
+    assert "without user=" in await desk.cli("runs", "scan", "--search=user=42")
 
 
 def test_a_long_value_is_shown_around_its_match():

@@ -24,6 +24,7 @@ _QUOTES = (
 )
 _FIELD = re.compile(r"""["']?([^=:]*?)["']?\s*[=:](.*)""", re.S)  # also as `show` prints it
 _FIELD_AMONG_WORDS = re.compile(r"""(?<!\S)(\w[\w.-]*=(?:"[^"]*"|'[^']*'|[^\s,"]+)),?(?!\S)""")
+_CONDITION = re.compile(r"\w[\w.-]*\s*=\s*[^\s=]")
 _WORD = re.compile(r"""(?:\w[\w.-]*\s*=\s*)?(?:"[^"]*"|'[^']*'|\S+)""")
 _NOT_TYPED = re.compile(r"[\xad\u200b-\u200f\u202a-\u202e\u2060-\u2069\ufeff]")
 _AS_TYPED = {"'": "\u2018\u2019", '"': "\u201c\u201d", "-": "\u2010\u2013\u2014\u2212"}
@@ -90,7 +91,7 @@ class _Term:
         field = _FIELD.fullmatch(typed)
         self._path = f".{_folded(field[1])}." if field else ""
         self._values = _spellings_of(field[2].strip()) if field else set[str]()
-        self.unseen_field = field[1] if field and _FIELD_AMONG_WORDS.match(typed) else ""
+        self.unseen_field = field[1] if field and _CONDITION.match(typed) else ""
 
     def find_in(self, fields: Sequence[_Field]) -> str:
         """Returns the first field that matches as `name=value`, or ""."""
@@ -110,6 +111,17 @@ class _Term:
             elif self._values & {text, text.removesuffix(".0")}:  # user=4 is not user 42
                 return text
         return next((spelling for spelling in spellings if spelling in text), "")
+
+
+def has_field(value: object, name: str) -> bool:
+    """Returns whether a value has a field of that name at any depth, even a null or empty one."""
+    if isinstance(value, Mapping):
+        fields = cast("Mapping[object, object]", value)  # of any codec
+        names = {_folded(str(key)) for key in fields}
+        return _folded(name) in names or has_field(list(fields.values()), name)
+    if isinstance(value, list | tuple):
+        return any(has_field(item, name) for item in cast("Sequence[object]", value))  # as above
+    return False
 
 
 def _excerpt(part: object, folded: str, found: str) -> object:
