@@ -215,3 +215,21 @@ def test_type_checkers_refuse_exactly_the_wrong_lines(checker, name, tmp_path):
     refused = {int(line.partition("program.py:")[2].partition(":")[0]) for line in errors}
     lines = enumerate(source.splitlines(), 1)
     assert refused == {number for number, line in lines if line.endswith("# wrong")}, report
+
+
+@pytest.mark.parametrize("method", ["result", "status"])
+async def test_an_id_in_place_of_a_key_is_warned_of_once(method, caplog):
+    @workflow
+    async def order(run: Run) -> None: ...
+
+    store, read = MemoryDurable(), getattr(order, method)
+    for key in 42, "order/7":
+        await order.start(store, key)
+    for key in 42, 43, "order/7", "orders/42":
+        await read(store, key)
+    assert not caplog.messages
+
+    for _ in range(2):
+        assert await read(store, "order/42") is None
+    [warning] = caplog.messages
+    assert f"{method}() takes a key and not an id, so pass '42'" in warning
