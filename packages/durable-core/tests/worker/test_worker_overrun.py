@@ -131,7 +131,7 @@ async def test_the_log_warns_before_the_budget_ends(caplog, is_async, within, qu
         assert caplog.messages == []
         await store.elapse(warned * MINUTE - THIRD)
         [warning] = caplog.messages
-        assert all(part in warning for part in ("report/1", "'export'", "within="))
+        assert all(part in warning for part in ("report/1", "'export'", "timeout=", "within="))
         export.go.set()
         assert await result(store, "report/1", wait=LONG) == Finished(1)
 
@@ -212,6 +212,7 @@ async def test_a_late_exception_is_a_failed_attempt():
         export.go.set()
         outcome = await result(store, "report/1", wait=LONG)
     assert isinstance(outcome, Failed)
+    assert "timeout=" in outcome.reason
     assert "within=" in outcome.reason
 
 
