@@ -2,6 +2,7 @@
 
 import asyncio
 from functools import partial
+from itertools import count
 
 import pytest
 from orders import HOUR, ORDER, Orders
@@ -186,6 +187,7 @@ async def test_it_waits_for_the_branch_and_not_for_a_signal_beside_it(wait, capl
     assert has_failed(await shop.work(order))
     assert "invoice" in shop.done
     assert "fails without waiting for 'received'" in caplog.text
+    assert "then any `Cancelled`" in caplog.text
 
 
 async def test_a_cache_does_not_keep_a_failure_that_has_waited_at_a_signal(policy):
@@ -213,20 +215,57 @@ async def test_twin_it_fails_if_only_senders_are_awaited(has_reminder):
     assert has_failed(await shop.begin(order))
 
 
-async def test_twin_the_form_in_the_warning_waits_for_a_signal(shop):
+@pytest.mark.parametrize("failure", FAILURES)
+@pytest.mark.parametrize("is_cancelled", [False, True])
+async def test_twin_the_form_in_the_warning_waits_for_a_signal(shop, failure, is_cancelled):
     """RUN-COLLECTED"""
 
     async def order(run):
-        branches = shop.declared(run), receipt(shop, run)
+        branches = failure(shop, run), receipt(shop, run)
         outcomes = await asyncio.gather(*branches, return_exceptions=True)
-        for kind in (Suspended, BaseException):
+        for kind in (Suspended, Cancelled, BaseException):
             for outcome in outcomes:
                 if isinstance(outcome, kind):
                     raise outcome
 
     assert await shop.begin(order) is None
-    await signal(shop.store, ORDER, "received", True)
-    assert has_failed(await shop.work(order))
+    if is_cancelled:
+        await cancel(shop.store, ORDER, "enough")
+    else:
+        await signal(shop.store, ORDER, "received", True)
+    assert (await shop.work(order)).cancelled is is_cancelled
+
+
+@pytest.mark.parametrize("is_cancelled", [False, True])
+async def test_the_form_in_the_warning_ends_a_poll_and_compensates_once(is_cancelled, caplog):
+    """RUN-COLLECTED, RUN-COLLECTED-CANCEL"""
+    shop = Shop(None)
+
+    async def order(run):
+        is_lost = asyncio.Event()
+
+        async def ship(shop, run):
+            try:
+                await shop.exhausted(run)
+            except StepFailed:
+                is_lost.set()
+                await shop.step(run, "pay back")
+                raise
+
+        async def track(shop, run):
+            numbers = count()
+            while not is_lost.is_set():
+                await run.sleep(f"poll {next(numbers)}", HOUR)
+
+        await refunding(shop, ship, track)(run)
+
+    assert await shop.begin(order) is None
+    assert "Compensate in an `except StepFailed`" in caplog.text
+    assert "If a branch polls" in caplog.text
+    if is_cancelled:
+        await cancel(shop.store, ORDER, "enough")
+    assert (await shop.work(order)).cancelled is is_cancelled
+    assert shop.done == ["pay back"]
 
 
 @pytest.mark.parametrize("failure", [Shop.declared, Shop.failed_child])
@@ -392,6 +431,28 @@ async def test_twin_another_branch_has_compensated(failure, learns_by, is_cancel
         await revive(shop.store, ORDER)
     assert (await shop.work(order)).cancelled is is_cancelled
     assert shop.done == ["pay back"]
+
+
+async def test_twin_any_later_call_may_compensate_a_failure_that_has_not_waited():
+    """RUN-COLLECTED-CANCEL: so a revival does not ship what a busy branch has paid back."""
+    shop = Shop(None)
+
+    async def order(run):
+        shipping = asyncio.create_task(shop.exhausted(run))
+
+        async def pack():
+            numbers = count()
+            while not shipping.done():
+                await shop.step(run, f"pack {next(numbers)}")
+            if shipping.exception():
+                await shop.step(run, "pay back")
+
+        await raise_first(shipping, pack(), receipt(shop, run))
+
+    assert has_failed(await shop.begin(order))
+    await revive(shop.store, ORDER)
+    assert has_failed(await shop.work(order))
+    assert (shop.done.count("pay back"), shop.done.count("ship")) == (1, 0)
 
 
 async def test_the_next_branch_at_a_semaphore_compensates_nothing():

@@ -124,7 +124,7 @@ class CollectedFailures:
         The calls of `invoice_later` undo nothing, so `revive` and `cancel` still get to "ship".
         Test: `test_twin_reviving_runs_the_failed_call_again`.
         """
-        if not self.is_raised_early and not self.has_waited:
+        if not self.has_waited:
             return []
         return [
             key
@@ -197,7 +197,10 @@ class CollectedFailures:
         if not self.has_waited:
             await self._records.note(_HAS_WAITED, None)
             log.warning(
-                "%s: %s has failed, and the workflow first waits for %s",
+                "%s: %s has failed, and the workflow first waits for %s. Compensate in an `except "
+                "StepFailed` around the failed call: `cancel` and `revive` may overlook what "
+                "another branch has undone. If a branch polls for the failed call's work, end its "
+                "loop from that handler, or use a plain `gather`, which fails immediately",
                 self._records.workflow,
                 _listed(leaf.key for leaf in leaves(error) if isinstance(leaf, StepFailed)),
                 _listed(wait.key for wait in self._awaited if not _is_for_sender(wait)),
@@ -208,7 +211,8 @@ class CollectedFailures:
         if self.is_raised_early and not self.has_to_wait:
             log.warning(
                 "%s: fails without waiting for %s, since a signal or a message may never come. To "
-                "wait for it, first raise the `Suspended` among the outcomes of the branches",
+                "wait for it, first raise the `Suspended` among the outcomes of the branches, and "
+                "then any `Cancelled`, or the failure hides a cancellation",
                 self._records.workflow,
                 _listed(wait.key for wait in self._awaited),
             )
