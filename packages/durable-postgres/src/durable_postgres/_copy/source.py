@@ -13,9 +13,10 @@ from durable_postgres._copy.tables import TABLES, Batch
 from durable_postgres._copy.transaction import begin
 from durable_postgres.durable import PostgresDurable
 
+# Citus fetches the whole result of each subquery, which therefore needs a column and a limit.
 _HAS_DATA = """
-SELECT EXISTS (SELECT FROM {schema}.workflow_checkpoint)
-    OR EXISTS (SELECT FROM {schema}.workflow_stream)
+SELECT EXISTS (SELECT 1 FROM {schema}.workflow_checkpoint LIMIT 1)
+    OR EXISTS (SELECT 1 FROM {schema}.workflow_stream LIMIT 1)
 """
 
 
