@@ -2,6 +2,8 @@
 
 from datetime import UTC, datetime
 
+import pytest
+
 from durable_conformance._models.linearizability import (
     NEVER,
     UNKNOWN,
@@ -10,6 +12,8 @@ from durable_conformance._models.linearizability import (
     shortest,
     until,
 )
+from durable_conformance._models.races import judge
+from durable_conformance._support.expect import Broken
 from durable_conformance.reference import FENCED
 from durable_core.contract import Entry, Pass, Recorded
 from durable_core.keys import inbox_key
@@ -121,3 +125,10 @@ def test_the_shortest_beginning_is_told() -> None:
         ("load", {}),
     ]
     assert [one.answer for one in until(history, 4)] == [Recorded("v", True), UNKNOWN, UNKNOWN]
+
+
+def test_a_take_may_miss_a_due_workflow_only_beside_a_write():
+    missed = [Call("a", "make_due", (), 1, 2, None), Call("b", "next_delivery", (), 4, 5, None)]
+    judge([*missed, Call("a", "make_due", (), 3, 6, None)], "0")
+    with pytest.raises(Broken):
+        judge([*missed, Call("a", "make_due", (), 6, 7, None)], "0")

@@ -205,8 +205,17 @@ async def raced(
     return history.calls
 
 
+def _may_have_skipped(call: Call, calls: Sequence[Call]) -> bool:
+    """Returns whether an empty take ran beside a write, whose lock `SKIP LOCKED` passes over."""
+    if call.method != "next_delivery" or call.answer is not None:
+        return False
+    writes = (other for other in calls if other.method != "next_delivery")
+    return any(write.began < call.ended and call.began < write.ended for write in writes)
+
+
 def judge(calls: Sequence[Call], seed: str) -> None:
     """Checks that the history is explained by some order of its calls."""
+    calls = [call for call in calls if not _may_have_skipped(call, calls)]
     if explained(calls):
         return
     listing = "\n".join(f"    {call}" for call in shortest(calls))
