@@ -63,8 +63,8 @@ class EagerNumberedRuns:
         """Checks a start, and returns the call that a worker would make of it."""
         job = self._job
         describe_start(workflow, arguments, options)
-        checked = job.check_input(workflow, arguments) or {}
-        stored = cast("Mapping[str, object]", checked)  # a dict stays one
+        checked = job.check_input(workflow, arguments)
+        stored = cast("Mapping[str, object]", checked or {})  # a dict stays one
         positional = [] if job.settings.keywords else list(job.signature.parameters)
         return Request(workflow, stored, positional, False, KeyKind.GIVEN, options)
 

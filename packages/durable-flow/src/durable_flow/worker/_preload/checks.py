@@ -70,7 +70,7 @@ def _is_same(held: object, candidate: object) -> bool:
 
 def _find_sqlite_databases() -> dict[str, object]:
     """Returns each path with its connection, or with `None` if this thread cannot use that."""
-    databases: dict[str, object] = dict.fromkeys(list_sqlite_files())
+    databases = dict[str, object](dict.fromkeys(list_sqlite_files()))
     for connection in find_instances("sqlite3:Connection"):  # a new file has no header yet
         with suppress(Exception):  # it is closed, or of another thread
             cursor = connection.cursor()

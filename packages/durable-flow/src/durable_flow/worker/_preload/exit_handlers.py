@@ -66,7 +66,8 @@ class ExitHandlers:
         objects = gc.get_objects()
         referred = {id(part) for one in objects for part in gc.get_referents(one)}
         roots = [one for one in objects if type(one) in (tuple, dict) and id(one) not in referred]
-        entries = [one for one in gc.get_referrers(*self._unknown) if type(one) is tuple]
+        referrers = gc.get_referrers(*self._unknown)
+        entries: list[object] = [one for one in referrers if type(one) is tuple]
         self._arguments = roots + entries
 
     def has_method_of(self, owner: object) -> bool:
