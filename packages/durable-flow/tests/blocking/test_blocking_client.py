@@ -289,4 +289,6 @@ def test_every_call_and_keyword_of_the_async_client_has_a_blocking_counterpart()
     check_mirrors(async_calls_of(Queues), BlockingClient)
     renamed = {"pause": "pause_schedule", "resume": "resume_schedule"}
     check_mirrors(async_calls_of(schedule, schedule.__all__), BlockingClient, renamed)
-    check_mirrors({name: calls[name] for name in async_calls_of(Workflow)}, Workflow)
+    methods = async_calls_of(Workflow)
+    check_mirrors({name: calls[name] for name in methods.keys() & calls.keys()}, Workflow)
+    check_mirrors(methods, BlockingClient)
