@@ -3,6 +3,13 @@
 _STATE = {"State": ("durable_core.contract:State", None)}
 
 FORMER = {
+    "durable_console._cli.without_catalog": {
+        **_STATE,
+        "Listed": ("durable_core.contract:Listed", None),
+        "Sealer": ("durable_core.history.sealing:Sealer", None),
+        "Written": ("durable_core.contract:Written", None),
+        "keys": ("durable_core.keys", None),
+    },
     "durable_console._web": _STATE,
     "durable_console.doctor": _STATE,
     "durable_console.telemetry": {"Queues": ("durable_core.contract:Queues", None)},
