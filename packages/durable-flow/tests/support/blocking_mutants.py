@@ -24,6 +24,28 @@ def _(_real, _thread):
     return None
 
 
+PARKING = "durable_flow.workflows._parking:Parking"
+
+
+@breaks("RUN-BLOCKING-CACHED", f"{PARKING}._guarded_line", "a parked thread keeps its lock")
+def _(_real, _parking):
+    return None
+
+
+@breaks("RUN-BLOCKING-CACHED", f"{PARKING}.leave", "a thread that has ended counts as parked")
+def _(_real, _parking):
+    return None
+
+
+@breaks(
+    "RUN-BLOCKING-CACHED",
+    "durable_core._engine.passes.keeping:Keeping._failure_beside",
+    "a collected failure waits for a signal",
+)
+def _(_real, _keeping, _tasks):
+    return None
+
+
 @breaks(
     "RUN-READ-AHEAD",
     "durable_core._engine.passes.read_ahead:ReadAhead.catch_up",
