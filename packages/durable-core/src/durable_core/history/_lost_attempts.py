@@ -10,6 +10,8 @@ from durable_core.history._retries import attempt_count
 
 NEEDS_REVIVE = "life:needs-revive"
 """The workflow has failed with a call that only `revive` may run again."""
+HAS_WAITED = "life:collected"
+"""A failure has waited for other branches."""
 REVIVED = f"{keys.ENDED}durable:revive/"  # every store accepts `ended:` [DUR-ARRIVE-ENGINE]
 """Followed by the id of a request: somebody has revived such a workflow."""
 

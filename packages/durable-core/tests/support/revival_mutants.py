@@ -1,0 +1,79 @@
+"""Wrong engines for revived parents, children and the workflows that wait for them."""
+
+from durable_core._operations.waiters import notify_waiters
+from durable_core.history._records import last_failure_id
+from replacing import Mutants
+
+MUTANTS = Mutants()
+breaks = MUTANTS.breaks
+
+CALL = "durable_core._engine.children.revived:RevivedCall"
+LINK = "durable_core.worker._parent:ParentLink"
+REVIVAL = "durable_core._engine.records.revival"
+
+
+@breaks("RUN-REVIVED-WAKE", f"{LINK}.wake", "a child only reports")
+async def _(real, link):
+    return None
+
+
+@breaks("RUN-REVIVED-LOOK", f"{CALL}._look_again", "a parent never looks again")
+def _(real, call, *activity):
+    return None
+
+
+@breaks("RUN-REVIVED-GONE", f"{CALL}._end_without_records", "a parent waits for a deleted child")
+def _(real, call):
+    return None
+
+
+@breaks("RUN-REVIVED-GONE", "durable_core.client._cancel:_report_deletion", "delete only reports")
+async def _(real, *arguments):
+    await real(*arguments)
+    return False
+
+
+@breaks("RUN-REVIVED-ONCE", f"{CALL}._pass_revival_on", "a revival is kept for a later failure")
+async def _(real, call, failed):
+    return None if failed is None else await real(call, failed)
+
+
+@breaks("RUN-REVIVED-ONCE", f"{CALL}._revive", "a revival serves any failure, also after a crash")
+async def _(real, call, target):
+    return await real(call, last_failure_id(await call._durable.checkpointer.load(call._child)))
+
+
+@breaks("RUN-REVIVED-ONCE", f"{CALL}._find_target", "a revival dates from the parent's turn")
+async def _(real, call):
+    return last_failure_id(await call._durable.checkpointer.load(call._child))
+
+
+@breaks(
+    "RUN-REVIVED-ONCE",
+    "durable_core.history._revived_children:is_following",
+    "the next revival misses a child that was revived by hand",
+)
+def _(real, records, call):
+    return False
+
+
+@breaks(
+    "RUN-WAITERS-REVIVED",
+    "durable_core.worker._finalization:Finalizer.follow_up_failure",
+    "a late waiter gets the old failure",
+)
+async def _(real, finalizer, failure):
+    await real(finalizer, failure)
+    store, workflow = finalizer._settings.durable, finalizer._workflow
+    records = await store.checkpointer.load(workflow)
+    await notify_waiters(store, workflow, records, finalizer._as_failed(failure))
+
+
+@breaks("RUN-COLLECTED-CRASH", f"{REVIVAL}:_having_waited", "a crash renews the attempts")
+def _(real, records, failed):
+    return set()
+
+
+@breaks("RUN-COLLECTED-CRASH", f"{REVIVAL}:last_request", "a crash uses a revival up")
+def _(real, records):
+    return None
