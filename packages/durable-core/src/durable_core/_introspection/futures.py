@@ -4,12 +4,14 @@ import asyncio
 from collections.abc import Callable, Generator, Iterator
 from contextlib import contextmanager
 from contextvars import Context
-from types import FunctionType
+from types import FunctionType, MethodType
 
 from durable_core._introspection.owners import TOOLS
 from durable_core.contract import T
 
 WAIT_CALLBACK = "_wait.<locals>._on_completion"  # with which a task tells an `asyncio.wait`
+# The same for `as_completed`, before Python 3.13 and since then.
+_COMPLETIONS = ("as_completed.<locals>._on_completion", "_AsCompletedIterator._handle_completion")
 # The callbacks with which a task ends the future of a `gather` or a `shield`.
 _SHIELD = "shield.<locals>._inner_done_callback"
 PASS_OUTWARDS = ("gather.<locals>._done_callback", _SHIELD)
@@ -61,6 +63,12 @@ def is_onlooker(callback: Callable[..., object]) -> bool:
     if type(callback) is not FunctionType:
         return False
     return callback.__qualname__ in _LEFT_BY_SHIELD or str(callback.__module__).startswith(TOOLS)
+
+
+def is_of_as_completed(callback: Callable[..., object]) -> bool:
+    """Returns whether a callback tells `as_completed` of a task's end; `False` if unknown."""
+    is_python = type(callback) in (FunctionType, MethodType)  # the name of a built-in is slow
+    return is_python and getattr(callback, "__qualname__", "") in _COMPLETIONS
 
 
 def is_shield_log(callback: object) -> bool:

@@ -59,6 +59,13 @@ class StepInterceptor(Generic[E]):
             keys: The key of the call; for an `each`, also the keys of the steps.
         """
 
+    def on_asyncio_warning(self, message: str) -> None:
+        """Is called whenever the pass meets `as_completed`, or a cleanup that `cancel` skips.
+
+        Args:
+            message: The warning, which the log gets only once in a process.
+        """
+
     def on_listen(self, poll: Callable[[], None]) -> None:
         """Is called when the pass begins to listen for signals, messages and the like.
 
