@@ -7,7 +7,7 @@ retention does not delete one.
     the counter or after the caller has died.
 """
 
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass
 from datetime import timedelta
 from typing import cast
 
@@ -28,6 +28,7 @@ class Count:
 
     number: int
     reservation: str
+    is_taken_over: bool = False  # from a caller that had died or stalled
 
 
 class Counter:
@@ -52,7 +53,7 @@ class Counter:
         try:
             if await self.read() != old:
                 return False
-            value = {"number": new.number, "reservation": new.reservation}
+            value = asdict(new)
             streams = cast("Streams", checkpointer)  # or `read` had raised
             await streams.publish(holder, "count", [value], keep=1)
         except Fenced:
