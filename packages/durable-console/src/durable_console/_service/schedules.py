@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence, Set
 from dataclasses import dataclass, replace
-from datetime import datetime
+from datetime import datetime, timedelta
 from typing import TYPE_CHECKING
 
 from durable_console._service import other_queues, queries
@@ -87,9 +87,18 @@ class ScheduleReport:
         """Its cron expression, or its exact interval, as in "every 90 s"."""
         if self.schedule.every is None:
             return self.schedule.cron
-        seconds = round(self.schedule.every.total_seconds())
-        size, unit = next((size, unit) for size, unit in _UNITS if seconds % size == 0)
-        return f"every {seconds // size} {unit}"
+        return f"every {_exact_length(self.schedule.every)}"
+
+    @property
+    def run_options(self) -> dict[str, str]:
+        """The options that it gives to each run, as text by name."""
+        one = self.schedule
+        texts = {
+            "queue": one.queue or "",
+            "tags": ", ".join(f"{name}={value}" for name, value in (one.tags or {}).items()),
+            "deadline": "" if one.deadline is None else _exact_length(one.deadline),
+        }
+        return {name: text for name, text in texts.items() if text}
 
     @property
     def last_state(self) -> str:
@@ -98,6 +107,14 @@ class ScheduleReport:
         if last is None:
             return ""
         return next((run.state for run in self.runs if run.listed.workflow == last), "deleted")
+
+
+def _exact_length(duration: timedelta) -> str:
+    seconds = duration.total_seconds()
+    for size, unit in _UNITS:
+        if seconds % size == 0:
+            return f"{seconds / size:.0f} {unit}"
+    return f"{seconds} s"
 
 
 async def reports(store: Store) -> list[ScheduleReport]:

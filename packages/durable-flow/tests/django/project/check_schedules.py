@@ -1,6 +1,7 @@
 """The setting `SCHEDULES`, through deploys that switch an entry off, or remove it."""
 
 import shlex
+from datetime import timedelta
 
 import pytest
 from django.core import checks
@@ -69,6 +70,18 @@ def test_a_removed_entry_keeps_running_until_the_command_of_the_warning(deploy):
     assert "schedule:purge is no longer in DURABLE['SCHEDULES'], and stays paused" in warning
 
 
+@pytest.mark.parametrize("queue", ["other", None])
+def test_the_runs_follow_the_options_of_an_entry_through_a_deploy(deploy, queue):
+    entry = {"cron": "@yearly", "tags": {"team": 7}, "deadline": timedelta(hours=1)}
+    assert deploy({"purge": {**entry, "queue": "first"}}) == []
+    assert deploy({"purge": {**entry, "queue": queue}}) == []
+    run = client.trigger(purge)
+    (warning,) = deploy({})
+    assert "is no longer in DURABLE['SCHEDULES']" in warning
+    assert (client.status(run).other_queue, client.tags_of(run)) == (queue or "", {"team": "7"})
+    assert client.schedules()[0].deadline == timedelta(hours=1)
+
+
 def test_the_cron_of_a_job_takes_over_from_an_entry(deploy):
     deploy({"digest": "@yearly"})
     assert deploy({}) == []
@@ -81,11 +94,12 @@ def test_the_cron_of_a_job_takes_over_from_an_entry(deploy):
     ("entry", "message"),
     [
         ({"cron": "@daily", "enabled": "0"}, "['enabled'] is '0': write True or False"),
+        ({"cron": "@daily", "deadline": 60}, "['purge']: schedule:purge has deadline=60"),
         ({"enabled": True}, "it needs 'cron'"),
         ({"enabled": False, "corn": "@daily"}, "has the keys"),
     ],
 )
-def test_the_checks_refuse_a_wrong_switch(settings, entry, message):
+def test_the_checks_refuse_a_wrong_entry(settings, entry, message):
     settings.DURABLE = {"SCHEDULES": {"purge": entry}}
     (error,) = [one for one in checks.run_checks() if one.id == "durable.E002"]
     assert message in error.msg
