@@ -182,6 +182,25 @@ def test_a_step_manages_workflows_in_its_transaction(ending, failed, commits):
     assert_is_managed(failed, commits)
 
 
+@pytest.mark.parametrize("commits", [False, True])
+def test_a_step_replaces_a_run_by_a_schedule_in_another_queue(ending, commits):
+    @workflow
+    def health(run, site: str) -> None: ...
+
+    @atomic
+    def watches():
+        client.delete(health, 7)
+        client.schedule(health, "@daily", input="shop", queue="checks", tags={"site": 7})
+        if not commits:
+            raise GiveUp("undone")
+
+    client.start(health, 7, "shop", queue="checks")
+    assert (ending(watches) == Finished(None)) == commits
+    assert (client.status(health, 7) is None) == commits
+    assert [one.tags for one in client.schedules()] == [{"site": "7"}] * commits
+    assert [one.other_queue for one in client.workflows(prefix="schedule:")] == ["checks"] * commits
+
+
 def test_a_step_deletes_a_workflow_with_a_parent_and_a_child(settle):
     @workflow
     def nested(run, depth: int) -> int:

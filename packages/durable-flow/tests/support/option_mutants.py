@@ -1,0 +1,41 @@
+"""The wrong options of schedules, and wrong keys, for `test_flow_mutants.py`."""
+
+from dataclasses import replace
+
+from replacing import Mutants
+
+MUTANTS = Mutants()
+breaks = MUTANTS.breaks
+
+FOR_START = "durable_flow.schedule._options:RunOptions.for_start"
+DECLARING = "durable_flow.schedule._declaring"
+
+
+@breaks("RUN-SCHEDULE-OPTIONS", FOR_START, "runs stay in the schedule's queue")
+def _(real, options, target):
+    return real(replace(options, queue=None), target)
+
+
+@breaks("RUN-SCHEDULE-OPTIONS", FOR_START, "runs get no tags")
+def _(real, options, target):
+    return real(replace(options, tags=None), target)
+
+
+@breaks("RUN-SCHEDULE-OPTIONS", FOR_START, "runs get no deadline")
+def _(real, options, target):
+    return real(replace(options, deadline=None), target)
+
+
+@breaks("RUN-SCHEDULE-OPTIONS", f"{DECLARING}:_own_queue", "it is created in the caller's queue")
+def _(_real, _plan):
+    return None
+
+
+@breaks("RUN-SCHEDULE-OPTIONS-KEPT", f"{DECLARING}:pack_input", "every plan needs a new worker")
+def _(real, text, options):
+    return real(text, replace(options, tags=options.tags or {}))
+
+
+@breaks("RUN-TYPED-KEY", "durable_flow.blocking:id_from", "a key after an id is ignored")
+def _(real, call, workflow, key):
+    return workflow if isinstance(workflow, str) else real(call, workflow, key)
