@@ -16,7 +16,7 @@ import sys
 import tempfile
 import time
 from collections.abc import Generator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 from datetime import timedelta
 from pathlib import Path
 
@@ -28,7 +28,7 @@ from durable_flow import workflow
 _STEPS = 3
 _ITERATIONS = 100_000  # of each step
 _CONCURRENCY = 4  # so that no process takes a whole round at once
-_PATIENCE = timedelta(minutes=2)
+PATIENCE = timedelta(minutes=2)
 
 
 def compute() -> int:
@@ -41,18 +41,22 @@ async def crunch(run: Run) -> None:
         await run.step(f"compute {number}", compute)
 
 
+def workers(url: str, processes: int) -> AbstractContextManager[None]:
+    """Runs the command on the queue `processes-N`."""
+    options = [f"--queue=processes-{processes}", f"--concurrency={_CONCURRENCY}"]
+    return command_with(url, processes, "conformance.benchmarks.processes", *options)
+
+
 @contextmanager
-def workers(url: str, processes: int) -> Generator[None]:
-    """Runs the command on the queue `processes-N`, and waits until its processes are ready."""
-    queue = f"processes-{processes}"
-    command = [sys.executable, "-m", "durable_flow.worker", "conformance.benchmarks.processes"]
-    command += [f"--store={url}", f"--queue={queue}", f"--concurrency={_CONCURRENCY}"]
-    command += [f"--processes={processes}"]
+def command_with(url: str, processes: int, *arguments: str) -> Generator[None]:
+    """Runs the worker command, and waits until its processes are ready."""
+    command = [sys.executable, "-m", "durable_flow.worker", *arguments]
+    command += [f"--store={url}", f"--processes={processes}"]
     with tempfile.TemporaryDirectory() as folder:
         log = Path(folder, "log")
         with log.open("w") as output, subprocess.Popen(command, stderr=output) as supervisor:
             try:
-                deadline = time.monotonic() + _PATIENCE.total_seconds()
+                deadline = time.monotonic() + PATIENCE.total_seconds()
                 while log.read_text().count(" is ready") < processes:
                     if supervisor.poll() is not None or time.monotonic() > deadline:
                         raise RuntimeError(f"the worker has not begun:\n{log.read_text()}")
@@ -68,7 +72,7 @@ async def throughput(store: Store, prefix: str, count: int) -> float:
     began = time.perf_counter()
     await start_many(store, dict.fromkeys(ids))
     for one in reversed(ids):  # the last one first, so that this process sleeps meanwhile
-        outcome = await result(store, one, wait=_PATIENCE)
+        outcome = await result(store, one, wait=PATIENCE)
         if not isinstance(outcome, Finished):
             raise RuntimeError(f"{one} has not finished: {outcome}")
     return count / (time.perf_counter() - began)

@@ -129,3 +129,9 @@ def test_the_benchmark_of_processes_prints_its_ratio() -> None:
     command = [sys.executable, "-m", "conformance.benchmarks.processes", *options]
     found = subprocess.check_output(command, text=True)
     assert re.search(r"^ratio: \d+\.\d\d ", found, re.MULTILINE)
+
+
+@pytest.mark.slow
+def test_the_benchmark_of_takeovers_prints_its_delay() -> None:
+    command = [sys.executable, "-m", "conformance.benchmarks.takeover", "redis", "--rounds=1"]
+    assert re.search(r"began \d+\.\d\d s after", subprocess.check_output(command, text=True))

@@ -1,5 +1,7 @@
 """Wrong plain workflows, typed workflows, blocking clients and worker commands."""
 
+from dataclasses import replace
+
 from replacing import Mutants
 
 MUTANTS = Mutants()
@@ -114,6 +116,15 @@ def _(real, session):
 )
 def _(real, targets):
     return real(targets[:1])
+
+
+@breaks(
+    "RUN-COMMAND-TAKEOVER",
+    "durable_flow.worker._processes.takeover:Takeover.end",
+    "the lost attempt is not counted",
+)
+def _(real, takeover, turn):
+    return real(takeover, replace(turn, attempt=turn.attempt - 1))
 
 
 @breaks(

@@ -14,6 +14,7 @@ _RELEASED = (
     ("--processes", "--budget", "--step-context", "--observer"),  # 0.3
     ("--max-runs", "--max-memory", "--kill-after"),  # 0.4
     ("--preload",),  # 0.6
+    ("--atexit-in-supervisor",),  # 0.7
 )
 _ABBREVIATED_IN_GROUPS = (*_RELEASED[0], *_RELEASED[1])
 

@@ -1,0 +1,68 @@
+"""The supervisor's side of `--takeover-after`. [RUN-COMMAND-TAKEOVER]"""
+
+import math
+import time
+from collections import deque
+from collections.abc import Collection, Iterable
+from typing import NamedTuple
+
+from durable_core.events import log
+from durable_flow.worker._processes.messages import Held
+from durable_flow.worker._processes.orphans import Orphans
+from durable_flow.worker._processes.process import Process
+
+_MAX_ENDING = 10  # turns that one process is asked to end at a time; so many fit into a pipe
+_TICK = 0.05  # seconds
+
+
+class _LostTurn(NamedTuple):
+    turn: Held
+    died_at: float
+
+
+class LostTurns:
+    """The turns of dead processes, until living ones are asked to end them.
+
+    Attributes:
+        due_at: When `hand_over` may have something to do, by the monotonic clock.
+    """
+
+    def __init__(self, delay: float) -> None:
+        self._delay = delay
+        self._lost: deque[_LostTurn] = deque()  # the oldest first
+        self._logged_orphans: set[int] = set()
+        self.due_at = math.inf
+
+    def add(self, turns: Iterable[Held]) -> None:
+        """Takes the turns of a process that has just died."""
+        self._lost.extend(_LostTurn(turn, time.monotonic()) for turn in turns)
+        self.due_at = self._first_due_at
+
+    def hand_over(self, processes: Collection[Process], orphans: Orphans) -> None:
+        """Sends the turns that are due to the processes that run a worker."""
+        now = time.monotonic()
+        if now < self.due_at:
+            return
+        self._lost = deque(one for one in self._lost if now < one.died_at + one.turn.lease)
+        if self._first_due_at <= now and not self._has_orphan(processes, orphans):
+            for process in filter(_is_working, processes):
+                while self._first_due_at <= now and len(process.ending) < _MAX_ENDING:
+                    process.end_turn(self._lost.popleft().turn)
+        self.due_at = max(self._first_due_at, now + _TICK)
+
+    @property
+    def _first_due_at(self) -> float:
+        return self._lost[0].died_at + self._delay if self._lost else math.inf
+
+    def _has_orphan(self, processes: Collection[Process], orphans: Orphans) -> bool:
+        """Returns whether a subprocess may still do the work of a lost step."""
+        left = set(orphans.outside([process.pid for process in processes]))
+        if time.monotonic() >= self._first_due_at + 1:  # one that was killed has ended by now
+            for pid in left - self._logged_orphans:
+                log.warning("--takeover-after waits for pid %d, which a step has left running", pid)
+            self._logged_orphans = left
+        return bool(left)
+
+
+def _is_working(process: Process) -> bool:
+    return process.running_since is not None and not process.is_retired
