@@ -5,11 +5,11 @@ from collections.abc import AsyncGenerator, Iterator, Mapping, Sequence
 from contextlib import aclosing
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Self, TypeAlias, cast, get_args
+from typing import Literal, Self, TypeAlias, cast, get_args
 
 import durable_core
-from durable_core import Store, keys
-from durable_core._flow import agrees_with_load
+from durable_core import Failed, Store, keys
+from durable_core._flow import agrees_with_load, unparsed
 from durable_core.codec import as_name
 from durable_core.contract import RecordSearch, StartOrder, State, ValueSearch, offers
 from durable_core.errors import shortened
@@ -44,9 +44,9 @@ class Query:
         cls,
         name: str,
         *,
-        prefix: str,
+        prefix: str | None,
         tags: Mapping[str, TagValue] | None,
-        status: RunStatus | None,
+        status: RunStatus | Literal[""] | None,
         after: str | None,
         limit: int,
     ) -> Self:
@@ -55,18 +55,19 @@ class Query:
         if not isinstance(cast("object", limit), int):  # as it may come from a query string
             raise TypeError(f"limit= {of_runs} must be an int, not {shortened(limit)}")
         keys.check_limit(limit, f"limit= {of_runs}")
+        prefix = "" if prefix is None else prefix
         if not isinstance(cast("object", prefix), str):  # as above
             raise TypeError(f"prefix= {of_runs} must be a str, not {shortened(prefix)}")
         of_ids = f"{name}/{as_name(prefix)}"
         keys.check_name(of_ids, f"prefix= {of_runs}")
-        if status not in (None, *get_args(RunStatus)):
+        if status not in (None, "", *get_args(RunStatus)):
             raise ValueError(
                 f"status= {of_runs} must be one of {', '.join(get_args(RunStatus))}, not "
                 f"{shortened(status)}"
             )
         texts = {} if tags is None else tags_as_text(name, tags)
         before = None if after in (None, "") else read_cursor(name, after)
-        return cls(of_ids, texts, status, before, limit)
+        return cls(of_ids, texts, status or None, before, limit)
 
 
 async def list_runs(store: Store, query: Query, parsers: Parsers | None) -> list[AnyRun]:
@@ -79,7 +80,7 @@ async def list_runs(store: Store, query: Query, parsers: Parsers | None) -> list
         async for batch in batches:
             likely = await _screen(store, batch, query.status)
             for some in _in_batches(likely, min(query.limit, _AT_ONCE)):
-                runs = await _describe_each(store, some, parsers)
+                runs = await _describe_each(store, some, query.status, parsers)
                 found += [run for run in runs if query.status in (None, run.status)]
                 if len(found) >= query.limit:
                     return found[: query.limit]
@@ -145,12 +146,20 @@ async def _screen(
 
 
 async def _describe_each(
-    store: Store, positions: Sequence[_Position], parsers: Parsers | None
+    store: Store, positions: Sequence[_Position], status: RunStatus | None, parsers: Parsers | None
 ) -> list[AnyRun]:
+    async def describe_if_likely(workflow: str, started: datetime) -> AnyRun | None:
+        # Under a codec, `_screen` keeps every ended run. Its outcome alone costs one query.
+        if status == "cancelled":
+            end = await durable_core.result(store, workflow, unparsed)
+            if not isinstance(end, Failed):
+                return None
+        return await describe(store, workflow, parsers, started)
+
     try:
         async with asyncio.TaskGroup() as group:
             tasks = [
-                group.create_task(describe(store, workflow, parsers, started))
+                group.create_task(describe_if_likely(workflow, started))
                 for started, workflow in positions
             ]
     except ExceptionGroup as errors:

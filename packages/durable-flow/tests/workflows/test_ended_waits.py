@@ -1,0 +1,146 @@
+"""What `calls` shows of a wait that has timed out or was cancelled."""
+
+import asyncio
+from contextlib import suppress
+from datetime import timedelta
+
+import pytest
+
+from durable_conformance.testing import ManualClock, MemoryDurable
+from durable_core import Cancelled, Run, Worker, start
+from durable_flow import workflow
+from durable_flow.inbox import BlockingInbox, Inbox
+from durable_flow.waiting import result_of
+
+HOUR = timedelta(hours=1)
+
+
+class Story:
+    def __init__(self, function):
+        self.clock = ManualClock()
+        self.store = MemoryDurable(clock=self.clock)
+        self.flow = workflow(name="w")(function)
+
+    async def calls_after(self, hours=0):
+        await self.flow.start(self.store, 1)
+        if hours:
+            self.clock.advance(hours * HOUR)
+        await Worker(self.store).settle(self.flow)
+        return await self.flow.calls(self.store, 1)
+
+
+async def save() -> None: ...
+
+
+async def for_signal(run: Run) -> None:
+    await run.awaiting("paid", bool, timeout=HOUR, default=False)
+    await run.step("save", save)
+
+
+async def for_message(run: Run) -> None:
+    await run.receive("paid", bool, after=None, timeout=HOUR)
+    await run.step("save", save)
+
+
+async def in_inbox(run: Run) -> None:
+    paid = []
+    with suppress(TimeoutError):
+        await Inbox(run, "paid", bool, paid.append).until(lambda: paid, timeout=HOUR)
+    await run.step("save", save)
+
+
+def in_blocking_inbox(run) -> None:
+    paid = []
+    with suppress(TimeoutError):
+        BlockingInbox(run, "paid", bool, paid.append).until(lambda: paid, timeout=HOUR)
+    run.step("save", save)
+
+
+WAITS = for_signal, for_message, in_inbox, in_blocking_inbox
+
+
+@pytest.mark.parametrize("function", WAITS)
+async def test_twin_a_wait_that_nobody_answers_has_succeeded(function):
+    story = Story(function)
+    await story.calls_after()
+    assert {call.status for call in await story.calls_after(hours=2)} == {"succeeded"}
+
+
+@pytest.mark.parametrize("function", WAITS)
+async def test_a_wait_that_nobody_answers_has_timed_out(function):
+    """RUN-CALLS-TIMED-OUT"""
+    story = Story(function)
+    assert not any(call.timed_out for call in await story.calls_after())
+    (expired,) = [call for call in await story.calls_after(hours=2) if call.timed_out]
+    assert expired.name.startswith("paid")
+
+
+@pytest.mark.parametrize("function", WAITS)
+async def test_an_answer_that_equals_the_default_is_no_timeout(function):
+    """RUN-CALLS-TIMED-OUT"""
+    story = Story(function)
+    await story.calls_after()
+    if function is for_signal:
+        await story.flow.signal(story.store, 1, "paid", False, once="event")
+    else:
+        await story.flow.send(story.store, 1, False)
+    calls = await story.calls_after()
+    assert {(call.status, call.timed_out) for call in calls} == {("succeeded", False)}
+
+
+async def test_an_empty_read_that_does_not_wait_is_no_timeout():
+    async def looks(run: Run) -> None:
+        await run.pending("news", str, after=None)
+        await run.step("save", save)
+
+    assert [call.timed_out for call in await Story(looks).calls_after()] == [False, False]
+
+
+async def test_a_wait_for_another_workflow_times_out_too():
+    async def waits(run: Run) -> None:
+        await result_of(run, "other", "other/1", object, timeout=HOUR)
+
+    story = Story(waits)
+    await start(story.store, "other/1", queue="unserved")
+    await story.calls_after()
+    (call,) = await story.calls_after(hours=2)
+    assert (call.status, call.timed_out) == ("abandoned", True)
+
+
+async def test_a_sleep_that_has_raised_cancelled_is_abandoned():
+    """RUN-CALLS-CANCELLED"""
+
+    async def rental(run: Run) -> None:
+        await run.sleep("delivery", HOUR)
+        try:
+            await run.sleep("term", 5 * HOUR)
+        except Cancelled:
+            await run.sleep("return", 100 * HOUR)
+            raise
+
+    story = Story(rental)
+    await story.calls_after()
+    await story.calls_after(hours=2)
+    await story.flow.cancel(story.store, 1)
+    for hours in 1, 10:
+        calls = await story.calls_after(hours)
+        assert [call.status for call in calls] == ["succeeded", "abandoned", "open"]
+        assert calls[1].ended - calls[1].started == HOUR
+
+
+async def test_twin_a_shielded_sleep_outlasts_the_cancellation():
+    """RUN-CALLS-CANCELLED"""
+
+    async def rental(run: Run) -> None:
+        term = asyncio.create_task(run.sleep("term", HOUR))
+        try:
+            await asyncio.shield(term)
+        except Cancelled:
+            await term
+            raise
+
+    story = Story(rental)
+    await story.calls_after()
+    await story.flow.cancel(story.store, 1)
+    assert [call.status for call in await story.calls_after()] == ["open"]
+    assert [call.status for call in await story.calls_after(hours=2)] == ["succeeded"]
