@@ -25,6 +25,7 @@ _STATUS_OR_NUMBER = re.compile(
     r"|^:? ?[45]\d\d\b)"
     r"|\w*\d\w*"
 )
+_ID = re.compile(r"""(?<![\w.-])(?P<name>[\w.-]+)/(?P<key>[^\s'"`]*[^\s'"`.,:;)])""")
 # what these quote is a part of the program, and so of the cause
 _PROGRAM_ERRORS = ("KeyError", "AttributeError", "NameError", "TypeError", "ImportError")
 _MAX_WORDS = 40  # of a message in which a name is looked for
@@ -48,6 +49,17 @@ def pattern(reason: str) -> str:
     """
     error, message = _split(reason.strip().partition("\n")[0])
     return error + _STATUS_OR_NUMBER.sub(lambda found: found["status"] or _BLANK, message)
+
+
+def without_key(reason: str, workflow: str) -> str:
+    """Returns a reason without the workflow's key in its ids: `order/acme/1` names a tenant."""
+    key = workflow.partition("/")[2]
+
+    def blanked(found: re.Match[str]) -> str:
+        is_id = found[0] == workflow or (found["key"] == key and "/" in key)
+        return f"{found['name']}/{_BLANK}" if is_id else found[0]
+
+    return _ID.sub(blanked, reason) if key and f"/{key}" in reason else reason
 
 
 def causes(reasons: Iterable[str]) -> dict[str, str]:

@@ -1,0 +1,152 @@
+"""Finds revived parents that wait for a child that has ended.
+
+Before 0.8, a revived child woke its parent before the store had the child's end. A parent that
+looked in between was never woken again.
+"""
+
+from __future__ import annotations
+
+import shlex
+from collections import Counter, defaultdict
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from datetime import datetime, timedelta
+from typing import NamedTuple
+
+from durable_console._service.queries import name_of
+from durable_console._service.screening import may_have_record
+from durable_core import NotParsed, Store, history, keys, status
+from durable_core.contract import Listed, State
+from durable_flow._timeline.status import ended_at
+
+CAUTION = "That may run a failed child again, so first check the effect of any lost attempt."
+
+_IDLE: tuple[State, ...] = ("waiting", "sleeping")
+_WAKEUP = timedelta(seconds=2)  # after its end, in which a child may still wake its parent
+_LATEST_LOOK = timedelta(minutes=1)  # after which a parent asks again by itself
+_PAGE = 1_000
+_MOST_PAGES = 20  # of each state
+_MOST_PAGES_OF_NAME = 10
+_MOST_READ = 1_000  # histories
+
+
+class StuckParent(NamedTuple):
+    """A parent, and the child for which it waits. `end` is a predicate: "has finished"."""
+
+    parent: str
+    child: str
+    end: str
+
+    @property
+    def advice(self) -> str:
+        """What has happened, and what to do."""
+        words = ["--", self.parent] if self.parent.startswith("-") else [self.parent]
+        return (
+            f"{self.parent} is stuck: it waits for its child {self.child}, which {self.end}. "
+            f"With workers of 0.8 or later, `durable wake {shlex.join(words)}` frees it. {CAUTION}"
+        )
+
+
+class Search(NamedTuple):
+    """The stuck parents that were found. Unless `is_complete`, there may be more."""
+
+    found: Sequence[StuckParent]
+    is_complete: bool
+
+
+async def search_store(store: Store, queue: str = "") -> Search:
+    """Searches all queues, or the `queue` that the store was opened for, at a bounded cost."""
+    parents: list[Listed] = []
+    are_all = True
+    for state in _IDLE:
+        listed, are_all_of_state = await _list_parents(store, state)
+        parents += [one for one in listed if not (queue and one.other_queue)]
+        are_all = are_all and are_all_of_state
+    search = await search_among(store, parents)
+    return Search(search.found, are_all and search.is_complete)
+
+
+async def search_among(store: Store, workflows: Sequence[Listed]) -> Search:
+    """Searches some workflows. It asks the store only about those that wait for a child."""
+    parents = await _screen(store, [one for one in workflows if _child_calls(one)])
+    found: list[StuckParent] = []
+    checked = 0
+    for one in parents[:_MOST_READ]:
+        with suppress(NotParsed):
+            if stuck := await _check(store, one):
+                found.append(stuck)
+            checked += 1
+    return Search(found, checked == len(parents))
+
+
+async def _list_parents(store: Store, state: State) -> tuple[list[Listed], bool]:
+    """Returns the workflows that wait for a child, and whether it has seen all of the state."""
+    parents: list[Listed] = []
+    pages_by_name = Counter[str]()
+    has_skipped = False
+    after = None
+    for _ in range(_MOST_PAGES):
+        page = await store.workflows(state=state, after=after, limit=_PAGE)
+        parents += filter(_child_calls, page)
+        if len(page) < _PAGE:
+            return parents, not has_skipped
+        after = page[-1].workflow
+        name = name_of(after)
+        pages_by_name[name] += 1
+        if name and pages_by_name[name] == _MOST_PAGES_OF_NAME:  # it must not hide the other names
+            after, has_skipped = f"{name}0", True  # no character is between a slash and a zero
+    return parents, False
+
+
+def _child_calls(one: Listed) -> list[str]:
+    return [wait.key for wait in one.waiting if wait.kind == "child"] if one.state in _IDLE else []
+
+
+async def _screen(store: Store, parents: Sequence[Listed]) -> Sequence[Listed]:
+    """Leaves out the parents that were never revived, if that is cheaper than to read them."""
+    by_call = defaultdict[str, list[str]](list)
+    for one in parents:
+        for call in _child_calls(one):
+            by_call[call].append(one.workflow)
+    if len(by_call) >= min(len(parents), _MOST_READ):
+        return parents
+    revived = set[str]()
+    for call, workflows in by_call.items():
+        revived |= await may_have_record(store, history.attempt_key(call, 1), workflows)
+    return [one for one in parents if one.workflow in revived]
+
+
+async def _check(store: Store, one: Listed) -> StuckParent | None:
+    records = await store.checkpointer.load(one.workflow)
+    for call in _child_calls(one):
+        if not _awaits_revived_child(records, call):
+            continue
+        child = str(records[keys.CHILD + call])
+        now = await store.scheduler.now()
+        if end := _describe_end(await status(store, child), now):
+            # The parent is read after the child, whose end may have woken it meanwhile.
+            is_stuck = await _stays_idle(store, one, now)
+            return StuckParent(one.workflow, child, end) if is_stuck else None
+    return None
+
+
+def _awaits_revived_child(records: Mapping[str, object], call: str) -> bool:
+    was_revived = keys.CHILD + call in records and history.attempt_count(records, call) > 0
+    knows_end = call in records or history.exhausted_key(records, call) is not None
+    return was_revived and not knows_end
+
+
+def _describe_end(child: Listed | None, now: datetime) -> str:
+    if child is None:
+        return "was deleted"
+    ended = ended_at(child)
+    if ended is None or now - ended < _WAKEUP:
+        return ""
+    return "has failed" if child.state == "failed" else "has ended"
+
+
+async def _stays_idle(store: Store, one: Listed, now: datetime) -> bool:
+    current = await status(store, one.workflow)
+    if current is None or current.state not in _IDLE or current.moved != one.moved:
+        return False
+    return current.due is None or current.due - now > _LATEST_LOOK
