@@ -13,6 +13,7 @@ import details_mutants
 import hold_mutants
 import inbox_mutants
 import job_mutants
+import limitation_mutants
 import log_mutants
 import start_next_mutants
 import waiting_mutants
@@ -27,6 +28,7 @@ MUTANTS.extend(details_mutants.MUTANTS)
 MUTANTS.extend(hold_mutants.MUTANTS)
 MUTANTS.extend(inbox_mutants.MUTANTS)
 MUTANTS.extend(job_mutants.MUTANTS)
+MUTANTS.extend(limitation_mutants.MUTANTS)
 MUTANTS.extend(log_mutants.MUTANTS)
 MUTANTS.extend(start_next_mutants.MUTANTS)
 MUTANTS.extend(waiting_mutants.MUTANTS)
