@@ -15,6 +15,7 @@ import inbox_mutants
 import job_mutants
 import limitation_mutants
 import log_mutants
+import option_mutants
 import start_next_mutants
 import waiting_mutants
 
@@ -30,6 +31,7 @@ MUTANTS.extend(inbox_mutants.MUTANTS)
 MUTANTS.extend(job_mutants.MUTANTS)
 MUTANTS.extend(limitation_mutants.MUTANTS)
 MUTANTS.extend(log_mutants.MUTANTS)
+MUTANTS.extend(option_mutants.MUTANTS)
 MUTANTS.extend(start_next_mutants.MUTANTS)
 MUTANTS.extend(waiting_mutants.MUTANTS)
 breaks = MUTANTS.breaks
