@@ -7,6 +7,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import TypeAlias
 
+from conformance.faults.payouts import Payout
 from conformance.faults.workload import Ended, Transfer
 from examples.payments.ledger import Charge
 
@@ -79,6 +80,20 @@ def judged(all_seen: Sequence[Seen], lines: Sequence[Line], charges: Sequence[Ch
                 _judge_deleted(verdict, name, moved.get(name, []), mine)
     verdict.doubled += _written_after_deletion(lines)
     return verdict
+
+
+def judge_payouts(verdict: Verdict, payouts: Sequence[Payout], charges: Sequence[Charge]) -> None:
+    """Each payout has to finish, and may repeat its payment only once for each revival."""
+    payments = Counter(charge.reference for charge in charges)
+    for payout in payouts:
+        paid = payments[payout.child]
+        after = f"after {payout.revivals} revivals"
+        if paid > 1 + payout.revivals:
+            verdict.doubled.append(f"{payout.child}: paid {paid} times {after}")
+        if not payout.has_finished:
+            verdict.stuck.append(f"{payout.parent}: has not finished {after}")
+        elif not paid:
+            verdict.lost.append(f"{payout.child}: the payment is missing")
 
 
 def _by_name(lines: Sequence[Line]) -> dict[str, list[tuple[str, int]]]:

@@ -15,9 +15,10 @@ from pathlib import Path
 from random import Random
 from typing import Final
 
-from conformance.faults.books import Seen, Verdict, judged
+from conformance.faults.books import Seen, Verdict, judge_payouts, judged
 from conformance.faults.faults import DISKS, Door, Scene, faults_of
 from conformance.faults.fleet import Fleet
+from conformance.faults.operators import Operators
 from conformance.faults.places import PLACES, Place
 from conformance.faults.worker import Order
 from conformance.faults.workload import FULL_CARD, Ended, planned, stored
@@ -28,6 +29,7 @@ from examples.payments.fleet import line_of, program
 from examples.payments.ledger import Ledger
 
 WORKERS: Final = 3
+OPERATORS: Final = 4
 LOOK: Final = timedelta(seconds=2)
 LONGEST: Final = 10.0
 """Seconds that a customer waits for a workflow to get under way before it is deleted.
@@ -66,6 +68,7 @@ class Report:
     plan: Plan
     seconds: float
     transfers: int
+    revivals: int
     said: Counter[str]
     struck: Counter[str]
     verdict: Verdict
@@ -85,7 +88,7 @@ class Report:
         struck = ", ".join(f"{name} {self.struck[name]}" for name in self.plan.only)
         head = (
             f"{self.plan.store}, seed {self.plan.seed}, {self.seconds:.0f} s, {self.transfers} "
-            "transfers"
+            f"transfers and {self.revivals} revivals"
         )
         passes = (
             f"{self.said['PassBegan']} passes, of which {self.said['ClaimLost']} were taken over"
@@ -202,16 +205,20 @@ async def ran(plan: Plan, room: Path) -> Report:
                 place, Fleet(WORKERS, order, room / "workers.log"), Door(place, plan.broken)
             )
             customers = Customers(scene.door, plan.seed, LONGEST if plan.only else math.inf)
+            operators = Operators(scene.door, plan.seed)
             diary = Diary(room / "faults.log")
-            changed = await _lived(plan, scene, customers, diary)
+            changed = await _lived(plan, scene, customers, operators, diary)
         with closing(Ledger(room / "gateway.db")) as ledger:
-            verdict = judged(customers.seen, place.lines(), ledger.statement().charges)
+            charges = ledger.statement().charges
+        verdict = judged(customers.seen, place.lines(), charges)
+    judge_payouts(verdict, operators.payouts, charges)
     verdict.lost += changed
     fleet = scene.fleet
     return Report(
         plan,
         time.monotonic() - began,
         len(customers.seen),
+        sum(payout.revivals for payout in operators.payouts),
         fleet.said,
         diary.struck,
         verdict,
@@ -219,7 +226,9 @@ async def ran(plan: Plan, room: Path) -> Report:
     )
 
 
-async def _lived(plan: Plan, scene: Scene, customers: Customers, diary: Diary) -> list[str]:
+async def _lived(
+    plan: Plan, scene: Scene, customers: Customers, operators: Operators, diary: Diary
+) -> list[str]:
     """Let everything happen, and say which ends did not last."""
     until = time.monotonic() + plan.seconds
     await right(scene.place)
@@ -227,11 +236,12 @@ async def _lived(plan: Plan, scene: Scene, customers: Customers, diary: Diary) -
     async with asyncio.TaskGroup() as group:
         keeping = group.create_task(scene.fleet.keep())
         buying = [group.create_task(customers.one()) for _ in range(plan.customers)]
+        reviving = [group.create_task(operators.one()) for _ in range(OPERATORS)]
         async with asyncio.TaskGroup() as lanes:
             lanes.create_task(_broken(scene, plan, 0, until, diary))
             lanes.create_task(_broken(scene, plan, 1, until, diary))
-        customers.closed = True
-        await _seen_through(buying, customers, plan.patience)
+        customers.closed = operators.closed = True
+        await _seen_through([*buying, *reviving], plan.patience)
         changed = await customers.look_again()
         keeping.cancel()
     await scene.door.close()
@@ -276,11 +286,9 @@ async def right(place: Place) -> None:
         await asyncio.sleep(0.1)
 
 
-async def _seen_through(
-    buying: Sequence[asyncio.Task[None]], customers: Customers, patience: float
-) -> None:
-    """Wait until the last transfers have ended, or no more do."""
-    left = set(buying)
+async def _seen_through(people: Sequence[asyncio.Task[None]], patience: float) -> None:
+    """Wait until the last transfers and payouts have ended, or no more do."""
+    left = set(people)
     while left:
         done, left = await asyncio.wait(left, timeout=patience, return_when=asyncio.FIRST_COMPLETED)
         if not done:

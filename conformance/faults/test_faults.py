@@ -8,9 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from conformance.faults.books import Seen, judged
+from conformance.faults.books import Seen, Verdict, judge_payouts, judged
 from conformance.faults.drive import Plan, ran, right
 from conformance.faults.faults import faults_of
+from conformance.faults.payouts import Payout
 from conformance.faults.places import PLACES, RedisPlace
 from conformance.faults.workload import FULL_CARD, Ended, Transfer
 from durable_conformance import servers
@@ -83,6 +84,24 @@ def test_the_count_finds(
     seen: Seen, moves: Sequence[tuple[str, str, int]], charges: Sequence[Charge], verdict: str
 ) -> None:
     assert str(judged([seen], moves, charges)) == verdict
+
+
+@pytest.mark.parametrize(
+    ("payments", "has_finished", "expected"),
+    [
+        (2, True, "lost 0, doubled 0, stuck 0, failed 0"),
+        (0, True, "lost 1, doubled 0, stuck 0, failed 0"),
+        (3, True, "lost 0, doubled 1, stuck 0, failed 0"),
+        (2, False, "lost 0, doubled 0, stuck 1, failed 0"),
+    ],
+)
+def test_the_count_judges_a_payout_that_was_revived_once(
+    payments: int, has_finished: bool, expected: str
+) -> None:
+    verdict = Verdict()
+    payout = Payout("1/1", revivals=1, has_finished=has_finished)
+    judge_payouts(verdict, [payout], [Charge(payout.child, 1, 0)] * payments)
+    assert str(verdict) == expected
 
 
 @pytest.mark.slow

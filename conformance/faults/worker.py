@@ -23,6 +23,7 @@ from typing import TYPE_CHECKING, Final, cast
 
 import durable_core
 from conformance.faults.broken import BROKEN
+from conformance.faults.payouts import PayoutWorkflows
 from conformance.faults.workload import Bodies, Move
 from durable_core import Durable, WorkflowCache
 from durable_core.events import Event
@@ -161,8 +162,10 @@ async def work(order: Order) -> None:
         retry = Retry(*RETRY, attempts=1) if order.broken == "impatient" else Retry(*RETRY)
         worker = Worker(durable, limit=AT_ONCE, retry=retry, observer=say, cache=CACHE)
         move = _citus if order.is_distributed else move_in(durable)
-        bodies = Bodies[object](move, Bank(order.gateway), order.release)
-        await worker.run(bodies.named(), signals=(SIGTERM,))
+        bank = Bank(order.gateway)
+        bodies = Bodies[object](move, bank, order.release)
+        functions = {**bodies.named(), **PayoutWorkflows(bank).named()}
+        await worker.run(functions, signals=(SIGTERM,))
 
 
 if __name__ == "__main__":
