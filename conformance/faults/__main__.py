@@ -40,8 +40,9 @@ def main(arguments: list[str]) -> int:
         help="only these; otherwise all that the store can have",
     )
     options = parser.parse_args(arguments)
-    known = [name for lane in faults_of(options.store) for name in lane]
-    only = options.only.split(",") if options.only else known
+    named: list[str] = options.only.split(",") if options.only else []
+    known = [name for lane in faults_of(options.store, named) for name in lane]
+    only = named or known
     if unknown := set(only) - set(known):
         parser.error(
             f"{', '.join(sorted(unknown))}: on {options.store} there are {', '.join(known)}"

@@ -251,7 +251,9 @@ async def _lived(
 async def _broken(scene: Scene, plan: Plan, lane: int, until: float, diary: Diary) -> None:
     """Inject the faults of a lane in turn until the time is over, each at least once."""
     faults = {
-        name: fault for name, fault in faults_of(plan.store)[lane].items() if name in plan.only
+        name: fault
+        for name, fault in faults_of(plan.store, plan.only)[lane].items()
+        if name in plan.only
     }
     chance = Random(f"{plan.seed}/{lane}")
     left = set(faults)

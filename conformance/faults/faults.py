@@ -6,10 +6,11 @@ Each is a function that breaks something and says whether that struck; `Place.pu
 from __future__ import annotations
 
 import asyncio
+import os
 import signal
 import sqlite3
 import time
-from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequence
+from collections.abc import AsyncGenerator, Awaitable, Callable, Collection, Mapping, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager, closing
 from dataclasses import dataclass
 from datetime import timedelta
@@ -17,8 +18,9 @@ from functools import partial
 from random import Random
 from typing import Final, TypeAlias, TypeVar
 
+from conformance.faults import supervised
 from conformance.faults.clock import environment, library
-from conformance.faults.fleet import Fleet
+from conformance.faults.fleet import LONGEST, Fleet
 from conformance.faults.places import (
     CitusPlace,
     Place,
@@ -29,8 +31,9 @@ from conformance.faults.places import (
 )
 from conformance.faults.worker import LEASE, opened
 from durable_conformance.servers import CitusCluster, Disk, Server
-from durable_core import Durable
+from durable_core import Durable, workflows
 from durable_core.errors import DurableError
+from examples.payments.fleet import line_of
 
 T = TypeVar("T")
 
@@ -118,6 +121,40 @@ async def kill(scene: Scene, chance: Random) -> bool:
     """Kill a worker that has work in hand."""
     (await scene.fleet.busy(chance)).send(signal.SIGKILL)
     return True
+
+
+async def takeover(scene: Scene, chance: Random) -> bool:
+    """Kill a busy process of a supervisor. It has struck if work moves before a lease expires."""
+    supervisor = await scene.fleet.started(supervised.__name__)
+    try:
+        async with asyncio.timeout(LONGEST):
+            pids = [int(await line_of(supervisor)) for _ in range(supervised.PROCESSES)]
+            pid = chance.choice(pids)
+            await asyncio.sleep(chance.uniform(0.2, 1))
+            lost = await _stop_when_busy(scene.door, pid)
+        os.kill(pid, signal.SIGKILL)
+        async with asyncio.timeout(supervised.LEASE.total_seconds() / 2):
+            while await _held_by(scene.door, pid) >= lost:  # noqa: ASYNC110
+                await asyncio.sleep(0.05)
+        return True
+    finally:
+        supervisor.terminate()
+        await supervisor.communicate()
+
+
+async def _stop_when_busy(door: Door, pid: int) -> set[str]:
+    while True:
+        os.kill(pid, signal.SIGSTOP)
+        await asyncio.sleep(0.1)  # for its requests in flight
+        if held := await _held_by(door, pid):
+            return held
+        os.kill(pid, signal.SIGCONT)
+        await asyncio.sleep(0.1)
+
+
+async def _held_by(door: Door, pid: int) -> set[str]:
+    running = await door.call(lambda store: workflows(store, state="running"))
+    return {one.workflow for one in running if f":{pid}@" in one.worker}
 
 
 async def freeze(scene: Scene, chance: Random) -> bool:
@@ -362,10 +399,13 @@ NODES: Final[Mapping[str, Fault]] = {
 DISKS: Final[Mapping[str, Fault]] = {"disk": disk, "power": power}
 
 
-def faults_of(store: str) -> tuple[Mapping[str, Fault], Mapping[str, Fault]]:
+def faults_of(
+    store: str, named: Collection[str] = ()
+) -> tuple[Mapping[str, Fault], Mapping[str, Fault]]:
     """Give what can break where a store is: the workers, and all the rest.
 
-    One of each breaks at a time.
+    One of each breaks at a time. `takeover` has to be `named`: its command does not start beside a
+    store that is unavailable.
     """
     if store == "sqlite":  # its clock is the machine's, which all its clients share
         return WORKERS, {**DISKS, "lock": lock}
@@ -374,4 +414,5 @@ def faults_of(store: str) -> tuple[Mapping[str, Fault], Mapping[str, Fault]]:
         "citus": NODES,
         "redis": {"promote": promote, "memory": memory},
     }
-    return {**WORKERS, "clock": clock}, {**SERVERS, **DISKS, **own[store]}
+    on_request: dict[str, Fault] = {"takeover": takeover} if "takeover" in named else {}
+    return {**WORKERS, "clock": clock, **on_request}, {**SERVERS, **DISKS, **own[store]}

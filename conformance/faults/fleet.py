@@ -77,7 +77,7 @@ class Fleet:
     async def _keep_one(self) -> None:
         while True:
             await self._power.wait()
-            member = Member(await self._started(), self.release)
+            member = Member(await self.started("conformance.faults.worker"), self.release)
             self.members.append(member)
             try:
                 await self._tell()
@@ -88,8 +88,9 @@ class Fleet:
                 self.members.remove(member)
                 await self._tell()
 
-    async def _started(self) -> asyncio.subprocess.Process:
-        command = [sys.executable, "-m", "conformance.faults.worker", self._order(self.release)]
+    async def started(self, module: str) -> asyncio.subprocess.Process:
+        """Start a module with the workers' order and log."""
+        command = [sys.executable, "-m", module, self._order(self.release)]
         # they start often, and should not compile each time
         env = {**os.environ, "PYTHONDONTWRITEBYTECODE": "", **self.env}
         with self._log.open("ab") as log:

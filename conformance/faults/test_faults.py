@@ -179,3 +179,12 @@ async def test_nothing_is_lost_or_doubled_whatever_breaks(
     every = tuple(name for lane in faults_of(store) for name in lane)
     report = await ran(Plan(store, seed=1, seconds=seconds, only=every), tmp_path)
     assert not report.faults, report
+
+
+@pytest.mark.nightly  # a takeover has to come before the lease, which a busy machine can prevent
+@pytest.mark.timeout(900)
+@pytest.mark.parametrize("store", ["postgres", "redis"])
+async def test_nothing_is_lost_or_doubled_by_a_takeover(tmp_path: Path, store: str) -> None:
+    report = await ran(Plan(store, seed=1, seconds=120, only=("takeover",)), tmp_path)
+    assert not report.faults, report
+    assert not report.unproved, report

@@ -13,19 +13,19 @@ import json
 import logging
 import sqlite3
 import sys
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from contextlib import AbstractAsyncContextManager, AsyncExitStack
 from dataclasses import asdict, dataclass
 from datetime import timedelta
 from functools import partial
 from signal import SIGTERM
-from typing import TYPE_CHECKING, Final, cast
+from typing import TYPE_CHECKING, Final, TypeAlias, cast
 
 import durable_core
 from conformance.faults.broken import BROKEN
 from conformance.faults.payouts import PayoutWorkflows
 from conformance.faults.workload import Bodies, Move
-from durable_core import Durable, WorkflowCache
+from durable_core import Durable, Run, WorkflowCache
 from durable_core.events import Event
 from durable_core.worker import Retry, Worker
 from examples.payments.bank import Bank
@@ -38,6 +38,8 @@ if TYPE_CHECKING:  # each store is there only where it is used
 
     from durable_postgres import SqlEffect
     from durable_redis import LuaEffect
+
+Functions: TypeAlias = dict[str, Callable[[Run[object]], Awaitable[object]]]
 
 LEASE: Final = timedelta(seconds=2)
 """How soon a killed worker's workflows are taken up by another one. In earnest it is a minute."""
@@ -76,10 +78,10 @@ class Order:
 
 
 def opened(
-    store: str, replicas: int, broken: str = ""
+    store: str, replicas: int, broken: str = "", lease: timedelta = LEASE
 ) -> AbstractAsyncContextManager[Durable[object]]:
     """Give the store at a URL. Its effects are those of `move_in`."""
-    options: dict[str, object] = {"lease": LEASE}
+    options: dict[str, object] = {"lease": lease}
     if broken == "flushes late":
         options["synchronous"] = "NORMAL"
     if store.startswith("redis"):
@@ -149,6 +151,14 @@ def say(event: Event) -> None:
     print(type(event).__name__, flush=True)
 
 
+def functions_of(order: Order, durable: Durable[object]) -> Functions:
+    """Give the workflow functions, by name."""
+    move = _citus if order.is_distributed else move_in(durable)
+    bank = Bank(order.gateway)
+    bodies = Bodies[object](move, bank, order.release)
+    return {**bodies.named(), **PayoutWorkflows(bank).named()}
+
+
 async def work(order: Order) -> None:
     """Work until asked to end."""
     async with AsyncExitStack() as exits:
@@ -161,11 +171,7 @@ async def work(order: Order) -> None:
             BROKEN[order.broken](durable)
         retry = Retry(*RETRY, attempts=1) if order.broken == "impatient" else Retry(*RETRY)
         worker = Worker(durable, limit=AT_ONCE, retry=retry, observer=say, cache=CACHE)
-        move = _citus if order.is_distributed else move_in(durable)
-        bank = Bank(order.gateway)
-        bodies = Bodies[object](move, bank, order.release)
-        functions = {**bodies.named(), **PayoutWorkflows(bank).named()}
-        await worker.run(functions, signals=(SIGTERM,))
+        await worker.run(functions_of(order, durable), signals=(SIGTERM,))
 
 
 if __name__ == "__main__":
