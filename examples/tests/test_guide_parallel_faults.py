@@ -1,0 +1,256 @@
+"""Each form of the guide to parallel work, with a fault at each write of a running worker."""
+
+import asyncio
+import inspect
+import itertools
+from collections import Counter
+from contextlib import AsyncExitStack, suppress
+from datetime import timedelta
+from functools import partial
+
+import pytest
+
+import durable_core
+from conformance.scenarios.programs.virtual_time import VirtualClock, virtual_time
+from durable_conformance.memory import Memory, MemoryDurable
+from durable_core import Cancelled, Failed, Finished, NotAsked, Retry, Run, Worker, WorkflowCache
+from durable_flow import workflow
+from examples.tests.pages import Page
+
+TICK = timedelta(seconds=0.02)  # in place of a minute or a day of the guide
+LEASE = timedelta(seconds=2)
+ITEMS = ["a", "b", "c"]
+CONFIRMED = ["confirmed a", "confirmed b", "confirmed c"]
+WRITES = {"record", "supply", "arrive", "start_many", "pause", "finish", "fail", "revive"}
+CACHES = {
+    "replayed": None,
+    "cached": WorkflowCache(min_records=0, defer_cleanup=True),  # also inside `finally`
+}
+# For each form: the effect that may be down, and the results if none is, and if that one is.
+FORMS = {
+    "chapter": ("count_words b", [3], [3]),
+    "trip": ("find_hotel b", *2 * [[["a flight to b", "a hotel in b"]]]),
+    "excursions": ("confirm b", [CONFIRMED], [CONFIRMED[::2]]),
+    "tour": ("confirm b", [CONFIRMED], [CONFIRMED]),
+    "package": ("confirm b", [True], [False]),
+    "first_offer": (
+        "find_hotel a",
+        [f"bought a hotel in {town}" for town in "abc"],
+        ["no offer", *(f"bought a hotel in {town}" for town in "bc")],
+    ),
+    "itinerary": (
+        "reserve b",
+        list(map(list, itertools.permutations("abc"))),
+        [["a", "c"], ["c", "a"]],
+    ),
+    "cruise": ("reserve b", [CONFIRMED], [CONFIRMED[::2]]),
+    "stay": ("confirm b", [None], [None]),
+}
+FAILING = ("chapter", "trip", "tour")  # the others go on after a failure
+STEPS = (
+    "count_words",
+    "find_flight",
+    "find_hotel",
+    "reserve",
+    "confirm",
+    "release",
+    "buy",
+    "notify",
+)
+FAULTS = ("crash", "cancel", "crash and cancel", "deadline")
+KEYS = itertools.count()
+
+
+class Trial:
+    """One run of a form inside an order that refunds when it is cancelled.
+
+    The fault comes before write number `at`, or the deadline after so many ticks. An operator
+    mends the outage and revives the order if it has failed, unless it is to be cancelled.
+    """
+
+    def __init__(self, form, fault, at, is_down):
+        self.form, self.fault, self.at, self.is_down = form, fault, at, is_down
+        self.key = next(KEYS)
+        self.down = {FORMS[form][0]} if is_down else set()
+        self.effects = []
+        self.writes = self.revivals = 0
+        self.values = set()  # that the form has returned, on any pass after the next record
+        self.is_struck = False
+        self.page = page = Page("parallel")
+        page["timedelta"] = lambda minutes=0, days=0: (minutes + days) * TICK
+        page["Retry"] = lambda attempts=0: Retry(TICK, attempts=2)
+        for name in STEPS:
+            page[name] = self.observed(name, page[name])
+        self.order = self.order_around(page[form])
+
+    def __repr__(self):
+        return f"<{self.fault} at {self.at}, down: {self.is_down}, {self.effects}>"
+
+    def observed(self, name, function):
+        async def step(item):
+            await asyncio.sleep(TICK.total_seconds() * (1 + ord(item[-1]) % 3) / 2)
+            if f"{name} {item}" in self.down:
+                raise ConnectionError("the service is down")
+            self.effects.append(f"{name} {item}")
+            return await function(item)
+
+        step.__annotations__ = function.__annotations__
+        return step
+
+    def order_around(self, form):
+        async def note(effect: str) -> None:
+            self.effects.append(effect)
+
+        async def work(run):
+            value = await form.__wrapped__(run, "b" if self.form == "trip" else ITEMS)
+            await run.step("invoice", note, "invoice")
+            self.values.add(repr(value))
+            await run.sleep("rest", TICK)
+
+        async def plain(run: Run) -> None:
+            try:
+                await work(run)
+            except Cancelled:
+                await run.step("refund", note, "refund")
+                raise
+
+        async def around_group(run: Run) -> None:
+            try:
+                await work(run)
+            except* Cancelled:
+                await run.step("refund", note, "refund")
+                raise
+
+        return workflow(name="order")(around_group if self.form in ("trip", "cruise") else plain)
+
+    async def play(self, open_store, cache):
+        async with AsyncExitStack() as stack:
+            self.client = await stack.enter_async_context(open_store())
+            deadline = self.at * TICK if self.fault == "deadline" else None
+            await self.order.start(self.client, self.key, deadline=deadline)
+            ending = asyncio.create_task(self.operate())
+            while not ending.done():
+                store = await stack.enter_async_context(open_store())
+                worker = Worker(store, cache=cache)
+                running = asyncio.create_task(worker.run([self.order, self.page["arrangement"]]))
+                with pytest.MonkeyPatch.context() as patch:
+                    self.intercept(patch, store, running)
+                    await asyncio.wait([running, ending], return_when=asyncio.FIRST_COMPLETED)
+                    worker.drain()
+                    with suppress(asyncio.CancelledError):
+                        await running
+        self.check(ending.result())
+
+    def intercept(self, patch, store, running):
+        async def call(name, method, /, *arguments, **options):
+            if name in WRITES:
+                self.writes += 1
+                if self.writes == self.at and self.fault != "deadline":
+                    self.is_struck = True
+                    if "cancel" in self.fault:
+                        await self.cancel()
+                    if "crash" in self.fault:
+                        running.cancel()
+            if running.cancelling():
+                raise ConnectionError("this process is dead")
+            return await method(*arguments, **options)
+
+        for part in (store, store.checkpointer, store.scheduler):
+            for name, _ in inspect.getmembers(type(part), inspect.iscoroutinefunction):
+                if not name.startswith("_"):
+                    patch.setattr(part, name, partial(call, name, getattr(part, name)))
+
+    async def cancel(self):
+        with suppress(NotAsked):  # it has finished
+            await self.order.cancel(self.client, self.key)
+
+    async def operate(self):
+        async with asyncio.timeout(120):
+            while True:
+                await asyncio.sleep(0.2)
+                match ended := await self.order.result(self.client, self.key):
+                    case None:
+                        pass
+                    case Failed(cancelled=False) if "cancel" in self.fault:
+                        if not self.is_struck:
+                            await self.cancel()
+                    case Failed(cancelled=False) if self.revivals < 2:
+                        self.down.clear()
+                        self.revivals += 1
+                        await durable_core.revive(self.client, self.order.id(self.key))
+                    case _:
+                        return ended
+
+    def done(self, step):
+        return {one.split()[-1] for one in self.effects if one.startswith(f"{step} ")}
+
+    def check(self, ended):
+        has_crashed = "crash" in self.fault
+        times = Counter(one for one in self.effects if one != "notify still booking")
+        assert max(times.values(), default=0) <= 1 + has_crashed, self
+        assert self.revivals <= (self.is_down and self.form in FAILING), self
+        assert len(self.values) <= 1, self
+        assert self.values <= set(map(repr, FORMS[self.form][1 + self.is_down])), self
+        if isinstance(ended, Finished):
+            assert self.effects[-1] == "invoice", self
+            assert "refund" not in times, self
+        else:
+            assert ended.cancelled, self
+            assert self.fault != "crash", self
+            assert self.effects[-1] == "refund", self
+            self.is_struck |= self.fault == "deadline"
+        if self.form == "package":
+            is_kept = self.done("confirm") == set(ITEMS) and not self.done("release")
+            assert is_kept or self.done("release") == set(ITEMS), self
+            later = itertools.dropwhile(lambda one: "release" not in one, self.effects)
+            assert not any(one.startswith(("reserve", "confirm")) for one in later), self
+        elif self.form == "first_offer":
+            assert len(self.done("buy")) <= 1, self
+        elif self.form == "itinerary" and isinstance(ended, Finished):
+            assert self.done("notify") == self.done("confirm"), self
+        elif self.form == "stay":
+            assert self.done("confirm") == set("ac" if self.is_down else "abc"), self
+
+
+def sweep(form, fault, is_down, cache, stride=1):
+    """Lets the fault come later and later, until the order has ended before it."""
+
+    async def play(trial):
+        await trial.play(partial(MemoryDurable, memory=Memory(VirtualClock()), lease=LEASE), cache)
+
+    for at in itertools.count(1, stride):
+        with virtual_time(at) as runner:
+            runner.run(play(trial := Trial(form, fault, at, is_down)))
+        if not trial.is_struck:
+            assert at > 1
+            return
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("form", FORMS)
+def test_a_form_withstands_some_faults_of_each_kind(form, caplog):
+    for fault, cache in zip(FAULTS, itertools.cycle(CACHES.values())):
+        sweep(form, fault, True, cache, stride=7)
+    assert "asyncio.CancelledError" not in caplog.text
+    assert "as_completed" not in caplog.text
+
+
+@pytest.mark.nightly  # some thousand runs
+@pytest.mark.parametrize("cache", CACHES)
+@pytest.mark.parametrize("is_down", [False, True], ids=["up", "down"])
+@pytest.mark.parametrize("fault", FAULTS)
+@pytest.mark.parametrize("form", FORMS)
+def test_a_form_withstands_a_fault_at_each_write(form, fault, is_down, cache):
+    sweep(form, fault, is_down, CACHES[cache])
+
+
+@pytest.mark.nightly  # each crash waits for a real lease to expire
+@pytest.mark.parametrize("form", FORMS)
+async def test_a_form_withstands_faults_on_postgres(form, postgres_database):
+    for at, cache in zip((3, 8, 14), itertools.cycle(CACHES.values())):
+        async with asyncio.TaskGroup() as group:
+            for fault in FAULTS:
+                trial = Trial(form, fault, at, is_down=at > 3)
+                options = {"queue": f"queue-{trial.key}", "lease": 2 * LEASE}
+                open_store = partial(durable_core.open, postgres_database, **options)
+                group.create_task(trial.play(open_store, cache))

@@ -1,0 +1,236 @@
+"""What the manual says goes wrong in parallel work, and each remedy."""
+
+import asyncio
+from contextlib import suppress
+
+import pytest
+
+from durable_conformance.testing import crash_everywhere
+from durable_core import Cancelled, Failed, Finished, Retry, Run, StepFailed, Suspended, revive
+from durable_flow import workflow
+from examples.tests.pages import Page, settled
+
+ONCE = Retry(attempts=1)
+CANCELLED = Failed("", cancelled=True)
+
+
+class Agency:
+    """Runs a trip with the guide's `reservation` as its child. The flight is down at first."""
+
+    def __init__(self, store, clock):
+        self.store, self.clock = store, clock
+        self.page = Page("parallel")
+        self.down = {"flight"}
+        self.done = []
+
+    async def do(self, what: str) -> str:
+        if what in self.down:
+            raise ConnectionError("the service is down")
+        self.done.append(what)
+        return what
+
+    async def step(self, run, what):
+        await run.step(what, self.do, what, retry=ONCE)
+
+    async def hotel(self, run):
+        await run.child("hotel", self.page["reservation"], 1, "hotel", cancellable=True)
+
+    async def beside_flight(self, run, branch):
+        async with asyncio.TaskGroup() as group:
+            group.create_task(branch)
+            group.create_task(self.step(run, "flight"))
+
+    async def start(self, trip, *value):
+        self.trip = trip
+        await trip.start(self.store, 1, *value)
+        return await self.settle()
+
+    async def settle(self):
+        await settled(self.store, self.clock, [self.trip, self.page["reservation"]])
+        return await self.trip.result(self.store, 1)
+
+    async def cancel(self):
+        await self.trip.cancel(self.store, 1)
+        return await self.settle()
+
+    async def revive(self):
+        self.down.clear()
+        await revive(self.store, self.trip.id(1))
+        return await self.settle()
+
+
+@pytest.fixture
+def agency(durable, clock):
+    return Agency(durable, clock)
+
+
+@pytest.fixture(params=["a cancellable child", "a step in finally"])
+def branch(request, agency):
+    async def with_finally(run):
+        try:
+            await run.awaiting("confirmed", bool)
+        finally:
+            await agency.step(run, "unlock")
+
+    return agency.hotel if "child" in request.param else with_finally
+
+
+@pytest.fixture
+async def failed_group(agency, branch):
+    @workflow
+    async def trip(run: Run) -> None:
+        try:
+            await agency.beside_flight(run, branch(run))
+        except* Cancelled:
+            await agency.step(run, "refund")
+            raise
+
+    assert not (await agency.start(trip)).cancelled
+
+
+async def test_cancel_of_such_a_failed_group_skips_its_handler(agency, failed_group, caplog):
+    assert await agency.cancel() == CANCELLED
+    assert "refund" not in agency.done
+    assert "without cleanup" in caplog.text
+
+
+async def test_revive_of_such_a_failed_group_fails_again(agency, failed_group):
+    assert not (await agency.revive()).cancelled
+
+
+@pytest.mark.parametrize("down", [{"flight"}, set()], ids=["failed", "waiting"])
+async def test_such_a_group_refunds_once_in_finally(agency, branch, down):
+    @workflow
+    async def trip(run: Run) -> None:
+        is_complete = False
+        try:
+            await agency.beside_flight(run, branch(run))
+            is_complete = True
+        finally:
+            if not is_complete:
+                await agency.step(run, "refund")
+
+    agency.down = down
+    await agency.start(trip)
+    assert await agency.cancel() == CANCELLED
+    assert agency.done.count("refund") == 1
+
+
+async def test_the_saga_takes_such_a_branch(agency, branch, capsys):
+    agency.page["arrange"] = lambda run, item: (
+        agency.step(run, item) if item == "flight" else branch(run)
+    )
+    assert await agency.start(agency.page["package"], ["room", "flight"]) is None
+    assert await agency.cancel() == CANCELLED
+    released = capsys.readouterr().out
+    assert released.count("room") == released.count("flight") == 1
+
+
+async def test_twin_a_repeated_call_gets_the_end_of_a_cancelled_child(agency, capsys):
+    """The trip has refunded by then, so `cancel` must not raise `Cancelled` at that call."""
+
+    @workflow
+    async def trip(run: Run) -> None:
+        try:
+            hotel = asyncio.create_task(agency.hotel(run))
+            await asyncio.wait([hotel], timeout=600)
+            hotel.cancel()
+            with suppress(asyncio.CancelledError):
+                await hotel
+            await agency.step(run, "refund")
+            await agency.hotel(run)
+        except Cancelled:
+            await agency.step(run, "refund on cancel")
+            raise
+
+    assert "hotel" in (await agency.start(trip)).reason
+    assert capsys.readouterr().out == "released hotel\n"
+    assert await agency.cancel() == CANCELLED
+    assert agency.done == ["refund"]
+
+
+async def test_twin_a_fallback_for_a_cancelled_child_is_undone_by_cancel(agency):
+    """After `revive` the first call gets that end, and a cancelled replay has to get it too."""
+
+    async def lodging(run):
+        try:
+            await agency.hotel(run)
+        except StepFailed:
+            await agency.step(run, "hostel")
+
+    @workflow
+    async def trip(run: Run) -> None:
+        await agency.beside_flight(run, lodging(run))
+        try:
+            await agency.step(run, "charge")
+            await run.awaiting("departed", bool)
+        except Cancelled:
+            await agency.step(run, "refund")
+            raise
+
+    await agency.start(trip)
+    assert await agency.revive() is None
+    assert await agency.cancel() == CANCELLED
+    assert sorted(agency.done) == ["charge", "flight", "hostel", "refund"]
+
+
+async def test_cancel_ends_a_loop_over_batches(agency):
+    async def arrange(run, item):
+        await agency.step(run, item)
+        await run.awaiting(f"{item} confirmed", bool)
+
+    @workflow
+    async def trip(run: Run) -> None:
+        for batch in (["flight", "car"], ["boat"]):
+            await agency.page["try_all"](run, batch)
+
+    agency.page["arrange"] = arrange
+    assert await agency.start(trip) is None
+    assert await agency.cancel() == CANCELLED
+    assert agency.done == ["car"]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "form", ["excursions", "package", "first_offer", "itinerary", "cruise", "stay"]
+)
+async def test_a_form_runs_and_passes_a_crash_test_without_a_warning(agency, form, caplog, recwarn):
+    await agency.start(agency.page[form], ["car", "boat"])
+    assert not caplog.messages
+    await crash_everywhere(agency.page[form], value=["car", "boat"])
+    assert not recwarn.list
+
+
+# The loop over the outcomes of `gather`
+
+
+@pytest.fixture
+async def approved_trip(agency):
+    page = Page("../reference/replay")
+    page["find_flight"] = agency.do
+    assert await agency.start(page["approved_trip"], "flight") is None
+    return page
+
+
+async def test_the_loop_raises_a_failure_after_the_signal(agency, approved_trip):
+    await agency.trip.signal(agency.store, 1, "approved", True)
+    assert "flight" in (await agency.settle()).reason
+
+
+async def test_the_loop_raises_a_cancellation_before_a_failure(agency, approved_trip):
+    assert await agency.cancel() == CANCELLED
+
+
+async def test_the_loop_tolerates_a_failure_without_its_last_class(agency, approved_trip):
+    approved_trip["BaseException"] = Suspended
+    await agency.trip.signal(agency.store, 1, "approved", True)
+    assert await agency.settle() == Finished(None)
+
+
+async def test_without_the_loop_a_cancelled_workflow_finishes(agency):
+    @workflow
+    async def trip(run: Run) -> None:
+        await asyncio.gather(run.awaiting("approved", bool), return_exceptions=True)
+
+    assert await agency.start(trip) is None
+    assert await agency.cancel() == Finished(None)
