@@ -9,6 +9,7 @@ from dataclasses import replace
 from datetime import datetime, timedelta
 
 import blocking_mutants
+import calls_mutants
 import details_mutants
 import hold_mutants
 import inbox_mutants
@@ -25,6 +26,7 @@ from replacing import Mutants
 
 MUTANTS = Mutants()
 MUTANTS.extend(blocking_mutants.MUTANTS)
+MUTANTS.extend(calls_mutants.MUTANTS)
 MUTANTS.extend(details_mutants.MUTANTS)
 MUTANTS.extend(hold_mutants.MUTANTS)
 MUTANTS.extend(inbox_mutants.MUTANTS)
