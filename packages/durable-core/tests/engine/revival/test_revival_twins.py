@@ -242,6 +242,23 @@ async def test_twin_the_stores_own_revive_reaches_a_child_after_an_earlier_reque
     assert ended == DONE
 
 
+async def test_twin_each_revival_reaches_a_grandchild(shop):
+    """RUN-REVIVED-ONCE"""
+
+    @shop.define
+    async def shipment(run):
+        await run.child("send", "parcel/1", returns=object)
+
+    shop.functions["parcel"] = shop.ship_counted
+    shop.outages["ship"] = 2
+    await shop.fail(SECOND)
+    for _ in range(2):
+        assert await revive(shop.store, ORDER)
+        shop.clock.advance(SECOND)
+        ended = await shop.settle(SECOND)
+    assert ended == DONE
+
+
 async def test_twin_each_revival_of_a_restarted_parent_reaches_its_child(shop):
     """RUN-REVIVED-ONCE"""
     shop.functions["shipment"] = shop.ship_counted

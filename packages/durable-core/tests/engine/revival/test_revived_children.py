@@ -157,6 +157,24 @@ async def test_reviving_both_repeats_a_step_once_if_the_child_runs_first(shop):
     assert await shop.revive(ORDER) == DONE
 
 
+async def test_a_revival_keeps_its_time_on_the_way_to_a_grandchild(shop):
+    """RUN-REVIVED-ONCE"""
+
+    @shop.define
+    async def shipment(run):
+        await run.child("send", "parcel/1", returns=object)
+
+    shop.functions["parcel"] = shop.ship_counted
+    shop.outages["ship"] = 2
+    await shop.fail(SECOND)
+    for workflow in "parcel/1", ORDER:
+        await revive(shop.store, workflow)
+        shop.clock.advance(SECOND)
+    assert isinstance(await shop.settle(), Failed)
+    assert shop.tried["ship"] == 2
+    assert await shop.revive(ORDER) == DONE
+
+
 @pytest.mark.parametrize("is_by_store", [False, True])
 @pytest.mark.parametrize("ship_outages", [0, 1])
 async def test_one_revival_pays_once_although_the_parent_crashes(shop, is_by_store, ship_outages):
