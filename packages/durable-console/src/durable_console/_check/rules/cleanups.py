@@ -1,0 +1,137 @@
+"""Rules for a cleanup that a cancellation skips or cuts short."""
+
+import ast
+import re
+from collections.abc import Iterator
+
+from durable_console._check.calls import CHILDREN, STEPS
+from durable_console._check.program import Mistake, Program, Search
+from durable_console._check.rules.handlers import (
+    CATCH_CANCELLED,
+    caught_by,
+    durable_tries,
+    is_passed_to,
+    is_shielded,
+)
+from durable_console._check.scopes import Scope
+from durable_console._check.syntax import (
+    TRIES,
+    calls_in,
+    receiver,
+    variable_name,
+    walk,
+)
+
+_TIMEOUT = re.compile(r"(asyncio\.timeout(_at)?|anyio\.(fail_after|move_on_after|CancelScope))\(\)")
+
+
+def skipped_cleanup(program: Program, scope: Scope) -> Iterator[Mistake]:
+    """`except asyncio.CancelledError` where `cancel` raises `Cancelled`."""
+    for node in scope.tries:
+        outer = [
+            one for one, child in scope.around(node) if isinstance(one, TRIES) and child in one.body
+        ]
+        handlers = [handler for one in (node, *outer) for handler in one.handlers]
+        if caught_by(program, scope, *handlers) & {*CATCH_CANCELLED, None}:
+            continue
+        for handler in node.handlers:
+            if "asyncio.CancelledError" not in caught_by(program, scope, handler):
+                continue
+            cleans_up = program.is_durable(scope, *handler.body)
+            if cleans_up and not _serves_own_cancellation(program, scope, node):
+                yield Mistake(
+                    scope,
+                    handler,
+                    "`cancel` skips this cleanup, because it raises `durable_core.Cancelled`: "
+                    "catch that too",
+                )
+
+
+def _serves_own_cancellation(program: Program, scope: Scope, node: ast.Try | ast.TryStar) -> bool:
+    """Returns whether the workflow itself raises `asyncio.CancelledError` in a `try`."""
+    if _has_timeout(program, scope, node) or program.is_ever_under(_may_be_stopped, scope):
+        return True
+    if not _cancels_tasks(scope):
+        return False
+    awaited = [one.value for one in walk(*node.body) if isinstance(one, ast.Await)]
+    awaits_task = any(map(variable_name, awaited)) or not program.is_durable(scope, *node.body)
+    # a `cancel()` in the handler follows the exception, so it is not its cause
+    only_passes_on = any(receiver(call, "cancel") for call in calls_in(*node.handlers))
+    return "current_task" in scope.methods_called or (awaits_task and not only_passes_on)
+
+
+def _may_be_stopped(program: Program, scope: Scope, call: ast.Call) -> bool:
+    """Returns whether a call has a timeout, or becomes a task that the workflow may cancel."""
+    if isinstance(scope.parents[call], ast.Await):
+        return _has_timeout(program, scope, call)
+    if _has_timeout(program, scope, call) or is_passed_to(program, scope, call, "asyncio.wait_for"):
+        return True
+    if is_passed_to(program, scope, call, "asyncio.gather") and scope.is_inside(call, ast.Await):
+        return False
+    helpers = filter(None, (program.helper(scope, one) for one in scope.calls))
+    return _cancels_tasks(scope) or any(map(_cancels_tasks, helpers))
+
+
+def _cancels_tasks(scope: Scope) -> bool:
+    """Returns whether a function calls a `cancel()`, or the function or class around it does."""
+    while scope.outer and scope.outer.outer:
+        scope = scope.outer
+    return "cancel" in scope.methods_called
+
+
+def _has_timeout(program: Program, scope: Scope, inner: ast.AST) -> bool:
+    return any(
+        _TIMEOUT.fullmatch(program.name(scope, item.context_expr))
+        for node, _ in scope.around(inner)
+        if isinstance(node, ast.With | ast.AsyncWith)
+        for item in node.items
+    )
+
+
+def _is_interruptible(program: Program, scope: Scope, call: ast.Call) -> bool:
+    return program.kind(scope, call) in (*CHILDREN, "read", "pending", "sleep")
+
+
+def _does_work(program: Program, scope: Scope, call: ast.Call) -> bool:
+    return program.kind(scope, call) in (*STEPS, *CHILDREN)
+
+
+def _is_unguarded(
+    program: Program, scope: Scope, call: ast.Call, cleanup: ast.AST | None = None
+) -> bool:
+    """Returns whether `Cancelled` at a call would end that cleanup, or else its function."""
+    if not isinstance(scope.parents[call], ast.Await):  # it may go to a shield
+        return False
+    for node, child in scope.around(call):
+        if node is cleanup:
+            break
+        if isinstance(node, ast.With):  # `suppress`, or a shielded scope of anyio
+            return False
+        if isinstance(node, TRIES) and child in node.body:
+            caught = caught_by(program, scope, *node.handlers)
+            if node.finalbody or caught & {*CATCH_CANCELLED, None}:
+                return False
+    return True
+
+
+_INTERRUPTIBLE = Search(_is_interruptible, through=_is_unguarded)
+_WORK = Search(_does_work)
+
+
+def unprotected_cleanup(program: Program, scope: Scope) -> Iterator[Mistake]:
+    """A call in `finally` at which a cancellation ends the cleanup, with work left."""
+    if program.is_always_under(is_shielded, scope):
+        return
+    for node in durable_tries(program, scope):
+        has_work_left = False
+        for call in reversed(calls_in(*node.finalbody)):
+            has_work_left |= bool(program.find(_WORK, scope, call))
+            if not has_work_left or not _is_unguarded(program, scope, call, node):
+                continue
+            if program.find(_INTERRUPTIBLE, scope, call):
+                yield Mistake(
+                    scope,
+                    call,
+                    "a `cancel` or a deadline can end the cleanup at this call: put the cleanup "
+                    "into `asyncio.shield`",
+                )

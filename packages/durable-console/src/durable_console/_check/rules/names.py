@@ -1,0 +1,133 @@
+"""The rule for a name that one run uses twice."""
+
+import ast
+from collections import defaultdict
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from durable_console._check.calls import NAMED, WAITS
+from durable_console._check.program import Mistake, Program
+from durable_console._check.scopes import Scope
+from durable_console._check.syntax import (
+    COMPREHENSIONS,
+    LOOPS,
+    TRIES,
+    calls_in,
+    contains,
+    field_of,
+    lacks,
+    receiver,
+    start,
+)
+
+
+class _Name(NamedTuple):
+    text: object
+    is_prefix: bool  # `run.each` and `run.children` add an index
+
+
+def repeated_name(program: Program, scope: Scope) -> Iterator[Mistake]:
+    """A name that one run surely uses twice."""
+    earlier: dict[_Name, list[ast.Call]] = defaultdict(list)
+    for call in scope.calls:
+        for name in _fixed_names(program, scope, call):
+            is_repeated = any(_precedes(scope, one, call) for one in earlier[name])
+            if not _may_free_name(program, scope, call):
+                is_repeated |= _is_in_loop(scope, call)
+                earlier[name].append(call)
+            if is_repeated:
+                yield Mistake(
+                    scope,
+                    call,
+                    f"a second call named {name.text!r} raises `DuplicateStep`: give each call its "
+                    "own name, in a loop with the index",
+                )
+
+
+def _fixed_names(program: Program, scope: Scope, call: ast.Call) -> list[_Name]:
+    """Returns the names that a call or its helper always uses."""
+    helper = program.function(scope, call.func)
+    if not helper or helper not in program.holders or program.decorators(helper):
+        return _own_name(program, scope, call)
+    names: list[_Name] = []
+    for statement in helper.node.body:
+        is_simple = isinstance(statement, ast.Expr | ast.Assign | ast.AnnAssign | ast.Return)
+        if is_simple and not contains((ast.IfExp, ast.BoolOp, *COMPREHENSIONS), statement):
+            for inner in calls_in(statement):
+                if not _may_free_name(program, helper, inner):
+                    names += _own_name(program, helper, inner)
+        if contains(ast.Return, statement):
+            break
+    return list(dict.fromkeys(names))
+
+
+def _own_name(program: Program, scope: Scope, call: ast.Call) -> list[_Name]:
+    kind = program.kind(scope, call)
+    if kind in NAMED and call.args and isinstance(call.args[0], ast.Constant):
+        return [_Name(call.args[0].value, is_prefix=kind in ("each", "children"))]
+    return []
+
+
+def _may_free_name(program: Program, scope: Scope, call: ast.Call) -> bool:
+    """Returns whether a call may time out or have its task cancelled, which frees its name."""
+    kind = program.kind(scope, call)
+    if kind in WAITS and not lacks(call, "timeout"):
+        return True
+    if isinstance(scope.parents[call], ast.Await):
+        return False
+    if "cancel" in scope.methods_called:
+        return True
+    taker = next((node for node, _ in scope.around(call) if isinstance(node, ast.Call)), None)
+    if taker is None or isinstance(scope.node, ast.FunctionDef) or receiver(taker, "append"):
+        return False
+    lets_end = program.name(scope, taker.func) in (
+        "asyncio.gather",
+        "asyncio.TaskGroup().create_task",
+    )
+    return not lets_end or not lacks(taker, "return_exceptions")
+
+
+def _is_in_loop(scope: Scope, call: ast.Call) -> bool:
+    """Returns whether each round of a loop makes the call, and a second round can follow."""
+    for node, child in scope.around(call):
+        if isinstance(node, COMPREHENSIONS) and not isinstance(child, ast.comprehension):
+            return not any(loop.ifs for loop in node.generators)
+        if isinstance(node, ast.While) and child is node.test:
+            return not _always_leaves(node.body)
+        if isinstance(node, LOOPS) and child in node.body:
+            before = [one for one in node.body if start(one) < start(child)]
+            return not contains(ast.Continue, *before) and not _always_leaves(node.body)
+        if _may_skip(node, child):
+            return False
+    return False
+
+
+def _always_leaves(block: list[ast.stmt]) -> bool:
+    match block[-1:]:
+        case [ast.If(body=body, orelse=orelse)]:
+            return _always_leaves(body) and _always_leaves(orelse)
+        case [ast.With(body=body) | ast.AsyncWith(body=body) | ast.Try(body=body)]:
+            return _always_leaves(body)
+        case [ast.Break() | ast.Return() | ast.Raise()]:
+            return True
+        case _:
+            return False
+
+
+def _precedes(scope: Scope, first: ast.Call, second: ast.Call) -> bool:
+    """Returns whether every path to the second call has made the first."""
+    around_second = dict(scope.around(second))
+    for node, child in scope.around(first):
+        if node in around_second:
+            is_beside = field_of(node, child) == field_of(node, around_second[node])
+            return is_beside and isinstance(child, ast.stmt | ast.expr)
+        if _may_skip(node, child) or isinstance(node, LOOPS):
+            return False
+    return False
+
+
+def _may_skip(node: ast.AST, child: ast.AST) -> bool:
+    """Returns whether the code after a node may run although that child has not succeeded."""
+    if isinstance(node, ast.If | ast.IfExp):
+        return child is not node.test
+    return isinstance(node, (*TRIES, ast.match_case, ast.BoolOp, ast.With))

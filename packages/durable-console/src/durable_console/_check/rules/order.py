@@ -1,0 +1,117 @@
+"""Rules for an order that differs on a replay."""
+
+import ast
+from collections.abc import Iterator
+
+from durable_console._check.program import Mistake, Program
+from durable_console._check.scopes import Scope
+from durable_console._check.syntax import (
+    COMPREHENSIONS,
+    LOOPS,
+    contains,
+    is_log,
+    receiver,
+    variable_name,
+    walk,
+)
+from durable_console._check.values import SET
+
+
+def set_order(program: Program, scope: Scope) -> Iterator[Mistake]:
+    """A choice, or a series of calls, in the order of a set."""
+    if scope not in program.holders:
+        return
+    for node in scope.nodes:
+        items = _items_of(program, scope, node)
+        if (
+            items
+            and program.of(scope, items) == SET
+            and _order_matters(program, scope, node, items)
+        ):
+            yield Mistake(
+                scope,
+                items,
+                "the order of a set differs on a replay: use `sorted(...)`, or for the tasks of "
+                "`asyncio.wait` go through your own list",
+            )
+
+
+def _items_of(program: Program, scope: Scope, node: ast.AST) -> ast.expr | None:
+    """Returns the collection that a node goes through, or takes an item from."""
+    if isinstance(node, ast.For):
+        return node.iter
+    if isinstance(node, COMPREHENSIONS):
+        return node.generators[0].iter
+    if isinstance(node, ast.Subscript):
+        return node.value
+    if not isinstance(node, ast.Call):
+        return None
+    if program.kind(scope, node) in ("each", "children"):
+        return next(iter(node.args[2:]), None)
+    if program.name(scope, node.func) == "next":
+        return next(iter(node.args), None)
+    return receiver(node, "pop")
+
+
+def _order_matters(program: Program, scope: Scope, node: ast.AST, items: ast.expr) -> bool:
+    if isinstance(node, ast.For):
+        return _chooses(node) or _calls_in_turn(program, scope, items, *node.body)
+    if isinstance(node, COMPREHENSIONS):
+        element = node.value if isinstance(node, ast.DictComp) else node.elt
+        return _calls_in_turn(program, scope, items, element)
+    if isinstance(node, ast.Call) and program.kind(scope, node):
+        return True
+    if isinstance(items, ast.GeneratorExp) and items.generators[0].ifs:
+        return False  # a search, which may have one match
+    for ancestor, child in scope.around(node):
+        if isinstance(ancestor, ast.Expr) and receiver(child, "result") is node:
+            return False  # it only raises a failure
+        if is_log(ancestor) or isinstance(ancestor, ast.Raise):
+            return False
+        if isinstance(ancestor, ast.While) and not program.is_durable(scope, ancestor):
+            return False  # it empties the set
+    return not _has_size_tested(scope, items)
+
+
+def _calls_in_turn(program: Program, scope: Scope, items: ast.expr, *body: ast.AST) -> bool:
+    """Returns whether a loop numbers durable calls, or waits for each."""
+    is_numbered = isinstance(items, ast.Call) and program.name(scope, items.func) == "enumerate"
+    is_blocking = any("Blocking" in program.name(scope, one) for one in scope.parameters)
+    is_ordered = is_numbered or is_blocking or contains(ast.Await, *body)
+    return is_ordered and program.is_durable(scope, *body)
+
+
+def _chooses(loop: ast.For) -> bool:
+    """Returns whether a loop ends early, and keeps something of the item at which it did."""
+    breaks = contains(ast.Break, *loop.body) and not contains(LOOPS, *loop.body)
+    kept = [
+        node
+        for node in walk(*loop.body)
+        if isinstance(node, ast.Return) or (breaks and isinstance(node, ast.Assign))
+    ]
+    return bool(_variables(loop.target) & _variables(*kept))
+
+
+def _has_size_tested(scope: Scope, items: ast.expr) -> bool:
+    """Returns whether the function compares the size of a set, as it does to take the only item."""
+    return any(
+        _variables(*call.args) & _variables(items)
+        for call in scope.calls
+        if variable_name(call.func) == "len" and isinstance(scope.parents[call], ast.Compare)
+    )
+
+
+def _variables(*nodes: ast.AST) -> set[str]:
+    return set(map(variable_name, walk(*nodes))) - {"", "self"}
+
+
+def as_completed(program: Program, scope: Scope) -> Iterator[Mistake]:
+    """`asyncio.as_completed`, which keeps its arguments in a set."""
+    for call in scope.calls:
+        if program.name(scope, call.func) == "asyncio.as_completed":
+            yield Mistake(
+                scope,
+                call,
+                "`asyncio.as_completed` may have another order on a replay: handle each result "
+                "in its own branch, under `asyncio.gather`",
+            )

@@ -1,0 +1,126 @@
+"""The rule for code that takes `Cancelled` for an outcome, and goes on."""
+
+import ast
+from collections.abc import Iterator
+
+from durable_console._check.program import Mistake, Program, Search
+from durable_console._check.rules.handlers import (
+    CANCELLED,
+    CATCH_CANCELLED,
+    CATCH_STEP_FAILED,
+    caught_by,
+    classes,
+    durable_tries,
+    is_in_cleanup,
+    is_shielded,
+)
+from durable_console._check.scopes import Scope
+from durable_console._check.syntax import (
+    contains,
+    is_literal,
+    option,
+    receiver,
+    start,
+)
+from durable_console._check.values import Value
+
+_HARM = "so a cancelled workflow goes on"
+_TASK_CANCEL = Search(lambda _program, _scope, call: receiver(call, "cancel"))
+
+
+def swallowed_cancellation(program: Program, scope: Scope) -> Iterator[Mistake]:
+    """`gather(return_exceptions=True)`, `task.exception()`, or a bare `except`."""
+    if program.is_always_under(_is_protected, scope):
+        return
+    for call in scope.calls:
+        if _gathers_exceptions(program, scope, call):
+            remedy = "drop `return_exceptions`, and catch `StepFailed` in each branch"
+            text = f"`gather` returns `Cancelled`, {_HARM}: {remedy}"
+        elif _takes_exception(scope, call) and program.name(scope, call.func) != "sys.exception":
+            remedy = "call `result()`, and catch `StepFailed`"
+            text = f"`exception()` returns `Cancelled`, {_HARM}: {remedy}"
+        else:
+            continue
+        if not _is_protected(program, scope, call) and not _raises_outcome(program, scope, call):
+            yield Mistake(scope, call, text)
+    for node in durable_tries(program, scope):
+        catching = (
+            one
+            for one in node.handlers
+            if caught_by(program, scope, one) & {*CATCH_CANCELLED, None}
+        )
+        handler = next(catching, None)
+        if not handler or "BaseException" not in caught_by(program, scope, handler):
+            continue
+        if contains(ast.Raise, handler) or is_in_cleanup(scope, node):
+            continue
+        if not handler.name or not _raises_outcome(program, scope, handler):
+            yield Mistake(scope, handler, f"this catches `Cancelled`, {_HARM}: catch `Exception`")
+
+
+def _is_protected(program: Program, scope: Scope, call: ast.Call) -> bool:
+    return is_in_cleanup(scope, call) or is_shielded(program, scope, call)
+
+
+def _gathers_exceptions(program: Program, scope: Scope, call: ast.Call) -> bool:
+    if program.name(scope, call.func) != "asyncio.gather":
+        return False
+    if not is_literal(option(call, "return_exceptions"), bool):
+        return False
+    if not scope.is_inside(call, ast.Expr):
+        return True
+    # with its outcomes dropped, it may only wait for tasks that the function has cancelled
+    earlier = (one for one in scope.calls if start(one) < start(call))
+    return not any(program.find(_TASK_CANCEL, scope, one) for one in earlier)
+
+
+def _takes_exception(scope: Scope, call: ast.Call) -> bool:
+    """Returns whether a call is `task.exception()`, and no `result()` surely follows."""
+    if not receiver(call, "exception") or call.args or call.keywords:
+        return False
+    if scope.is_inside(call, ast.Raise):
+        return False
+    for node in scope.nodes:
+        if start(node) <= start(call):
+            continue
+        if isinstance(node, ast.Continue | ast.Break):
+            return True
+        if receiver(node, "result"):
+            return scope.is_inside(node, (ast.If, ast.IfExp, ast.BoolOp))
+        if isinstance(node, ast.Return) and scope.is_inside(node, ast.If):
+            return True
+    return True
+
+
+def _raises_outcome(program: Program, scope: Scope, source: ast.AST) -> bool:
+    """Returns whether later code looks for `Cancelled`, or raises a value that may be one."""
+    tested: set[Value] = set()
+    raises = False
+    for inner, node in _later_code(program, scope, source):
+        match node:
+            case ast.Call(func=ast.Name(id="isinstance"), args=[_, kind]) | ast.MatchClass(kind):
+                tested |= classes(program, inner, kind)
+            case ast.Raise(exc=ast.Call() as made):
+                is_group = program.name(inner, made.func) == "BaseExceptionGroup"
+                raises |= is_group or bool(receiver(made, "exception", "pop", "with_traceback"))
+            case ast.Raise(exc=ast.expr() as raised):
+                _, binding = next(inner.origins(raised), (inner, None))
+                raises |= not isinstance(binding, ast.ExceptHandler)
+            case _:
+                pass
+    raises_only_failures = tested & CATCH_STEP_FAILED and not tested & {"BaseException", None}
+    return CANCELLED in tested or (raises and not raises_only_failures)
+
+
+def _later_code(program: Program, scope: Scope, source: ast.AST) -> Iterator[tuple[Scope, ast.AST]]:
+    """Yields the code that may see an outcome: in its function, its callers, and their helpers."""
+    places: list[tuple[Scope, ast.AST]] = [(scope, source)]
+    if any(isinstance(node, ast.Return) and node.value for node in scope.nodes):
+        places += program.callers[scope]
+    for function, place in places:
+        later = [node for node in function.nodes if start(node) > start(place)]
+        takers = [node for node, _ in function.around(place)]
+        for node in later + takers:
+            yield function, node
+            if isinstance(node, ast.Call) and (helper := program.helper(function, node)):
+                yield from ((helper, one) for one in helper.nodes)
