@@ -95,3 +95,28 @@ def _(real, batch, positions, at_once):
 )
 def _(real, children, durable, start):
     return real(children, durable, replace(start, queue=""))
+
+
+WRITE_INPUT = "durable_core._engine.children.children:Children._write_input"
+AS_INPUT = "durable_core._engine.children.fan_out:Batch.as_input"
+
+
+@breaks("RUN-CHILD-OPTIONS", WRITE_INPUT, "a child has no deadline")
+def _(real, children, durable, start):
+    return real(children, durable, replace(start, note=None))
+
+
+@breaks("RUN-CHILD-OPTIONS", WRITE_INPUT, "a child has no tags")
+def _(real, children, durable, start):
+    return real(children, durable, replace(start, tags={}))
+
+
+@breaks("RUN-CHILD-OPTIONS", AS_INPUT, "a group drops the options")
+def _(real, batch):
+    return real(replace(batch, options=None))
+
+
+@breaks("RUN-CHILDREN-OPTIONS-KEPT", AS_INPUT, "any worker reads the settings")
+def _(real, batch):
+    head, *others = real(batch)
+    return [head | batch.settings, *others]
