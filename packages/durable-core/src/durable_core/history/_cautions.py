@@ -1,10 +1,29 @@
 """What a log line says before it offers the retry of a lost attempt."""
 
-from durable_core.history.reasons import split_reason
+from collections.abc import Collection
 
-CHECK_LOST = "A lost attempt may have done its work, so check its effect before a retry. "
+from durable_core import keys
+from durable_core.history._lost_attempts import begun_key, counted_steps
+from durable_core.history._records import History
+from durable_core.history._retries import attempt_keys
+
+LOST_CAUTION = "a lost attempt may have done its work, so check its effect before a retry"
+CHECK_LOST = f"{LOST_CAUTION.capitalize()}. "
 
 
 def is_lost_attempt(reason: str) -> bool:
-    """Returns whether a stored reason is an `AttemptLost`, of the workflow or of a child."""
-    return split_reason(reason)[1].startswith("AttemptLost:")
+    """Returns whether a stored reason names an `AttemptLost`, of the workflow or of a child."""
+    return ": AttemptLost: " in reason
+
+
+def fails_with_lost_attempt(records: History, reason: str, failed: Collection[str]) -> bool:
+    """Returns whether a `failed` step has lost an attempt, or another was cut off beside them."""
+    for step in counted_steps(records):
+        if step in records or keys.FAILED + step in records:
+            continue
+        if step not in failed and begun_key(records, step) in records:
+            return True
+        attempts = [records[key] for key in attempt_keys(records, step)]
+        if step in failed and any(isinstance(one, dict) and "lost" in one for one in attempts):
+            return True
+    return is_lost_attempt(reason)
