@@ -85,6 +85,20 @@ async def test_a_stuck_parent_is_named_with_the_command_that_frees_it(shop):
     assert (await status(shop.store, "batch/1")).state == "finished"
 
 
+@pytest.mark.parametrize("is_supplied", [False, True])
+async def test_a_purged_child_counts_as_failed_unless_its_result_is_supplied(shop, is_supplied):
+    await shop.fail_and_revive("order/1", "1")
+    await shop.end_child_unnoticed()
+    shop.clock.advance(HOUR)
+    assert await shop.store.sweep(await shop.store.scheduler.now()) == 1
+    assert "will count as failed" in await shop.cli("show", "order/1")
+    if is_supplied:
+        await shop.store.checkpointer.supply("order/1", "1", None)
+    await shop.cli("wake", "order/1")
+    await shop.settle()
+    assert (await status(shop.store, "order/1")).state == ("finished" if is_supplied else "failed")
+
+
 @pytest.mark.parametrize("event", ["nothing", "finishes", "fails", "cancel", "cancel child"])
 async def test_twin_a_parent_with_a_child_at_work_is_not_stuck(shop, event):
     await shop.fail_and_revive("order/1", "1", "slow")

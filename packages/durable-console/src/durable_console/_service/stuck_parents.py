@@ -23,7 +23,7 @@ CAUTION = "That may run a failed child again, so first check the effect of any l
 
 _IDLE: tuple[State, ...] = ("waiting", "sleeping")
 _WAKEUP = timedelta(seconds=2)  # after its end, in which a child may still wake its parent
-_LATEST_LOOK = timedelta(minutes=1)  # after which a parent asks again by itself
+_LATEST_LOOK = timedelta(hours=1)  # within which a parent asks again by itself
 _PAGE = 1_000
 _MOST_PAGES = 20  # of each state
 _MOST_PAGES_OF_NAME = 10
@@ -31,7 +31,7 @@ _MOST_READ = 1_000  # histories
 
 
 class StuckParent(NamedTuple):
-    """A parent, and the child for which it waits. `end` is a predicate: "has finished"."""
+    """A parent, and the child for which it waits. `end` is a predicate: "has failed"."""
 
     parent: str
     child: str
@@ -138,7 +138,7 @@ def _awaits_revived_child(records: Mapping[str, object], call: str) -> bool:
 
 def _describe_end(child: Listed | None, now: datetime) -> str:
     if child is None:
-        return "was deleted"
+        return "was deleted or has passed its retention, and so will count as failed"
     ended = ended_at(child)
     if ended is None or now - ended < _WAKEUP:
         return ""
