@@ -24,6 +24,7 @@ def tests(request: pytest.FixtureRequest) -> Mapping[str, Sequence[pytest.Item]]
         Path(__file__).parents[2] / "durable-conformance/tests/testing/test_crashes.py",
         Path(__file__).parents[2] / "durable-conformance/tests/testing/test_check.py",
         Path(__file__).parents[2] / "durable-conformance/tests/testing/test_during_steps.py",
+        Path(__file__).parents[2] / "durable-conformance/tests/testing/test_skip_time.py",
     )
 
 

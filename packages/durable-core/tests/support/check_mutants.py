@@ -1,4 +1,4 @@
-"""The wrong crash tests, for `check=` and `during_steps=` of `crash_everywhere`."""
+"""The wrong test helpers: `check=` and `during_steps=` of `crash_everywhere`, and `skip_time`."""
 
 from replacing import Mutants
 
@@ -40,3 +40,26 @@ async def _(real, driver):
 )
 def _(real, interceptor):
     return None
+
+
+SKIPPING = "durable_conformance.testing._skipping"
+
+
+@breaks("RUN-SKIP-TIME", f"{SKIPPING}:_queues_with_work", "only one queue runs")
+async def _(real, store):
+    return [queue for queue in await real(store) if queue == "default"]
+
+
+@breaks("RUN-SKIP-TIME", f"{SKIPPING}:_list_timers", "the clock jumps once")
+async def _(real, store, at_start):
+    return []
+
+
+@breaks("RUN-SKIP-TIME-POLLS", f"{SKIPPING}:_without_polls", "each poll is a timer")
+async def _(real, store, one):
+    return [one.due]
+
+
+@breaks("RUN-SKIP-TIME-POLLS", f"{SKIPPING}:_list_timers", "an added function never runs")
+def _(real, store, at_start):
+    return real(store, ())
