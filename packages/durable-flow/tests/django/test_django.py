@@ -55,7 +55,7 @@ def database(request, url_for, tmp_path):
 
 
 def test_the_store_in_the_test_database(database):
-    checks = ["check_store.py", "check_in_memory.py", "check_start_next.py"]
+    checks = ["check_store.py", "check_in_memory.py", "check_async_steps.py", "check_start_next.py"]
     output = run("pytest", *checks, database=database)
     assert "teardown test databases" not in output
 

@@ -164,6 +164,14 @@ def test_no_place_is_lost(project, admin):
         assert isinstance(project.run("query/1", "plain"), Finished)
 
 
+def test_an_async_step_gives_its_connection_back_with_close_all(project):
+    with project.worker(MAX_CONNECTIONS="1"), ExitStack() as stack:
+        project.client.start("closes_all_early/1", None)
+        stack.callback((project.folder / "go on").touch)
+        wait_until((project.folder / "waits").exists, "it has closed its connection", 90)
+        assert isinstance(project.run("query/1", "plain"), Finished)
+
+
 def test_a_step_that_does_not_use_its_kept_connection_loses_it(project):
     project.configure(CONN_MAX_AGE=None)
     with project.worker(MAX_CONNECTIONS="1"), ExitStack() as stack:

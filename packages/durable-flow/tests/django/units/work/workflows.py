@@ -8,7 +8,7 @@ from datetime import datetime, timedelta
 from pathlib import Path
 
 from asgiref.sync import sync_to_async
-from django.db import connection
+from django.db import connection, connections
 
 from durable_core import Retry, Run, StepFailed, in_thread
 from durable_flow import workflow
@@ -98,6 +98,12 @@ def close_and_wait() -> None:
     wait_and_query()
 
 
+async def close_all_and_wait() -> None:
+    await sync_to_async(plain)()
+    await sync_to_async(connections.close_all)()
+    await sync_to_async(wait_and_query)()
+
+
 @workflow
 async def idles(run: Run) -> None:
     await run.step("query", plain)
@@ -107,6 +113,11 @@ async def idles(run: Run) -> None:
 @workflow
 async def closes_early(run: Run) -> None:
     await run.step("work", close_and_wait)
+
+
+@workflow
+async def closes_all_early(run: Run) -> None:
+    await run.step("work", close_all_and_wait)
 
 
 @workflow
