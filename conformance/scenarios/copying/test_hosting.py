@@ -21,6 +21,7 @@ from conformance.scenarios.copying.support import (
 from durable_conformance import servers
 from durable_conformance.servers.fixtures import or_say_so
 from durable_core import Finished, Run, Worker
+from durable_core.errors import SchemaMismatch
 from durable_flow import workflow
 from durable_flow.limit import Limit
 
@@ -114,3 +115,20 @@ async def test_valkey_and_a_cluster_are_sources(kind, new):
             await order.signal(store, number, "go", True)
         for number in range(12):
             assert await order.result(store, number, wait=MINUTE) == Finished(number)
+
+
+@pytest.mark.parametrize("encoding", ["SQL_ASCII", "LATIN1"])
+async def test_a_database_in_another_encoding_is_refused_by_that_name(old, new, encoding):
+    await fill(old)
+    name = f"encoded_{secrets.token_hex(4)}"
+    sql(new, f"CREATE DATABASE {name} TEMPLATE template0 ENCODING '{encoding}' LOCALE 'C'")
+    url = urlsplit(new)._replace(path=f"/{name}").geturl()
+    message = f"the encoding {encoding}, and the store needs UTF8"
+    try:
+        for options in {}, {"schema": "workflows"}:
+            with pytest.raises(SchemaMismatch, match=message):
+                await fill(url, **options)
+        assert message in await refusal(old, url)
+        assert message in await refusal(old, url, "--to-option=schema=workflows")
+    finally:
+        sql(new, f"DROP DATABASE {name} WITH (FORCE)")
