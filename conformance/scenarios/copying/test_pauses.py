@@ -21,6 +21,7 @@ from conformance.scenarios.copying.support import (
     from_redis,
     has_workflows,
     paused_in,
+    refusal,
 )
 from durable_core import GiveUp, Run, Worker
 from durable_flow import workflow
@@ -44,8 +45,7 @@ async def run_printed(output, verb, url):
             await cli(*shlex.split(line)[1:])
 
 
-@from_each_store
-async def test_each_queue_of_an_unfinished_workflow_is_paused_until_the_undo(old, new):
+async def fill_queues(old):
     for state in "sleeping", "waiting", "failed", "finished":
         async with durable_core.open(old, queue=state) as store, Worker(store).running([task]):
             await task.start(store, state, state)
@@ -57,6 +57,10 @@ async def test_each_queue_of_an_unfinished_workflow_is_paused_until_the_undo(old
         await store.pause_queue("held")
         assert "-it's: later" not in [one.queue for one in await store.queues()]
 
+
+@from_each_store
+async def test_each_queue_of_an_unfinished_workflow_is_paused_until_the_undo(old, new):
+    await fill_queues(old)
     output = await copy(old, new)
     assert await paused_in(old) == [
         "-it's: later",
@@ -73,6 +77,21 @@ async def test_each_queue_of_an_unfinished_workflow_is_paused_until_the_undo(old
     assert await paused_in(old) == await paused_in(new) == ["held"]
     assert "The target has paused queues" in output
     assert output.count("durable queue resume held") == 1
+
+
+@from_each_store
+async def test_a_repeated_copy_says_how_to_pause_the_source(old, new):
+    await fill_queues(old)
+    await copy(old, new, "--keep-source")  # leaves both stores as a kill after the commit does
+    async with durable_core.open(new) as moved:
+        await moved.delete(task.id("waiting"))
+    assert "durable queue pause" not in await refusal(old, new, "--keep-source")
+    output = await refusal(old, new)
+    assert await paused_in(old) == ["held"]
+    await run_printed(output, "pause", old)
+    unfinished = ["-it's: later", "default", "failed", "held", "sleeping", "waiting"]
+    assert await paused_in(old) == unfinished
+    assert "The source's queues are paused already" in await refusal(old, new)
 
 
 @from_each_store

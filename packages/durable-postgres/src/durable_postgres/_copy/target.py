@@ -68,6 +68,12 @@ WHERE x.queue IS NOT NULL AND NOT EXISTS (SELECT FROM {schema}.workflow_checkpoi
 """
 
 
+class _NotEmpty(Misconfigured):
+    """The command finds this refusal by its attribute, since it imports no store."""
+
+    may_hold_copy = True
+
+
 class Target:
     """The target of a copy. `store` is `None` if the schema has no store yet."""
 
@@ -184,7 +190,7 @@ async def _check_is_empty(transaction: Transaction) -> None:
         column = next(iter(table.columns))
         query = f"SELECT {column} FROM {{schema}}.{table.name} LIMIT 1"
         if found := await transaction.execute(query):
-            raise Misconfigured(
+            raise _NotEmpty(
                 f"schema {transaction.schema!r} is not empty: {table.name} has the {column} "
                 f"{found[0]!r}. The target is the second argument: choose another database, or "
                 "another schema with --to-option schema=NAME. If an earlier copy has filled it, "
