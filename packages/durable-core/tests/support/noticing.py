@@ -15,6 +15,7 @@ from pathlib import Path
 import pytest
 from _pytest.runner import SetupState, runtestprotocol
 
+from durable_core._log import logged
 from replacing import Mutant
 
 HANGS = 3.0  # seconds after which a wrong engine hangs, which is noticed, too
@@ -68,6 +69,7 @@ def passes(tests: Sequence[pytest.Item], mutant: Mutant | None, log: Path, secon
         code = 1
         for item in tests:
             log.write_text(item.name)
+            logged.clear()  # the root's conftest.py does not see a test that `by_clause` has found
             signal.setitimer(signal.ITIMER_REAL, seconds)
             item.session._setupstate = SetupState()  # pyright: ignore[reportPrivateUsage] - as if nothing were under way
             if failed := [

@@ -3,6 +3,7 @@
 import asyncio
 
 import pytest
+from limitation_bench import shop as shop
 from shop import HOUR
 
 from durable_core import Cancelled, Finished, Retry, revive

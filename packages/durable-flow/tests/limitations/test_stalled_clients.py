@@ -4,6 +4,7 @@ import asyncio
 from datetime import timedelta
 
 import pytest
+from limitation_bench import shop as shop
 
 from durable_conformance.memory import MemoryDurable
 from durable_core import Again, Finished, Retry, delete, revive, workflows

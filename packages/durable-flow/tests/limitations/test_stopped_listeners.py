@@ -3,6 +3,8 @@
 import asyncio
 
 import pytest
+from limitation_bench import policy as policy
+from limitation_bench import shop as shop
 from shop import HOUR
 
 from durable_core import Again
@@ -11,7 +13,7 @@ from durable_flow.inbox import BlockingInbox, Inbox
 
 
 @pytest.fixture
-def two_days(shop, cache):
+def two_days(shop, policy):
     """Runs a day with two messages. Returns those that the day passes on, or leaves unread."""
 
     async def two_days(first_day, key=1):
@@ -24,11 +26,11 @@ def two_days(shop, cache):
         await mailer.start(shop.store, key, None)
         for name in "ada", "bob":
             await mailer.send(shop.store, key, name)
-        await shop.settle(mailer, cache=cache)
+        await shop.settle(mailer, cache=policy)
         await mailer.signal(shop.store, key, "midnight", True)
-        await shop.settle(mailer, cache=cache)
+        await shop.settle(mailer, cache=policy)
         for _ in range(3):
-            await shop.settle(mailer, HOUR, cache=cache)
+            await shop.settle(mailer, HOUR, cache=policy)
         return (await mailer.result(shop.store, key)).value
 
     return two_days

@@ -1,4 +1,4 @@
-"""The cases of `docs/reference/known-limitations.md`: their warnings, and their remedies."""
+"""The fixtures of the tests of known limitations. A mutant would not see them in a conftest."""
 
 from datetime import timedelta
 
@@ -15,10 +15,10 @@ def shop():
 
 
 @pytest.fixture(params=["replayed", "cached"])
-async def cache(request):
+async def policy(request):
     if request.param == "replayed":
         yield None
         return
-    policy = WorkflowCache(min_records=0, defer_cleanup=True, max_idle=timedelta(weeks=1))
-    async with caching_in_settle(policy):
-        yield policy
+    cached = WorkflowCache(min_records=0, defer_cleanup=True, max_idle=timedelta(weeks=1))
+    async with caching_in_settle(cached):
+        yield cached

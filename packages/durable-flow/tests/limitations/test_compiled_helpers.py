@@ -1,0 +1,49 @@
+"""A compiled module makes calls of the run."""
+
+import sys
+from importlib.machinery import EXTENSION_SUFFIXES
+from types import ModuleType
+
+import pytest
+from limitation_bench import shop as shop
+
+from durable_core import GiveUp, Run
+from durable_flow import workflow
+from durable_flow.blocking import BlockingRun
+
+CYTHON = {"__file__": f"shipping{EXTENSION_SUFFIXES[0]}"}
+NUITKA = {"__file__": "shipping.py", "__compiled__": ()}
+
+
+@pytest.fixture
+def warnings_with(shop, monkeypatch, caplog):
+    async def warnings_with(names):
+        module = ModuleType("shipping")
+        vars(module).update(names)
+        monkeypatch.setitem(sys.modules, "shipping", module)
+
+        @workflow
+        async def order(run): ...
+
+        for _ in range(2):
+            await shop.settle([order])
+        return caplog.messages
+
+    return warnings_with
+
+
+@pytest.mark.parametrize("compiled", [CYTHON, NUITKA], ids=["Cython", "Nuitka"])
+@pytest.mark.parametrize("kind", [Run, BlockingRun])
+async def test_a_compiled_module_that_imports_a_run_is_named_once(warnings_with, compiled, kind):
+    """RUN-COMPILED-HELPER"""
+    [warning] = await warnings_with({**compiled, kind.__name__: kind})
+    assert warning.startswith("shipping: this module is compiled")
+
+
+@pytest.mark.parametrize(
+    "names",
+    [{**CYTHON, "GiveUp": GiveUp}, {**CYTHON, "Run": dict}, {"__file__": "a.py", "Run": Run}],
+    ids=["steps", "another Run", "not compiled"],
+)
+async def test_twin_other_modules_are_not_named(warnings_with, names):
+    assert await warnings_with(names) == []

@@ -1,0 +1,116 @@
+"""A signal goes to a workflow that waits for messages."""
+
+from functools import wraps
+
+import pytest
+from limitation_bench import policy as policy
+from limitation_bench import shop as shop
+
+from durable_core import Finished
+from durable_flow import workflow
+from durable_flow.inbox import BlockingInbox, Inbox
+
+
+async def with_inbox(run):
+    said = []
+    await Inbox(run, "chat", str, said.append).until(lambda: said)
+    return said[0].value
+
+
+def with_blocking_inbox(run):
+    said = []
+    BlockingInbox(run, "chat", str, said.append).until(lambda: said)
+    return said[0].value
+
+
+async def with_input(run, _: None = None):
+    return await with_inbox(run)
+
+
+async def with_receive(run):
+    return (await run.receive("chat", str, after=None))[0].value
+
+
+async def signal_then_send(shop, function, policy, key=1):
+    chat = workflow(function, name="chat")
+    await chat.start(shop.store, key)
+    await shop.settle(chat, cache=policy)
+    await chat.signal(shop.store, key, "paid", "signal")
+    await shop.settle(chat, cache=policy)
+    await chat.send(shop.store, key, "message")
+    await shop.settle(chat, cache=policy)
+    return await chat.result(shop.store, key)
+
+
+@pytest.mark.parametrize("function", [with_inbox, with_blocking_inbox, with_input, with_receive])
+async def test_a_signal_in_place_of_a_message_is_logged_once(shop, function, policy, caplog):
+    """RUN-SIGNAL-STRAY"""
+    for key in 1, 2:
+        assert await signal_then_send(shop, function, policy, key) == Finished("message")
+    [warning] = [line for line in caplog.messages if "send()" in line]
+    assert warning.startswith("chat/1: waits for a message, and has got the signal 'paid'")
+
+
+async def directly(run):
+    await with_inbox(run)
+    return await run.awaiting("paid", str)
+
+
+async def in_a_helper(run):
+    return await directly(run)
+
+
+async def in_a_nested_function(run):
+    async def pay():
+        return await run.awaiting("paid", str)
+
+    await with_inbox(run)
+    return await pay()
+
+
+class Payable:
+    @staticmethod
+    async def pay(run):
+        return await directly(run)
+
+
+class Basket(Payable):
+    async def fill(self, run):
+        return await self.pay(run)
+
+
+async def in_a_method(run):
+    return await Basket().fill(run)
+
+
+def traced(function):
+    @wraps(function)
+    async def decorated(run):
+        return await function(run)
+
+    return decorated
+
+
+@pytest.mark.parametrize(
+    "function", [directly, in_a_helper, in_a_nested_function, in_a_method, traced(directly)]
+)
+async def test_twin_an_early_signal_is_kept_for_its_wait(shop, function, policy, caplog):
+    """RUN-SIGNAL-STRAY"""
+    assert await signal_then_send(shop, function, policy) == Finished("signal")
+    assert not caplog.messages
+
+
+async def test_twin_a_cancel_is_no_signal_to_a_cleanup_that_reads(shop, caplog):
+    @workflow
+    async def chat(run):
+        last = (await run.receive("all", str, after=None))[-1].key
+        try:
+            await run.receive("none", str, after=last)
+        finally:
+            await run.receive("farewell", str, after=last)
+
+    await chat.send(shop.store, 1, "hello", start=None)
+    await shop.settle(chat)
+    await chat.cancel(shop.store, 1)
+    await shop.settle(chat)
+    assert (await chat.result(shop.store, 1), caplog.messages) == (None, [])
