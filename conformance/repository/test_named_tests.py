@@ -11,6 +11,7 @@ ENGINE = ROOT / "packages/durable-core/src/durable_core/_engine"
 
 def existing_tests():
     files = [*ROOT.glob("packages/*/tests/**/*.py"), *ROOT.glob("conformance/**/test_*.py")]
+    files += ROOT.glob("examples/tests/test_*.py")
     functions = {name for file in files for name in DEFINED.findall(file.read_text("utf-8"))}
     return functions | {file.name for file in files}
 
@@ -33,3 +34,14 @@ def test_a_module_for_a_special_case_begins_with_a_program_and_names_its_test():
         _, program, *rest = text.split('"""')[1].split("\n\n")
         assert program.startswith("    "), file
         assert NAMED.search("".join(rest)), file
+
+
+def test_each_remedy_of_a_known_limitation_names_the_tests_that_follow_it():
+    lines = (ROOT / "docs/reference/known-limitations.md").read_text("utf-8").splitlines()
+    rows = [line for line in lines if re.match(r"\| (?!What goes wrong|---)", line)]
+    existing = existing_tests()
+    assert rows
+    for row in rows:
+        named = re.search(r"<!-- (test_.+) --> \|$", row)
+        assert named, row
+        assert set(named[1].split()) - existing == set()
