@@ -13,7 +13,7 @@ NEEDS_REVIVE = "life:needs-revive"
 HAS_WAITED = "life:collected"
 """A failure has waited for other branches."""
 REVIVED = f"{keys.ENDED}durable:revive/"  # every store accepts `ended:` [DUR-ARRIVE-ENGINE]
-"""Followed by the id of a request: somebody has revived such a workflow."""
+"""Followed by the id of a request: somebody has revived such a workflow, or a parent."""
 
 
 def begun_key(records: History, step: str) -> str:

@@ -259,6 +259,19 @@ async def test_twin_each_revival_reaches_a_grandchild(shop):
     assert ended == DONE
 
 
+async def test_twin_an_old_request_does_not_date_the_stores_own_revive(shop):
+    """RUN-REVIVED-ONCE"""
+    shop.functions["shipment"] = shop.ship_wait_and_pay
+    shop.outages.update(ship=1, pay=1)
+    await shop.fail(SECOND)
+    await shop.revive(ORDER)
+    shop.clock.advance(SECOND)
+    await shop.revive(SHIPMENT)
+    await shop.deliver()
+    assert await shop.store.revive(ORDER)
+    assert await shop.settle() == DONE
+
+
 async def test_twin_each_revival_of_a_restarted_parent_reaches_its_child(shop):
     """RUN-REVIVED-ONCE"""
     shop.functions["shipment"] = shop.ship_counted

@@ -157,6 +157,19 @@ async def test_reviving_both_repeats_a_step_once_if_the_child_runs_first(shop):
     assert await shop.revive(ORDER) == DONE
 
 
+async def test_a_payment_that_first_fails_while_its_revived_parent_is_queued_begins_once(shop):
+    """RUN-REVIVED-ONCE"""
+    shop.functions["shipment"] = shop.ship_wait_and_pay
+    shop.outages["pay"] = 1
+    await shop.fail()
+    for workflow in SHIPMENT, ORDER:
+        await revive(shop.store, workflow)
+        shop.clock.advance(SECOND)
+    assert isinstance(await shop.deliver(), Failed)
+    assert shop.tried["pay"] == 1
+    assert await shop.revive(ORDER) == DONE
+
+
 async def test_a_revival_keeps_its_time_on_the_way_to_a_grandchild(shop):
     """RUN-REVIVED-ONCE"""
 
