@@ -65,7 +65,7 @@ class Trial:
     """One run of a form inside an order that refunds when it is cancelled.
 
     The fault comes before write number `at`, or the deadline after so many ticks. An operator
-    mends the outage and revives the order if it has failed, unless it is to be cancelled.
+    mends the outage and revives the order if it has failed; with "crash and cancel", cancels it.
     """
 
     def __init__(self, form, fault, at, is_down):
@@ -171,9 +171,10 @@ class Trial:
                 match ended := await self.order.result(self.client, self.key):
                     case None:
                         pass
-                    case Failed(cancelled=False) if "cancel" in self.fault:
-                        if not self.is_struck:
-                            await self.cancel()
+                    case Failed(cancelled=False) if "cancel" in self.fault and self.is_struck:
+                        pass  # a worker has yet to act on it
+                    case Failed(cancelled=False) if self.fault == "crash and cancel":
+                        await self.cancel()
                     case Failed(cancelled=False) if self.revivals < 2:
                         self.down.clear()
                         self.revivals += 1
@@ -188,7 +189,10 @@ class Trial:
         has_crashed = "crash" in self.fault
         times = Counter(one for one in self.effects if one != "notify still booking")
         assert max(times.values(), default=0) <= 1 + has_crashed, self
-        assert self.revivals <= (self.is_down and self.form in FAILING), self
+        # the guide names two limits of revived children: a second `revive`, and an early cleanup
+        has_revived_child = self.form == "tour" and self.revivals > 0
+        may_fail = self.is_down and self.form in FAILING
+        assert self.revivals <= may_fail + (has_revived_child and has_crashed), self
         assert len(self.values) <= 1, self
         assert self.values <= set(map(repr, FORMS[self.form][1 + self.is_down])), self
         if isinstance(ended, Finished):
@@ -197,7 +201,7 @@ class Trial:
         else:
             assert ended.cancelled, self
             assert self.fault != "crash", self
-            assert self.effects[-1] == "refund", self
+            assert "refund" in (self.effects if has_revived_child else self.effects[-1:]), self
             self.is_struck |= self.fault == "deadline"
         if self.form == "package":
             is_kept = self.done("confirm") == set(ITEMS) and not self.done("release")

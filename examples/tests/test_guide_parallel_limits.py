@@ -174,6 +174,27 @@ async def test_twin_a_fallback_for_a_cancelled_child_is_undone_by_cancel(agency)
     assert sorted(agency.done) == ["charge", "flight", "hostel", "refund"]
 
 
+async def test_a_revived_child_compensates_after_its_own_step(agency):
+    async def book_while_cancelled() -> None:
+        await agency.trip.cancel(agency.store, 1)
+        await agency.do("seat")
+
+    @workflow
+    async def reservation(run: Run, what: str) -> None:
+        try:
+            await agency.step(run, what)
+            await run.step("seat", book_while_cancelled)
+            await run.awaiting("departed", bool)
+        except Cancelled:
+            await agency.step(run, "refund")
+            raise
+
+    agency.page["reservation"] = agency.page["arrangement"] = reservation
+    assert not (await agency.start(agency.page["tour"], ["flight"])).cancelled
+    assert await agency.revive() == CANCELLED
+    assert agency.done == ["flight", "seat", "refund"]
+
+
 async def test_cancel_ends_a_loop_over_batches(agency):
     async def arrange(run, item):
         await agency.step(run, item)
