@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from datetime import timedelta
 from functools import partial
 from random import Random
-from typing import Final, TypeAlias, TypeVar
+from typing import Final, TypeAlias, TypeVar, cast
 
 from conformance.faults import supervised
 from conformance.faults.clock import environment, library
@@ -31,7 +31,7 @@ from conformance.faults.places import (
 )
 from conformance.faults.worker import LEASE, opened
 from durable_conformance.servers import CitusCluster, Disk, Server
-from durable_core import Durable, workflows
+from durable_core import Catalog, Durable
 from durable_core.errors import DurableError
 from examples.payments.fleet import line_of
 
@@ -153,7 +153,8 @@ async def _stop_when_busy(door: Door, pid: int) -> set[str]:
 
 
 async def _held_by(door: Door, pid: int) -> set[str]:
-    running = await door.call(lambda store: workflows(store, state="running"))
+    # each of the places has a catalog
+    running = await door.call(lambda store: cast("Catalog", store).workflows(state="running"))
     return {one.workflow for one in running if f":{pid}@" in one.worker}
 
 
