@@ -75,6 +75,20 @@ def test_a_subprocess_with_its_own_session_ends_first(project):
 
 
 @pytest.mark.slow
+def test_a_takeover_outlasts_the_process_that_was_to_make_it(project):
+    """RUN-COMMAND-TAKEOVER"""
+    project.enqueue("plain", "lost")
+    with project.worker(f"--takeover-after 0s --processes 2 {LEASE}") as running:
+        first = project.wait_for_run("lost")
+        (second,) = set(running.workers(2).values()) - {first}
+        os.kill(second, signal.SIGSTOP)
+        os.kill(first, signal.SIGKILL)
+        running.workers(3)
+        os.kill(second, signal.SIGKILL)
+        assert project.outcome("plain/lost").value
+
+
+@pytest.mark.slow
 def test_a_job_that_kills_its_process_twice_waits_for_its_lease(project):
     """RUN-COMMAND-TAKEOVER: a job that is lost later is taken over first."""
     project.enqueue("kills", "bomb")

@@ -34,7 +34,7 @@ class LostTurns:
         self.due_at = math.inf
 
     def add(self, turns: Iterable[Held]) -> None:
-        """Takes the turns of a process that has just died."""
+        """Takes the turns that a process held, or had yet to end, when it died just now."""
         self._lost.extend(_LostTurn(turn, time.monotonic()) for turn in turns)
         self.due_at = self._first_due_at
 
