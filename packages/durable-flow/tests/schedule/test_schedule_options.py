@@ -162,6 +162,19 @@ def test_a_bad_option_is_refused_before_anything_is_written(bench, options, erro
     assert not bench.workflows()
 
 
+def test_too_many_tags_with_those_of_the_job_skip_runs_until_the_next_call(bench):
+    job = bench.declare(poll, tags={"team": "a"})
+    bench.schedule("poll", "@hourly", tags={f"t{n}": n for n in range(keys.MAX_TAGS)})
+    bench.settle(job, after=HOUR)
+    (listed,) = bench.schedules()
+    assert listed.skipped == 1
+    assert "the limit is 100. The job's tags count too" in listed.notice
+
+    bench.schedule("poll", "@hourly", tags={"site": 7})
+    bench.settle(job, after=HOUR)
+    assert len(bench.runs(job, tags={"team": "a", "site": 7})) == 1
+
+
 @pytest.mark.parametrize("name", OPTIONS)
 def test_a_store_without_start_options_refuses_them(bench, name):
     with pytest.raises(Misconfigured, match=r"does not support .* of schedule:health"):
