@@ -120,6 +120,11 @@ def in_async_part(run):
     return run.call(part)
 
 
+def around_another_workflow(run):
+    with LOCK:
+        return run.call(Bench(add).plain)
+
+
 async def calls_of(function, cached=True):
     async with Bench(function, cached).running() as bench:
         for action in ["start"], ["signal", "a", 1], ["signal", "b", 2]:
@@ -137,7 +142,9 @@ async def test_a_wakeup_needs_no_replay(function):
     assert await calls_of(function) == 1
 
 
-@pytest.mark.parametrize("function", [in_with, in_finally, in_decorator, in_async_part])
+@pytest.mark.parametrize(
+    "function", [in_with, in_finally, in_decorator, in_async_part, around_another_workflow]
+)
 async def test_twin_a_wait_releases_a_lock(function):
     """RUN-BLOCKING-CACHED"""
     assert await calls_of(function) == 3
