@@ -2,8 +2,10 @@
 
 import asyncio
 from datetime import datetime, timedelta
+from itertools import count
 
 import pytest
+from killing import World
 from shop import HOUR, SECOND, Shop, Without
 
 from durable_core import (
@@ -118,6 +120,29 @@ async def test_groups_pass_the_options_on_and_have_none():
     await (depot := Depot()).begin(ship_all([0] * GROUPED + [90], **OPTIONS))
     assert await depot.pass_by(HOUR) == Finished([0] * GROUPED + ["Cancelled"])
     assert len(await depot.tagged()) == GROUPED + 1
+
+
+@pytest.mark.parametrize(("items", "kind"), [(2, "Cancelled"), (GROUPED, "Failed")])
+async def test_a_late_child_in_a_group_is_raised_as_the_failure_of_the_group(items, kind):
+    def call(run):
+        return run.children("ship", "parcel", [90] + [0] * (items - 1), returns=int, **OPTIONS)
+
+    await (depot := Depot()).begin(call)
+    assert await depot.pass_by(HOUR) == Finished(kind)
+
+
+async def test_the_options_outlast_a_crash_at_any_write():
+    """RUN-CHILD-OPTIONS"""
+    functions = {"order": ship_all([900, 900], **OPTIONS), "parcel": Depot().parcel}
+    for writes in count():
+        with pytest.MonkeyPatch.context() as patch:
+            world = World(patch)
+            await start(world.store, "order/1")
+            has_died = await world.run_worker(functions, writes)
+            assert await world.settle(functions, "order/1") == Finished(["Cancelled"] * 2)
+            assert len(await workflows(world.store, tags={"order": 7})) == 2
+        if not has_died:
+            return
 
 
 async def test_the_options_outlast_again():
