@@ -1,0 +1,72 @@
+"""`from durable_flow import …` has what an application needs."""
+
+import ast
+import pkgutil
+import re
+import subprocess
+import sys
+from importlib import import_module
+from pathlib import Path
+from unittest import mock
+
+import pytest
+
+import durable_core
+import durable_flow
+
+PAGE = Path(__file__).parents[3] / "docs/reference/flow.md"
+
+
+def typed_names():
+    """Returns the module of each name that a type checker finds in the package."""
+    tree = ast.parse(Path(durable_flow.__file__).read_text("utf-8"))
+    block = next(node for node in tree.body if isinstance(node, ast.If))
+    return {
+        alias.name: line.module
+        for line in block.body
+        for alias in line.names
+        if alias.asname == alias.name or alias.name in durable_flow.__all__
+    }
+
+
+def test_each_name_is_the_object_that_type_checkers_see():
+    assert set(dir(durable_flow)) - set(vars(durable_flow)) <= set(typed_names())
+    for name, module in typed_names().items():
+        assert getattr(durable_flow, name) is getattr(import_module(module), name)
+
+
+def test_the_reference_lists_each_name():
+    table = re.search(r"\| Task \| Names \|\n(.+\n)+", PAGE.read_text("utf-8"))[0]
+    assert sorted(re.findall(r"`(\w+)`", table)) == sorted(typed_names())
+
+
+def test_no_name_hides_a_module():
+    modules = {module.name for module in pkgutil.iter_modules(durable_flow.__path__)}
+    assert {"schedule", "debounce", "fork", "workflows"} <= modules
+    assert not modules & set(typed_names())
+
+
+def test_twin_a_star_import_leaves_the_names_of_a_program():
+    names = {"Retry": "mine"}
+    exec("from durable_flow import *", names)
+    assert names.pop("Retry") == "mine"
+    assert names.keys() == {"__builtins__", "Workflow", "workflow"}
+
+
+def test_twin_importing_the_package_loads_no_other_module():
+    program = "import sys, durable_flow; print(*sys.modules)"
+    loaded = subprocess.check_output([sys.executable, "-c", program], text=True).split()
+    assert [name for name in loaded if name.startswith("durable")] == ["durable_flow"]
+
+
+@pytest.mark.parametrize("target", ["durable_core.serve", "durable_flow.serve"])
+def test_a_patch_applies_and_ends(target):
+    real = durable_core.serve
+    with mock.patch(target) as replacement:
+        assert durable_flow.serve is replacement
+    assert durable_flow.serve is real
+
+
+def test_an_unknown_name_is_refused():
+    with pytest.raises(ImportError, match="Retries"):
+        exec("from durable_flow import Retries", {})
