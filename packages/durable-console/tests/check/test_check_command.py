@@ -133,6 +133,10 @@ def test_a_comment_covers_one_statement(tmp_path, body, left):
         "if TYPE_CHECKING:\n    from durable_core import Run\nasync def order(ctx: 'Run'):",
         "from base import Context\nasync def order(ctx: Context):",
         "import typing, base\nasync def order(ctx: typing.Annotated[base.Run, 1]):",
+        pytest.param(
+            "import base\ntype Context = base.Run[None]\nasync def order(ctx: Context):",
+            marks=pytest.mark.skipif(sys.version_info < (3, 12), reason="`type` is new in 3.12"),
+        ),
     ],
 )
 def test_a_workflow_is_found_however_it_is_spelled(head):

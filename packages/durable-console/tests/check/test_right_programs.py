@@ -90,6 +90,13 @@ PROGRAMS = {
         done, _ = await asyncio.wait([early])
         await run.step("book", book, done.pop().result())
     """,
+    "a race that begins with its tasks has one winner": """
+        tasks = [asyncio.create_task(run.step(item, quote, item)) for item in "abc"]
+        done, pending = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+        await run.step("book", book, done.pop().result())
+        await asyncio.gather(*pending, run.sleep("pause", DAY))
+        assert not done
+    """,
     "the result of a race is dropped": """
         tasks = [asyncio.create_task(run.step(item, quote, item)) for item in "ab"]
         done, _ = await asyncio.wait(tasks)

@@ -25,6 +25,7 @@ from durable_console._check.syntax import (
     walk,
 )
 
+_MOST_BINDINGS = 20  # for each use of a variable, or a long function would take quadratic time
 _BRANCHING = (ast.If, ast.match_case, ast.ExceptHandler, *LOOPS, *TRIES)
 Body: TypeAlias = ast.Module | ast.ClassDef | ast.FunctionDef | ast.AsyncFunctionDef
 
@@ -206,7 +207,7 @@ class Scope:
         self, name: str, count: int, around_use: dict[ast.AST, ast.AST]
     ) -> Iterator[tuple[Scope, ast.AST]]:
         """Goes back through the first `count` bindings, until one that every path has passed."""
-        for index in reversed(range(count)):
+        for index in reversed(range(count)[-_MOST_BINDINGS:]):
             binding = self.bindings[name][index]
             parent = self.parents.get(binding)
             is_unfinished = isinstance(parent, ast.Assign | ast.AnnAssign) and parent in around_use
