@@ -191,3 +191,15 @@ async def test_a_store_without_a_manual_clock_is_refused():
 async def test_the_error_of_a_worker_is_raised_as_it_is(store):
     with pytest.raises(Misconfigured):
         await run_out(store, week, "no function")
+
+
+async def test_the_clock_jumps_over_a_long_wait_for_a_hold(store):
+    @workflow(limit=Limit("flat", at_once=1))
+    async def rental(run: Run) -> None:
+        await run.sleep("stay", 30 * DAY)
+
+    await rental.start_many(store, {1: None, 2: None})
+    await skip_time(store, [rental], until=timedelta(0))
+    store.memory.clock.advance(30 * DAY)
+    await skip_time(store, [rental], until=30 * DAY)
+    assert [await rental.result(store, key) for key in (1, 2)] == [Finished(None)] * 2
