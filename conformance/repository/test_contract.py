@@ -14,25 +14,15 @@ import flow_mutants
 from durable_conformance.clauses import clauses, stated_in
 
 ROOT = Path(__file__).parents[2]
-CLAUSES = {
-    **clauses(),
-    **stated_in(
-        "durable_flow.context",
-        "durable_flow.debounce",
-        "durable_flow.schedule",
-        "durable_flow.graph",
-        "durable_flow.limit",
-        "durable_flow.limit._holds",
-        "durable_flow.logs",
-        "durable_flow.fork",
-        "durable_flow.workflows",
-        "durable_flow.worker",
-        "durable_flow.blocking",
-        "durable_flow.workflows._workflow_thread",
-        "durable_flow._bridge.store_thread",
-    ),
-}
-ENGINE = {name for name, clause in CLAUSES.items() if clause.by_engine}
+FLOW = ROOT / "packages/durable-flow/src"
+WITH_CLAUSES = [
+    ".".join(path.relative_to(FLOW).with_suffix("").parts)
+    for path in sorted(FLOW.rglob("*.py"))
+    if re.search(r"^ *\[RUN-[A-Z-]+\] ", path.read_text("utf-8"), re.MULTILINE)
+]
+CLAUSES = {**clauses(), **stated_in(*WITH_CLAUSES)}
+IN_OTHER_PROCESSES = {"RUN-DJANGO-TEST", "RUN-PRELOAD-ROTATION"}  # which `replacing` cannot reach
+ENGINE = {name for name, clause in CLAUSES.items() if clause.by_engine} - IN_OTHER_PROCESSES
 
 
 def test_every_clause_of_the_engine_has_a_test() -> None:
