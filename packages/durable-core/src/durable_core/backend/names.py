@@ -5,6 +5,7 @@ from collections.abc import Sequence
 from datetime import datetime, timedelta
 from typing import get_args
 
+from durable_core.backend._states import refuse_status
 from durable_core.contract import Listed, NameSeen, State
 from durable_core.keys import check_limit, check_name, check_queue, storable
 
@@ -50,6 +51,7 @@ class NameFilter:
         if queue is not None:
             check_queue(queue)
         if state is not None and state not in get_args(State):
+            refuse_status(state)
             raise ValueError(f"state must be one of {', '.join(get_args(State))}, not {state!r}")
         self.name: str | None = name
         self.queue: str | None = queue

@@ -5,7 +5,7 @@ from collections.abc import AsyncGenerator, Iterator, Mapping, Sequence
 from contextlib import aclosing
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Literal, Self, TypeAlias, cast, get_args
+from typing import Literal, Self, TypeAlias, cast
 
 import durable_core
 from durable_core import Failed, Store, keys
@@ -17,7 +17,8 @@ from durable_core.history.tags import TagValue, tags_as_text, tags_in
 from durable_flow._timeline.status import has_catalog
 from durable_flow.runs._cursor import read_cursor
 from durable_flow.runs._describe import Parsers, check_store, describe
-from durable_flow.runs._info import AnyRun, RunStatus
+from durable_flow.runs._info import AnyRun
+from durable_flow.runs._status_filter import StatusFilter, check_status, matches
 
 _Position: TypeAlias = tuple[datetime, str]
 
@@ -35,7 +36,7 @@ class Query:
 
     prefix: str
     tags: Mapping[str, str]
-    status: RunStatus | None
+    status: StatusFilter | None
     before: _Position | None
     limit: int
 
@@ -46,7 +47,7 @@ class Query:
         *,
         prefix: str | None,
         tags: Mapping[str, TagValue] | None,
-        status: RunStatus | Literal[""] | None,
+        status: StatusFilter | Literal[""] | None,
         after: str | None,
         limit: int,
     ) -> Self:
@@ -60,11 +61,7 @@ class Query:
             raise TypeError(f"prefix= {of_runs} must be a str, not {shortened(prefix)}")
         of_ids = f"{name}/{as_name(prefix)}"
         keys.check_name(of_ids, f"prefix= {of_runs}")
-        if status not in (None, "", *get_args(RunStatus)):
-            raise ValueError(
-                f"status= {of_runs} must be one of {', '.join(get_args(RunStatus))}, not "
-                f"{shortened(status)}"
-            )
+        check_status(status, f"status= {of_runs}")
         texts = {} if tags is None else tags_as_text(name, tags)
         before = None if after in (None, "") else read_cursor(name, after)
         return cls(of_ids, texts, status or None, before, limit)
@@ -81,7 +78,7 @@ async def list_runs(store: Store, query: Query, parsers: Parsers | None) -> list
             likely = await _screen(store, batch, query.status)
             for some in _in_batches(likely, min(query.limit, _AT_ONCE)):
                 runs = await _describe_each(store, some, query.status, parsers)
-                found += [run for run in runs if query.status in (None, run.status)]
+                found += [run for run in runs if matches(run.status, query.status)]
                 if len(found) >= query.limit:
                     return found[: query.limit]
     return found
@@ -128,7 +125,7 @@ async def _from_catalog(
 
 
 async def _screen(
-    store: Store, batch: Sequence[_Position], status: RunStatus | None
+    store: Store, batch: Sequence[_Position], status: StatusFilter | None
 ) -> Sequence[_Position]:
     """Leaves out, in one call, most runs that have another status."""
     search = store.checkpointer
@@ -141,12 +138,15 @@ async def _screen(
         likely = set(await search.having(keys.CANCEL, ids))
     else:
         finished = set(await search.having(keys.OUTCOME, ids))
-        likely = set(ids) - finished if status in ("open", "failed") else finished
+        likely = set(ids) - finished if status in ("open", "failed", "unfinished") else finished
     return [(started, workflow) for started, workflow in batch if workflow in likely]
 
 
 async def _describe_each(
-    store: Store, positions: Sequence[_Position], status: RunStatus | None, parsers: Parsers | None
+    store: Store,
+    positions: Sequence[_Position],
+    status: StatusFilter | None,
+    parsers: Parsers | None,
 ) -> list[AnyRun]:
     async def describe_if_likely(workflow: str, started: datetime) -> AnyRun | None:
         # Under a codec, `_screen` keeps every ended run. Its outcome alone costs one query.
