@@ -38,6 +38,9 @@ HOMES = [
     "durable_flow.worker._command",
     "durable_flow.worker._serving",
     "durable_flow.worker._store",
+    "durable_flow.workflows._caller",
+    "durable_flow.workflows._keys",
+    "durable_flow.workflows._signature",
     "durable_flow.workflows._workflow",
 ]
 VALUES = [
