@@ -1,0 +1,17 @@
+"""The stories, by subject. Importing a module declares its stories."""
+
+from conformance.scenarios.stories.library import (  # noqa: F401
+    deploys,
+    families,
+    groups,
+    jobs,
+    limits,
+    messages,
+    repairs,
+    revivals,
+    schedules,
+    waiters,
+)
+from conformance.scenarios.stories.story import STORIES
+
+__all__ = ["STORIES"]

@@ -1,0 +1,65 @@
+"""The known limitations that excuse a wrong end of a story."""
+
+import re
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from conformance.scenarios.stories.calls import CLIENT
+from conformance.scenarios.stories.disturbances import Crash, Disturbance
+from durable_core import history
+
+_DELETE_IN_MOTION = "You delete a workflow that has not ended"
+
+
+@dataclass(frozen=True)
+class Excuse:
+    """`limitation` quotes a row of Known limitations. `applies` says whether a run has met it."""
+
+    limitation: str
+    applies: Callable[[Disturbance], bool]
+
+
+def _has_lost_a_revival(run: Disturbance) -> bool:
+    """A child was revived before the crash, and its next record, after the crash, is a failure."""
+    if not isinstance(run, Crash) or run.position is None:
+        return False
+    revived: set[str] = set()
+    for position, point in enumerate(run.points):
+        if point.method in ("revive", "make_due") and position < run.position:
+            revived.add(point.workflow)
+        elif (point.side, point.method) == ("after", "record") and point.workflow in revived:
+            if position > run.position and _is_failure_report(point.key):
+                return True
+            revived.remove(point.workflow)
+    return False
+
+
+def _is_failure_report(key: str) -> bool:
+    return re.sub(r"\d+", "0", key) == history.failure_report_key(0)
+
+
+LOST_REVIVAL = Excuse(
+    "A worker takes a revived child, and dies before it records anything", _has_lost_a_revival
+)
+
+
+def deletion_misses(workflow: str, *methods: str, stalls: int = 1) -> Excuse:
+    """A worker calls one of these methods after `delete` has last read the workflow.
+
+    `stalls` is how many slow calls that takes at least.
+    """
+
+    def applies(run: Disturbance) -> bool:
+        is_missed = is_deleted = False
+        for point in run.points:
+            if (point.side, point.workflow) != ("after", workflow):
+                continue
+            if point.caller != CLIENT:
+                is_missed = is_missed or point.method in methods
+            elif point.method in ("delete", "discard"):
+                is_deleted = True
+            elif point.method == "load" and not is_deleted:
+                is_missed = False
+        return is_missed and len(run.stalls) >= stalls
+
+    return Excuse(_DELETE_IN_MOTION, applies)

@@ -1,0 +1,57 @@
+"""Every story ends rightly, in whatever order the store gets its calls."""
+
+import gc
+from collections.abc import Iterable
+from pathlib import Path
+
+import pytest
+
+from conformance.scenarios.stories.disturbances import Crash, Stall
+from conformance.scenarios.stories.library import STORIES
+from conformance.scenarios.stories.limitations import LOST_REVIVAL
+from conformance.scenarios.stories.search import Trial, try_at_random, try_everywhere, try_once
+
+CASES = [(story, setup) for story in STORIES.values() for setup in story.setups]
+SEEDS = range(50)
+
+each_case = pytest.mark.parametrize(("story", "setup"), CASES, ids=str)
+
+
+def check(trials: Iterable[Trial]) -> None:
+    wrong = [str(trial) for trial in trials if trial.is_wrong]
+    gc.collect()  # a warning about what a run leaves behind belongs to this test
+    assert not wrong, "\n".join(wrong)
+
+
+@pytest.mark.parametrize("story", STORIES.values(), ids=str)
+def test_a_story_ends_rightly_when_nothing_disturbs_it(story):
+    check(try_once(story, setup, Stall()) for setup in story.setups)
+
+
+@pytest.mark.slow
+@pytest.mark.in_turns
+@pytest.mark.timeout(1200)
+@each_case
+def test_a_story_ends_rightly_whichever_call_stalls(story, setup):
+    check(try_everywhere(story, setup, Stall))
+
+
+@pytest.mark.nightly
+@pytest.mark.timeout(1200)
+@each_case
+def test_a_story_ends_rightly_wherever_a_worker_dies(story, setup):
+    check(try_everywhere(story, setup, Crash))
+
+
+@pytest.mark.nightly
+@each_case
+def test_a_story_ends_rightly_under_random_stalls(story, setup):
+    check(try_at_random(story, setup, SEEDS))
+
+
+def test_each_excuse_quotes_a_known_limitation():
+    page = Path(__file__).parents[3] / "docs/reference/known-limitations.md"
+    text = page.read_text(encoding="utf-8")
+    quoted = {excuse.limitation for story in STORIES.values() for excuse in story.excuses}
+    quoted.add(LOST_REVIVAL.limitation)
+    assert {words for words in quoted if words not in text} == set()

@@ -1,0 +1,67 @@
+"""Each advised recovery works in real time, with workers on SQLite, Postgres and Redis."""
+
+from contextlib import AsyncExitStack
+from dataclasses import replace
+from datetime import timedelta
+
+import pytest
+
+from conformance.scenarios.place import Place
+from conformance.scenarios.stories.library import STORIES
+from conformance.scenarios.stories.stage import FAILED, Stage
+from conformance.scenarios.stories.story import Setup, Story
+from durable_core import Run, revive
+from durable_flow import workflow
+from durable_redis import LuaEffect
+
+pytestmark = pytest.mark.slow
+
+RECOVERIES = [story for story in STORIES.values() if story.is_recovery]
+PATIENCE = 120  # seconds, for a busy machine
+LEASE = timedelta(minutes=10)  # too long to rescue a story
+
+
+class RealStage(Stage):
+    """Opens the store separately for the client and for each worker."""
+
+    def __init__(self, place: Place, exits: AsyncExitStack) -> None:
+        super().__init__(Setup.PLAIN, PATIENCE)
+        self._place = place
+        self._exits = exits
+
+    async def connect(self, caller, queue, codec=None):
+        opening = replace(
+            self._place.at, queue=queue, lease=LEASE, codec=codec or self._place.at.codec
+        )
+        return await self._exits.enter_async_context(replace(self._place, at=opening).open())
+
+    def is_prompt(self, duration):
+        return True  # real time says nothing on a busy machine
+
+
+@pytest.mark.parametrize("story", RECOVERIES, ids=str)
+async def test_a_recovery_works_on_real_workers(story, shared_place):
+    async with AsyncExitStack() as exits:
+        await RealStage(shared_place, exits).perform(story)
+
+
+async def mend_a_torn_effect(stage: Stage):
+    counter = stage.store.hash_key("stock/1")
+
+    @workflow
+    async def stock(run: Run) -> bool:
+        script = "redis.call('INCR', KEYS[1]) error('after the first write')"
+        return await run.transact("reserve", LuaEffect(script, [counter], []), bool)
+
+    await stage.deploy(stock)
+    await stock.start(stage.store, 1)
+    await stage.ends("stock/1", FAILED)
+    await stage.store.checkpointer.mend("stock/1", "reserve", True)
+    await revive(stage.store, "stock/1")
+    await stage.ends("stock/1", True)
+
+
+@pytest.mark.parametrize("shared_place", ["redis"], indirect=True)
+async def test_the_recovery_that_only_redis_needs(shared_place):
+    async with AsyncExitStack() as exits:
+        await RealStage(shared_place, exits).perform(Story(mend_a_torn_effect, setups=()))
