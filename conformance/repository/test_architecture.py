@@ -37,3 +37,10 @@ def test_the_worker_reaches_into_no_part_of_a_pass():
     assert [
         (file.name, use) for file in files for use in part.findall(file.read_text("utf-8"))
     ] == []
+
+
+def test_flow_reaches_into_no_pass():
+    """What flow needs of a pass becomes a function of `durable_core._flow.engine`."""
+    part = re.compile(r"(?<!\bself)\._(?:pass|records)\b")
+    files = files_in(ROOT / "packages/durable-flow/src/durable_flow")
+    assert [file.name for file in files if part.search(file.read_text("utf-8"))] == []
