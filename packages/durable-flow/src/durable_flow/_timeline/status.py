@@ -5,7 +5,8 @@ from datetime import datetime
 
 import durable_core
 from durable_core import Store, keys
-from durable_core.contract import Listed, State, Written
+from durable_core._flow import agrees_with_load, load_at_least
+from durable_core.contract import Listed, RecordSearch, State, Written
 from durable_core.history.sealing import Sealer
 
 
@@ -54,3 +55,11 @@ def _listed(workflow: str, history: Mapping[str, Written], reason: str | None) -
         attempt=None,
         reason=reason,
     )
+
+
+async def has_record(store: Store, workflow: str, key: str) -> bool:
+    """Returns whether a workflow has a record, and reads as little as the store allows."""
+    search = store.checkpointer
+    if agrees_with_load(search, "having", RecordSearch):
+        return bool(await search.having(key, [workflow]))
+    return key in await load_at_least(store.checkpointer, workflow, [key])

@@ -8,12 +8,12 @@ from functools import partial
 import durable_core
 from durable_core import Failed, Finished, Store, keys
 from durable_core._flow import OVERDUE, agrees_with_load, load_at_least, unparsed
-from durable_core.contract import Listed, RecordSearch, Tags, ValueSearch, offers
+from durable_core.contract import Listed, Tags, ValueSearch, offers
 from durable_core.errors import Misconfigured
 from durable_core.history import parent_of
 from durable_core.history.starts import start_note
 from durable_core.parsing import parsed
-from durable_flow._timeline.status import ended_at, read_status
+from durable_flow._timeline.status import ended_at, has_record, read_status
 from durable_flow.runs._cursor import write_cursor
 from durable_flow.runs._info import AnyRun, RunInfo, RunStatus, Values
 
@@ -57,7 +57,7 @@ async def describe(
     records = await load_at_least(store.checkpointer, workflow, wanted)
     end = await _read_end(store, listed, needs_value=parsers is not None or keys.CANCEL in records)
     is_gone = end is None and listed.state == "finished"  # just deleted, or begun again
-    if is_gone and not await _has_record(store, workflow, keys.INPUT):
+    if is_gone and not await has_record(store, workflow, keys.INPUT):
         return None
     key = workflow.partition("/")[2]
     started = started or listed.first
@@ -87,14 +87,7 @@ async def _was_started(store: Store, listed: Listed) -> bool:
         return True
     if listed.moved is not None and all(wait.key != keys.INPUT for wait in listed.waiting):
         return True
-    return await _has_record(store, listed.workflow, keys.INPUT)
-
-
-async def _has_record(store: Store, workflow: str, key: str) -> bool:
-    search = store.checkpointer
-    if agrees_with_load(search, "having", RecordSearch):
-        return bool(await search.having(key, [workflow]))
-    return key in await load_at_least(store.checkpointer, workflow, [key])
+    return await has_record(store, listed.workflow, keys.INPUT)
 
 
 async def _read_end(
@@ -116,7 +109,7 @@ async def _has_surely_succeeded(store: Store, workflow: str) -> bool:
         return False
     if await search.mentioning(keys.OUTCOME, keys.CANCELLED, [workflow]):
         return False
-    return await _has_record(store, workflow, keys.OUTCOME)
+    return await has_record(store, workflow, keys.OUTCOME)
 
 
 def _status_of(end: Finished[object] | Failed | None, records: Mapping[str, object]) -> RunStatus:
