@@ -7,7 +7,13 @@ from functools import partial
 
 import durable_core
 from durable_core import Failed, Finished, Store, keys
-from durable_core._flow import OVERDUE, agrees_with_load, load_at_least, unparsed
+from durable_core._flow import (
+    OVERDUE,
+    agrees_with_load,
+    can_schedule,
+    load_at_least,
+    unparsed,
+)
 from durable_core.contract import Listed, Tags, ValueSearch, offers
 from durable_core.errors import Misconfigured
 from durable_core.history import parent_of
@@ -34,7 +40,7 @@ AS_STORED = Parsers(
 
 def check_store(store: object, call: str) -> None:
     """Refuses what cannot read workflows, such as a joined or a blocking client."""
-    if not hasattr(store, "scheduler"):
+    if not can_schedule(store):
         raise Misconfigured(
             f"{call}() needs an open store, and was given a {type(store).__name__}: in blocking "
             f"code, write client.{call}(workflow, ...)"
