@@ -21,7 +21,8 @@ WITH_CLAUSES = [
     if re.search(r"^ *\[RUN-[A-Z-]+\] ", path.read_text("utf-8"), re.MULTILINE)
 ]
 CLAUSES = {**clauses(), **stated_in(*WITH_CLAUSES)}
-IN_OTHER_PROCESSES = {"RUN-DJANGO-TEST", "RUN-PRELOAD-ROTATION"}  # which `replacing` cannot reach
+# Their tests start other processes, and so have the mutants in their own files.
+IN_OTHER_PROCESSES = {"RUN-DJANGO-TEST", "RUN-PRELOAD-ROTATION"}
 ENGINE = {name for name, clause in CLAUSES.items() if clause.by_engine} - IN_OTHER_PROCESSES
 
 
