@@ -6,11 +6,12 @@ import signal
 import sqlite3
 import subprocess
 import sys
-from collections.abc import Callable, Generator
+from collections.abc import Generator
 from contextlib import ExitStack, closing
 from datetime import timedelta
 
 import pytest
+from polling import until
 
 from conformance.scenarios.place import Place
 from durable_core.client import start
@@ -71,12 +72,6 @@ class Fleet:
         """Let the slow step end, and wait for its workflow."""
         (self.place.at.folder / "go").touch()
         return await ended(durable, "slow/1")
-
-
-async def until(condition: Callable[[], object]) -> None:
-    async with asyncio.timeout(60):
-        while not condition():  # noqa: ASYNC110
-            await asyncio.sleep(0.01)
 
 
 async def ended(durable: Durable[object], workflow: str) -> Finished[object] | Failed:

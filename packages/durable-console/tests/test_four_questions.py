@@ -11,7 +11,8 @@ from types import SimpleNamespace
 
 import pytest
 from click.testing import CliRunner
-from troubles import HOUR, MINUTE, SCANNER, Office, until
+from polling import until
+from troubles import HOUR, MINUTE, SCANNER, Office
 
 import durable_core
 from asking import ask

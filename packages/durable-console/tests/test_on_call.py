@@ -9,7 +9,7 @@ from urllib.parse import quote
 
 import pytest
 from desk import Desk, text_of
-from troubles import until
+from polling import until
 
 from durable_console._service import causes
 from durable_console.doctor import examined

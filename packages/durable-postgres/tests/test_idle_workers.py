@@ -11,6 +11,7 @@ from datetime import timedelta
 
 import psycopg
 import pytest
+from polling import until
 
 from durable_core.contract import Slot, Start
 from durable_postgres import PostgresDurable, _consumers, _idle_workers, _notifications, _sql
@@ -100,12 +101,6 @@ def is_quiet(bell):
 def is_asleep(bell):
     waiters = bell.topic(_notifications.READY).waiters
     return bell.is_listening and is_quiet(bell) and any(not one.done() for one in waiters)
-
-
-async def until(condition):
-    async with asyncio.timeout(30):
-        while not condition():  # noqa: ASYNC110 - nothing announces these
-            await asyncio.sleep(0.002)
 
 
 @pytest.fixture

@@ -6,6 +6,7 @@ from contextlib import asynccontextmanager
 from datetime import timedelta
 
 import pytest
+from polling import until
 from redis.asyncio import Redis
 from redis.exceptions import ConnectionError as RedisConnectionError
 
@@ -30,11 +31,6 @@ def answered(monkeypatch):
 
     monkeypatch.setattr(Server, "_ask", counting)
     return counts
-
-
-async def until(is_so):
-    while not is_so():  # noqa: ASYNC110 - no event tells of a count
-        await asyncio.sleep(0.002)
 
 
 @asynccontextmanager

@@ -7,6 +7,7 @@ from contextlib import AsyncExitStack
 from datetime import timedelta
 
 import pytest
+from polling import until
 
 import durable_core
 from durable_core.contract import Start
@@ -45,12 +46,6 @@ class Fleet:
         writer = store._connection._writer
         await until(lambda: not writer._working and not writer._should_poll)
         return store
-
-
-async def until(condition):
-    async with asyncio.timeout(30):
-        while not condition():  # noqa: ASYNC110 - nothing announces these
-            await asyncio.sleep(0.002)
 
 
 @pytest.fixture

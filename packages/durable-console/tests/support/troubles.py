@@ -4,6 +4,8 @@ import asyncio
 from contextlib import AsyncExitStack
 from datetime import timedelta
 
+from polling import until
+
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable
 from durable_core import GiveUp, Retry, Run, Worker, start, status
@@ -12,12 +14,6 @@ from durable_flow.schedule import schedule
 
 MINUTE, HOUR = timedelta(minutes=1), timedelta(hours=1)
 SCANNER = Limit("scanner", at_once=1)
-
-
-async def until(is_there):
-    async with asyncio.timeout(120):
-        while not await is_there():  # noqa: ASYNC110 - nothing notifies
-            await asyncio.sleep(0.01)
 
 
 class Office:

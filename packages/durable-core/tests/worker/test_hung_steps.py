@@ -8,6 +8,7 @@ from datetime import timedelta
 
 import pytest
 import sentry_sdk
+from polling import until
 from tracking import functions_in, sentry
 
 from durable_conformance.memory import MemoryDurable
@@ -50,12 +51,6 @@ async def ignores_cancellation(password: str, go_on: threading.Event) -> None:
         await asyncio.Event().wait()
     finally:
         await asyncio.Event().wait()
-
-
-async def until(condition) -> None:
-    async with asyncio.timeout(60):
-        while not await condition():  # noqa: ASYNC110
-            await asyncio.sleep(0.005)
 
 
 @pytest.mark.parametrize("retry", [None, Retry(attempts=1)], ids=["by the worker", "by itself"])

@@ -8,6 +8,7 @@ from contextlib import suppress
 from datetime import timedelta
 
 import pytest
+from polling import until
 
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable
@@ -48,12 +49,6 @@ async def outage():
     pool.is_expected = True
     yield pool
     pool.is_over.set()
-
-
-async def until(condition):
-    async with asyncio.timeout(PATIENCE.total_seconds()):
-        while not condition():  # noqa: ASYNC110 - it has no event
-            await asyncio.sleep(0.005)
 
 
 async def in_thread(call):

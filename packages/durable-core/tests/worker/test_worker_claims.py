@@ -6,10 +6,11 @@ import asyncio
 import logging
 import re
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from datetime import timedelta
 
 import pytest
+from polling import until
 
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import Memory, MemoryDurable
@@ -46,13 +47,6 @@ class Store(MemoryDurable):
         renewed = await super().renew(turn, waiting=waiting)
         self.renewed += 1
         return renewed
-
-
-async def until(condition: Callable[[], object]) -> None:
-    """Wait for what the test waits for."""
-    async with asyncio.timeout(30):
-        while not condition():  # noqa: ASYNC110
-            await asyncio.sleep(0.001)
 
 
 class Effect:

@@ -7,11 +7,12 @@ from __future__ import annotations
 import asyncio
 import logging
 import sys
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from datetime import datetime, timedelta
 from pathlib import Path
 
 import pytest
+from polling import until
 
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryCheckpointer, MemoryDurable
@@ -106,13 +107,6 @@ class Faulty(MemoryDurable):
         await self._met("fail")
         await super().fail(turn, reason, again_in, trace=trace, attempt=attempt)
         self._reply("fail")
-
-
-async def until(condition: Callable[[], object]) -> None:
-    """Wait for what the test waits for."""
-    async with asyncio.timeout(30):
-        while not condition():  # noqa: ASYNC110
-            await asyncio.sleep(0.001)
 
 
 async def one() -> int:

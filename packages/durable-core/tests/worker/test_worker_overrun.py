@@ -6,6 +6,7 @@ from contextlib import asynccontextmanager
 from datetime import timedelta
 
 import pytest
+from polling import until
 
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable
@@ -17,12 +18,6 @@ MINUTE = timedelta(minutes=1)
 THIRD = MINUTE / 3
 BUDGET = 3 * MINUTE
 LONG = timedelta(days=1)
-
-
-async def until(condition):
-    async with asyncio.timeout(60):
-        while not condition():  # noqa: ASYNC110
-            await asyncio.sleep(0.001)
 
 
 class Store(MemoryDurable):

@@ -10,6 +10,7 @@ from datetime import timedelta
 from types import SimpleNamespace
 
 import pytest
+from polling import until
 
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable
@@ -21,12 +22,6 @@ ZERO = timedelta(0)
 MINUTE = timedelta(minutes=1)
 ONCE = Retry(attempts=1)
 TERM, INT = signal.SIGTERM, signal.SIGINT
-
-
-async def until(condition):
-    async with asyncio.timeout(30):
-        while not condition():  # noqa: ASYNC110
-            await asyncio.sleep(0.001)
 
 
 class Final(Exception):

@@ -9,6 +9,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from datetime import timedelta
 
 import pytest
+from polling import until
 
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable, MemoryEffect
@@ -40,13 +41,6 @@ async def crash(durable: MemoryDurable, clock: ManualClock, times: int) -> None:
             said = {"lapses": turn.delivery.lapses, "crashes": crashes}
             await durable.checkpointer.record(turn.holder, f"began:{turn.holder.token}", said)
         clock.advance(MINUTE)
-
-
-async def until(condition: Callable[[], object]) -> None:
-    """Wait for what the test waits for."""
-    async with asyncio.timeout(30):
-        while not condition():  # noqa: ASYNC110
-            await asyncio.sleep(0.001)
 
 
 async def begun(
