@@ -65,6 +65,11 @@ def test_the_console_can_require_permissions(database):
     run("pytest", "check_permissions.py", database=database)
 
 
+@pytest.mark.parametrize("database", ["sqlite"], indirect=True)
+def test_the_three_forms_of_start_next_agree(database):
+    run("pytest", "check_start_next_cases.py", database=database)
+
+
 def test_open_transactions(database):
     only_postgres = ["check_deadlocks.py"] if "postgres" in database["ENGINE"] else []
     run("pytest", "check_transactions.py", *only_postgres, database=database)

@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Unpack, cast
 
 from durable_core.contract import Client, JoinedReader
-from durable_core.history.starts import StartOptions
+from durable_core.history.starts import StartOptions, describe_start
 from durable_flow._bridge.writes import AnyWorkflow
 from durable_flow.workflows import Key, Started, Workflow
 from durable_flow.workflows._numbered import REPLACED, check_fixed_key, key_of_run
@@ -45,6 +45,7 @@ async def start_next_in_test(
     is_open = await _exists(client, workflow.id(last))
     if is_open and not replace:
         workflow.check_input(workflow.id(key), value)
+        describe_start(workflow.id(key), value, options)  # which checks the options
         return Started(last, is_new=False)
     new = key_of_run(workflow.id(key), number + 1)
     await workflow.start(client, new, value, **options)
