@@ -2,6 +2,7 @@
 
 import base64
 import pickle
+from unittest import mock
 from uuid import uuid4
 
 import pytest
@@ -10,6 +11,7 @@ from limitation_bench import shop as shop
 import durable_core
 from durable_core import Failed, GiveUp, JsonCodec, Worker
 from durable_flow import workflow
+from durable_flow.workflows._counter import Counter
 
 
 @workflow
@@ -36,6 +38,23 @@ async def test_twin_unknown_and_open_runs_have_no_result(shop, caplog):
     for key in "shop", "shop#1", "shop#2", "blog":
         assert await deploy.result(shop.store, key) is None
     assert not caplog.messages
+
+
+async def test_a_key_that_was_read_before_its_first_run_is_logged(shop, caplog):
+    assert await deploy.status(shop.store, "shop") is None
+    await deploy.start_next(shop.store, "shop", "v1")
+    assert await deploy.result(shop.store, "shop") is None
+    assert "'shop#1'" in caplog.text
+
+
+async def test_a_loop_that_polls_an_open_run_looks_for_a_counter_once(shop):
+    """RUN-START-NEXT-KEY"""
+    key = uuid4()
+    await deploy.start(shop.store, key, "v1")
+    with mock.patch.object(Counter, "read", autospec=True, side_effect=Counter.read) as read:
+        for _ in range(20):
+            assert await deploy.result(shop.store, key) is None
+    assert read.call_count == 1
 
 
 class Hiding:
