@@ -1,12 +1,14 @@
 """A signal goes to a workflow that waits for messages."""
 
-from functools import wraps
+import logging
+from dataclasses import dataclass
+from functools import partial, wraps
 
 import pytest
 from limitation_bench import policy as policy
 from limitation_bench import shop as shop
 
-from durable_core import Finished
+from durable_core import Finished, Run
 from durable_flow import workflow
 from durable_flow.inbox import BlockingInbox, Inbox
 
@@ -31,6 +33,16 @@ async def with_receive(run):
     return (await run.receive("chat", str, after=None))[0].value
 
 
+log = logging.getLogger(__name__)
+REPLIES = {"message": str.upper}
+
+
+async def with_other_objects(run: Run) -> str:
+    said = await with_inbox(run)
+    log.debug("%s", REPLIES[said](said))
+    return said
+
+
 async def signal_then_send(shop, function, policy, key=1):
     chat = workflow(function, name="chat")
     await chat.start(shop.store, key)
@@ -42,7 +54,9 @@ async def signal_then_send(shop, function, policy, key=1):
     return await chat.result(shop.store, key)
 
 
-@pytest.mark.parametrize("function", [with_inbox, with_blocking_inbox, with_input, with_receive])
+@pytest.mark.parametrize(
+    "function", [with_inbox, with_blocking_inbox, with_input, with_receive, with_other_objects]
+)
 async def test_a_signal_in_place_of_a_message_is_logged_once(shop, function, policy, caplog):
     """RUN-SIGNAL-STRAY"""
     for key in 1, 2:
@@ -91,8 +105,45 @@ def traced(function):
     return decorated
 
 
+@dataclass
+class State:
+    handle: object
+
+
+STATES = {"open": [State(partial(directly))]}
+
+
+async def in_a_table(run):
+    return await STATES["open"][0].handle(run)
+
+
+@dataclass
+class Cart(Payable):
+    items: int = 0
+
+
+async def in_the_input(run, cart: Cart):
+    return await cart.pay(run)
+
+
+async def in_a_quoted_input(run, cart: "Cart | None"):
+    return await cart.pay(run)
+
+
+@pytest.mark.parametrize("function", [in_the_input, in_a_quoted_input])
+async def test_twin_a_method_of_the_input_waits_for_an_early_signal(shop, function, caplog):
+    chat = workflow(function)
+    await chat.start(shop.store, 1, Cart())
+    await chat.signal(shop.store, 1, "paid", "signal")
+    await shop.settle(chat)
+    await chat.send(shop.store, 1, "message")
+    await shop.settle(chat)
+    assert (await chat.result(shop.store, 1), caplog.messages) == (Finished("signal"), [])
+
+
 @pytest.mark.parametrize(
-    "function", [directly, in_a_helper, in_a_nested_function, in_a_method, traced(directly)]
+    "function",
+    [directly, in_a_helper, in_a_nested_function, in_a_method, in_a_table, traced(directly)],
 )
 async def test_twin_an_early_signal_is_kept_for_its_wait(shop, function, policy, caplog):
     """RUN-SIGNAL-STRAY"""
