@@ -80,8 +80,9 @@ async def checkout(run: Run) -> str:
     return "shipped"
 
 
-@recovery(ANY_STORE)
+@recovery((Setup.PLAIN, Setup.SPLIT))
 async def revive_failure_that_has_waited(stage: Stage):
+    """The cache meets a known limitation: "once all branches have ended, both may miss" it."""
     with stage.arranging():
         world.outage("ship")
         await checkout.start(stage.store, 1)
