@@ -51,6 +51,14 @@ def test_it_says_that_it_found_no_workflow():
     assert checked.output == "checked 0 workflows and 0 helpers from 1 file: 0 findings\n"
 
 
+@pytest.mark.skipif(sys.platform == "win32", reason="a link needs a privilege there")
+def test_neither_a_link_nor_a_build_repeats_a_finding():
+    write({"build/shop.py": FLOW, "build/lib/shop.py": FLOW})
+    for link, target in {"link.py": "build/shop.py", "loop.py": "loop.py", "here": "."}.items():
+        Path(link).symlink_to(target)
+    assert codes() == ["DUR102"]
+
+
 def test_json_is_alone_on_stdout():
     write({"shop.py": FLOW})
     command = [sys.executable, "-m", "durable_console", "check", "--json", ".", "shop.py", "gone"]

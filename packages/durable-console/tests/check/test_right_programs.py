@@ -265,6 +265,163 @@ PROGRAMS = {
         except StepFailed:
             await run.step("refund", refund)
     """,
+    "a helper sleeps with jitter": """
+        async def pause(name, s): await run.sleep(name, timedelta(seconds=s))
+        j = random.random()
+        await pause("a", j)
+        await pause("b", j)
+    """,
+    "helpers only log a random id": """
+        async def part(name, trace):
+            print(trace)
+            await run.step(name, ship)
+        trace = uuid.uuid4()
+        await part("a", trace)
+        await part("b", trace)
+    """,
+    "a helper only logs a duration": """
+        async def finish(began):
+            await run.step("b", ship)
+            print(time.time() - began)
+        began = time.time()
+        await run.step("ship", ship)
+        await finish(began)
+    """,
+    "another item of a dict decides": """
+        state = {"at": time.time(), "items": items}
+        if state["items"]: await run.step("ship", ship)
+        print(state)
+    """,
+    "another item of a dict names a step": """
+        ctx = {"trace": str(uuid.uuid4()), "item": "van"}
+        await run.step(ctx.get("item"), quote, ctx["item"])
+        await run.step("b", quote, ctx["item"])
+    """,
+    "a helper stamps an event": """
+        def event(k): return {"kind": k, "at": time.time()}
+        e = event("a")
+        await run.step(e["kind"], quote, e)
+    """,
+    "the caller only logs a duration": """
+        async def timed():
+            began = time.monotonic()
+            await run.step("ship", ship)
+            return time.monotonic() - began
+        print(await timed())
+    """,
+    "deadlines have jitter": """
+        j = timedelta(seconds=random.random())
+        await run.child("a", inspection, 1, deadline=DAY*9+j)
+        await run.child("b", inspection, 2, deadline=DAY*9+j)
+    """,
+    "the workflow returns an item of a set": """
+        for k in {"a", "b"}:
+            if k not in "ab":
+                return f"missing {k}"
+        await run.step("ship", ship)
+    """,
+    "a set gives steps in turn their names": """
+        for k in set(items[:3]):
+            await run.step(k, quote, k)
+    """,
+    "a comprehension makes a set of integers": """
+        for n in {int(i[5:]) for i in items}:
+            await run.step(f"q{n}", quote, n)
+    """,
+    "a sample of a set is only logged": """
+        print(f"{list(set(items))[:3]}")
+        sample = list(set(items))[:3]
+        print(sample)
+    """,
+    "a set is searched for an equal item": """
+        for i in set(items):
+            if i == "item 3":
+                found = i
+                break
+        await run.step("q", quote, found)
+    """,
+    "the outcomes of cancelled tasks go to an underscore": """
+        ts = [asyncio.create_task(run.step(i, quote, i)) for i in "ab"]
+        for t in ts: t.cancel()
+        _ = await asyncio.gather(*ts, return_exceptions=True)
+    """,
+    "any other outcome is raised": """
+        for r in await asyncio.gather(run.step("ship", ship), return_exceptions=True):
+            if isinstance(r, StepFailed): print(r)
+            elif r is not None: raise r
+    """,
+    "result follows a gather": """
+        ts = [asyncio.create_task(run.step(i, quote, i)) for i in "ab"]
+        await asyncio.gather(*ts, return_exceptions=True)
+        print([t.result() for t in ts])
+    """,
+    "a plain gather follows a gather": """
+        ts = [asyncio.create_task(run.step(i, quote, i)) for i in "ab"]
+        await asyncio.gather(*ts, return_exceptions=True)
+        await asyncio.gather(*ts)
+    """,
+    "result raises any other exception": """
+        t = asyncio.create_task(run.step("ship", ship))
+        await asyncio.wait([t])
+        if isinstance(t.exception(), StepFailed): print("no")
+        else: t.result()
+    """,
+    "an exception is logged before await raises it": """
+        t = asyncio.create_task(run.step("ship", ship))
+        await asyncio.wait([t])
+        print(t.exception())
+        await t
+    """,
+    "the application has a method named exception": """
+        class Outcome:
+            def exception(self): return None
+        print(Outcome().exception())
+    """,
+    "a helper raises the exception again": """
+        def again(): raise
+        try: await run.step("ship", ship)
+        except BaseException:
+            again()
+    """,
+    "a future passes the exception on": """
+        f = asyncio.get_running_loop().create_future()
+        try: f.set_result(await run.step("ship", ship))
+        except BaseException as e: f.set_exception(e)
+        await f
+    """,
+    "a handler is for an argument": """
+        try: await run.step("q", quote, items.name, retry=ONCE)
+        except AttributeError: pass
+    """,
+    "a handler is for an option": """
+        P = {}
+        try: await run.step("q", quote, 1, retry=ONCE, timeout=P["a"])
+        except KeyError: pass
+    """,
+    "only one branch sets a retry policy": """
+        r = None
+        if not items: r = ONCE
+        try: await run.step("r", reserve, retry=r)
+        except SoldOut: pass
+    """,
+    "a function may return no retry policy": """
+        def policy() -> Retry | None: return None
+        try: await run.step("r", reserve, retry=policy())
+        except SoldOut: pass
+    """,
+    "a handler around a group only raises": """
+        try:
+            async with asyncio.TaskGroup() as g: g.create_task(run.step("ship", ship))
+        except Cancelled:
+            raise
+        except Exception: pass
+    """,
+    "a cleanup either sleeps or works": """
+        try: await run.step("ship", ship)
+        finally:
+            if items: await run.sleep("s", DAY)
+            else: await run.step("r", refund)
+    """,
 }
 
 

@@ -33,15 +33,13 @@ async def confirm(what) -> None: effects.append("confirm" if str(what) in booked
 async def inspection(run):
     await run.sleep("inspection", DAY)
 
-@workflow
-async def order(run):
 """
 
 
-def write_shop(folder: Path, body: str) -> Path:
+def write_shop(folder: Path, body: str, head: str = "@workflow\nasync def") -> Path:
     """Writes the shop, with this body for its workflow `order`."""
     path = folder / "shop.py"
-    path.write_text(_SHOP + indent(dedent(body), "    "), "utf-8")
+    path.write_text(f"{_SHOP}{head} order(run):\n" + indent(dedent(body), "    "), "utf-8")
     return path
 
 

@@ -123,9 +123,13 @@ def unprotected_cleanup(program: Program, scope: Scope) -> Iterator[Mistake]:
     if program.is_always_under(is_shielded, scope):
         return
     for node in durable_tries(program, scope):
-        has_work_left = False
+        work: list[ast.Call] = []
         for call in reversed(calls_in(*node.finalbody)):
-            has_work_left |= bool(program.find(_WORK, scope, call))
+            if program.find(_WORK, scope, call):
+                work.append(call)
+            has_work_left = any(
+                one is call or not scope.are_alternatives(call, one) for one in work
+            )
             if not has_work_left or not _is_unguarded(program, scope, call, node):
                 continue
             if program.find(_INTERRUPTIBLE, scope, call):

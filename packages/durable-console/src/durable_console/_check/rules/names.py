@@ -63,9 +63,11 @@ def _fixed_names(program: Program, scope: Scope, call: ast.Call) -> list[_Name]:
 
 def _own_name(program: Program, scope: Scope, call: ast.Call) -> list[_Name]:
     kind = program.kind(scope, call)
-    if kind in NAMED and call.args and isinstance(call.args[0], ast.Constant):
-        return [_Name(call.args[0].value, is_prefix=kind in ("each", "children"))]
-    return []
+    match call.args:
+        case [ast.Constant(text) | ast.JoinedStr([ast.Constant(text)]), *_] if kind in NAMED:
+            return [_Name(text, is_prefix=kind in ("each", "children"))]
+        case _:
+            return []
 
 
 def _may_free_name(program: Program, scope: Scope, call: ast.Call) -> bool:
@@ -97,9 +99,17 @@ def _is_in_loop(scope: Scope, call: ast.Call) -> bool:
         if isinstance(node, LOOPS) and child in node.body:
             before = [one for one in node.body if start(one) < start(child)]
             return not contains(ast.Continue, *before) and not _always_leaves(node.body)
-        if _may_skip(node, child):
+        if _may_skip(node, child) and not _is_tried_for_each_item(scope, node, call):
             return False
     return False
+
+
+def _is_tried_for_each_item(scope: Scope, node: ast.AST, call: ast.Call) -> bool:
+    """Returns whether a step begins a `try`, in a loop that goes on after a success too."""
+    loop = scope.parents.get(node)
+    if not isinstance(node, TRIES) or not isinstance(loop, ast.For) or not receiver(call, "step"):
+        return False
+    return call in calls_in(node.body[0]) and not contains((ast.Break, ast.Return), loop)
 
 
 def _always_leaves(block: list[ast.stmt]) -> bool:

@@ -8,6 +8,7 @@ from durable_console._check.scopes import Scope
 from durable_console._check.syntax import (
     COMPREHENSIONS,
     LOOPS,
+    calls_in,
     contains,
     is_log,
     receiver,
@@ -55,7 +56,7 @@ def _items_of(program: Program, scope: Scope, node: ast.AST) -> ast.expr | None:
 
 def _order_matters(program: Program, scope: Scope, node: ast.AST, items: ast.expr) -> bool:
     if isinstance(node, ast.For):
-        return _chooses(node) or _calls_in_turn(program, scope, items, *node.body)
+        return _chooses(program, scope, node) or _calls_in_turn(program, scope, items, *node.body)
     if isinstance(node, COMPREHENSIONS):
         element = node.value if isinstance(node, ast.DictComp) else node.elt
         return _calls_in_turn(program, scope, items, element)
@@ -63,31 +64,60 @@ def _order_matters(program: Program, scope: Scope, node: ast.AST, items: ast.exp
         return True
     if isinstance(items, ast.GeneratorExp) and items.generators[0].ifs:
         return False  # a search, which may have one match
+    return not _is_harmless_choice(program, scope, node) and not _has_size_tested(scope, items)
+
+
+def _is_harmless_choice(program: Program, scope: Scope, node: ast.AST) -> bool:
     for ancestor, child in scope.around(node):
         if isinstance(ancestor, ast.Expr) and receiver(child, "result") is node:
-            return False  # it only raises a failure
-        if is_log(ancestor) or isinstance(ancestor, ast.Raise):
-            return False
+            return True  # it only raises a failure
         if isinstance(ancestor, ast.While) and not program.is_durable(scope, ancestor):
-            return False  # it empties the set
-    return not _has_size_tested(scope, items)
+            return True  # it empties the set
+        if isinstance(ancestor, ast.Assign) and not program.is_durable(scope, ancestor):
+            reads = scope.reads(ancestor.targets[0])
+            if reads and all(_is_only_shown(*read) for read in reads):
+                return True
+    return _is_only_shown(scope, node)
+
+
+def _is_only_shown(scope: Scope, value: ast.AST) -> bool:
+    return any(is_log(node) or isinstance(node, ast.Raise) for node, _ in scope.around(value))
 
 
 def _calls_in_turn(program: Program, scope: Scope, items: ast.expr, *body: ast.AST) -> bool:
     """Returns whether a loop numbers durable calls, or waits for each."""
     is_numbered = isinstance(items, ast.Call) and program.name(scope, items.func) == "enumerate"
+    if not is_numbered and all(_is_lone_step(program, scope, one) for one in body):
+        return False
     is_blocking = any("Blocking" in program.name(scope, one) for one in scope.parameters)
     is_ordered = is_numbered or is_blocking or contains(ast.Await, *body)
     return is_ordered and program.is_durable(scope, *body)
 
 
-def _chooses(loop: ast.For) -> bool:
+def _is_lone_step(program: Program, scope: Scope, statement: ast.AST) -> bool:
+    """Returns whether a statement only runs a step, which a replay finds by name in any order."""
+    match statement:
+        case ast.Expr(ast.Await(ast.Call() as call) | (ast.Call() as call)):
+            is_numbered = any(variable_name(one.func) == "next" for one in calls_in(call))
+            return program.kind(scope, call) == "step" and not is_numbered
+        case _:
+            return False
+
+
+def _chooses(program: Program, scope: Scope, loop: ast.For) -> bool:
     """Returns whether a loop ends early, and keeps something of the item at which it did."""
+    match loop.body:
+        case [ast.If(test=ast.Compare(ops=[ast.Eq() | ast.Is()]), orelse=[])]:
+            return False  # a search, which may have one match
+        case _:
+            pass
+    has_caller = not program.is_declared(scope)  # no replay follows the workflow's own `return`
     breaks = contains(ast.Break, *loop.body) and not contains(LOOPS, *loop.body)
     kept = [
         node
         for node in walk(*loop.body)
-        if isinstance(node, ast.Return) or (breaks and isinstance(node, ast.Assign))
+        if (has_caller and isinstance(node, ast.Return))
+        or (breaks and isinstance(node, ast.Assign))
     ]
     return bool(_variables(loop.target) & _variables(*kept))
 

@@ -16,11 +16,14 @@ from durable_console._check.rules.handlers import (
 )
 from durable_console._check.scopes import Scope
 from durable_console._check.syntax import (
+    calls_in,
     contains,
     is_literal,
+    lacks,
     option,
     receiver,
     start,
+    variable_name,
 )
 from durable_console._check.values import Value
 
@@ -36,7 +39,7 @@ def swallowed_cancellation(program: Program, scope: Scope) -> Iterator[Mistake]:
         if _gathers_exceptions(program, scope, call):
             remedy = "drop `return_exceptions`, and catch `StepFailed` in each branch"
             text = f"`gather` returns `Cancelled`, {_HARM}: {remedy}"
-        elif _takes_exception(scope, call) and program.name(scope, call.func) != "sys.exception":
+        elif _takes_exception(program, scope, call):
             remedy = "call `result()`, and catch `StepFailed`"
             text = f"`exception()` returns `Cancelled`, {_HARM}: {remedy}"
         else:
@@ -52,10 +55,18 @@ def swallowed_cancellation(program: Program, scope: Scope) -> Iterator[Mistake]:
         handler = next(catching, None)
         if not handler or "BaseException" not in caught_by(program, scope, handler):
             continue
-        if contains(ast.Raise, handler) or is_in_cleanup(scope, node):
+        if _passes_on(program, scope, handler) or is_in_cleanup(scope, node):
             continue
         if not handler.name or not _raises_outcome(program, scope, handler):
             yield Mistake(scope, handler, f"this catches `Cancelled`, {_HARM}: catch `Exception`")
+
+
+def _passes_on(program: Program, scope: Scope, handler: ast.ExceptHandler) -> bool:
+    """Returns whether a handler raises, also through a helper or a future."""
+    calls = calls_in(handler)
+    helpers = filter(None, (program.helper(scope, call) for call in calls))
+    raises = contains(ast.Raise, handler, *(helper.node.body[-1] for helper in helpers))
+    return raises or any(receiver(call, "set_exception") for call in calls)
 
 
 def _is_protected(program: Program, scope: Scope, call: ast.Call) -> bool:
@@ -67,29 +78,60 @@ def _gathers_exceptions(program: Program, scope: Scope, call: ast.Call) -> bool:
         return False
     if not is_literal(option(call, "return_exceptions"), bool):
         return False
-    if not scope.is_inside(call, ast.Expr):
+    if not _is_dropped(scope, call):
         return True
+    if any(_takes_result(program, scope, one) for one in scope.nodes if start(one) > start(call)):
+        return False
     # with its outcomes dropped, it may only wait for tasks that the function has cancelled
     earlier = (one for one in scope.calls if start(one) < start(call))
     return not any(program.find(_TASK_CANCEL, scope, one) for one in earlier)
 
 
-def _takes_exception(scope: Scope, call: ast.Call) -> bool:
+def _is_dropped(scope: Scope, call: ast.Call) -> bool:
+    statement = next(node for node, _ in scope.around(call) if isinstance(node, ast.stmt))
+    if isinstance(statement, ast.Assign):
+        return variable_name(statement.targets[0]) == "_"
+    return isinstance(statement, ast.Expr)
+
+
+def _takes_result(program: Program, scope: Scope, node: ast.AST) -> bool:
+    """Returns whether a node raises the exception of a task that exists already."""
+    if isinstance(node, ast.Await):
+        return bool(variable_name(node.value))
+    if isinstance(node, ast.Call) and program.name(scope, node.func) == "asyncio.gather":
+        return lacks(node, "return_exceptions") and not calls_in(*node.args)
+    return bool(receiver(node, "result"))
+
+
+def _takes_exception(program: Program, scope: Scope, call: ast.Call) -> bool:
     """Returns whether a call is `task.exception()`, and no `result()` surely follows."""
     if not receiver(call, "exception") or call.args or call.keywords:
         return False
-    if scope.is_inside(call, ast.Raise):
+    is_of_no_task = program.name(scope, call.func) == "sys.exception" or program.helper(scope, call)
+    if is_of_no_task or scope.is_inside(call, ast.Raise):
         return False
-    for node in scope.nodes:
-        if start(node) <= start(call):
-            continue
-        if isinstance(node, ast.Continue | ast.Break):
-            return True
-        if receiver(node, "result"):
+    later = [node for node in scope.nodes if start(node) > start(call)]
+    if _is_isinstance(scope.parents[call]):  # `Cancelled` then goes the way of a success
+        return not any(_takes_result(program, scope, node) for node in later)
+    for node in later:
+        if _takes_result(program, scope, node):
             return scope.is_inside(node, (ast.If, ast.IfExp, ast.BoolOp))
-        if isinstance(node, ast.Return) and scope.is_inside(node, ast.If):
-            return True
+        may_return = isinstance(node, ast.Return) and scope.is_inside(node, ast.If)
+        if may_return or isinstance(node, ast.Continue | ast.Break):
+            break
     return True
+
+
+def _is_isinstance(node: ast.AST) -> bool:
+    return isinstance(node, ast.Call) and variable_name(node.func) == "isinstance"
+
+
+def _raises_the_rest(scope: Scope, node: ast.Raise) -> bool:
+    """Returns whether the nearest `if isinstance(...)` has a `raise` in its `else`."""
+    for ancestor, child in scope.around(node):
+        if isinstance(ancestor, ast.If) and _is_isinstance(ancestor.test):
+            return child in ancestor.orelse
+    return False
 
 
 def _raises_outcome(program: Program, scope: Scope, source: ast.AST) -> bool:
@@ -103,6 +145,8 @@ def _raises_outcome(program: Program, scope: Scope, source: ast.AST) -> bool:
             case ast.Raise(exc=ast.Call() as made):
                 is_group = program.name(inner, made.func) == "BaseExceptionGroup"
                 raises |= is_group or bool(receiver(made, "exception", "pop", "with_traceback"))
+            case ast.Raise(exc=ast.Name()) if _raises_the_rest(inner, node):
+                return True
             case ast.Raise(exc=ast.expr() as raised):
                 _, binding = next(inner.origins(raised), (inner, None))
                 raises |= not isinstance(binding, ast.ExceptHandler)
