@@ -217,6 +217,28 @@ async def test_a_wait_with_a_timeout_survives_every_crash(body):
     assert (await crash_everywhere(body, answers)).value == ["a", "stop", "d"]
 
 
+async def test_a_steady_sender_does_not_keep_a_wait_from_its_timeout(monkeypatch):
+    """RUN-INBOX-UNTIL: a message arrives before each read, also after the deadline."""
+    shop = Shop()
+
+    async def body(run: Run):
+        got, inbox = collecting(run)
+        with suppress(TimeoutError):
+            await inbox.until(lambda: len(got) == 20, timeout=10 * SECOND)
+        return len(got)
+
+    real = type(shop.store.checkpointer).record
+
+    async def busy(*args, **options):
+        await send(shop.store, "chat/1", "more")
+        shop.clock.advance(2 * SECOND)
+        return await real(*args, **options)
+
+    monkeypatch.setattr(type(shop.store.checkpointer), "record", busy)
+    await play(shop, body)
+    assert 0 < (await shop.result("chat/1")).value < 20
+
+
 async def test_a_true_condition_does_not_overtake_a_message():
     """RUN-INBOX-UNTIL"""
 

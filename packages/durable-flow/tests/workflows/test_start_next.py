@@ -173,6 +173,20 @@ async def test_a_caller_that_stalls_starts_no_second_run(store, monkeypatch, com
     assert len(await workflows(store)) == 1
 
 
+async def test_concurrent_callers_share_a_run_that_ends_before_the_loser_looks(store, monkeypatch):
+    """RUN-START-NEXT"""
+    real = type(store.checkpointer).supply
+
+    async def overtaken(*args, **options):
+        monkeypatch.undo()
+        assert await deploy.start_next(store, 7, "winner") == Started("7#1", is_new=True)
+        assert await finish(store, "7#1") == Finished("winner False")
+        return await real(*args, **options)
+
+    monkeypatch.setattr(type(store.checkpointer), "supply", overtaken)
+    assert await deploy.start_next(store, 7, "loser") == Started("7#1", is_new=False)
+
+
 async def test_a_bad_call_cancels_nothing():
     """RUN-START-NEXT-REPLACE"""
     store = MemoryDurable()
