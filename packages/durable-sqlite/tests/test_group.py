@@ -284,12 +284,16 @@ async def test_a_take_that_is_cancelled_at_its_end_leaves_one_transaction_at_a_t
 
     await durable.prepare()
     writer, loop = sqlite3.connect(path, isolation_level=None), asyncio.get_running_loop()
-    begins = asyncio.create_task(durable.begin(timedelta(seconds=0.5), LONG))
-    now = loop.time()
-    loop.call_at(now + 0.485, writer.execute, "BEGIN IMMEDIATE")
-    loop.call_at(now + 0.497, begins.cancel)
-    loop.call_at(now + 0.560, writer.execute, "ROLLBACK")
-    await asyncio.sleep(0.51)
+    while True:  # again if a busy machine has let the wait end
+        begins = asyncio.create_task(durable.begin(timedelta(seconds=0.5), LONG))
+        await asyncio.sleep(0.4)
+        if begins.cancel():
+            break
+    writer.execute("BEGIN IMMEDIATE")
+    time.sleep(0.2)  # noqa: ASYNC251 - the store finds the wait both cancelled and expired
+    await asyncio.wait([begins])
+    assert begins.cancelled()
+    loop.call_later(0.05, writer.execute, "ROLLBACK")
     workers = [asyncio.create_task(worker()) for _ in range(5)]
     async with asyncio.timeout(20):
         await asyncio.gather(*(client(name) for name in range(10)))
