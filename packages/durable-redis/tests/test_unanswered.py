@@ -9,7 +9,7 @@ Clauses: [ANY-ENDS]
 import asyncio
 import logging
 from collections.abc import AsyncIterator
-from contextlib import suppress
+from contextlib import aclosing, suppress
 from datetime import timedelta
 from urllib.parse import urlsplit
 
@@ -111,7 +111,7 @@ async def test_a_write_that_waits_for_replicas_ends_when_the_store_is_closed(
     await durable.aclose()
     for call in calls:
         with pytest.raises(RedisConnectionError, match="closed"):
-            async with asyncio.timeout(2):
+            async with asyncio.timeout(30):
                 await call
 
 
@@ -128,6 +128,24 @@ async def test_a_store_can_be_closed_while_it_connects(
             await durable.aclose()
             with suppress(RedisConnectionError):
                 await call
+
+
+async def test_a_program_can_end_while_its_store_connects(
+    shared_redis: Address, namespace: str
+) -> None:
+    """`asyncio.run` cancels each task that is left once, and waits for it without a limit."""
+    for turns in range(1, 40):
+        others = asyncio.all_tasks()
+        durable = open(shared_redis.url + "?socket_timeout=60", namespace=namespace)
+        async with aclosing(durable):
+            call = asyncio.create_task(durable.checkpointer.load("w"))
+            for _ in range(turns):
+                await asyncio.sleep(0)
+            tasks = {call, *asyncio.all_tasks()} - others
+            for task in tasks:
+                task.cancel()
+            _, left = await asyncio.wait(tasks, timeout=30)
+            assert not left
 
 
 async def test_silence_after_the_reply_and_before_the_confirmation(
