@@ -170,7 +170,8 @@ async def check_next_periodic_run(durable, fixture):
     """The schedule has been due since a minute after the release wrote it."""
     old = json.loads(fixture.seen.read_text())["workflows"].keys()
     new = set()
-    while not new:
-        await asyncio.sleep(0.01)
-        new = {one.workflow for one in await durable.workflows(prefix="tidy/")} - old
+    async with asyncio.timeout(120):
+        while not new:
+            await asyncio.sleep(0.01)
+            new = {one.workflow for one in await durable.workflows(prefix="tidy/")} - old
     assert await durable_core.result(durable, min(new), wait=MINUTE) == Finished("new")
