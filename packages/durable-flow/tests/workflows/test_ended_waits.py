@@ -88,6 +88,39 @@ async def test_an_answer_that_equals_the_default_is_no_timeout(function):
     assert {(call.status, call.timed_out) for call in calls} == {("succeeded", False)}
 
 
+async def returns_after_a_read(run: Run) -> None:
+    await run.receive("paid", bool, after=None, timeout=HOUR)
+
+
+async def returns_after_an_inbox(run: Run) -> None:
+    with suppress(TimeoutError):
+        await Inbox(run, "paid", bool, print).until(lambda: False, timeout=HOUR)
+
+
+@pytest.mark.parametrize("function", [returns_after_a_read, returns_after_an_inbox])
+async def test_a_read_has_timed_out_although_no_call_follows(function):
+    story = Story(function)
+    waiting = (await story.calls_after())[-1]
+    last = (await story.calls_after(hours=2))[-1]
+    assert (last.name, last.status, last.timed_out) == (waiting.name, "succeeded", True)
+
+
+@pytest.mark.parametrize("ending", ["cancel", "signal", "sleep"])
+async def test_twin_a_read_that_the_end_of_the_run_has_stopped_disappears(ending):
+    async def listens(run: Run) -> None:
+        listener = asyncio.create_task(returns_after_a_read(run))
+        await (run.sleep("closed", HOUR / 2) if ending == "sleep" else run.awaiting("closed", bool))
+        listener.cancel()
+
+    story = Story(listens)
+    await story.calls_after()
+    if ending == "cancel":
+        await story.flow.cancel(story.store, 1)
+    elif ending == "signal":
+        await story.flow.signal(story.store, 1, "closed", True)
+    assert [call.name for call in await story.calls_after(hours=2)] == ["closed"]
+
+
 async def test_an_empty_read_that_does_not_wait_is_no_timeout():
     async def looks(run: Run) -> None:
         await run.pending("news", str, after=None)
