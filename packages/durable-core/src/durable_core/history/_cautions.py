@@ -3,9 +3,10 @@
 from collections.abc import Collection
 
 from durable_core import keys
+from durable_core.history._children import child_end_key
 from durable_core.history._lost_attempts import begun_key, counted_steps
 from durable_core.history._records import History
-from durable_core.history._retries import attempt_keys
+from durable_core.history._retries import attempt_keys, read_failure
 
 LOST_CAUTION = "a lost attempt may have done its work, so check its effect before a retry"
 CHECK_LOST = f"{LOST_CAUTION.capitalize()}. "
@@ -17,7 +18,7 @@ def is_lost_attempt(reason: str) -> bool:
 
 
 def fails_with_lost_attempt(records: History, reason: str, failed: Collection[str]) -> bool:
-    """Returns whether a `failed` step has lost an attempt, or another was cut off beside them."""
+    """Returns whether a `failed` call has lost an attempt, or another was cut off beside them."""
     for step in counted_steps(records):
         if step in records or keys.FAILED + step in records:
             continue
@@ -26,4 +27,11 @@ def fails_with_lost_attempt(records: History, reason: str, failed: Collection[st
         attempts = [records[key] for key in attempt_keys(records, step)]
         if step in failed and any(isinstance(one, dict) and "lost" in one for one in attempts):
             return True
-    return is_lost_attempt(reason)
+    of_children = (_reason_of_child(records, call) for call in failed)
+    return any(map(is_lost_attempt, [reason, *of_children]))
+
+
+def _reason_of_child(records: History, call: str) -> str:
+    end = child_end_key(records, call)
+    failure = read_failure(records[end]) if end and end in records else None
+    return failure.message if failure else ""
