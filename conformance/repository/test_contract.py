@@ -7,6 +7,7 @@ Those of the stores are counted where their tests are, in
 
 import ast
 import re
+from functools import cache
 from pathlib import Path
 
 import engine_mutants
@@ -21,31 +22,38 @@ WITH_CLAUSES = [
     if re.search(r"^ *\[RUN-[A-Z-]+\] ", path.read_text("utf-8"), re.MULTILINE)
 ]
 CLAUSES = {**clauses(), **stated_in(*WITH_CLAUSES)}
-# Their tests start other processes, and so have the mutants in their own files.
-IN_OTHER_PROCESSES = {"RUN-DJANGO-TEST", "RUN-PRELOAD-ROTATION"}
-ENGINE = {name for name, clause in CLAUSES.items() if clause.by_engine} - IN_OTHER_PROCESSES
+ENGINE = {name for name, clause in CLAUSES.items() if clause.by_engine}
 
 
-def test_every_clause_of_the_engine_has_a_test() -> None:
-    """Its docstring begins with the clause's id."""
-    shown = set[str]()
+@cache
+def named_by_tests() -> list[tuple[str, str]]:
+    """Returns each test with each clause with which its docstring begins."""
+    named: list[tuple[str, str]] = []
     for path in (
         *ROOT.glob("packages/durable-core/tests/**/test_*.py"),
         *ROOT.glob("packages/durable-flow/tests/**/test_*.py"),
+        *ROOT.glob("packages/durable-flow/tests/django/project/check_*.py"),
         *ROOT.glob("packages/durable-conformance/tests/testing/test_*.py"),
     ):
         for node in ast.parse(path.read_text("utf-8")).body:
             if isinstance(node, (ast.FunctionDef, ast.AsyncFunctionDef)):
-                shown |= set((ast.get_docstring(node) or "").partition(":")[0].split(", "))
-    assert ENGINE - shown == set()
+                ids = (ast.get_docstring(node) or "").partition(":")[0].split(", ")
+                named += [(node.name, clause) for clause in ids]
+    return named
+
+
+def test_every_clause_of_the_engine_has_a_test() -> None:
+    assert ENGINE - {clause for test, clause in named_by_tests() if "_mutant_" not in test} == set()
 
 
 def test_every_clause_of_the_engine_has_a_mutant() -> None:
-    """A test that no mutant fails shows nothing."""
-    assert (
-        ENGINE - {mutant.clause for mutant in engine_mutants.MUTANTS + flow_mutants.MUTANTS}
-        == set()
-    )
+    """A test that no mutant fails shows nothing.
+
+    `replacing` cannot reach another process. There a `test_…_mutant_…` applies the mutant itself.
+    """
+    listed = {mutant.clause for mutant in engine_mutants.MUTANTS + flow_mutants.MUTANTS}
+    applied = {clause for test, clause in named_by_tests() if "_mutant_" in test}
+    assert ENGINE - listed - applied == set()
 
 
 def test_every_reason_is_that_of_a_clause() -> None:

@@ -117,5 +117,6 @@ rotation._has_other_name = lambda stream, path: False
 
 
 def test_each_mutant_is_noticed_by_a_handler(project):
+    """RUN-PRELOAD-ROTATION"""
     files = logged(project, ["LocksLog", "AsksAgain", "Moves"], ["abcdef"], MUTANTS)
     assert ["ab", "cd", "ef"] not in files.values()

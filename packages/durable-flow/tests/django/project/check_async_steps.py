@@ -164,6 +164,7 @@ def test_twin_an_async_step_runs_beside_a_plain_one_without_a_transaction():
 
 
 def test_a_mutant_that_sees_no_transaction_is_noticed(row, monkeypatch):
+    """RUN-DJANGO-TEST"""
     monkeypatch.setattr("durable_flow.django.testing._connections_in_transaction", list)
     with pytest.raises(AssertionError):
         test_async_steps_see_the_tests_rows(row)
