@@ -30,8 +30,8 @@ async def test_the_graph_survives_a_crash():
     assert (await crash_everywhere(page["inventory"])).value == "24 sold"
 
 
-async def test_the_check_of_the_testing_guide_accepts_the_campaign():
-    check = (await asyncio.to_thread(Page, "testing"))["no_mail_after_stop"]
+async def test_the_check_for_signals_during_steps_accepts_the_campaign():
+    check = Page("../reference/tests")["no_mail_after_stop"]
     campaign = Page("../reference/replay")["campaign"]
     addresses = ["ada", "bob", "eve"]
     await crash_everywhere(
