@@ -109,7 +109,7 @@ def test_a_worker_in_the_lifespan_ships_a_paid_order(monkeypatch):
 
 
 async def test_a_chord_of_jobs_calls_its_body_or_its_error_callback(capsys):
-    page, store = await asyncio.to_thread(Page, "coming-from"), MemoryDurable()
+    page, store = await asyncio.to_thread(Page, "from-celery"), MemoryDurable()
     bundle = page["bundle"]
     await bundle.start(store, 1, ["a.pdf", "bc.pdf"])
     await Worker(store).settle([bundle, page["scan"]])
