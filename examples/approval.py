@@ -9,8 +9,7 @@ from dataclasses import dataclass
 from datetime import timedelta
 from uuid import uuid4
 
-from durable_core import Finished, Run, serve
-from durable_flow import workflow
+from durable_flow import Finished, Run, serve, workflow
 
 
 @dataclass

@@ -6,9 +6,7 @@ import threading
 from flask import Flask, abort, request
 from sqlalchemy import create_engine, orm
 
-from durable_core import NotAsked, Retry
-from durable_flow import worker, workflow
-from durable_flow.blocking import BlockingClient, BlockingRun
+from durable_flow import BlockingClient, BlockingRun, NotAsked, Retry, worker, workflow
 from durable_flow.sqlalchemy import transactional
 
 URL = os.environ.get("DATABASE_URL", "sqlite:///flask_shop.db")

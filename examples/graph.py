@@ -8,8 +8,7 @@ import sys
 from datetime import timedelta
 from uuid import uuid4
 
-from durable_core import Run, serve
-from durable_flow import workflow
+from durable_flow import Run, serve, workflow
 
 
 async def flight(city: str) -> int:

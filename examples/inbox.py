@@ -8,9 +8,8 @@ import sys
 from datetime import timedelta
 from uuid import uuid4
 
-import durable_core
-from durable_core import Finished, Run, serve
-from durable_flow import workflow
+from durable_flow import Finished, Run, serve, workflow
+from durable_flow import open as open_store
 
 
 async def write_down(text: str) -> None:
@@ -33,7 +32,7 @@ async def room(run: Run) -> int:
 
 async def main(url: str = "sqlite:///examples.db") -> None:
     key = uuid4()
-    async with durable_core.open(url) as store:  # no worker is running yet
+    async with open_store(url) as store:  # no worker is running yet
         await room.start(store, key)
         await room.send(store, key, "hello")
         await room.send(store, key, "is anybody here?", once="message 2")

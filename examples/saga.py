@@ -8,8 +8,7 @@ import sys
 from datetime import timedelta
 from uuid import uuid4
 
-from durable_core import Cancelled, Finished, Run, StepFailed, serve
-from durable_flow import workflow
+from durable_flow import Cancelled, Finished, Run, StepFailed, serve, workflow
 
 seats = {"flight": 1, "hotel": 1, "car": 0}
 

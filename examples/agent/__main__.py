@@ -8,7 +8,7 @@ import sys
 
 import uvicorn
 
-from durable_core import serve
+from durable_flow import serve
 from examples.agent.support import support
 from examples.agent.web import site
 

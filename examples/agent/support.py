@@ -10,8 +10,7 @@ from pydantic_ai.messages import ModelMessage
 from pydantic_ai.models.function import AgentInfo, DeltaToolCall, DeltaToolCalls, FunctionModel
 
 from durable_ai.pydantic_ai import Durability, idempotency_key
-from durable_core import Run
-from durable_flow import workflow
+from durable_flow import Run, workflow
 from examples.agent.bank import Bank
 
 bank = Bank(Path(os.environ.get("BANK", "bank.db")))

@@ -9,7 +9,8 @@ from uuid import uuid4
 from fastapi import FastAPI, Form, Header
 from fastapi.responses import FileResponse, PlainTextResponse, StreamingResponse
 
-from durable_core import Durable, told
+from durable_core import Durable
+from durable_flow import told
 from examples.agent.support import support
 
 

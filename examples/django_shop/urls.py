@@ -8,7 +8,7 @@ from django.urls import include, path
 from django.views.decorators.http import require_POST
 
 from durable_console.django import console_urls
-from durable_core import NotAsked
+from durable_flow import NotAsked
 from durable_flow.django import client
 from examples.django_shop.models import Account, Invoice
 from examples.django_shop.workflows import subscription

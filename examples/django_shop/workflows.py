@@ -2,9 +2,7 @@
 
 from datetime import timedelta
 
-from durable_core import Again, Cancelled, Retry
-from durable_flow import workflow
-from durable_flow.blocking import BlockingRun
+from durable_flow import Again, BlockingRun, Cancelled, Retry, workflow
 from durable_flow.django import atomic
 from examples.django_shop.models import Account, Invoice
 

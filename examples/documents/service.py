@@ -10,7 +10,7 @@ from uuid import uuid4
 from fastapi import Depends, FastAPI, HTTPException, Request
 from fastapi.responses import FileResponse, JSONResponse
 
-from durable_core import Failed, Finished, NotAsked, Store, serve
+from durable_flow import Failed, Finished, NotAsked, Store, serve
 from durable_flow.schedule import schedule
 from examples.documents.workflows import Document, Summary, document, nightly
 

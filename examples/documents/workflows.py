@@ -4,8 +4,7 @@ from datetime import datetime, timedelta
 
 from pydantic import BaseModel
 
-from durable_core import Cancelled, Retry, Run
-from durable_flow import workflow
+from durable_flow import Cancelled, Retry, Run, workflow
 from examples.documents.services import publish, read_page, send_report, throw_away
 
 PATIENTLY = Retry(attempts=6, first=timedelta(seconds=0.2), most=timedelta(minutes=5))

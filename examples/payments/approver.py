@@ -9,8 +9,9 @@ import asyncio
 import sys
 from contextlib import suppress
 
-import durable_core
-from durable_core import Client, NotAsked
+from durable_core import Client
+from durable_flow import NotAsked
+from durable_flow import open as open_store
 from examples.payments.orders import Plan, planned
 from examples.payments.shop import payment
 from examples.payments.stores import insisted, options
@@ -18,7 +19,7 @@ from examples.payments.stores import insisted, options
 
 async def main(url: str, batch: str, orders: int, seed: int) -> None:
     """Decide each order at its planned time."""
-    async with durable_core.open(url, **options(url)) as store, asyncio.TaskGroup() as group:
+    async with open_store(url, **options(url)) as store, asyncio.TaskGroup() as group:
         for plan in planned(batch, orders, seed):
             group.create_task(decide(store, plan))
 

@@ -13,8 +13,9 @@ from pathlib import Path
 from random import Random
 from typing import BinaryIO, Final
 
-import durable_core
-from durable_core import Durable, Failed, Finished, NotAsked
+from durable_core import Durable
+from durable_flow import Failed, Finished, NotAsked
+from durable_flow import open as open_store
 from examples.payments.bank import Bank
 from examples.payments.books import Books
 from examples.payments.fleet import Fleet, fleet, line_of, program
@@ -72,7 +73,7 @@ async def ran(batch: Batch, progress: Callable[[dict[str, str], Fleet], object])
         program(
             "examples.payments.gateway", str(batch.ledger), str(batch.seed), log=batch.log
         ) as gateway,
-        durable_core.open(batch.store, **options(batch.store)) as store,
+        open_store(batch.store, **options(batch.store)) as store,
     ):
         port = await line_of(gateway)
         async with fleet(

@@ -8,8 +8,8 @@ from dataclasses import dataclass
 from datetime import timedelta
 from typing import Final, Literal, Protocol, TypeAlias
 
-from durable_core import Client, Run, StepFailed
-from durable_flow import workflow
+from durable_core import Client
+from durable_flow import Run, StepFailed, workflow
 from examples.payments.bank import Declined
 from examples.payments.orders import Order
 from examples.payments.stock import Count, Stock

@@ -7,7 +7,7 @@ import time
 from collections.abc import Awaitable, Callable
 from typing import Final, TypeVar
 
-from durable_core.errors import DurableError
+from durable_flow import DurableError
 
 T = TypeVar("T")
 

@@ -87,12 +87,13 @@ def fastapi_project(opening, monkeypatch):
     assert opening in text
     for name, code in re.findall(r"```python\n# (shop|main)\.py\n(.*?)```", text, re.DOTALL):
         monkeypatch.setitem(sys.modules, name, ModuleType(name))
-        exec(code.replace("durable_core.open(URL)", opening), vars(sys.modules[name]))
+        changed = "from durable_flow import serve\n" + code.replace("open_store(URL)", opening)
+        exec(changed, vars(sys.modules[name]))
     return sys.modules["main"].app
 
 
 def test_endpoints_start_and_signal_a_workflow_without_a_worker(monkeypatch):
-    with TestClient(fastapi_project("durable_core.open(URL)", monkeypatch)) as web:
+    with TestClient(fastapi_project("open_store(URL)", monkeypatch)) as web:
         assert web.post("/orders/1/paid").status_code == 409
         assert web.get("/orders/1").status_code == 404
         assert web.post("/orders", params={"item": "piano"}).json() == {"id": 1}
@@ -102,7 +103,7 @@ def test_endpoints_start_and_signal_a_workflow_without_a_worker(monkeypatch):
 
 
 def test_a_worker_in_the_lifespan_ships_a_paid_order(monkeypatch):
-    with TestClient(fastapi_project("durable_core.serve(URL, checkout)", monkeypatch)) as web:
+    with TestClient(fastapi_project("serve(URL, checkout)", monkeypatch)) as web:
         assert web.post("/orders", params={"item": "piano"}).status_code == 202
         assert web.post("/orders/1/paid").status_code == 204
         wait_until(lambda: web.get("/orders/1").json() == {"state": "shipped piano"}, "shipped", 60)
