@@ -8,6 +8,7 @@ from conformance.scenarios.stories.calls import CLIENT
 from conformance.scenarios.stories.disturbances import Crash, Disturbance
 from durable_core import history
 
+_REVIVALS = "revive", "make_due"  # the second on a split store
 _DELETE_IN_MOTION = "You delete a workflow that has not ended"
 
 
@@ -25,7 +26,7 @@ def _has_lost_a_revival(run: Disturbance) -> bool:
         return False
     revived: set[str] = set()
     for position, point in enumerate(run.points):
-        if point.method in ("revive", "make_due") and position < run.position:
+        if point.method in _REVIVALS and position < run.position:
             revived.add(point.workflow)
         elif (point.side, point.method) == ("after", "record") and point.workflow in revived:
             if position > run.position and _is_failure_report(point.key):
@@ -41,6 +42,23 @@ def _is_failure_report(key: str) -> bool:
 LOST_REVIVAL = Excuse(
     "A worker takes a revived child, and dies before it records anything", _has_lost_a_revival
 )
+
+
+def lost_revival_of(job: str) -> Excuse:
+    """The crash comes between the revival of a job with `on_failure` and its next record."""
+
+    def applies(run: Disturbance) -> bool:
+        if not isinstance(run, Crash) or run.position is None:
+            return False
+        writes = [
+            point.method
+            for point in run.points[: run.position]
+            if (point.side, point.workflow) == ("after", job)
+            and point.method in ("record", *_REVIVALS)
+        ]
+        return bool(writes) and writes[-1] in _REVIVALS
+
+    return Excuse(LOST_REVIVAL.limitation, applies)
 
 
 def deletion_misses(workflow: str, *methods: str, stalls: int = 1) -> Excuse:
