@@ -1,9 +1,11 @@
-"""Sees through the lazy imports of Python 3.15, for code that reads a module's namespace."""
+"""Sees through lazy imports, ours and those of Python 3.15, for code that reads a namespace."""
 
 import sys
 import types
 from contextlib import suppress
 from importlib import import_module
+
+from durable_core._log import LIBRARY_PACKAGES
 
 _PLACEHOLDER: type | None = getattr(types, "LazyImportType", None)
 
@@ -15,6 +17,13 @@ def resolved(found: object) -> object:
     with suppress(Exception):  # the code that uses the name gets that error
         return getattr(found, "resolve")()  # noqa: B009 - unknown to type checkers
     return None
+
+
+def member_of(owner: types.ModuleType | type, name: str) -> object:
+    """Returns an attribute, or `None`. It runs the `__getattr__` of our own packages only."""
+    if vars(owner).get("__name__") in LIBRARY_PACKAGES and name in dir(owner):
+        return getattr(owner, name)
+    return resolved(vars(owner).get(name))
 
 
 def import_if_postponed(module: str) -> None:
