@@ -59,6 +59,11 @@ def test_neither_a_link_nor_a_build_repeats_a_finding():
     assert codes() == ["DUR102"]
 
 
+@pytest.mark.skipif(sys.version_info < (3, 15), reason="a comprehension cannot unpack yet")
+def test_a_comprehension_may_unpack(tmp_path):
+    assert codes(write_shop(tmp_path, "print({**vars(one) for one in set(items)})")) == []
+
+
 def test_json_is_alone_on_stdout():
     write({"shop.py": FLOW})
     command = [sys.executable, "-m", "durable_console", "check", "--json", ".", "shop.py", "gone"]

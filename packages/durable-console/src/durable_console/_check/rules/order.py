@@ -9,6 +9,7 @@ from durable_console._check.syntax import (
     COMPREHENSIONS,
     LOOPS,
     calls_in,
+    children,
     contains,
     is_log,
     receiver,
@@ -58,8 +59,8 @@ def _order_matters(program: Program, scope: Scope, node: ast.AST, items: ast.exp
     if isinstance(node, ast.For):
         return _chooses(program, scope, node) or _calls_in_turn(program, scope, items, *node.body)
     if isinstance(node, COMPREHENSIONS):
-        element = node.value if isinstance(node, ast.DictComp) else node.elt
-        return _calls_in_turn(program, scope, items, element)
+        element = [one for one in children(node) if not isinstance(one, ast.comprehension)]
+        return _calls_in_turn(program, scope, items, *element)
     if isinstance(node, ast.Call) and program.kind(scope, node):
         return True
     if isinstance(items, ast.GeneratorExp) and items.generators[0].ifs:
