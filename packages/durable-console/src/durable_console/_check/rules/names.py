@@ -109,7 +109,9 @@ def _is_tried_for_each_item(scope: Scope, node: ast.AST, call: ast.Call) -> bool
     loop = scope.parents.get(node)
     if not isinstance(node, TRIES) or not isinstance(loop, ast.For) or not receiver(call, "step"):
         return False
-    return call in calls_in(node.body[0]) and not contains((ast.Break, ast.Return), loop)
+    beside = [one for one in loop.body if one is not node]
+    may_leave = contains((ast.Break, ast.Return), *node.body, *node.orelse, *beside)
+    return call in calls_in(node.body[0]) and not may_leave
 
 
 def _always_leaves(block: list[ast.stmt]) -> bool:
