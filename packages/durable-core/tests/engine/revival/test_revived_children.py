@@ -1,6 +1,7 @@
 """A revived parent gets its child's new end, and passes each revival on once."""
 
 import asyncio
+from contextvars import Context
 from functools import partial
 
 import pytest
@@ -111,6 +112,36 @@ async def test_the_interval_doubles_up_to_an_hour(shop):
     for seconds in 1, *(2**power for power in range(12)), 3600, 3600:
         assert (await status(queue, ORDER)).due == shop.clock.now() + seconds * SECOND
         await shop.settle(seconds * SECOND)
+
+
+@pytest.mark.parametrize("revived", [[ORDER], [SHIPMENT, ORDER]], ids=["parent", "both"])
+async def test_twin_the_parent_of_a_busy_child_takes_few_passes(shop, revived):
+    """RUN-REVIVED-LOOK"""
+
+    async def pack() -> None:
+        await asyncio.Task(shop.settle(SECOND), context=Context())
+
+    @shop.define
+    async def shipment(run):
+        await shop.ship(run)
+        await shop.store.scheduler.make_due(ORDER)  # as the end of another child would
+        for box in range(20):
+            await run.step(f"pack {box}", pack)
+
+    await shop.fail()
+    assert await shop.revive(*revived) == DONE
+    assert shop.passes <= 12
+
+
+async def test_a_parent_gets_the_end_of_a_child_that_is_still_being_redone_by_hand(shop):
+    """RUN-REVIVED-LOOK"""
+    shop.functions["shipment"] = shop.ship_and_wait
+    await shop.fail()
+    await delete(shop.store, SHIPMENT)
+    await start(shop.store, SHIPMENT)
+    await shop.revive(ORDER)
+    await shop.deliver()
+    assert await shop.settle(SECOND) == DONE
 
 
 async def test_a_parent_whose_child_was_deleted_fails_until_it_gets_a_result(shop):
