@@ -77,3 +77,8 @@ def _(real, records, failed):
 @breaks("RUN-COLLECTED-CRASH", f"{REVIVAL}:last_request", "a crash uses a revival up")
 def _(real, records):
     return None
+
+
+@breaks("RUN-COLLECTED-CRASH", f"{REVIVAL}:_reopen_for_cancellation", "cancel replays the failure")
+async def _(real, records, calls):
+    return None

@@ -16,6 +16,11 @@ REVIVED = f"{keys.ENDED}durable:revive/"  # every store accepts `ended:` [DUR-AR
 """Followed by the id of a request: somebody has revived such a workflow, or a parent."""
 
 
+def put_off_key(reset: str) -> str:
+    """Returns the key of a marker: a failure has waited, so its reset waits for a person."""
+    return f"{HAS_WAITED}:{reset}"
+
+
 def begun_key(records: History, step: str) -> str:
     """Returns the key of the marker of a step's current attempt.
 

@@ -14,6 +14,7 @@ from durable_core import (
     Cancelled,
     Failed,
     Finished,
+    GiveUp,
     StepFailed,
     cancel,
     delete,
@@ -341,13 +342,18 @@ async def test_twin_a_second_cancel_retries_a_cleanup_whose_child_has_waited(sho
 
 
 @pytest.mark.parametrize("is_in_child", [False, True])
-async def test_twin_cancel_refunds_after_a_failure_that_has_waited(shop, is_in_child):
+@pytest.mark.parametrize("gives_up", [False, True])
+async def test_twin_cancel_refunds_after_a_failure_that_has_waited(shop, is_in_child, gives_up):
     """RUN-COLLECTED-CRASH"""
 
     @shop.define
     async def order(run):
         try:
             await (shop.order if is_in_child else shop.ship_beside_a_sleep)(run)
+        except StepFailed as failed:
+            if gives_up:
+                raise GiveUp("not shipped") from failed
+            raise
         except Cancelled:
             await shop.step(run, "refund")
             raise
