@@ -10,6 +10,10 @@ from durable_core.history._retries import attempt_keys, read_failure
 
 LOST_CAUTION = "a lost attempt may have done its work, so check its effect before a retry"
 CHECK_LOST = f"{LOST_CAUTION.capitalize()}. "
+SUPPLY_LOST = (
+    "If it took effect, record its result with `await store.checkpointer.supply(workflow, step, "
+    "result)` and then retry, so that only the rest of the cleanup runs. "
+)
 
 
 def is_lost_attempt(reason: str) -> bool:
