@@ -1,0 +1,60 @@
+"""A failure for which no pass has run also names a lost attempt before it offers the retry."""
+
+import itertools
+
+import pytest
+from killing import World
+
+from durable_core import GiveUp, Retry, StepFailed, start
+
+CAUTION = "check its effect"
+
+
+def offers(caplog, workflow):
+    return [line for line in caplog.messages if line.endswith(f"durable retry {workflow}")]
+
+
+@pytest.mark.parametrize("count_lost", [True, False])
+async def test_a_crash_loop_names_the_lost_attempt(monkeypatch, caplog, count_lost):
+    world = World(monkeypatch)
+
+    async def flow(run):
+        if world.begun:
+            world.writes_left = 0
+        await run.step("pay", world.work, retry=Retry(attempts=1, count_lost=count_lost))
+
+    await start(world.store, "w/1")
+    await world.settle({"w": flow})
+    assert "kills its process" in (await world.settle({"w": flow})).reason
+    (line,) = offers(caplog, "w/1")
+    assert (CAUTION in line) == count_lost
+
+
+async def fail_child(world, writes):
+    """Loses a child's attempt, and returns whether the next worker has died after `writes`."""
+
+    async def payment(run):
+        try:
+            await run.step("pay", world.work, retry=Retry(attempts=1, count_lost=True))
+        except StepFailed as error:
+            raise GiveUp("not paid") from error
+
+    async def order(run):
+        await run.child("payment", "payment/1", returns=object)
+
+    functions = {"order": order, "payment": payment}
+    await start(world.store, "order/1")
+    await world.run_worker(functions)
+    has_died = await world.run_worker(functions, writes)
+    await world.settle(functions, "order/1")
+    return has_died
+
+
+async def test_a_failure_that_is_reported_again_names_the_lost_attempt(caplog):
+    for writes in itertools.count():
+        caplog.clear()
+        with pytest.MonkeyPatch.context() as monkeypatch:
+            has_died = await fail_child(World(monkeypatch), writes)
+        assert CAUTION in offers(caplog, "payment/1")[-1], writes
+        if not has_died:
+            return
