@@ -77,6 +77,8 @@ async def test_a_stuck_parent_is_named_with_the_command_that_frees_it(shop):
         for said in page, await shop.cli("show", workflow):
             assert "durable wake order/1" in said
             assert "may run a failed child again" in said
+    assert "durable wake order/1" in await shop.cli("retry", "order/1")
+    assert "has not failed: `durable show`" in await shop.cli("retry", "batch/1")
     assert (await status(shop.store, "order/1")).state == "waiting"
 
     await shop.cli("wake", "order/1")
