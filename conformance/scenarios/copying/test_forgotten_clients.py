@@ -52,7 +52,8 @@ async def test_a_connected_client_and_a_restarted_one_get_errors(old, new, kind)
     await fill(old)
     async with durable_core.open(old) as connected:
         await durable_core.start(connected, "order/2")
-        await copy(old, new)
+        heading = re.search('see "(.*)" in the manual', await copy(old, new))[1]
+        assert f"# {heading}\n" in (GUIDE / "growing.md").read_text("utf-8")
         lock_out(kind, old)
         with refused():
             await durable_core.start(connected, "order/3")
@@ -94,3 +95,12 @@ def test_the_applications_own_connection_is_refused_until_the_undo(old, kind):
         dumps.restore(kind, old, re.search("`(.*)` undoes it", paragraph)[1])
         client.start("order/3")
         assert [one.workflow for one in client.workflows()] == ["order/1", "order/3"]
+
+
+@from_sql
+async def test_a_deletion_is_not_refused(old, kind):
+    async with durable_core.open(old) as connected:
+        await durable_core.start(connected, "order/1")
+        lock_out(kind, old)
+        await durable_core.delete(connected, "order/1")
+        assert not await connected.workflows()
