@@ -164,7 +164,25 @@ async def test_work_held_a_restarted_program_says_what_it_waits_for(
     await running
     held = f"for {platform.node()}:{killed.pid}"
     said = f"{held} is still held by a process that has ended, and will go on by 00:01:00 UTC"
-    assert [record.getMessage() for record in caplog.records] == [said]
+    assert [record.getMessage() for record in caplog.records] == [f"{said} at the latest"]
+
+
+@pytest.mark.parametrize("is_predecessor", [False, True])
+async def test_work_held_a_second_worker_of_this_process_is_not_called_dead(
+    caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch, is_predecessor: bool
+) -> None:
+    """RUN-WORK-HELD: the predecessor in a restarted container has the same process id too."""
+    checked: set[int] = set()  # as in a new process
+    monkeypatch.setattr("durable_core.worker._startup._checked_processes", checked)
+    durable = MemoryDurable(clock=(clock := ManualClock()), lease=timedelta(days=2))
+    await start(durable, "job/1")
+    await durable.begin(timedelta(0), timedelta(days=3), worker=f"{platform.node()}:{os.getpid()}")
+    if is_predecessor:
+        clock.advance(timedelta(days=1))
+    async with asyncio.timeout(30), Worker(durable, budget=timedelta(days=3)).running({}):
+        while not checked:  # noqa: ASYNC110
+            await asyncio.sleep(0.001)
+    assert ("still held" in caplog.text) == is_predecessor
 
 
 async def test_work_held_what_goes_on_at_once_is_not_called_held(
