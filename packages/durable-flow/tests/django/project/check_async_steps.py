@@ -12,6 +12,7 @@ from ledger.models import Entry
 from ledger.workflows import book
 
 from durable_core import Finished, Retry
+from durable_core.events import log
 from durable_flow import workflow
 from durable_flow.django import client
 from durable_flow.django.testing import InMemoryWorker, crash_everywhere
@@ -116,6 +117,23 @@ class TestInAnEventLoop(TestCase):
         census = in_turn(awaited, nested, bridged)
         assert await sync_to_async(outcome_of)(census) == Finished([1] * 3)
         assert await awaited() == 1
+
+    async def test_a_query_that_fails_under_a_plain_settle_names_sync_to_async(self):
+        census = in_turn(plain)
+        with InMemoryWorker(census) as worker, self.assertLogs(log, "WARNING") as logged:
+            await sync_to_async(client.start)(census, 1)
+            worker.settle()
+        assert "await sync_to_async(worker.settle)()" in logged.output[0]
+
+    async def test_twin_a_plain_settle_runs_steps_without_queries(self):
+        async def one() -> int:
+            return 1
+
+        census = in_turn(one)
+        with InMemoryWorker(census) as worker, self.assertNoLogs(log, "WARNING"):
+            await sync_to_async(client.start)(census, 1)
+            worker.settle()
+            assert await sync_to_async(client.result)(census, 1) == Finished([1])
 
     async def test_twin_plain_steps_see_the_rows_of_an_async_test(self):
         await add()
