@@ -6,7 +6,7 @@ import pytest
 
 from durable_conformance.memory import Memory
 from durable_conformance.testing import ManualClock, MemoryDurable, crash_everywhere
-from durable_core import Finished, Worker
+from durable_core import Finished, Worker, revive
 from durable_flow.schedule import trigger
 from examples.tests.pages import Flaky, Page, settled
 
@@ -70,5 +70,9 @@ async def test_a_machine_has_one_open_deploy():
     assert await roll_out(3, "b") is None
     (child,) = await deploy.runs(store, prefix="a/", status="open")
     await deploy.signal(store, child.key, "booted", True)
+    await Worker(store).settle(both)
+    assert await revive(store, rollout.id(2))  # a refusal is final, although the machine is free
+    await Worker(store).settle(both)
+    assert "already running" in (await rollout.result(store, 2)).reason
     assert await roll_out(4, "a") is None
     assert await rollout.result(store, 1) == Finished(True)
