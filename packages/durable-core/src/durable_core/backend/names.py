@@ -1,18 +1,41 @@
-"""Helpers that every store needs for `NameCatalog` and `Roster`."""
+"""Helpers that every store needs for `Catalog`, `NameCatalog` and `Roster`."""
 
 from collections import Counter
 from collections.abc import Sequence
 from datetime import datetime, timedelta
 from typing import get_args
 
-from durable_core.backend._states import refuse_status
 from durable_core.contract import Listed, NameSeen, State
 from durable_core.keys import check_limit, check_name, check_queue, storable
 
-__all__ = ["ROSTER_PERIOD", "NameFilter", "Tally", "name_of", "storable_names"]
+__all__ = ["ROSTER_PERIOD", "NameFilter", "Tally", "check_state", "name_of", "storable_names"]
 
 ROSTER_PERIOD = timedelta(minutes=10)
 """How long `Roster.roster` shows a profile."""
+
+# What to do in place of a word that only `runs(status=)` or `--state` takes
+_OPEN = "'due', 'running', 'retrying', 'sleeping' and 'waiting'"
+_INSTEAD = {
+    "open": f"ask for each of {_OPEN}",
+    "unfinished": f"ask for each of 'failed', {_OPEN}",
+    "succeeded": "write 'finished', which includes cancelled workflows",
+    "cancelled": "write 'finished', which includes workflows that have succeeded",
+    "timed_out": "write 'finished', which includes all that have succeeded or were cancelled",
+}
+
+
+def check_state(state: object) -> None:
+    """Refuses a filter that is neither a state nor `None`.
+
+    Raises: `ValueError`. For a status of runs, such as "succeeded", it names the state to use.
+    """
+    if isinstance(state, str) and state in _INSTEAD:
+        raise ValueError(
+            f"state must be one of a store's states, and {state!r} is a status of runs: "
+            f"{_INSTEAD[state]}, or call runs(status={state!r}) for a @workflow or a job"
+        )
+    if state is not None and state not in get_args(State):
+        raise ValueError(f"state must be one of {', '.join(get_args(State))}, not {state!r}")
 
 
 def name_of(workflow: str) -> str:
@@ -50,9 +73,7 @@ class NameFilter:
                 raise ValueError(f"a name is the part of an id before its first /, not {name!r}")
         if queue is not None:
             check_queue(queue)
-        if state is not None and state not in get_args(State):
-            refuse_status(state)
-            raise ValueError(f"state must be one of {', '.join(get_args(State))}, not {state!r}")
+        check_state(state)
         self.name: str | None = name
         self.queue: str | None = queue
         self.state: State | None = state
