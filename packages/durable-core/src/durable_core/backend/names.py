@@ -34,6 +34,10 @@ def check_state(state: object) -> None:
             f"state must be one of a store's states, and {state!r} is a status of runs: "
             f"{_INSTEAD[state]}, or call runs(status={state!r}) for a @workflow or a job"
         )
+    _refuse_unknown(state)
+
+
+def _refuse_unknown(state: object) -> None:
     if state is not None and state not in get_args(State):
         raise ValueError(f"state must be one of {', '.join(get_args(State))}, not {state!r}")
 
@@ -73,7 +77,7 @@ class NameFilter:
                 raise ValueError(f"a name is the part of an id before its first /, not {name!r}")
         if queue is not None:
             check_queue(queue)
-        check_state(state)
+        _refuse_unknown(state)  # without the advice, since "finished" finds nothing here
         self.name: str | None = name
         self.queue: str | None = queue
         self.state: State | None = state
