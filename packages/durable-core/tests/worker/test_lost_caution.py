@@ -1,11 +1,13 @@
 """A failure for which no pass has run also names a lost attempt before it offers the retry."""
 
 import itertools
+from datetime import timedelta
 
 import pytest
 from killing import World
 
-from durable_core import GiveUp, Retry, StepFailed, start
+from durable_conformance.memory import MemoryDurable
+from durable_core import GiveUp, JsonCodec, Retry, StepFailed, Worker, start
 
 CAUTION = "check its effect"
 
@@ -58,3 +60,31 @@ async def test_a_failure_that_is_reported_again_names_the_lost_attempt(caplog):
         assert CAUTION in offers(caplog, "payment/1")[-1], writes
         if not has_died:
             return
+
+
+@pytest.mark.parametrize("workflow", ["payout/1", "payroll/1"])
+async def test_twin_a_workflow_whose_records_cannot_be_decoded_fails(workflow):
+    class OldKey(JsonCodec):
+        def decode(self, text):
+            if is_retired and ("declined" in text or "payout/2" in text):
+                raise ValueError("its key was retired")
+            return super().decode(text)
+
+    async def pay() -> None:
+        raise ConnectionError("declined")
+
+    async def payout(run):
+        await run.step("pay", pay, retry=Retry(first=timedelta(minutes=5), count_lost=True))
+
+    async def payroll(run):
+        await run.child("payout", await run.input(str), returns=object)
+
+    is_retired = False
+    store = MemoryDurable(codec=OldKey())
+    worker = Worker(store, retry=Retry(attempts=1))
+    await start(store, workflow, "payout/2")
+    await worker.settle([payout, payroll])
+    is_retired = True
+    await store.scheduler.make_due(workflow)
+    await worker.settle([payout, payroll])
+    assert "NotParsed" in (await store.result(workflow)).reason

@@ -3,6 +3,7 @@
 from collections.abc import Collection
 
 from durable_core import keys
+from durable_core.errors import NotParsed
 from durable_core.history._children import child_end_key
 from durable_core.history._lost_attempts import begun_key, counted_steps
 from durable_core.history._records import History
@@ -23,6 +24,13 @@ def is_lost_attempt(reason: str) -> bool:
 
 def fails_with_lost_attempt(records: History, reason: str, failed: Collection[str]) -> bool:
     """Returns whether a `failed` call has lost an attempt, or another was cut off beside them."""
+    try:
+        return is_lost_attempt(reason) or _has_lost_attempt(records, failed)
+    except NotParsed:  # a caution must not keep the workflow from failing
+        return False
+
+
+def _has_lost_attempt(records: History, failed: Collection[str]) -> bool:
     for step in counted_steps(records):
         if step in records or keys.FAILED + step in records:
             continue
@@ -31,8 +39,7 @@ def fails_with_lost_attempt(records: History, reason: str, failed: Collection[st
         attempts = [records[key] for key in attempt_keys(records, step)]
         if step in failed and any(isinstance(one, dict) and "lost" in one for one in attempts):
             return True
-    of_children = (_reason_of_child(records, call) for call in failed)
-    return any(map(is_lost_attempt, [reason, *of_children]))
+    return any(is_lost_attempt(_reason_of_child(records, call)) for call in failed)
 
 
 def _reason_of_child(records: History, call: str) -> str:
