@@ -338,6 +338,43 @@ async def test_a_wrong_use_gets_advice(call, advice):
     assert advice in (await shop.store.failure("chat/1")).reason
 
 
+async def test_the_first_error_of_a_handler_tells_of_the_others():
+    async def body(run: Run):
+        try:
+            await Inbox(run, "in", str, lambda entry: {}[entry.value]).read()
+        except KeyError as error:
+            return [*error.args, *error.__notes__]
+
+    shop = Shop()
+    await start(shop.store, "chat/1")
+    for message in "ab":
+        await send(shop.store, "chat/1", message)
+    await shop.settle(body)
+    note = "2 messages have failed, the last with KeyError('b')"
+    assert await shop.result("chat/1") == Finished(["a", note])
+
+
+async def test_a_refused_request_beside_a_mistyped_message_hides_no_later_one():
+    async def body(run: Run):
+        got, inbox = collecting(run)
+        with suppress(NotParsed):
+            await inbox.read()
+        return got
+
+    shop = Shop()
+    await start(shop.store, "chat/1")
+    asking = asyncio.create_task(ask(shop.store, "chat/1", 1))
+    while not any(key.startswith("inbox:") for key in await shop.store.checkpointer.load("chat/1")):
+        assert not asking.done()
+        await asyncio.sleep(0)
+    for message in 2, "a":
+        await send(shop.store, "chat/1", message)
+    await shop.settle(body)
+    with pytest.raises(NotAsked):
+        await asking
+    assert await shop.result("chat/1") == Finished(["a"])
+
+
 async def test_the_async_form_refuses_a_plain_workflow():
     await play(shop := Shop(), workflow(name="chat")(lambda run: Inbox(run, "in", str, id)))
     assert "use BlockingInbox" in (await shop.store.failure("chat/1")).reason

@@ -374,6 +374,13 @@ async def test_a_numbered_key_of_a_plain_start_counts_as_a_run(store):
     assert await deploy.start_next(store, 7, "new") == Started("7#3", is_new=True)
 
 
+async def test_several_numbered_keys_of_plain_starts_count_as_runs(store):
+    await deploy.start_next(store, 7, "counted")
+    for key in "7#2", "7#3":
+        await deploy.start(store, key, "plain")
+    assert await deploy.start_next(store, 7, "new") == Started("7#3", is_new=False)
+
+
 async def test_other_keys_with_a_hash_are_keys_of_their_own(store):
     for key in ("C#", "C#2b", "#general", "C"):
         assert await deploy.start_next(store, key, "new") == Started(f"{key}#1", is_new=True)
