@@ -245,6 +245,31 @@ def test_a_transaction_without_the_lock_is_left_alone(monkeypatch, failed):
         assert client.status(failed).state == "due"
 
 
+def test_a_parent_and_its_child_are_revived_in_one_transaction(settle):
+    payments = []
+
+    def pay() -> None:
+        payments.append("begun")
+        raise TimeoutError("the bank has not replied")
+
+    @workflow
+    def payout(run) -> None:
+        run.step("pay", pay, retry=Retry(attempts=1, count_lost=True))
+
+    @workflow
+    def payroll(run) -> None:
+        run.child("pay out", payout, 1)
+
+    client.start(payroll, 1)
+    settle(payroll, payout)
+    with transaction.atomic():
+        assert client.revive(payout, 1)
+        assert client.revive(payroll, 1)
+    settle(payroll, payout)
+    assert client.status(payroll, 1).state == "failed"
+    assert len(payments) == 2
+
+
 def test_a_hook_starts_beside_a_second_database():
     def earlier_hook():
         with transaction.atomic():
