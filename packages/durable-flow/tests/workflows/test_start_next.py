@@ -173,6 +173,22 @@ async def test_a_caller_that_stalls_starts_no_second_run(store, monkeypatch, com
     assert len(await workflows(store)) == 1
 
 
+async def test_a_run_is_new_only_for_the_caller_that_took_over_with_an_equal_input(monkeypatch):
+    shop = Shop()
+    real = type(shop.store.checkpointer).publish
+
+    async def stalling(*args, **options):
+        monkeypatch.undo()
+        returned = await real(*args, **options)
+        shop.clock.advance(HOUR)
+        assert await deploy.start_next(shop.store, 7, "same") == Started("7#1", is_new=True)
+        monkeypatch.setattr(_numbered, "_LEASE", timedelta(0))  # so only this caller has stalled
+        return returned
+
+    monkeypatch.setattr(type(shop.store.checkpointer), "publish", stalling)
+    assert await deploy.start_next(shop.store, 7, "same") == Started("7#1", is_new=False)
+
+
 async def test_concurrent_callers_share_a_run_that_ends_before_the_loser_looks(store, monkeypatch):
     """RUN-START-NEXT"""
     real = type(store.checkpointer).supply
