@@ -1,13 +1,14 @@
 """A failure for which no pass has run also names a lost attempt before it offers the retry."""
 
 import itertools
+from contextlib import suppress
 from datetime import timedelta
 
 import pytest
 from killing import World
 
 from durable_conformance.memory import MemoryDurable
-from durable_core import GiveUp, JsonCodec, Retry, StepFailed, Worker, start
+from durable_core import GiveUp, JsonCodec, Retry, StepFailed, Worker, revive, start
 
 CAUTION = "check its effect"
 
@@ -88,3 +89,30 @@ async def test_twin_a_workflow_whose_records_cannot_be_decoded_fails(workflow):
     await store.scheduler.make_due(workflow)
     await worker.settle([payout, payroll])
     assert "NotParsed" in (await store.result(workflow)).reason
+
+
+async def test_twin_a_refused_retry_keeps_its_reason_if_a_note_cannot_be_decoded():
+    class OldKey(JsonCodec):
+        def decode(self, text):
+            if is_retired and text == '["pay"]':
+                raise ValueError("its key was retired")
+            return super().decode(text)
+
+    async def pay() -> None:
+        raise ConnectionError("declined")
+
+    async def payout(run):
+        await run.step("pay", pay, retry=Retry(attempts=1, count_lost=True))
+
+    async def payroll(run):
+        with suppress(StepFailed):
+            await run.child("payout", "payout/1", returns=object)
+
+    is_retired = False
+    store = MemoryDurable(codec=OldKey())
+    await start(store, "payroll/1")
+    await Worker(store).settle([payout, payroll])
+    is_retired = True
+    await revive(store, "payout/1")
+    await Worker(store).settle([payout, payroll])
+    assert "has ended without it" in (await store.result("payout/1")).reason
