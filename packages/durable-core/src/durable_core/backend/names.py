@@ -1,4 +1,4 @@
-"""Helpers that every store needs for `Catalog`, `NameCatalog` and `Roster`."""
+"""Helpers that every store needs for `NameCatalog` and `Roster`."""
 
 from collections import Counter
 from collections.abc import Sequence
@@ -8,38 +8,10 @@ from typing import get_args
 from durable_core.contract import Listed, NameSeen, State
 from durable_core.keys import check_limit, check_name, check_queue, storable
 
-__all__ = ["ROSTER_PERIOD", "NameFilter", "Tally", "check_state", "name_of", "storable_names"]
+__all__ = ["ROSTER_PERIOD", "NameFilter", "Tally", "name_of", "storable_names"]
 
 ROSTER_PERIOD = timedelta(minutes=10)
 """How long `Roster.roster` shows a profile."""
-
-# What to do in place of a word that only `runs(status=)` or `--state` takes
-_OPEN = "'due', 'running', 'retrying', 'sleeping' and 'waiting'"
-_INSTEAD = {
-    "open": f"ask for each of {_OPEN}",
-    "unfinished": f"ask for each of 'failed', {_OPEN}",
-    "succeeded": "write 'finished', which includes cancelled workflows",
-    "cancelled": "write 'finished', which includes workflows that have succeeded",
-    "timed_out": "write 'finished', which includes all that have succeeded or were cancelled",
-}
-
-
-def check_state(state: object) -> None:
-    """Refuses a filter that is neither a state nor `None`.
-
-    Raises: `ValueError`. For a status of runs, such as "succeeded", it names the state to use.
-    """
-    if isinstance(state, str) and state in _INSTEAD:
-        raise ValueError(
-            f"state must be one of a store's states, and {state!r} is a status of runs: "
-            f"{_INSTEAD[state]}, or call runs(status={state!r}) for a @workflow or a job"
-        )
-    _refuse_unknown(state)
-
-
-def _refuse_unknown(state: object) -> None:
-    if state is not None and state not in get_args(State):
-        raise ValueError(f"state must be one of {', '.join(get_args(State))}, not {state!r}")
 
 
 def name_of(workflow: str) -> str:
@@ -77,7 +49,8 @@ class NameFilter:
                 raise ValueError(f"a name is the part of an id before its first /, not {name!r}")
         if queue is not None:
             check_queue(queue)
-        _refuse_unknown(state)  # without the advice, since "finished" finds nothing here
+        if state is not None and state not in get_args(State):
+            raise ValueError(f"state must be one of {', '.join(get_args(State))}, not {state!r}")
         self.name: str | None = name
         self.queue: str | None = queue
         self.state: State | None = state
