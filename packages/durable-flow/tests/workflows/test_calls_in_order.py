@@ -43,9 +43,11 @@ async def test_a_step_that_has_raised_follows_the_recorded_ones():
 
     await order.start(shop.store, 1)
     await shop.settle(order)
+    failed = await shop.store.scheduler.now()
+    shop.clock.advance(HOUR)  # the retry is due, and no worker takes it
     *_, last = await order.calls(shop.store, 1)
     assert (last.name, last.status) == ("ship", "open")
-    assert [attempt.ended for attempt in last.failed_attempts] == [await shop.store.scheduler.now()]
+    assert [attempt.ended for attempt in last.failed_attempts] == [failed]
 
 
 async def test_steps_and_failed_attempts_have_their_start_and_end():
