@@ -14,7 +14,7 @@ import asyncio
 import logging
 from collections.abc import Awaitable, Callable
 from datetime import timedelta
-from typing import Never
+from typing import Never, cast
 from unittest import mock
 
 from conformance.compatibility.layouts import Layout
@@ -26,6 +26,7 @@ from durable_core import (
     Entry,
     Retry,
     Run,
+    Store,
     Worker,
     cancel,
     delete,
@@ -198,7 +199,7 @@ async def work(layout: Layout, url: str) -> None:
         await start(store, WITHOUT_DEADLINE, "Ada", deadline=_MINUTE)
         for bid in 5, 7:
             await send(store, AUCTION, bid)
-            started = await deploy.start_next(store, SITE)
+            started = await deploy.start_next(cast("Store", store), SITE)  # it is not split
             await worker.settle(notes.bodies)
             await delete(store, deploy.id(started.key))
         await send(store, WITH_OPTIONS, "hello", start="Grace", tags={"plan": "gold"})
