@@ -11,6 +11,7 @@ from click.testing import CliRunner
 
 from durable_conformance.memory import Memory, MemoryDurable
 from durable_console._cli import main
+from durable_core import Retry, Worker, start
 from durable_split import SplitDurable
 
 NOW, HOUR = timedelta(0), timedelta(hours=1)
@@ -46,6 +47,27 @@ def test_show_tells_what_the_records_know(command):
     assert "a pot" in busy
     assert json.loads(command("show", "busy", "--json").output)["state"] == "unfinished"
     assert "there is no workflow other" in command("show", "other").output
+
+
+def test_show_follows_a_failed_child_with_count_lost(command):
+    async def pay() -> None:
+        raise ConnectionError("declined")
+
+    async def payout(run):
+        await run.step("pay", pay, retry=Retry(attempts=1, count_lost=True))
+
+    async def payroll(run):
+        await run.child("payout", "payout/1", returns=object)
+
+    async def fail():
+        store = sys.modules["split_shop"].store()
+        await start(store, "payroll/1")
+        await Worker(store).settle([payroll, payout])
+
+    asyncio.run(fail())
+    shown = command("show", "payroll/1")
+    assert shown.exit_code == 0
+    assert "declined" in shown.output
 
 
 def test_other_commands_name_the_protocol(command):

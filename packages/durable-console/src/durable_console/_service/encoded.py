@@ -42,19 +42,13 @@ class Revealing:
         # not methods of this class, or every store would seem to have their protocols
         if name == "locate":
             return partial(self._read_one, found)
-        is_list = name in ("queue_workflows", "workflows_by_name")
+        is_list = name in ("workflows", "queue_workflows", "workflows_by_name")
         return partial(self._read_page, found) if is_list else found
 
     @property  # type: ignore[misc]
     def __class__(self) -> type:  # pyright: ignore[reportIncompatibleMethodOverride]
         """The store's class: `isinstance` does not ask `__getattr__` for optional protocols."""
         return type(self._store)
-
-    async def workflows(self, /, **filters: object) -> Sequence[Listed]:
-        """See `Catalog` and `Tags`."""
-        # which filters it takes depends on the store
-        read = cast("Callable[..., Awaitable[Sequence[Listed]]]", self._store.workflows)
-        return await self._read_page(read, **filters)
 
     async def _read_page(
         self, read: Callable[..., Awaitable[Sequence[Listed]]], /, **filters: object
