@@ -13,66 +13,28 @@ Test: `test_a_skipped_cleanup_is_logged_once`.
     `task.cancel()`, or if it belongs to a registered framework.
 """
 
-from collections.abc import Collection
-from itertools import dropwhile
-from types import CodeType
-
 from durable_core._engine.failure_report import leaves
 from durable_core._engine.lane.habits import Habits
-from durable_core._introspection import handlers
-from durable_core._introspection.owners import is_of_user
-from durable_core._introspection.tasks import Task, format_line, frames_of
-from durable_core._introspection.tracebacks import entries_of
+from durable_core._introspection.habits import SkippedHandlers
 from durable_core.errors import Cancelled
 
 
 class SkippedCleanups:
-    """Reads the tracebacks of `Cancelled` in one pass. It keeps no frame."""
+    """The warnings of one pass."""
 
     def __init__(self, workflow: str, habits: Habits) -> None:
         self._workflow = workflow
         self._habits = habits
-        self._cancels_tasks = False
-        self._interruptible: set[CodeType] = set()
-
-    def note_delivery(self, main_task: Task | None, tasks: Collection[Task]) -> None:
-        """Notes the functions that the workflow itself may interrupt, while all tasks still wait.
-
-            async with asyncio.timeout(60):
-                await asyncio.gather(rent(run, "a"), rent(run, "b"))  # each has such a handler
-
-        The traceback of "b" will not show the timeout.
-        Test: `test_twin_a_handler_with_another_purpose_is_quiet`.
-        """
-        stacks = {task: list(frames_of(task)) for task in tasks}
-        frames = {(one.f_code, one.f_lasti): one for stack in stacks.values() for one in stack}
-        own = list(filter(is_of_user, frames.values()))
-        self._cancels_tasks = any(map(handlers.may_cancel_task, own))
-        stops_branches = self._cancels_tasks or any(map(handlers.is_in_timeout, frames.values()))
-        knows_itself = any("current_task" in frame.f_code.co_names for frame in own)
-        stops_main_task = self._cancels_tasks and knows_itself
-        for task, stack in stacks.items():
-            is_stopped = stops_main_task if task is main_task else stops_branches
-            timed = dropwhile(lambda frame: not handlers.is_in_timeout(frame), stack)
-            self._interruptible.update(
-                frame.f_code for frame in (stack if is_stopped else list(timed)[1:])
-            )
+        self.handlers = SkippedHandlers()
 
     def report(self, error: BaseException | None) -> None:
         """Warns of the cleanups that an error has passed so far, if it is a cancellation."""
         if error is None or not any(isinstance(leaf, Cancelled) for leaf in leaves(error)):
             return
-        for entry in entries_of(error.__traceback__):
-            frame, offset = entry.tb_frame, entry.tb_lasti
-            if not is_of_user(frame) or frame.f_code in self._interruptible:
-                continue
-            if self._cancels_tasks and handlers.awaits_variable(frame.f_code, offset):
-                continue
-            if (line := handlers.skipped_cleanup(frame, offset, type(error))) is not None:
-                place = format_line(frame.f_code, line)
-                self._habits.warn(
-                    place,
-                    f"{self._workflow}: cancel has skipped the `except asyncio.CancelledError` in "
-                    f"{place}, because it raises durable_core.Cancelled. Catch that too (around a "
-                    "TaskGroup with `except*`), or clean up in `finally`",
-                )
+        for place in self.handlers.passed_by(error):
+            self._habits.warn(
+                place,
+                f"{self._workflow}: cancel has skipped the `except asyncio.CancelledError` in "
+                f"{place}, because it raises durable_core.Cancelled. Catch that too (around a "
+                "TaskGroup with `except*`), or clean up in `finally`",
+            )
