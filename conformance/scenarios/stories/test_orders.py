@@ -13,7 +13,7 @@ from conformance.scenarios.stories.search import Trial, try_at_random, try_every
 
 CASES = [(story, setup) for story in STORIES.values() for setup in story.setups]
 SEEDS = range(50)
-SHARDS = 9
+SHARDS = 18
 CASES_IN_TURNS = [
     pytest.param(*case, marks=pytest.mark.in_turns(number % SHARDS, of=SHARDS))
     for number, case in enumerate(CASES)

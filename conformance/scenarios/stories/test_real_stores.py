@@ -39,6 +39,7 @@ class RealStage(Stage):
         return True  # real time says nothing on a busy machine
 
 
+@pytest.mark.in_turns
 @pytest.mark.parametrize("story", RECOVERIES, ids=str)
 async def test_a_recovery_works_on_real_workers(story, shared_place):
     async with AsyncExitStack() as exits:

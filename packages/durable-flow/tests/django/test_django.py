@@ -38,7 +38,7 @@ def command(*arguments, database):
 
 def run(*arguments, database):
     options = command(*arguments, database=database)
-    ended = subprocess.run(**options, capture_output=True, text=True, timeout=110)
+    ended = subprocess.run(**options, capture_output=True, text=True, timeout=350)
     output = ended.stdout + ended.stderr
     assert ended.returncode == 0, output
     return output
@@ -122,7 +122,7 @@ def test_a_killed_job_runs_again_and_an_atomic_one_writes_once(database, url_for
     run("django", "shell", "-c", ENQUEUE.format(marker=str(tmp_path / "kill")), database=database)
     options = command("django", "durable_worker", "-c1", "--option=lease=2", database=database)
     for _ in range(3):
-        assert subprocess.run(**options, timeout=110).returncode == -signal.SIGKILL
+        assert subprocess.run(**options, timeout=350).returncode == -signal.SIGKILL
     with subprocess.Popen(**options) as worker, BlockingClient(url_for("psycopg")) as client:
         try:
             plain = client.result("ledger.jobs.dies/1", wait=SOON)

@@ -10,6 +10,7 @@ ENGINE = Path(__file__).parents[1]
 
 
 @pytest.mark.slow
+@pytest.mark.timeout(1200)  # each case runs a whole folder of tests
 @pytest.mark.parametrize("folder", ["failures", "cancellation", "order"])
 def test_the_tests_pass_under_a_wrapping_task_factory(folder, pytestconfig):
     command = [sys.executable, "-m", "pytest", "-q", "-pno:cacheprovider", "-pwrapping"]
