@@ -200,19 +200,18 @@ def test_all_that_match_are_cancelled_retried_or_deleted(durable):
     assert cancelled.stdout == "requested the cancellation of 1 workflow\n"
     durable.run(busy_shop.BODIES, {})
     assert durable.do(lambda store: result(store, "order/1")).reason == "moved"
-    assert durable.json("tree", "order/1")[1]["state"] == "cancelled"
+    states = {one["workflow"]: one["state"] for one in durable.json("tree", "order/1")}
+    assert states["parcel/a"] == "cancelled"
 
 
 def test_a_tree_has_the_state_of_each_descendant(durable):
     nodes = [
         (one["depth"], one["workflow"], one["state"]) for one in durable.json("tree", "order/1")
     ]
-    assert nodes == [
-        (0, "order/1", "waiting"),
-        (1, "parcel/a", "waiting"),
-        (2, "label/a", "waiting"),
-        (1, "parcel/b", "finished"),
-    ]
+    branch_a = [(1, "parcel/a", "waiting"), (2, "label/a", "waiting")]
+    branch_b = [(1, "parcel/b", "finished")]
+    assert nodes[0] == (0, "order/1", "waiting")
+    assert nodes[1:] in (branch_a + branch_b, branch_b + branch_a)  # they start concurrently
     assert "at least 1 more" in durable("tree", "order/1", "--limit", "2").output
     shown = durable("show", "order/1").output
     assert "tags    customer=Ann Lee, region=eu" in shown
