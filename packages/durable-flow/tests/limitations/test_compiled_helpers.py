@@ -2,7 +2,8 @@
 
 import sys
 from importlib.machinery import EXTENSION_SUFFIXES
-from types import ModuleType
+from types import ModuleType, SimpleNamespace
+from unittest.mock import MagicMock
 
 import pytest
 from limitation_bench import shop as shop
@@ -15,16 +16,17 @@ CYTHON = {"__file__": f"shipping{EXTENSION_SUFFIXES[0]}"}
 NUITKA = {"__file__": "shipping.py", "__compiled__": ()}
 
 
+@workflow
+async def order(run): ...
+
+
 @pytest.fixture
 def warnings_with(shop, monkeypatch, caplog):
     async def warnings_with(names):
+        await shop.settle([order])  # an earlier worker of the process must not hide the module
         module = ModuleType("shipping")
         vars(module).update(names)
         monkeypatch.setitem(sys.modules, "shipping", module)
-
-        @workflow
-        async def order(run): ...
-
         for _ in range(2):
             await shop.settle([order])
         return caplog.messages
@@ -47,3 +49,11 @@ async def test_a_compiled_module_that_imports_a_run_is_named_once(warnings_with,
 )
 async def test_twin_other_modules_are_not_named(warnings_with, names):
     assert await warnings_with(names) == []
+
+
+async def test_later_workers_do_not_read_the_same_modules_again(shop, monkeypatch):
+    modules = MagicMock(**{"copy.return_value": {}})
+    monkeypatch.setattr("durable_flow.workflows._compiled.sys", SimpleNamespace(modules=modules))
+    for _ in range(3):
+        await shop.settle([order])
+    assert modules.copy.call_count == 1
