@@ -110,7 +110,10 @@ def _is_tried_for_each_item(scope: Scope, node: ast.AST, call: ast.Call) -> bool
     if not isinstance(node, TRIES) or not isinstance(loop, ast.For) or not receiver(call, "step"):
         return False
     beside = [one for one in loop.body if one is not node]
-    may_leave = contains((ast.Break, ast.Return), *node.body, *node.orelse, *beside)
+    on_success = node.body, node.orelse, node.finalbody, beside
+    may_leave = any(
+        contains((ast.Break, ast.Return), *block) or _always_leaves(block) for block in on_success
+    )
     return call in calls_in(node.body[0]) and not may_leave
 
 
@@ -118,8 +121,12 @@ def _always_leaves(block: list[ast.stmt]) -> bool:
     match block[-1:]:
         case [ast.If(body=body, orelse=orelse)]:
             return _always_leaves(body) and _always_leaves(orelse)
-        case [ast.With(body=body) | ast.AsyncWith(body=body) | ast.Try(body=body)]:
+        case [ast.With(body=body) | ast.AsyncWith(body=body)]:
             return _always_leaves(body)
+        case [ast.Try(body, handlers, orelse, finalbody)]:
+            if _always_leaves(body) or _always_leaves(finalbody):
+                return True
+            return _always_leaves(orelse) and all(_always_leaves(one.body) for one in handlers)
         case [ast.Break() | ast.Return() | ast.Raise()]:
             return True
         case _:
