@@ -40,6 +40,15 @@ def counted_steps(records: History) -> set[str]:
     return {read_begun_key(key)[0] for key in records if key.startswith(keys.ATTEMPT)}
 
 
+def unfinished_counted_steps(records: History) -> set[str]:
+    """Returns those of the `counted_steps` that may run again."""
+    return {
+        step
+        for step in counted_steps(records)
+        if step not in records and keys.FAILED + step not in records
+    }
+
+
 def tried_since_revival(records: History) -> set[str]:
     """Returns the steps with `count_lost`, and the children, that have run since `revive`."""
     tried: set[str] = set()

@@ -365,6 +365,41 @@ async def test_twin_cancel_refunds_after_a_failure_that_has_waited(shop, is_in_c
     assert shop.done == ["refund"]
 
 
+@pytest.mark.parametrize("earlier", ["succeeded", "recorded failure", "caught in a child"])
+async def test_twin_cancel_refunds_although_the_child_is_past_a_counted_step(shop, earlier):
+    """RUN-COLLECTED-CRASH"""
+
+    @shop.define
+    async def order(run):
+        try:
+            await shop.order(run)
+        except StepFailed as failed:
+            raise GiveUp("not shipped") from failed
+        except Cancelled:
+            await shop.step(run, "refund")
+            raise
+
+    @shop.define
+    async def insurance(run):
+        await shop.step(run, "insure", retry=COUNTED)
+
+    @shop.define
+    async def shipment(run):
+        with suppress(StepFailed):
+            if earlier == "caught in a child":
+                await run.child("insure", "insurance/1", returns=object)
+            else:
+                await shop.step(run, "insure", retry=COUNTED, failures=(OSError,))
+        await shop.ship_beside_a_sleep(run)
+
+    shop.outages["insure"] = 0 if earlier == "succeeded" else 1
+    await shop.fail(HOUR)
+    shop.done.clear()
+    await cancel(shop.store, ORDER, "enough")
+    assert await shop.settle() == Failed("enough", cancelled=True)
+    assert shop.done == ["refund"]
+
+
 async def test_twin_the_supplied_result_of_a_child_that_has_waited_counts(shop):
     """RUN-COLLECTED-CRASH"""
     shop.functions["shipment"] = shop.ship_beside_a_sleep
