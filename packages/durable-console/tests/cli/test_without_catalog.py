@@ -11,7 +11,7 @@ from click.testing import CliRunner
 
 from durable_conformance.memory import Memory, MemoryDurable
 from durable_console._cli import main
-from durable_core import Retry, Worker, start
+from durable_core import Retry, StepFailed, Worker, result, start
 from durable_split import SplitDurable
 
 NOW, HOUR = timedelta(0), timedelta(hours=1)
@@ -68,6 +68,36 @@ def test_show_follows_a_failed_child_with_count_lost(command):
     shown = command("show", "payroll/1")
     assert shown.exit_code == 0
     assert "declined" in shown.output
+
+
+@pytest.mark.parametrize("refunds", [False, True])
+def test_show_advises_to_supply_a_lost_payment_unless_it_was_refunded(command, refunds):
+    is_paying = asyncio.Event()
+
+    async def pay() -> None:
+        is_paying.set()
+        await asyncio.Event().wait()
+
+    async def refund() -> None: ...
+
+    async def payout(run):
+        try:
+            await run.step("pay", pay, retry=Retry(attempts=1, count_lost=True))
+        except StepFailed:
+            if refunds:
+                await run.step("refund", refund)
+            raise
+
+    async def lose_the_payment():
+        store = sys.modules["split_shop"].store()
+        await start(store, "payout/1")
+        async with Worker(store, grace=NOW).running([payout]):
+            await is_paying.wait()
+        async with Worker(store).running([payout]):
+            assert await result(store, "payout/1", wait=timedelta(minutes=2)) is not None
+
+    asyncio.run(lose_the_payment())
+    assert ("supply('payout/1', 'pay'" in command("show", "payout/1").output) is not refunds
 
 
 def test_other_commands_name_the_protocol(command):
