@@ -55,3 +55,18 @@ async def test_twin_a_revival_passes_a_record_that_the_parent_cannot_decode(owne
     await family.settle()
     assert await family.store.result("payroll/1") == Finished("paid")
     assert family.payments == 2
+
+
+async def test_a_worker_with_the_key_reads_the_answer_that_another_has_refused(caplog):
+    async def payout(run):
+        return len(await run.awaiting("account", str))
+
+    without_key = MemoryDurable(codec=WithoutKey())
+    with_key = MemoryDurable(memory=without_key.memory)
+    await start(with_key, "payout/1")
+    await with_key.arrive("payout/1", "account", "secret")
+    await Worker(without_key).settle([payout])
+    assert "Check that this worker has the sender's codec and keys" in caplog.text
+    await with_key.scheduler.make_due("payout/1")
+    await Worker(with_key).settle([payout])
+    assert await with_key.result("payout/1") == Finished(6)
