@@ -15,10 +15,8 @@ HAS_WAITED = "life:collected"
 REVIVED = f"{keys.ENDED}durable:revive/"  # every store accepts `ended:` [DUR-ARRIVE-ENGINE]
 """Followed by the id of a request: somebody has revived such a workflow, or a parent."""
 
-
-def put_off_key(reset: str) -> str:
-    """Returns the key of a marker: a failure has waited, so its reset waits for a person."""
-    return f"{HAS_WAITED}:{reset}"
+PUT_OFF = f"{HAS_WAITED}:"
+"""Followed by the key of a reset: a failure has waited, so that reset waits for a person."""
 
 
 def begun_key(records: History, step: str) -> str:

@@ -365,19 +365,20 @@ async def test_twin_cancel_refunds_after_a_failure_that_has_waited(shop, is_in_c
     assert shop.done == ["refund"]
 
 
+async def give_up_or_refund(shop, run):
+    try:
+        await shop.order(run)
+    except StepFailed as failed:
+        raise GiveUp("not shipped") from failed
+    except Cancelled:
+        await shop.step(run, "refund")
+        raise
+
+
 @pytest.mark.parametrize("earlier", ["succeeded", "recorded failure", "caught in a child"])
 async def test_twin_cancel_refunds_although_the_child_is_past_a_counted_step(shop, earlier):
     """RUN-COLLECTED-CRASH"""
-
-    @shop.define
-    async def order(run):
-        try:
-            await shop.order(run)
-        except StepFailed as failed:
-            raise GiveUp("not shipped") from failed
-        except Cancelled:
-            await shop.step(run, "refund")
-            raise
+    shop.functions["order"] = partial(give_up_or_refund, shop)
 
     @shop.define
     async def insurance(run):
@@ -398,6 +399,29 @@ async def test_twin_cancel_refunds_although_the_child_is_past_a_counted_step(sho
     await cancel(shop.store, ORDER, "enough")
     assert await shop.settle() == Failed("enough", cancelled=True)
     assert shop.done == ["refund"]
+
+
+async def test_twin_cancel_refunds_although_a_revived_grandchild_caught_a_counted_step(shop):
+    """RUN-COLLECTED-CRASH"""
+    shop.functions["order"] = partial(give_up_or_refund, shop)
+
+    @shop.define
+    async def parcel(run):
+        await shop.ship_beside_a_sleep(run)
+        with suppress(StepFailed):
+            await shop.step(run, "insure", retry=COUNTED)
+
+    @shop.define
+    async def shipment(run):
+        await run.child("parcel", "parcel/1", returns=object)
+        await shop.step(run, "invoice", retry=ONCE)
+
+    shop.outages.update(insure=1, invoice=1)
+    await shop.fail(HOUR)
+    assert await shop.revive(ORDER) == Failed("not shipped")
+    await cancel(shop.store, ORDER, "enough")
+    assert await shop.settle() == Failed("enough", cancelled=True)
+    assert shop.done == ["ship", "refund"]
 
 
 async def test_twin_the_supplied_result_of_a_child_that_has_waited_counts(shop):
