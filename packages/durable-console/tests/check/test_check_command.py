@@ -215,7 +215,7 @@ def test_the_run_is_followed_through_objects_without_annotations():
         ("Order.objects.filter(paid=True)", []),
         ("httpx.Client().get(url)", ["DUR102"]),
         ("time.sleep(1)", ["DUR102"]),
-        ("if time.time() > 5: return", ["DUR101"]),
+        ("if time.time() > 5: return 1", ["DUR101"]),
         ("for name in {'a', 'b'}: run.now(name)", ["DUR103"]),
         ("for name in 'ab': run.now('time')", ["DUR202"]),
         ("run.step('mail', mail)", []),

@@ -1,8 +1,11 @@
 """Programs in which one statement makes the difference between a finding and none."""
 
+from unittest.mock import patch
+
 import pytest
 
 from checked_shop import codes, write_shop
+from durable_console._check.rules import changing
 
 LOGGED = "print(value)"
 RECORDED = 'await run.step("quote", quote, value)'
@@ -96,3 +99,56 @@ def test_the_last_clause_of_a_try_leaves_a_loop(tmp_path, before, tried, clause,
             {clause}
     """
     assert codes(write_shop(tmp_path, body)) == found
+
+
+@pytest.mark.parametrize(
+    ("loop", "found"),
+    [
+        ("for item in ITEMS: print(item); STEP", []),
+        ("for item in ITEMS: prices[item] = STEP", []),
+        ("prices = {item: STEP for item in ITEMS}", []),
+        ("for item in ITEMS: prices['last'] = STEP", ["DUR103"]),
+        ("for number, item in enumerate(ITEMS): prices[number] = STEP", ["DUR103"]),
+        ("prices = [STEP for item in ITEMS]", ["DUR103"]),
+    ],
+)
+def test_a_loop_over_a_set_keeps_its_results(tmp_path, loop, found):
+    loop = loop.replace("ITEMS", "set(items)").replace("STEP", "await run.step(item, quote, item)")
+    body = f"""
+        prices = {{}}
+        {loop}
+    """
+    assert codes(write_shop(tmp_path, body)) == found
+
+
+@pytest.mark.parametrize(
+    ("early", "late", "found"),
+    [
+        ("return", "pass", []),
+        ("return price", "return price", []),
+        ("return price", "pass", ["DUR101"]),
+        ("return price", "return 0", ["DUR101"]),
+    ],
+)
+def test_a_workflow_returns_early_unless_it_was_slow(tmp_path, early, late, found):
+    body = f"""
+        price = await run.step("quote", quote)
+        if time.monotonic() < 5:
+            {early}
+        print("slow")
+        {late}
+    """
+    assert codes(write_shop(tmp_path, body)) == found
+
+
+def test_a_helper_is_read_once_for_a_time_that_it_gets_often(tmp_path):
+    body = f"""
+        def third(run: Run, began): {"print(began); " * 20}
+        def second(run: Run, began): {"third(run, began); " * 20}
+        def first(run: Run, began): {"second(run, began); " * 20}
+        began = time.monotonic()
+        {"first(run, began); " * 20}
+    """
+    with patch.object(changing, "_Uses", wraps=changing._Uses) as followed:
+        assert codes(write_shop(tmp_path, body)) == []
+    assert 3 < followed.call_count < 10

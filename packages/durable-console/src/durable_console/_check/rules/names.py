@@ -123,10 +123,10 @@ def _always_leaves(block: list[ast.stmt]) -> bool:
             return _always_leaves(body) and _always_leaves(orelse)
         case [ast.With(body=body) | ast.AsyncWith(body=body)]:
             return _always_leaves(body)
-        case [ast.Try(body, handlers, orelse, finalbody)]:
-            if _always_leaves(body) or _always_leaves(finalbody):
+        case [ast.Try() | ast.TryStar() as last]:
+            if _always_leaves(last.body) or _always_leaves(last.finalbody):
                 return True
-            return _always_leaves(orelse) and all(_always_leaves(one.body) for one in handlers)
+            return all(map(_always_leaves, [last.orelse, *(one.body for one in last.handlers)]))
         case [ast.Break() | ast.Return() | ast.Raise()]:
             return True
         case _:

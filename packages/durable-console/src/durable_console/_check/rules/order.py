@@ -88,17 +88,30 @@ def _is_only_shown(scope: Scope, value: ast.AST) -> bool:
 def _calls_in_turn(program: Program, scope: Scope, items: ast.expr, *body: ast.AST) -> bool:
     """Returns whether a loop numbers durable calls, or waits for each."""
     is_numbered = isinstance(items, ast.Call) and program.name(scope, items.func) == "enumerate"
-    if not is_numbered and all(_is_lone_step(program, scope, one) for one in body):
+    if not is_numbered and all(_fits_any_order(program, scope, one) for one in body):
         return False
     is_blocking = any("Blocking" in program.name(scope, one) for one in scope.parameters)
     is_ordered = is_numbered or is_blocking or contains(ast.Await, *body)
     return is_ordered and program.is_durable(scope, *body)
 
 
-def _is_lone_step(program: Program, scope: Scope, statement: ast.AST) -> bool:
-    """Returns whether a statement only runs a step, which a replay finds by name in any order."""
-    match statement:
-        case ast.Expr(ast.Await(ast.Call() as call) | (ast.Call() as call)):
+def _fits_any_order(program: Program, scope: Scope, part: ast.AST) -> bool:
+    """Returns whether a part of a loop only logs, or runs a step and keeps its result by a key."""
+    match part, scope.parents[part]:
+        case ast.Expr(value), _ if is_log(value):
+            return not program.is_durable(scope, value)
+        case ast.Expr(value) | ast.Assign([ast.Subscript(slice=ast.Name())], value), _:
+            return _is_named_step(program, scope, value)
+        case _, ast.DictComp():
+            return isinstance(part, ast.Name) or _is_named_step(program, scope, part)
+        case _:
+            return False
+
+
+def _is_named_step(program: Program, scope: Scope, value: ast.AST) -> bool:
+    """Returns whether an expression is a step, which a replay finds by name in any order."""
+    match value:
+        case ast.Await(ast.Call() as call) | (ast.Call() as call):
             is_numbered = any(variable_name(one.func) == "next" for one in calls_in(call))
             return program.kind(scope, call) == "step" and not is_numbered
         case _:
