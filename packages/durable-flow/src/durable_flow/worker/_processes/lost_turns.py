@@ -30,12 +30,14 @@ class LostTurns:
     def __init__(self, delay: float) -> None:
         self._delay = delay
         self._lost: deque[_LostTurn] = deque()  # the oldest first
+        self._last_death = -math.inf
         self._logged_orphans: set[int] = set()
         self.due_at = math.inf
 
     def add(self, turns: Iterable[Held]) -> None:
         """Takes the turns that a process held, or had yet to end, when it died just now."""
-        self._lost.extend(_LostTurn(turn, time.monotonic()) for turn in turns)
+        self._last_death = time.monotonic()
+        self._lost.extend(_LostTurn(turn, self._last_death) for turn in turns)
         self.due_at = self._first_due_at
 
     def hand_over(self, processes: Collection[Process], orphans: Orphans) -> None:
@@ -57,7 +59,8 @@ class LostTurns:
     def _has_orphan(self, processes: Collection[Process], orphans: Orphans) -> bool:
         """Returns whether a subprocess may still do the work of a lost step."""
         left = set(orphans.outside([process.pid for process in processes]))
-        if time.monotonic() >= self._first_due_at + 1:  # one that was killed has ended by now
+        # after a second, those that were killed with their process have ended
+        if time.monotonic() >= max(self._first_due_at, self._last_death) + 1:
             for pid in left - self._logged_orphans:
                 log.warning("--takeover-after waits for pid %d, which a step has left running", pid)
             self._logged_orphans = left
