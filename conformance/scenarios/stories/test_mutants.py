@@ -22,6 +22,7 @@ SEARCHES = {
     "a late waiter gets the old failure": "result_of_revived_workflow",
     "a crash renews the attempts": "revive_failure_that_has_waited --crash",
     "a crash uses a revival up": "revive_failure_that_has_waited --crash",
+    "cancel replays the failure": "cancel_failure_that_has_waited",
 }
 
 # A mutant lasts as long as its process.

@@ -22,6 +22,7 @@ from conformance.scenarios.stories.world import beat, do, hang_while_down, world
 from durable_console._service import operations
 from durable_core import (
     Cancelled,
+    GiveUp,
     Retry,
     Run,
     StepFailed,
@@ -92,6 +93,31 @@ async def revive_failure_that_has_waited(stage: Stage):
     world.repair()
     await revive(stage.store, "checkout/1")
     await stage.ends("checkout/1", "shipped")
+
+
+@served
+@workflow
+async def prepaid_checkout(run: Run) -> str:
+    try:
+        return await run.child("checkout", "checkout/1", returns=str)
+    except StepFailed as failed:
+        raise GiveUp("not shipped") from failed
+    except Cancelled:
+        await run.step("refund", do, "refund")
+        raise
+
+
+@recovery((Setup.PLAIN, Setup.SPLIT))
+async def cancel_failure_that_has_waited(stage: Stage):
+    with stage.arranging():
+        world.outage("ship")
+        await prepaid_checkout.start(stage.store, 1)
+        await beat()
+    await stage.ends("prepaid_checkout/1", FAILED)
+    await cancel(stage.store, "prepaid_checkout/1")
+    await stage.ends("prepaid_checkout/1", CANCELLED)
+    stage.happened("refund", 1)
+    stage.happened_at_most("ship", 1)
 
 
 # `AttemptLost` and `OutcomeUnknown`
