@@ -152,3 +152,12 @@ def test_a_helper_is_read_once_for_a_time_that_it_gets_often(tmp_path):
     with patch.object(changing, "_Uses", wraps=changing._Uses) as followed:
         assert codes(write_shop(tmp_path, body)) == []
     assert 3 < followed.call_count < 10
+
+
+def test_a_result_has_a_no_break_space_in_the_braces_of_an_f_string(tmp_path):
+    body = """
+        price = await run.step("quote", quote)
+        if time.monotonic() < 5:
+            return f"{price.replace('\N{NO-BREAK SPACE}', '')}"
+    """
+    assert codes(write_shop(tmp_path, body)) == ["DUR101"]
