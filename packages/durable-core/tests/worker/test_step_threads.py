@@ -3,6 +3,7 @@
 import asyncio
 import concurrent.futures
 import gc
+import queue
 import subprocess
 import sys
 import threading
@@ -10,6 +11,7 @@ import time
 import traceback
 import weakref
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from contextvars import ContextVar
 from functools import partial
 
@@ -191,3 +193,25 @@ has_begun.wait()
 @pytest.mark.slow
 def test_a_process_exits_while_a_worker_in_a_daemon_thread_has_work():
     subprocess.run([sys.executable, "-c", ENDLESS_CALLS], check=True, timeout=60)
+
+
+async def test_a_thread_that_was_woken_in_vain_during_a_pause_stops_lingering():
+    """Otherwise the process could not exit. A garbage collection is such a pause."""
+    pool = StepThreads(2, "steps")
+    interval = sys.getswitchinterval()
+    await pool.call(int)
+    await asyncio.sleep(step_threads._LINGER / 5)
+    sys.setswitchinterval(60)  # this thread keeps the GIL
+    try:
+        pool._calls.put(None)
+        with suppress(queue.Empty):
+            pool._calls.get_nowait()  # as another thread does whose call has just ended
+        until = time.monotonic() + 2 * step_threads._LINGER
+        while time.monotonic() < until:
+            pass
+    finally:
+        sys.setswitchinterval(interval)
+    try:
+        await asyncio.wait_for(asyncio.to_thread(pool.shutdown), 30)
+    finally:
+        pool._calls.put(None)  # frees a thread that hangs

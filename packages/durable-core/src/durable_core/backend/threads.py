@@ -13,7 +13,7 @@ from concurrent.futures import Future, InvalidStateError
 from contextlib import suppress
 from contextvars import copy_context
 from functools import partial
-from queue import Empty, SimpleQueue
+from queue import Empty, Queue
 
 from durable_core.contract import T
 
@@ -29,7 +29,7 @@ class _Starter:
         self.reset()
 
     def reset(self) -> None:
-        self._calls: SimpleQueue[Callable[[], None]] = SimpleQueue()
+        self._calls: Queue[Callable[[], None]] = Queue()  # `SimpleQueue` may miss a timeout
         self._lock = threading.Lock()
         self._is_running = False
 
