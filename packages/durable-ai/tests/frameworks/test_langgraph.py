@@ -16,6 +16,7 @@ from functools import partial
 from typing import Annotated, Any, Literal, TypedDict
 
 import pytest
+from langchain_core.callbacks import BaseCallbackHandler
 from langchain_core.messages import AIMessage, HumanMessage, RemoveMessage, ToolMessage
 from langgraph.checkpoint.memory import InMemorySaver
 from langgraph.config import get_stream_writer
@@ -26,7 +27,7 @@ from langgraph.types import Command, RetryPolicy, Send, interrupt
 from durable_ai.langgraph import questions, run_graph
 from durable_conformance.memory import MemoryDurable
 from durable_conformance.testing import crash_everywhere
-from durable_core import Finished, Retry, Run, Worker, answer, result, start, told
+from durable_core import Finished, Retry, Run, Worker, answer, cancel, result, start, told
 from durable_core.errors import DuplicateStep, Misconfigured, NotAsked
 
 
@@ -432,9 +433,10 @@ async def test_what_would_go_wrong_later_is_refused(make: Callable[[Any], Any], 
 
 
 @pytest.mark.slow
-async def test_two_runs_of_a_graph_have_two_names() -> None:
-    """At once, too."""
-    graph = jokes().compile(name="jokes")
+async def test_two_runs_of_a_graph_have_two_names(monkeypatch) -> None:
+    """At once, too. That needs inline callbacks, as the reference says: Sentry adds a handler."""
+    monkeypatch.setattr(BaseCallbackHandler, "run_inline", True)
+    graph = jokes().compile(name="jokes").with_config(callbacks=[BaseCallbackHandler()])
 
     async def body(run: Run) -> list[object]:
         async with asyncio.TaskGroup() as group:
@@ -449,6 +451,15 @@ async def test_two_runs_of_a_graph_have_two_names() -> None:
         for ask, value in (("/answer", name), (".2/answer", True))
     }
     assert (await crash_everywhere(body, answers)).value == ["a", "b"]
+
+    store = MemoryDurable()
+    await start(store, "body/1")
+    await Worker(store).settle(body)
+    await cancel(store, "body/1")
+    await Worker(store).settle(body)
+    assert (await result(store, "body/1")).cancelled
+    history = str(dict(await store.checkpointer.load("body/1")))
+    assert "'event': 'began'" not in history  # no thread has decided the order
 
 
 @dataclass
