@@ -8,12 +8,12 @@ executors share.
 import _thread
 import os
 import threading
+from collections import deque
 from collections.abc import Callable
 from concurrent.futures import Future, InvalidStateError
 from contextlib import suppress
 from contextvars import copy_context
 from functools import partial
-from queue import Empty, Queue
 
 from durable_core.contract import T
 
@@ -29,7 +29,9 @@ class _Starter:
         self.reset()
 
     def reset(self) -> None:
-        self._calls: Queue[Callable[[], None]] = Queue()  # `SimpleQueue` may miss a timeout
+        # `SimpleQueue` may miss a timeout, and `Queue` deadlocks if a finalizer puts during `get`.
+        self._calls: deque[Callable[[], None]] = deque()
+        self._wakeup = threading.Lock()  # released by `put`
         self._lock = threading.Lock()
         self._is_running = False
 
@@ -40,7 +42,9 @@ class _Starter:
                 thread = threading.Thread(target=self._run, name="thread starter", daemon=False)
                 _thread.start_new_thread(self._start, (thread,))  # which does not wait
                 self._is_running = True
-            self._calls.put(call)
+            self._calls.append(call)
+            if self._wakeup.locked():
+                self._wakeup.release()
 
     def _start(self, thread: threading.Thread) -> None:
         try:
@@ -50,11 +54,11 @@ class _Starter:
 
     def _run(self) -> None:
         while True:
-            try:
-                self._calls.get(timeout=_IDLE)()
-            except Empty:
+            if self._calls:
+                self._calls.popleft()()
+            elif not self._wakeup.acquire(timeout=_IDLE):
                 with self._lock:
-                    if self._calls.empty():
+                    if not self._calls:
                         self._is_running = False
                         return
 
