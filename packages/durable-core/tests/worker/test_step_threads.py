@@ -3,7 +3,6 @@
 import asyncio
 import concurrent.futures
 import gc
-import queue
 import subprocess
 import sys
 import threading
@@ -11,7 +10,6 @@ import time
 import traceback
 import weakref
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
 from contextvars import ContextVar
 from functools import partial
 
@@ -35,8 +33,9 @@ def lingering(pool, monkeypatch):
     monkeypatch.setattr(step_threads, "_LINGER", 3600)
     monkeypatch.setattr(step_threads, "_LONGEST_STAY", 3600)
     yield pool
-    for _ in range(2):
-        pool._calls.put(None)
+    with pool._counting:
+        pool._calls.extend([None, None])
+        pool._wake_a_thread()
 
 
 def wait_until(condition):
@@ -203,15 +202,57 @@ async def test_a_thread_that_was_woken_in_vain_during_a_pause_stops_lingering():
     await asyncio.sleep(step_threads._LINGER / 5)
     sys.setswitchinterval(60)  # this thread keeps the GIL
     try:
-        pool._calls.put(None)
-        with suppress(queue.Empty):
-            pool._calls.get_nowait()  # as another thread does whose call has just ended
+        if pool._wakeup.locked():
+            pool._wakeup.release()  # as for a call that another thread then takes
         until = time.monotonic() + 2 * step_threads._LINGER
         while time.monotonic() < until:
             pass
     finally:
         sys.setswitchinterval(interval)
-    try:
-        await asyncio.wait_for(asyncio.to_thread(pool.shutdown), 30)
-    finally:
-        pool._calls.put(None)  # frees a thread that hangs
+    await asyncio.wait_for(asyncio.to_thread(pool.shutdown), 30)
+
+
+async def test_calls_that_arrive_together_each_wake_a_thread(lingering):
+    meet = threading.Barrier(2, timeout=30).wait
+    for _ in range(100):
+        assert sorted(await asyncio.gather(lingering.call(meet), lingering.call(meet))) == [0, 1]
+
+
+INTERRUPTED_CALLS = """
+import asyncio, itertools, sys
+from durable_core._engine.functions.step_threads import StepThreads
+
+def interrupt_at(point):
+    points = itertools.count()
+
+    def profile(frame, event, function):
+        may_handle_signal = event == "call" or (
+            event == "c_return" and function.__name__ != "__enter__"
+        )
+        if frame.f_code.co_name == "_submit_first":  # the thread has stopped lingering
+            sys.setprofile(None)
+        elif may_handle_signal and next(points) == point:
+            raise KeyboardInterrupt
+
+    sys.setprofile(profile)
+
+async def main():
+    for point in itertools.count():
+        pool = StepThreads(2, "steps")
+        await pool.call(int)
+        try:
+            interrupt_at(point)
+            last = pool.call(int)
+            sys.setprofile(None)
+        except KeyboardInterrupt:
+            assert await pool.call(str) == ""
+        else:
+            await last
+            return point
+
+assert asyncio.run(main()) > 1
+"""
+
+
+def test_a_process_exits_wherever_ctrl_c_interrupts_the_call_of_a_lingering_thread():
+    subprocess.run([sys.executable, "-c", INTERRUPTED_CALLS], check=True, timeout=60)
