@@ -213,6 +213,7 @@ async def test_a_thread_that_was_woken_in_vain_during_a_pause_stops_lingering():
 
 
 async def test_calls_that_arrive_together_each_wake_a_thread(lingering):
+    await lingering.call(int)  # at first, one thread lingers for two calls
     meet = threading.Barrier(2, timeout=30).wait
     for _ in range(100):
         assert sorted(await asyncio.gather(lingering.call(meet), lingering.call(meet))) == [0, 1]
