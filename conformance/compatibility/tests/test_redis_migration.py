@@ -286,12 +286,22 @@ async def test_several_open_together_and_the_progress_is_logged(
     await check_many(server.url, options)
 
 
+async def until_a_client_blocks(server):
+    async with Redis.from_url(server.url) as client, asyncio.timeout(60):
+        while True:
+            if (await client.info("clients"))["blocked_clients"]:
+                return
+            await asyncio.sleep(0.01)
+
+
 @each(MOVES)
 @pytest.mark.parametrize("scenario", ["work", "renew"])
 async def test_old_workers_are_noticed_and_the_error_names_the_command(
     old, server, options, scenario
 ):
     with old.running(scenario, server.url, **options):
+        if scenario == "work":
+            await until_a_client_blocks(server)
         async with opened(server.url, **options) as durable:
             with pytest.raises(
                 SchemaMismatch, match="workers of that format still use it"
@@ -300,6 +310,24 @@ async def test_old_workers_are_noticed_and_the_error_names_the_command(
         assert server.call("KEYS", "*:layout:*") == []
     run(command_in(refused.value, server.url))
     assert server.call("KEYS", "*:l:w/1" if scenario == "work" else "*}:c:busy")
+
+
+async def test_an_old_worker_that_pauses_for_a_second_is_noticed(old, server):
+    with old.running("work", server.url) as worker:
+        await until_a_client_blocks(server)
+        worker.send_signal(signal.SIGSTOP)
+        asyncio.get_running_loop().call_later(1, worker.send_signal, signal.SIGCONT)
+        async with opened(server.url) as durable:
+            with pytest.raises(SchemaMismatch, match="workers of that format still use it"):
+                await durable.checkpointer.load("w/1")
+
+
+async def test_an_old_worker_that_never_comes_back_does_not_prevent_the_migration(old, server):
+    with old.running("work", server.url) as worker:
+        await until_a_client_blocks(server)
+        worker.send_signal(signal.SIGSTOP)
+        async with opened(server.url) as durable:
+            assert await durable.checkpointer.load("w/1")
 
 
 @each(MOVES)

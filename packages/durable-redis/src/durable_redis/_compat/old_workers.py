@@ -16,7 +16,7 @@ from durable_redis._connection import Reply
 from durable_redis._server import together
 
 _PAUSE = 0.1  # seconds in which an idle worker takes a notification
-# seconds for which passes are watched; one that stalls for longer is fenced by the migration
+# seconds for which workers are watched; one that stalls for longer is fenced by the migration
 _WATCHING = 3.0
 
 
@@ -31,10 +31,9 @@ async def are_old_workers_running(
     held, last_lapse = await _held_claims(session, workflows)
     before = await _signs_of_life(session, old_queues, held)
     # A worker whose machine died can take one token: the server has not noticed yet that its
-    # connection is gone.
-    if await _is_notification_taken(session, old_queues) and await _is_notification_taken(
-        session, old_queues
-    ):
+    # connection is gone. One that lives comes back for another, though late on a busy machine.
+    was_waiting = await _is_notification_taken(session, old_queues, within=_PAUSE)
+    if was_waiting and await _is_notification_taken(session, old_queues, within=_WATCHING):
         return True
     deadline = time.monotonic() + min(last_lapse, _WATCHING)
     while await _signs_of_life(session, old_queues, held) == before:
@@ -70,14 +69,18 @@ async def _signs_of_life(
     return await together([*receipts, *lapses])
 
 
-async def _is_notification_taken(session: Session, queues: Sequence[OldQueue]) -> bool:
-    """Notifies each queue, and returns whether a worker took a token."""
+async def _is_notification_taken(
+    session: Session, queues: Sequence[OldQueue], *, within: float
+) -> bool:
+    """Gives a token to each queue that has none, and returns whether a worker emptied one."""
     server = session.server
     lists = [queue.key("n") for queue in queues]
-    # nobody waits on one that has a token
-    silent = [key for key in lists if not await server.send("LLEN", key)]
-    for key in silent:
-        await server.send("RPUSH", key, "1")
-    if silent:
+    for key in lists:
+        if not await server.send("LLEN", key):
+            await server.send("RPUSH", key, "1")
+    deadline = time.monotonic() + within
+    while 0 not in await together([server.send("LLEN", key) for key in lists]):
+        if time.monotonic() >= deadline:
+            return False
         await sleep(_PAUSE)
-    return 0 in await together([server.send("LLEN", key) for key in silent])
+    return True
