@@ -12,7 +12,7 @@ from limitation_bench import policy as policy
 from limitation_bench import shop as shop
 from shop import HOUR
 
-from durable_core import Cancelled, Failed, Finished, GiveUp, StepFailed, revive
+from durable_core import Cancelled, Failed, Finished, GiveUp, Retry, StepFailed, revive
 from durable_flow import workflow
 from durable_flow.limit import Limit
 
@@ -92,6 +92,46 @@ async def test_a_refund_in_the_failed_branch_stays_the_only_one(shop, trip, poli
     await shop.settle(trip, cache=policy)
     assert await travel(shop, trip, 2, policy) == Finished(None)
     assert shop.log == ["refund", "hotel", "fly", "hotel"]
+
+
+@pytest.mark.parametrize("has_failed", [True, False], ids=["failed", "waiting"])
+async def test_a_trip_that_gives_up_refunds_once_in_finally(shop, policy, has_failed):
+    """The step "hotel" makes the failure final, so `cancel` would skip an `except Cancelled`."""
+
+    async def fly() -> None:
+        raise LookupError("sold out")
+
+    @workflow
+    async def trip(run):
+        async def flight():
+            try:
+                await run.step("flight", fly, retry=Retry(attempts=1))
+            except StepFailed as failed:
+                return failed
+
+        async def hotel():
+            await run.sleep("process", HOUR)
+            await run.step("hotel", shop.note, "hotel")
+
+        is_complete = False
+        try:
+            outcomes = await asyncio.gather(flight(), hotel())
+            if any(isinstance(one, StepFailed) for one in outcomes):
+                raise GiveUp("no flight")
+            is_complete = True
+        finally:
+            if not is_complete:
+                await run.step("refund", shop.note, "refund")
+
+    await trip.start(shop.store, 1)
+    await shop.settle(trip, cache=policy)
+    if has_failed:
+        await shop.settle(trip, HOUR, cache=policy)
+        assert await trip.result(shop.store, 1) == Failed("no flight")
+    await trip.cancel(shop.store, 1)
+    await shop.settle(trip, cache=policy)
+    assert (await trip.result(shop.store, 1)).cancelled
+    assert shop.log == (["hotel", "refund"] if has_failed else ["refund"])
 
 
 async def test_a_look_at_pending_messages_starts_no_superseded_child(shop, policy):
