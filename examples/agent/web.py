@@ -9,19 +9,18 @@ from uuid import uuid4
 from fastapi import FastAPI, Form, Header
 from fastapi.responses import FileResponse, PlainTextResponse, StreamingResponse
 
-from durable_core import Durable
-from durable_flow import told
+from durable_flow import Store, told
 from examples.agent.support import support
 
 
-async def events(store: Durable, chat: str, after: int) -> AsyncGenerator[str]:
+async def events(store: Store, chat: str, after: int) -> AsyncGenerator[str]:
     """Yield the agent's stream as server-sent events, after the last one received."""
     async for entry in told(store, support.id(chat), after=after):
         yield f"id: {entry.number}\ndata: {json.dumps([entry.step, entry.token, entry.value])}\n\n"
     yield "event: ended\ndata:\n\n"
 
 
-def site(store: Durable) -> FastAPI:
+def site(store: Store) -> FastAPI:
     """Return the application. In production, restrict approvals to staff."""
     app = FastAPI()
 

@@ -9,8 +9,7 @@ import asyncio
 import sys
 from contextlib import suppress
 
-from durable_core import Client
-from durable_flow import NotAsked
+from durable_flow import NotAsked, Store
 from durable_flow import open as open_store
 from examples.payments.orders import Plan, planned
 from examples.payments.shop import payment
@@ -24,7 +23,7 @@ async def main(url: str, batch: str, orders: int, seed: int) -> None:
             group.create_task(decide(store, plan))
 
 
-async def decide(store: Client, plan: Plan) -> None:
+async def decide(store: Store, plan: Plan) -> None:
     """Send the planned decision. It has no effect after the approval has timed out."""
     if plan.answer is not None:
         await asyncio.sleep(plan.after)

@@ -13,8 +13,7 @@ from pathlib import Path
 from random import Random
 from typing import BinaryIO, Final
 
-from durable_core import Durable
-from durable_flow import Failed, Finished, NotAsked
+from durable_flow import Failed, Finished, NotAsked, Store
 from durable_flow import open as open_store
 from examples.payments.bank import Bank
 from examples.payments.books import Books
@@ -85,7 +84,7 @@ async def ran(batch: Batch, progress: Callable[[dict[str, str], Fleet], object])
     return Done(books, workers.kills, workers.events["PassBegan"], time.monotonic() - began)
 
 
-async def opened(store: Durable, bank: Bank, name: str, plans: list[Plan]) -> None:
+async def opened(store: Store, bank: Bank, name: str, plans: list[Plan]) -> None:
     """Stock the warehouse, open the customers' inboxes, and fund the cards."""
     if await opening.result(store, name) is not None:
         raise SystemExit(f"the store already has batch {name}: use another seed")
@@ -104,7 +103,7 @@ def inboxes(plans: list[Plan]) -> list[str]:
 
 
 async def settled(
-    store: Durable,
+    store: Store,
     batch: Batch,
     plans: list[Plan],
     workers: Fleet,
@@ -136,7 +135,7 @@ async def settled(
     return outcomes
 
 
-async def ended(store: Durable, orders: Iterable[str]) -> dict[str, str]:
+async def ended(store: Store, orders: Iterable[str]) -> dict[str, str]:
     """Return the outcomes of the orders that have ended."""
     outcomes: dict[str, str] = {}
     for order in orders:
@@ -150,9 +149,7 @@ async def ended(store: Durable, orders: Iterable[str]) -> dict[str, str]:
     return outcomes
 
 
-async def closed(
-    store: Durable, batch: Batch, plans: list[Plan], outcomes: dict[str, str]
-) -> Books:
+async def closed(store: Store, batch: Batch, plans: list[Plan], outcomes: dict[str, str]) -> Books:
     """Close the customers' inboxes, count the stock, and assemble the books."""
     for inbox in inboxes(plans):
         with suppress(NotAsked):  # it has closed, or failed, which the audit reports
