@@ -34,6 +34,7 @@ install_system_packages() { # what no wheel brings; where it cannot be installed
     command -v pgbouncer >/dev/null || [ -x /usr/sbin/pgbouncer ] || missing+=(pgbouncer)
     command -v uwsgi >/dev/null || missing+=(uwsgi-core uwsgi-plugin-python3)
     command -v chromedriver >/dev/null || missing+=(chromium chromium-driver)
+    command -v prometheus >/dev/null || missing+=(prometheus)
     [ "${#missing[@]}" -gt 0 ] || return 0
     [ "$(id -u)" -eq 0 ] && command -v apt-get >/dev/null || { echo "nothing to install ${missing[*]} with"; return; }
     { apt-get update --quiet --quiet && DEBIAN_FRONTEND=noninteractive apt-get install --quiet --quiet --yes --no-install-recommends "${missing[@]}"; } >/dev/null 2>&1 ||
