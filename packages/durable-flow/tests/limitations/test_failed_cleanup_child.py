@@ -1,63 +1,88 @@
-"""The ways on for a cancelled workflow whose cleanup waits for a child that has failed.
+"""How a cancelled workflow goes on if a child in its cleanup has failed.
 
-`give_up=` is none of them: the parent takes it for a revival, each time the child fails.
+`give_up=` is no remedy: the parent takes it for a revival, each time the child fails.
 """
 
+import pytest
 from limitation_bench import policy as policy
 from limitation_bench import shop as shop
 
-from durable_core import Cancelled, Failed, Retry
+from durable_core import Cancelled, Retry
 from durable_flow import workflow
 
 
-async def held_up(shop, policy, pay_back):
-    """Returns the workflows of an order that has failed at its cleanup, the child "refund"."""
+async def one_child(run, refund):
+    return await run.child("refund", refund, 1, None)
+
+
+async def children(run, refund):
+    [receipt] = await run.children("refund", refund, [None])
+    return receipt
+
+
+async def held_up(shop, policy, pay_back, *, call=one_child, count_lost=False):
+    """Returns an order that has failed at its cleanup, and a function that runs a worker."""
 
     @workflow
-    async def refund(run) -> str:
-        return await run.step("pay back", pay_back, retry=Retry(attempts=1))
+    async def refund(run, _: None) -> str:
+        try:
+            retry = Retry(attempts=1, count_lost=count_lost)
+            return await run.step("pay back", pay_back, retry=retry)
+        except Cancelled:
+            await run.step("close", shop.note, "close the refund")
+            raise
 
     @workflow
     async def order(run):
         try:
             await run.awaiting("shipped", bool)
         except Cancelled:
-            receipt = await run.child("refund", refund.id(1), returns=str)
+            receipt = await call(run, refund)
             await run.step("mail", shop.note, f"mail {receipt}")
             raise
 
+    async def work():
+        await shop.settle([order, refund], cache=policy)
+
     await order.start(shop.store, 1)
-    await shop.settle([order, refund], cache=policy)
+    await work()
     await order.cancel(shop.store, 1)
-    await shop.settle([order, refund], cache=policy)
-    ended = await order.result(shop.store, 1)
-    assert isinstance(ended, Failed)
-    assert not ended.cancelled
-    return order, refund
+    await work()
+    assert not (await order.result(shop.store, 1)).cancelled
+    return order, work
 
 
-async def test_a_supplied_result_lets_a_cleanup_pass_its_failed_child(shop, policy):
+@pytest.mark.parametrize(("call", "name"), [(one_child, "refund"), (children, "refund 0")])
+async def test_a_supplied_result_lets_a_cleanup_pass_its_failed_child(
+    shop, policy, caplog, call, name
+):
     async def pay_back() -> str:
         shop.log.append("declined")
         raise ConnectionError("the bank is down")
 
-    order, refund = await held_up(shop, policy, pay_back)
-    await shop.store.checkpointer.supply(order.id(1), "refund", "by hand")
+    order, work = await held_up(shop, policy, pay_back, call=call)
+    assert f"waits for the cleanup step {name!r}" in caplog.text
+    await shop.store.checkpointer.supply("order/1", name, "by hand")
     await order.revive(shop.store, 1)
-    await shop.settle([order, refund], cache=policy)
-    assert shop.log == ["declined", "mail by hand"]
+    await work()
+    assert shop.log == ["declined", "mail by hand", "close the refund"]
     assert (await order.result(shop.store, 1)).cancelled
 
 
-async def test_a_supplied_result_ends_the_reruns_of_a_child_that_was_given_up(shop, policy):
+@pytest.mark.parametrize("count_lost", [False, True])
+async def test_a_supplied_result_ends_the_reruns_of_a_child_that_was_given_up(
+    shop, policy, count_lost
+):
     async def pay_back() -> str:
         shop.log.append("declined")
         if len(shop.log) == 5:  # the operator has noticed
             await shop.store.checkpointer.supply("order/1", "refund", "by hand")
         raise ConnectionError("the bank is down")
 
-    order, refund = await held_up(shop, policy, pay_back)
+    order, work = await held_up(shop, policy, pay_back, count_lost=count_lost)
+    await order.revive(shop.store, 1)
+    await work()
     await order.cancel(shop.store, 1, give_up="refund")
-    await shop.settle([order, refund], cache=policy)
-    assert shop.log == ["declined"] * 5 + ["mail by hand"]
+    await work()
+    assert shop.log == ["declined"] * 5 + ["mail by hand", "close the refund"]
     assert (await order.result(shop.store, 1)).cancelled

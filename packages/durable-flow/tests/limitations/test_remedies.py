@@ -95,8 +95,11 @@ async def test_a_refund_in_the_failed_branch_stays_the_only_one(shop, trip, poli
 
 
 @pytest.mark.parametrize("has_failed", [True, False], ids=["failed", "waiting"])
-async def test_a_trip_that_gives_up_refunds_once_in_finally(shop, policy, has_failed):
-    """The step "hotel" makes the failure final, so `cancel` would skip an `except Cancelled`."""
+@pytest.mark.parametrize(
+    "options", [{"retry": Retry(attempts=1)}, {"failures": (LookupError,)}], ids=["retry", "listed"]
+)
+async def test_a_trip_that_gives_up_refunds_once_in_finally(shop, policy, options, has_failed):
+    """The failure is final, so `cancel` would skip an `except Cancelled`."""
 
     async def fly() -> None:
         raise LookupError("sold out")
@@ -105,7 +108,7 @@ async def test_a_trip_that_gives_up_refunds_once_in_finally(shop, policy, has_fa
     async def trip(run):
         async def flight():
             try:
-                await run.step("flight", fly, retry=Retry(attempts=1))
+                await run.step("flight", fly, **options)
             except StepFailed as failed:
                 return failed
 
