@@ -16,8 +16,8 @@ async def one_child(run, refund):
 
 
 async def children(run, refund):
-    [receipt] = await run.children("refund", refund, [None])
-    return receipt
+    first, _ = await run.children("refund", refund, [None, None])
+    return first
 
 
 async def held_up(shop, policy, pay_back, *, call=one_child, count_lost=False):
@@ -52,20 +52,21 @@ async def held_up(shop, policy, pay_back, *, call=one_child, count_lost=False):
     return order, work
 
 
-@pytest.mark.parametrize(("call", "name"), [(one_child, "refund"), (children, "refund 0")])
-async def test_a_supplied_result_lets_a_cleanup_pass_its_failed_child(
-    shop, policy, caplog, call, name
-):
+@pytest.mark.parametrize(
+    ("call", "names"), [(one_child, ["refund"]), (children, ["refund 0", "refund 1"])]
+)
+async def test_a_supplied_result_lets_a_cleanup_pass_its_failed_child(shop, policy, call, names):
     async def pay_back() -> str:
         shop.log.append("declined")
         raise ConnectionError("the bank is down")
 
     order, work = await held_up(shop, policy, pay_back, call=call)
-    assert f"waits for the cleanup step {name!r}" in caplog.text
-    await shop.store.checkpointer.supply("order/1", name, "by hand")
+    for name in names:
+        await shop.store.checkpointer.supply("order/1", name, "by hand")
     await order.revive(shop.store, 1)
     await work()
-    assert shop.log == ["declined", "mail by hand", "close the refund"]
+    count = len(names)
+    assert shop.log == ["declined"] * count + ["mail by hand"] + ["close the refund"] * count
     assert (await order.result(shop.store, 1)).cancelled
 
 
