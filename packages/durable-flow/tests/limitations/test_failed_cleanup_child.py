@@ -6,6 +6,7 @@
 import pytest
 from limitation_bench import policy as policy
 from limitation_bench import shop as shop
+from shop import HOUR
 
 from durable_core import Cancelled, Retry
 from durable_flow import workflow
@@ -86,4 +87,30 @@ async def test_a_supplied_result_ends_the_reruns_of_a_child_that_was_given_up(
     await order.cancel(shop.store, 1, give_up="refund")
     await work()
     assert shop.log == ["declined"] * 5 + ["mail by hand", "close the refund"]
+    assert (await order.result(shop.store, 1)).cancelled
+
+
+async def test_a_supplied_result_of_the_wrong_type_stays_until_the_call_accepts_it(
+    shop, policy, caplog
+):
+    returns = str
+
+    async def call(run, refund):
+        return await run.child("refund", refund.id(1), returns=returns)
+
+    async def pay_back() -> str:
+        raise ConnectionError("the bank is down")
+
+    order, work = await held_up(shop, policy, pay_back, call=call)
+    for value in 5, "by hand":
+        await shop.store.checkpointer.supply("order/1", "refund", value)
+    await order.revive(shop.store, 1)
+    await work()
+    assert "NotParsed" in caplog.text
+    assert "mail by hand" not in shop.log
+
+    returns = object  # the deploy
+    shop.clock.advance(HOUR)
+    await work()
+    assert "mail 5" in shop.log
     assert (await order.result(shop.store, 1)).cancelled
