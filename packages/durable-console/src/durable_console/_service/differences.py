@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from os.path import commonprefix
 from typing import cast
 
 from durable_console._service.formatting import as_arguments, as_text
+from durable_console._service.prefixes import common_prefix
 
 _MOST_SHARED = 16  # characters at the start of texts that are shown although all have them
 _SEPARATORS = "/\\ "
@@ -43,7 +43,7 @@ def _differences(values: Sequence[object]) -> Sequence[object]:
         return values
     if any(isinstance(value, dict) for value in values):
         return _differing_members(values)
-    shared = commonprefix([value for value in values if isinstance(value, str)])  # noqa: RUF071
+    shared = common_prefix([value for value in values if isinstance(value, str)])
     if len(shared) <= _MOST_SHARED:
         return values
     cut = max(*map(shared.rfind, _SEPARATORS), len(shared) - _MOST_SHARED)

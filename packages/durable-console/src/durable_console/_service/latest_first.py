@@ -16,9 +16,9 @@ from bisect import bisect_right
 from collections.abc import AsyncGenerator
 from dataclasses import astuple, dataclass, replace
 from datetime import UTC, datetime, timedelta
-from os.path import commonprefix
 from typing import NamedTuple
 
+from durable_console._service.prefixes import common_prefix
 from durable_console._service.timed_keys import EARLIEST, GENERATED
 from durable_core import Store
 from durable_core.contract import Listed
@@ -187,7 +187,7 @@ async def _read_window(
     store: Store, name: str, first: str, last: str, *, must_be_whole: bool
 ) -> list[Listed] | None:
     """Returns the runs after one key and up to another, or `None` if they are too many."""
-    prefix = f"{name}/{commonprefix([first, last])}"  # noqa: RUF071 - compared by character
+    prefix = f"{name}/{common_prefix([first, last])}"
     found: list[Listed] = []
     after = f"{name}/{first}"
     size = _PROBE  # many windows are empty

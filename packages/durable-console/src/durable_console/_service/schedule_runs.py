@@ -9,10 +9,10 @@ from __future__ import annotations
 
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta, timezone, tzinfo
-from os.path import commonprefix
 from typing import TYPE_CHECKING
 from zoneinfo import ZoneInfo
 
+from durable_console._service.prefixes import common_prefix
 from durable_console._service.search import WorkflowFilter
 from durable_core import Store, status
 from durable_core.contract import Listed
@@ -106,7 +106,7 @@ async def _read_out_of_order(store: Store, name: str, since: datetime, first: st
     if f"{name}/{since.isoformat()}" >= first:
         return []
     offset = since.isoformat(timespec="seconds")[len("2000-01-01T00:00:00") :]
-    prefix = commonprefix([after, first])  # noqa: RUF071 - ids are compared by character
+    prefix = common_prefix([after, first])
     with_offset = WorkflowFilter(prefix=prefix, contains=offset)
     page = await with_offset.page(store, _MOST_OUT_OF_ORDER, after)
     return [one for one in page.workflows if one.workflow < first and _due_time(name, one.workflow)]

@@ -11,10 +11,10 @@ import re
 from collections.abc import Callable
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
-from os.path import commonprefix
 from typing import NamedTuple
 from uuid import UUID
 
+from durable_console._service.prefixes import common_prefix
 from durable_core import Store
 from durable_core.contract import Listed, State
 
@@ -83,7 +83,7 @@ async def last_by_key(
     crowded: datetime | None = None  # more than a page lies between this and `end`
     for _ in range(_MOST_READS):
         first, last = f"{name}/{form.cursor(since)}", f"{name}/{form.cursor(end)}"
-        prefix = commonprefix([first, last])  # noqa: RUF071 - ids are compared by character
+        prefix = common_prefix([first, last])
         page = await store.workflows(prefix=prefix, state=state, after=first, limit=size)
         window = [one for one in page if one.workflow <= last]
         if len(window) == size:
