@@ -8,6 +8,7 @@ from typing import cast
 from urllib.parse import quote
 
 import pytest
+from desk import Desk, text_of
 from starlette.types import ASGIApp
 
 from asking import ask
@@ -547,3 +548,13 @@ async def test_beyond_this_machine_a_token_is_needed(store: MemoryDurable) -> No
     )
     cookie = let_in.headers["set-cookie"].partition(";")[0]
     assert (await ask(site, "/overview", host="shop.example", cookie=cookie)).status == 200
+
+
+async def test_an_unexpected_error_is_not_blamed_on_the_store(monkeypatch, caplog):
+    desk = Desk(monkeypatch)
+    monkeypatch.setattr("durable_console._web.pages.hour", None)
+    page = await ask(desk.site, "/overview")
+    assert page.status == 503
+    assert "The request failed The console's log has the cause." in text_of(page.text)
+    assert "TypeError" in caplog.text
+    assert "unavailable" not in page.text + caplog.text
