@@ -14,7 +14,7 @@ import durable_core
 from conformance.scenarios.programs.virtual_time import VirtualClock, virtual_time
 from durable_conformance.memory import Memory, MemoryDurable
 from durable_core import Cancelled, Failed, Finished, NotAsked, Retry, Run, Worker, WorkflowCache
-from durable_flow import workflow
+from durable_flow import GiveUp, workflow
 from examples.tests.pages import Page
 
 TICK = timedelta(seconds=0.02)  # in place of a minute or a day of the guide
@@ -33,6 +33,7 @@ FORMS = {
     "excursions": ("confirm b", [CONFIRMED], [CONFIRMED[::2]]),
     "tour": ("confirm b", [CONFIRMED], [CONFIRMED]),
     "package": ("confirm b", [True], [False]),
+    "large_package": ("confirm b", [True], [False]),
     "first_offer": (
         "find_hotel a",
         [f"bought a hotel in {town}" for town in "abc"],
@@ -47,6 +48,7 @@ FORMS = {
     "stay": ("confirm b", [None], [None]),
 }
 FAILING = ("chapter", "trip", "tour")  # the others go on after a failure
+SAGAS = ("package", "large_package")  # which finish after a cancellation
 STEPS = (
     "count_words",
     "find_flight",
@@ -68,8 +70,9 @@ class Trial:
     mends the outage and revives the order if it has failed; with "crash and cancel", cancels it.
     """
 
-    def __init__(self, form, fault, at, is_down):
+    def __init__(self, form, fault, at, is_down, error=ConnectionError):
         self.form, self.fault, self.at, self.is_down = form, fault, at, is_down
+        self.error = error
         self.key = next(KEYS)
         self.down = {FORMS[form][0]} if is_down else set()
         self.effects = []
@@ -81,7 +84,7 @@ class Trial:
         page["Retry"] = lambda attempts=0: Retry(TICK, attempts=2)
         for name in STEPS:
             page[name] = self.observed(name, page[name])
-        self.order = self.order_around(page[form])
+        self.order = page[form] if form in SAGAS else self.order_around(page[form])
 
     def __repr__(self):
         return f"<{self.fault} at {self.at}, down: {self.is_down}, {self.effects}>"
@@ -90,7 +93,9 @@ class Trial:
         async def step(item):
             await asyncio.sleep(TICK.total_seconds() * (1 + ord(item[-1]) % 3) / 2)
             if f"{name} {item}" in self.down:
-                raise ConnectionError("the service is down")
+                raise self.error("the service is down")
+            if name == "release":
+                self.down.clear()  # so a failed step that ran again would take effect
             self.effects.append(f"{name} {item}")
             return await function(item)
 
@@ -127,18 +132,23 @@ class Trial:
         async with AsyncExitStack() as stack:
             self.client = await stack.enter_async_context(open_store())
             deadline = self.at * TICK if self.fault == "deadline" else None
-            await self.order.start(self.client, self.key, deadline=deadline)
+            value = [ITEMS] if self.form in SAGAS else []
+            workflows = [self.order, self.page["arrangement"], self.page["part"]]
+            await self.order.start(self.client, self.key, *value, deadline=deadline)
             ending = asyncio.create_task(self.operate())
             while not ending.done():
                 store = await stack.enter_async_context(open_store())
                 worker = Worker(store, cache=cache)
-                running = asyncio.create_task(worker.run([self.order, self.page["arrangement"]]))
+                running = asyncio.create_task(worker.run(workflows))
                 with pytest.MonkeyPatch.context() as patch:
                     self.intercept(patch, store, running)
                     await asyncio.wait([running, ending], return_when=asyncio.FIRST_COMPLETED)
                     worker.drain()
                     with suppress(asyncio.CancelledError):
                         await running
+            if deadline is not None:
+                records = await self.client.checkpointer.load(self.order.id(self.key))
+                self.is_struck = durable_core.keys.CANCEL in records
         self.check(ending.result())
 
     def intercept(self, patch, store, running):
@@ -195,28 +205,34 @@ class Trial:
         assert self.revivals <= may_fail + (has_revived_child and has_crashed), self
         assert len(self.values) <= 1, self
         assert self.values <= set(map(repr, FORMS[self.form][1 + self.is_down])), self
-        if isinstance(ended, Finished):
+        if self.form in SAGAS:
+            self.check_saga(ended)
+        elif isinstance(ended, Finished):
             assert self.effects[-1] == "invoice", self
             assert "refund" not in times, self
         else:
             assert ended.cancelled, self
             assert self.fault != "crash", self
             assert "refund" in (self.effects if has_revived_child else self.effects[-1:]), self
-            self.is_struck |= self.fault == "deadline"
-        if self.form == "package":
-            is_kept = self.done("confirm") == set(ITEMS) and not self.done("release")
-            assert is_kept or self.done("release") == set(ITEMS), self
-            later = itertools.dropwhile(lambda one: "release" not in one, self.effects)
-            assert not any(one.startswith(("reserve", "confirm")) for one in later), self
-        elif self.form == "first_offer":
+        if self.form == "first_offer":
             assert len(self.done("buy")) <= 1, self
         elif self.form == "itinerary" and isinstance(ended, Finished):
             assert self.done("notify") == self.done("confirm"), self
         elif self.form == "stay":
             assert self.done("confirm") == set("ac" if self.is_down else "abc"), self
 
+    def check_saga(self, ended):
+        if ended == Finished(True):
+            assert (self.done("confirm"), self.done("release")) == (set(ITEMS), set()), self
+            return
+        assert ended == Finished(False), self
+        assert self.is_down or self.fault != "crash", self
+        assert self.done("release") == set(ITEMS), self
+        later = itertools.dropwhile(lambda one: "release" not in one, self.effects)
+        assert all(one.startswith("release") for one in later), self
 
-def sweep(form, fault, is_down, cache, stride=1):
+
+def sweep(form, fault, is_down, cache, stride=1, error=ConnectionError):
     """Lets the fault come later and later, until the order has ended before it."""
 
     async def play(trial):
@@ -224,7 +240,7 @@ def sweep(form, fault, is_down, cache, stride=1):
 
     for at in itertools.count(1, stride):
         with virtual_time(at) as runner:
-            runner.run(play(trial := Trial(form, fault, at, is_down)))
+            runner.run(play(trial := Trial(form, fault, at, is_down, error)))
         if not trial.is_struck:
             assert at > 1
             return
@@ -237,6 +253,25 @@ def test_a_form_withstands_some_faults_of_each_kind(form, caplog):
         sweep(form, fault, True, cache, stride=7)
     assert "asyncio.CancelledError" not in caplog.text
     assert "as_completed" not in caplog.text
+
+
+@pytest.mark.parametrize(
+    "stride", [pytest.param(7, marks=pytest.mark.slow), pytest.param(1, marks=pytest.mark.nightly)]
+)
+@pytest.mark.parametrize("down", ["reserve b", "confirm b"])
+@pytest.mark.parametrize("fault", FAULTS)
+@pytest.mark.parametrize("form", SAGAS)
+def test_a_saga_whose_step_gives_up_confirms_nothing_after_a_release(
+    form, fault, down, stride, monkeypatch
+):
+    monkeypatch.setitem(FORMS, form, (down, [True], [False]))
+    sweep(form, fault, True, None, stride, error=GiveUp)
+
+
+@pytest.mark.slow
+def test_no_crash_repeats_the_step_of_a_child_that_has_returned_its_give_up():
+    """The crash that matters comes between the message to the parent and the child's own end."""
+    sweep("large_package", "crash", True, None, error=GiveUp)
 
 
 @pytest.mark.nightly  # some thousand runs

@@ -7,7 +7,7 @@ import pytest
 
 from durable_conformance.testing import crash_everywhere
 from durable_core import Cancelled, Failed, Finished, Retry, Run, StepFailed, Suspended, revive
-from durable_flow import workflow
+from durable_flow import GiveUp, workflow
 from examples.tests.pages import Page, settled
 
 ONCE = Retry(attempts=1)
@@ -121,9 +121,37 @@ async def test_the_saga_takes_such_a_branch(agency, branch, capsys):
         agency.step(run, item) if item == "flight" else branch(run)
     )
     assert await agency.start(agency.page["package"], ["room", "flight"]) is None
-    assert await agency.cancel() == CANCELLED
+    assert await agency.cancel() == Finished(False)
     released = capsys.readouterr().out
     assert released.count("room") == released.count("flight") == 1
+
+
+@pytest.mark.parametrize("error", [GiveUp, ConnectionError])
+@pytest.mark.parametrize("form", ["package", "large_package"])
+async def test_no_retry_confirms_an_item_while_the_saga_cannot_release(durable, clock, form, error):
+    page, done, down = Page("parallel"), [], {"confirm car", "release boat"}
+
+    async def confirm(item: str) -> str:
+        if f"confirm {item}" in down:
+            raise error("no car is left")
+        done.append(f"confirm {item}")
+        return item
+
+    async def release(item: str) -> None:
+        if f"release {item}" in down:
+            raise ConnectionError("the service is down")
+        done.append(f"release {item}")
+
+    page.update(confirm=confirm, release=release)
+    await page[form].start(durable, 1, ["car", "boat"])
+    await settled(durable, clock, [page[form], page["part"]], hours=24)  # over 20 attempts
+    assert not await durable.workflows(state="failed")
+    down.clear()
+    for one in await durable.workflows():
+        await revive(durable, one.workflow)
+    await settled(durable, clock, [page[form], page["part"]], hours=2)
+    assert await page[form].result(durable, 1) == Finished(False)
+    assert done == ["confirm boat", "release car", "release boat"]
 
 
 async def test_twin_a_repeated_call_gets_the_end_of_a_cancelled_child(agency, capsys):
