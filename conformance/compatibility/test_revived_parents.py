@@ -12,7 +12,7 @@ import pytest
 from conformance.compatibility import dumps
 from conformance.compatibility.cases import case_in_turn
 from conformance.compatibility.layouts import LAYOUTS
-from conformance.compatibility.releases import RELEASES, ROOT
+from conformance.compatibility.releases import LAST, RELEASES, ROOT
 from durable_core import Finished, revive, start
 
 RELEASE = RELEASES["2129ce7d"]
@@ -70,7 +70,7 @@ def store_calls(environment):
     )
 
 
-@pytest.mark.parametrize("release", [case_in_turn(RELEASE, "family-calls")])
+@pytest.mark.parametrize("release", [case_in_turn(one, "family-calls") for one in (RELEASE, LAST)])
 def test_a_family_that_nobody_revives_calls_the_store_no_more_often(release, checkout):
     current, released = store_calls(None), store_calls(checkout(release).environment())
     assert len(current) == 10

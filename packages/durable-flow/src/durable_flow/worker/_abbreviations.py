@@ -15,6 +15,7 @@ _RELEASED = (
     ("--max-runs", "--max-memory", "--kill-after"),  # 0.4
     ("--preload",),  # 0.6
     ("--atexit-in-supervisor",),  # 0.7
+    ("--takeover-after",),  # 0.8
 )
 _ABBREVIATED_IN_GROUPS = (*_RELEASED[0], *_RELEASED[1])
 
