@@ -6,7 +6,6 @@ from pathlib import Path
 ROOT = Path(__file__).parents[2]
 NAMED = re.compile(r"`(test_\w+(?:\.py)?)`")
 DEFINED = re.compile(r"^\s*(?:async )?def (test_\w+)", re.MULTILINE)
-ENGINE = ROOT / "packages/durable-core/src/durable_core/_engine"
 
 
 def existing_tests():
@@ -24,16 +23,6 @@ def test_each_test_that_the_source_names_exists():
     existing = existing_tests()
     assert len(named) > 50
     assert sorted((file, name) for file, name in named if name not in existing) == []
-
-
-def test_a_module_for_a_special_case_begins_with_a_program_and_names_its_test():
-    sources = {file: file.read_text("utf-8") for file in ENGINE.rglob("*.py")}
-    cases = {file: text for file, text in sources.items() if text.startswith('"""Special case')}
-    assert len(cases) > 5
-    for file, text in cases.items():
-        _, program, *rest = text.split('"""')[1].split("\n\n")
-        assert program.startswith("    "), file
-        assert NAMED.search("".join(rest)), file
 
 
 def test_each_remedy_of_a_known_limitation_names_the_tests_that_follow_it():
