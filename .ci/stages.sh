@@ -29,18 +29,6 @@ end_beside() {
     cat "$room/beside.out"
 }
 
-install_system_packages() { # what no wheel brings; where it cannot be installed, its tests are skipped and say so
-    local missing=()
-    command -v pgbouncer >/dev/null || [ -x /usr/sbin/pgbouncer ] || missing+=(pgbouncer)
-    command -v uwsgi >/dev/null || missing+=(uwsgi-core uwsgi-plugin-python3)
-    command -v chromedriver >/dev/null || missing+=(chromium chromium-driver)
-    command -v prometheus >/dev/null || missing+=(prometheus)
-    [ "${#missing[@]}" -gt 0 ] || return 0
-    [ "$(id -u)" -eq 0 ] && command -v apt-get >/dev/null || { echo "nothing to install ${missing[*]} with"; return; }
-    { apt-get update --quiet --quiet && DEBIAN_FRONTEND=noninteractive apt-get install --quiet --quiet --yes --no-install-recommends "${missing[@]}"; } >/dev/null 2>&1 ||
-        echo "could not be installed: ${missing[*]}"
-}
-
 count() { # the tests of all stages that had one of these outcomes, by the closing lines of pytest
     cat "$room"/*.log | grep -E '^=* ?[0-9]+ [a-z]+.* in [0-9.]+s' | grep -oE "[0-9]+ ($1)" | awk '{ sum += $1 } END { print sum + 0 }'
 }
@@ -48,6 +36,7 @@ count() { # the tests of all stages that had one of these outcomes, by the closi
 finish() {
     printf '\n'
     cat "$room/times"
+    echo "==> all stages: $SECONDS s"
     grep -h '^NOT TESTED: ' "$room"/*.log
     sed 's/^/failed: /' "$room/failures" 2>/dev/null || echo "all stages passed"
     echo "$(count passed) passed, $(count 'failed|error') failed, $(count skipped) skipped"

@@ -2,21 +2,20 @@
 
 import pytest
 
-from conformance.compatibility.releases import LAST, OLDER, Release
+from conformance.compatibility.releases import LAST, Release
 
 
 def case(release: Release, name: str, *values: object, slow: bool = True) -> object:
-    """Returns the parameter `(release, *values)`, for a check of stored data or public names."""
+    """Returns the parameter `(release, *values)`, for a check of stored data or public names.
+
+    For the last release, it runs in every turn.
+    """
     marks = [pytest.mark.slow] if slow else []
+    if release is LAST:
+        marks.append(pytest.mark.every_turn)
     return pytest.param(release, *values, id=f"{release.commit}-{name}", marks=marks)
 
 
 def case_in_turn(release: Release, name: str, *values: object) -> object:
-    """Returns the same for a check of programs, backends or rolling deploys.
-
-    With `--turn`, it runs for the last release and for one of the older ones.
-    """
-    marks = [pytest.mark.slow]
-    if release is not LAST:
-        marks.append(pytest.mark.in_turns(OLDER.index(release), of=len(OLDER)))
-    return pytest.param(release, *values, id=f"{release.commit}-{name}", marks=marks)
+    """Returns the same for a check of programs, backends or rolling deploys, which take turns."""
+    return pytest.param(release, *values, id=f"{release.commit}-{name}", marks=pytest.mark.slow)

@@ -82,7 +82,7 @@ def _lasting(dump):
 
 
 def cases_of(check):
-    """Yields a check of stored data with each fixture that it has. The releases take turns."""
+    """Yields a check of stored data with each fixture that it has."""
     marks = getattr(check, "pytestmark", ())
     skips = [mark for mark in marks if mark.name == "skipif"]
     for case in (case for mark in marks if mark.name == "parametrize" for case in mark.args[1]):
@@ -90,13 +90,12 @@ def cases_of(check):
         fixture = given if isinstance(given, Fixture) else Fixture(release, given)
         if fixture.layout.split:
             continue
-        turn = pytest.mark.in_turns(list(RELEASES).index(release.commit), of=len(RELEASES))
         is_plain = fixture.layout.name == fixture.layout.store
         yield pytest.param(
             check,
             Copied(release, TARGET, fixture.writer, source=fixture.layout),
             id=f"{case.id}-{check.__name__.removeprefix('test_')[:30]}",
-            marks=[*skips, *([pytest.mark.slow, turn] if is_plain else [pytest.mark.nightly])],
+            marks=[*skips, pytest.mark.slow if is_plain else pytest.mark.nightly],
         )
 
 
