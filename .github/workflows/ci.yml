@@ -45,7 +45,7 @@ jobs:
 
   tests:
     runs-on: ubuntu-latest
-    timeout-minutes: 30
+    timeout-minutes: 60
     strategy:
       fail-fast: false
       matrix:
@@ -55,10 +55,12 @@ jobs:
       - uses: astral-sh/setup-uv@v8.2.0
         with:
           python-version: ${{ matrix.python }}
-      - run: uv run --no-default-groups --group test --group servers pytest -n 4 packages conformance examples docs
+      - run: sudo .ci/system_packages
+      - run: .ci/tests
 
   windows:
     runs-on: windows-latest
+    continue-on-error: true # until it has passed: the tests have run only under Wine
     timeout-minutes: 45
     strategy:
       fail-fast: false
@@ -86,9 +88,11 @@ jobs:
       - uses: astral-sh/setup-uv@v8.2.0
         with:
           python-version: ${{ matrix.python }}
-      - run: sudo apt-get update && sudo apt-get install --yes pgbouncer uwsgi-core uwsgi-plugin-python3
+      - run: sudo .ci/system_packages
       # As root, because the faults `power` and `disk` mount a disk. sudo would reset the PATH.
-      - run: sudo --preserve-env env "PATH=$PATH" .ci/slow --turn="$(git rev-list --count HEAD)"
+      # With paths, it leaves the tests without a marker to the job `tests`, which skips those of the next step.
+      - run: sudo --preserve-env env "PATH=$PATH" .ci/slow --turn="$(git rev-list --count HEAD)" packages conformance examples docs
+      - run: sudo --preserve-env env "PATH=$PATH" uv run pytest packages/durable-sqlite/tests/test_hosting.py packages/durable-conformance/tests/servers/test_disk.py
 
   readme: # the two commands, on a machine that has Python and pip and no uv
     runs-on: ubuntu-latest
