@@ -8,6 +8,8 @@ MUTANTS = Mutants()
 breaks = MUTANTS.breaks
 
 CALL = "durable_core._engine.children.revived:RevivedCall"
+CANCELLATION = "durable_core._engine.cancellation.cancellation:Cancellation"
+FAILED = "durable_core._engine.cancellation.failed_children"
 LINK = "durable_core.worker._parent:ParentLink"
 REVIVAL = "durable_core._engine.records.revival"
 
@@ -82,3 +84,51 @@ def _(real, records):
 @breaks("RUN-COLLECTED-CRASH", f"{REVIVAL}:_reopen_for_cancellation", "cancel replays the failure")
 async def _(real, records, calls):
     return None
+
+
+@breaks("RUN-REVIVED-CRASH", f"{REVIVAL}:_note_crash", "a crash is a revival")
+async def _(real, records):
+    return None
+
+
+@breaks("RUN-REVIVED-CANCEL", f"{CALL}._is_second_cancel", "a second cancel has no time")
+async def _(real, call):
+    return False
+
+
+@breaks("RUN-REVIVED-GIVE-UP", f"{CANCELLATION}.raise_if_given_up", "giving up is a revival")
+async def _(real, cancellation, call):
+    return None
+
+
+@breaks(
+    "RUN-CHILD-FAILED-AGAIN",
+    "durable_core._operations.family:cancel_child",
+    "each pass revives a cancelled child",
+)
+async def _(real, *arguments, is_final=True):
+    return await real(*arguments, is_final=True)
+
+
+@breaks("RUN-CANCEL-FAMILY", f"{FAILED}:_is_active", "a parent waits for no failed child")
+def _(real, listed):
+    return False
+
+
+@breaks("RUN-CANCEL-FAMILY", f"{FAILED}:_open_children", "a parent waits for no grandchild")
+def _(real, records):
+    return []
+
+
+@breaks("RUN-CANCEL-REVIVED", f"{FAILED}:FailedChildren._take_result", "a late result is dropped")
+async def _(real, *arguments):
+    return None
+
+
+@breaks(
+    "RUN-CANCEL-REVIVED",
+    f"{FAILED}:FailedChildren.before_choice",
+    "another branch gets the end of its cancelled child",
+)
+async def _(real, failed, chosen):
+    failed._warn(chosen)

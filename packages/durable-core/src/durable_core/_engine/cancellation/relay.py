@@ -147,6 +147,7 @@ class Relay:
                 reason,
                 verify=records.has_former_names,
                 spared=spared,
+                is_final=False,
             )
         except Exception:
             self.cancelled -= names

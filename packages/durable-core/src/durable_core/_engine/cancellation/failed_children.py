@@ -1,0 +1,178 @@
+"""`FailedChildren`: a cancelled parent asks the store what has become of the children that failed.
+
+    try:
+        await run.child("deliver", "shipment/1", returns=str)  # was revived, and is shipping
+    except Cancelled:
+        await run.step("refund", refund)
+
+The history has only the first end of a child. Without a look, the refund would precede the
+shipment. Tests: `test_cancelled_families.py`.
+
+[RUN-CANCEL-FAMILY] A parent gets `Cancelled` only when no child that has reported a failure, and no
+    descendant of one, is in a turn or is due in the parent's queue. The parent looks again at
+    intervals that double from a second up to a minute. It does not wait for a shielded call, or one
+    that is given up. If the store has no catalog, the worker warns instead.
+
+Reason for RUN-CANCEL-FAMILY: Another queue may have no worker, and a cleanup may wait for weeks. So
+a parent that waited for each end might never refund.
+
+[RUN-CANCEL-REVIVED] If a revived parent has passed its revival on, and the child finishes before
+    the parent gets `Cancelled`, the call returns the result. A parent that is still failed gets
+    `Cancelled` although its child has finished, and the worker warns. If the child has not
+    finished, the call raises `Cancelled` in whichever branch it is, and revives nothing.
+"""
+
+from collections.abc import Callable, Collection
+from contextlib import suppress
+from datetime import datetime, timedelta
+
+from durable_core import history, keys
+from durable_core._engine.records.records import Records
+from durable_core._log import log
+from durable_core._operations.family import records_of_child
+from durable_core._operations.store_calls import listed_in
+from durable_core.backend import sizes
+from durable_core.contract import Catalog, Durable, Finished, Listed, offers
+from durable_core.errors import NotParsed
+from durable_core.history._revived_children import (
+    AWAITED_SINCE,
+    has_failed_child,
+    is_reopened,
+    waiting_since,
+)
+
+_SOONEST_LOOK = timedelta(seconds=1)
+_LATEST_LOOK = timedelta(minutes=1)
+
+
+class FailedChildren:
+    """One look of a cancelled workflow that has yet to choose a call.
+
+    Attributes:
+        awaited: The name of a call for whose family the choice has to wait, or `""`.
+        has_results: Whether the look has recorded a result, which the next pass has to return.
+    """
+
+    def __init__(self, records: Records, open_calls: Collection[str]) -> None:
+        self._records = records
+        self._open_calls = set(open_calls)
+        self._children: dict[str, str] = {}  # ids, by the names of the calls
+        self._finished: set[str] = set()
+        self._unknown: set[str] = set()  # the descendants that may be at work
+        self.awaited = ""
+        self.has_results = False
+
+    async def look(
+        self, durable: Durable, spared: Collection[str], is_given_up: Callable[[str], bool]
+    ) -> None:
+        """Asks the store. This comes before the children are cancelled, which makes them due."""
+        self._children = {
+            call: str(child)
+            for call, child in self._records.children().items()
+            if has_failed_child(self._records, call) and call not in spared
+        }
+        for call, child in self._children.items():
+            # before the result, so that an end between the two reads is not missed
+            has_to_ask = not self.awaited and not is_given_up(call)
+            if has_to_ask and await self._is_at_work(durable, child, self._records.workflow):
+                self.awaited = call
+            if call in self._open_calls and waiting_since(self._records, call) is not None:
+                await self._take_result(durable, call, child)
+
+    @property
+    def undisturbed(self) -> Collection[str]:
+        """The calls whose children an earlier look has cancelled.
+
+        Another request would wake them. Behind a backlog, each look would then find one that is
+        due. Test: `test_a_look_wakes_no_child`.
+        """
+        return self._children if self.awaited and AWAITED_SINCE in self._records else ()
+
+    async def next_look(self, now: datetime) -> datetime:
+        """Returns when to look again, since a descendant that pauses wakes nobody."""
+        if AWAITED_SINCE not in self._records:
+            await self._records.note(AWAITED_SINCE, now.isoformat())
+        waited = now - datetime.fromisoformat(str(self._records[AWAITED_SINCE]))
+        return now + min(max(waited, _SOONEST_LOOK), _LATEST_LOOK)
+
+    async def before_choice(self, chosen: str) -> None:
+        """Makes the other calls that would ask for their child's new end raise `Cancelled` too.
+
+            await asyncio.gather(run.awaiting("paid", bool), run.child("deliver", ...))
+
+        "paid" is chosen. "deliver" would find its child cancelled, and its `StepFailed` would skip
+        the cleanup. Test: `test_a_revived_call_beside_the_chosen_one_raises_cancelled`.
+        """
+        for call, child in self._children.items():
+            is_open = call in self._open_calls and is_reopened(self._records, call)
+            may_get_result = child in self._finished or child in self._unknown
+            if is_open and call != chosen and not may_get_result:
+                await self._records.note(keys.TOLD + call, None)
+        self._warn(chosen)
+
+    def _warn(self, chosen: str) -> None:
+        """Logs what the cleanup does not know of."""
+        if self._children.get(chosen) in self._finished:
+            log.warning(
+                "%s: gets Cancelled at %r, although its child %s was retried and has finished: "
+                "check whether the cleanup undoes the child's work",
+                self._records.workflow,
+                chosen,
+                self._children[chosen],
+            )
+        if self._unknown:
+            log.warning(
+                "%s: begins its cleanup although %s may still run a step, because this store "
+                "cannot list workflows: check whether that step has taken effect",
+                self._records.workflow,
+                min(self._unknown),
+            )
+
+    async def _is_at_work(self, durable: Durable, child: str, parent: str) -> bool:
+        """Returns whether a child or a descendant is in a turn, or is due in this queue."""
+        before = await _listed(durable, child)
+        records = await records_of_child(durable, child, parent)
+        if records is None:
+            return False
+        if keys.OUTCOME in records:
+            if isinstance(history.read_outcome(records[keys.OUTCOME]), Finished):
+                self._finished.add(child)
+        elif before is None and await durable.result(child) is None:
+            self._unknown.add(child)
+        if _is_active(before):
+            return True
+        below = _open_children(records)  # also of a child that has ended without waiting for them
+        for grandchild in below:
+            if await self._is_at_work(durable, grandchild, child):
+                return True
+        if before is None or not below:
+            return False
+        # An end below may have woken the child, and the child may have started or revived another.
+        after = await _listed(durable, child)
+        return after is not None and (_is_active(after) or after.moved != before.moved)
+
+    async def _take_result(self, durable: Durable, call: str, child: str) -> None:
+        with suppress(NotParsed), sizes.copying():  # the child's queue may have another codec
+            ended = await durable.result(child)
+            if ended is not None and "value" in (end := history.child_end_record(ended)):
+                await self._records.record(call, end["value"])
+                self.has_results = True
+
+
+async def _listed(durable: Durable, workflow: str) -> Listed | None:
+    return await listed_in(durable, workflow) if offers(durable, Catalog) else None
+
+
+def _is_active(listed: Listed | None) -> bool:
+    if listed is None:
+        return False
+    return listed.state == "running" or (listed.state == "due" and not listed.other_queue)
+
+
+def _open_children(records: history.History) -> list[str]:
+    """Returns the children that have reported no end, or a failure."""
+    return [
+        str(child)
+        for call, child in history.children(records).items()
+        if f"{keys.ENDED}{child}" not in records or has_failed_child(records, call)
+    ]
