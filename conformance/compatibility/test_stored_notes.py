@@ -23,7 +23,7 @@ async def check_attempts(store):
     assert "interrupted" in await kinds_of_attempts(store, notes.INTERRUPTED)
 
 
-async def check_families(store):
+async def check_families(store, release):
     for workflow in notes.FAILED, notes.FAILED_CHILD:
         assert (await end_of(store, workflow)).details_as(int) == 2
     assert "in reserve" in (await store.failure(notes.FAILED_CHILD)).trace
@@ -31,8 +31,9 @@ async def check_families(store):
     assert await end_of(store, notes.FAILED) == Finished("reserved")
 
     assert await end_of(store, notes.STUCK_CHILD) == Finished("reserved")
-    assert (await status(store, notes.STUCK)).state == "waiting"
-    await store.scheduler.make_due(notes.STUCK)  # as `durable wake` does
+    if release.version == "0.7.0":  # a later release wakes the parent itself
+        assert (await status(store, notes.STUCK)).state == "waiting"
+        await store.scheduler.make_due(notes.STUCK)  # as `durable wake` does
     assert await end_of(store, notes.STUCK) == Finished("reserved")
 
 
@@ -48,7 +49,7 @@ async def test_the_notes_of_a_release_keep_their_meaning(release, fixture, caplo
         await Worker(store).settle(workflows.bodies)
         async with Worker(store).running(workflows.bodies):
             await check_attempts(store)
-            await check_families(store)
+            await check_families(store, release)
             assert (await end_of(store, notes.COLLECTED)).cancelled
             assert await end_of(store, notes.AUCTION) == Finished([5, 7, 6])
             assert await end_of(store, notes.WITHOUT_DEADLINE) == Finished("Grace")
