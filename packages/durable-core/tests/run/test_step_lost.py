@@ -159,7 +159,7 @@ async def test_a_lost_refund_can_be_given_up(world, shape, caplog):
 async def test_a_lost_refund_that_was_paid_is_supplied_as_the_log_says(world, shape, caplog):
     functions = refunding(world, shape)
     await world.settle(functions)
-    assert "checkpointer.supply(" in caplog.text
+    assert "durable supply --safe" in caplog.text
     await world.store.checkpointer.supply("refund/1" if shape == "child" else "w/1", "refund", "ok")
     await revive(world.store, "w/1")
     assert await world.settle(functions) == Failed("stop", cancelled=True)

@@ -1,20 +1,25 @@
-"""What a log line says before it offers the retry of a lost attempt."""
+"""What a log line says before it offers a retry, and how it quotes a command."""
 
-from collections.abc import Collection
+import shlex
+from collections.abc import Collection, Sequence
+from contextlib import suppress
+from itertools import dropwhile
 
 from durable_core import keys
 from durable_core.errors import NotParsed
 from durable_core.history._children import child_end_key
 from durable_core.history._lost_attempts import begun_key, counted_steps
 from durable_core.history._records import History
-from durable_core.history._retries import attempt_keys, read_failure
+from durable_core.history._retries import attempt_key, attempt_keys, read_failure
 
 LOST_CAUTION = "a lost attempt may have done its work, so check its effect before a retry"
 CHECK_LOST = f"{LOST_CAUTION.capitalize()}. "
 SUPPLY_LOST = (
-    "If it took effect, record its result with `await store.checkpointer.supply(workflow, step, "
-    "result)` and then retry, so that only the rest of the cleanup runs. "
+    "If it took effect, record its result with `durable supply --safe`, so that only the rest of "
+    "the cleanup runs: `durable show` has the whole command. "
 )
+
+_PLAIN_BYTES = frozenset(range(0x20, 0x7F)) - set(b"'\\")  # inside $'…' of a shell
 
 
 def is_lost_attempt(reason: str) -> bool:
@@ -28,6 +33,15 @@ def fails_with_lost_attempt(records: History, reason: str, failed: Collection[st
         return is_lost_attempt(reason) or _has_lost_attempt(records, failed)
     except NotParsed:  # a caution must not keep the workflow from failing
         return False
+
+
+def has_call_after(records: History, failed: Collection[str]) -> bool:
+    """Returns whether another call has a record that is later than the failure of one of these."""
+    marks = {prefix + call for call in failed for prefix in (keys.FAILED, keys.START)}
+    with suppress(NotParsed):  # as above
+        marks.update(child_end_key(records, call) or attempt_key(call, 1) for call in failed)
+    later = map(keys.call_of, dropwhile(lambda key: key not in marks, records))
+    return any(call not in failed and not keys.is_reserved(call) for call in later)
 
 
 def _has_lost_attempt(records: History, failed: Collection[str]) -> bool:
@@ -46,3 +60,21 @@ def _reason_of_child(records: History, call: str) -> str:
     end = child_end_key(records, call)
     failure = read_failure(records[end]) if end and end in records else None
     return failure.message if failure else ""
+
+
+def command_line(name: str, *arguments: str, options: Sequence[str] = ()) -> str:
+    """Returns a command of `durable`, in which no argument can pass for an option."""
+    has_dash = any(argument.startswith("-") for argument in arguments)
+    words = [*options, "--", *arguments] if has_dash else [*arguments, *options]
+    return " ".join(map(_quote, ["durable", name, *words]))
+
+
+def _quote(text: str) -> str:
+    """Uses only printable characters: a log would escape any other, and the quotes with it."""
+    if text.isprintable():
+        return shlex.quote(text)
+    escaped = "".join(
+        chr(byte) if byte in _PLAIN_BYTES else f"\\x{byte:02x}"
+        for byte in text.encode(errors="surrogatepass")
+    )
+    return f"$'{escaped}'"
