@@ -3,7 +3,8 @@
 import json
 
 import durable_core
-from durable_console._service.lost_attempts import Losses, search_losses
+from durable_console._service.recovery.families import Families
+from durable_console._service.recovery.surveys import survey_of
 from durable_core import Finished, JsonCodec, Retry, Worker, result, revive, start
 
 
@@ -36,7 +37,8 @@ async def test_a_client_that_misreads_the_codec_revives_a_parent(tmp_path):
         await start(store, "order/1")
         await Worker(store).settle(functions)
         failed = await plain.workflows(state="failed")
-        assert await search_losses(plain, failed) == Losses(unchecked={"order/1", "payout/1"})
+        survey = await survey_of(Families(plain), failed)
+        assert survey.having("unread", failed) == ["order/1", "payout/1"]
         assert await revive(plain, "order/1")
         await Worker(store).settle(functions)
         assert await result(store, "order/1") == Finished(None)

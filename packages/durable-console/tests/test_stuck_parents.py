@@ -6,7 +6,7 @@ from datetime import timedelta
 import pytest
 from desk import Desk, text_of
 
-from durable_console._service import stuck_parents
+from durable_console._service.recovery import stuck_parents
 from durable_console.doctor import examined
 from durable_core import Retry, Run, Worker, cancel, revive, signal, start, status
 

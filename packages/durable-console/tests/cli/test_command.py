@@ -252,7 +252,7 @@ def test_no_escape_sequence_gets_through_to_the_terminal(shop: str) -> None:
         ),
         (
             ["supply", "invoice/3", "sent", "true"],
-            "failed with OutcomeUnknown, and 'sent' of invoice/3 did not\n",
+            "'sent' of invoice/3 takes no result",
         ),
         (["answer", "contract/lena", "paid", "true"], "waits for"),
         (["answer", "contract/lena", "sigend", "yes"], "and it waits for 'signed'\n"),
@@ -298,7 +298,7 @@ def test_the_result_of_a_step_that_nobody_knows_the_end_of_is_written_down(tmp_p
             await Worker(store).settle({"order": order})
 
     asyncio.run(work(begin=True))
-    assert "use `durable supply`" in durable(url, "show", "order/1").output
+    assert "durable supply order/1 charge VALUE --safe" in durable(url, "show", "order/1").output
     assert durable(url, "supply", "order/1", "charge", '"receipt 7"').exit_code == 0
     asyncio.run(work(begin=False))
     assert "result  receipt 7" in durable(url, "show", "order/1").output

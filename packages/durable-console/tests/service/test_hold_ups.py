@@ -2,7 +2,7 @@
 
 import pytest
 
-from durable_console._service.hold_ups import open_hold_up
+from durable_console._service.recovery.hold_ups import open_hold_up
 from durable_core import keys
 from durable_core._flow import GIVE_UP, HoldUp
 

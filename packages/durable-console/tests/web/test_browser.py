@@ -16,6 +16,7 @@ from typing import TypeVar
 import busy_shop
 import pytest
 import uvicorn
+from outage import Outage
 
 import durable_core
 import little_shop
@@ -304,3 +305,51 @@ def test_a_file_name_leads_to_its_run(window: Browser, monkeypatch: pytest.Monke
         window.click(".history li > a")
         window.wait_for(".value", "/in/Größe 7.pdf")
         assert window.text("h1") == list(uploads)[7]
+
+
+@pytest.fixture
+def site() -> Generator[Served]:
+    with served() as opened:
+        yield opened
+
+
+@pytest.mark.slow
+def test_a_result_is_supplied(browser, site, caplog):
+    outage = Outage(site.store)
+    site.do(outage.fail("lost/1", cut_off=["pay"]))
+    for value, selector, answer in ("4711", ".lead", 'as "4711"'), ('"4711"', ".lead", "due"):
+        browser.open(f"{site.url}/workflow?id=lost/1")
+        browser.type("[action=supply] [name=value]", value)
+        browser.click("[action=supply] button")
+        browser.wait_for(selector, answer)
+    assert all("400" in complaint for complaint in browser.complaints())
+    site.do(outage.work())
+    assert site.do(durable_core.result(site.store, "lost/1")).value == "4711"
+    assert "supply workflow='lost/1' step='pay': accepted" in caplog.text
+    assert not any("4711" in line for line in caplog.messages if ": supply " in line)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("page", "form"),
+    [("bulk?action=retry&", "[action=bulk]"), ("failed?", "[action=revive-group]")],
+)
+def test_the_first_button_of_a_bulk_retry_is_the_safe_one(browser, site, caplog, page, form):
+    outage = Outage(site.store)
+    site.do(outage.fail("shipment/1"))
+    site.do(outage.fail("refunding_order/2", "shipment/2"))
+    outage.down.clear()
+
+    def press(button, label, workflow):
+        browser.open(f"{site.url}/{page}name=shipment")
+        assert label in browser.text(f"{form} {button}")
+        browser.click(f"{form} {button}")
+        browser.wait(lambda: site.do(outage.state(workflow)) == "due", lambda: "no retry")
+        site.do(outage.work())
+
+    press("button", "without a caution", "shipment/1")
+    browser.wait_for("main", "left out 1 with a caution")
+    assert outage.done == ["refund", "ship"]
+    assert "safe='yes'" in caplog.text
+    press("button.danger", "Retry", "shipment/2")
+    assert outage.done == ["refund", "ship", "ship"]

@@ -14,6 +14,7 @@ from durable_console._service.formatting import count
 from durable_console._service.obstacles import Conditions, Obstacle
 from durable_console._service.schedule_runs import last_runs
 from durable_core import Store, keys, status
+from durable_core._flow import command_line
 from durable_core.contract import Listed
 from durable_flow._timeline.status import ended_at
 
@@ -242,7 +243,18 @@ async def backfill(store: Store, name: str, since: datetime, until: datetime) ->
 async def _checked(store: Store, typed: str) -> str:
     """Returns the name of a schedule, of which the id may have been typed."""
     name = typed.removeprefix(keys.SCHEDULE)
-    if await status(store, keys.SCHEDULE + name) is None:
+    one = await status(store, keys.SCHEDULE + name)
+    if one is None:
         raise ValueError(f"there is no schedule {name!r}")
+    if one.state == "finished":
+        raise ValueError(describe_cancelled(one.workflow))
     await check_codec(store, keys.SCHEDULE + name)
     return name
+
+
+def describe_cancelled(workflow: str) -> str:
+    """Says how the cancelled schedule with an id begins again."""
+    return (
+        f"the schedule {workflow.removeprefix(keys.SCHEDULE)} was cancelled, and starts no runs. "
+        f"To begin again, run `{command_line('delete', workflow)}`, and restart what declares it"
+    )

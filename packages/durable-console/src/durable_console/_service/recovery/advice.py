@@ -1,0 +1,209 @@
+"""What a person can do about one workflow. Every offer of an action is made here."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
+from typing import Literal
+
+from durable_console._service.formatting import is_named_step
+from durable_console._service.numbered_runs import is_numbered
+from durable_console._service.queries import FAILING
+from durable_console._service.recovery.cautions import Caution, find_cautions
+from durable_console._service.recovery.families import Families, Unreadable
+from durable_console._service.recovery.futility import Futility, find_futility
+from durable_console._service.recovery.members import Member
+from durable_core import keys
+from durable_core._flow import HoldUp, command_line
+from durable_core.contract import Listed
+from durable_flow._timeline.status import has_catalog
+
+_DIGEST = re.compile(r"/[0-9a-f]{32}(/|$)")  # of the parent's id, in the default id of a child
+_MOST_NAMED = 3  # calls in a sentence
+
+
+@dataclass(frozen=True, slots=True)
+class Call:
+    """A call of a workflow."""
+
+    workflow: str
+    name: str
+
+
+@dataclass(frozen=True, slots=True)
+class Action:
+    """Something that a person can do.
+
+    Attributes:
+        workflow: The member of the family that it is for.
+        said: When to do it, or what for.
+        command: What to type, or "" if there is no command.
+        runs: The failed calls that it runs again.
+        is_safe: Whether the command has `--safe`.
+    """
+
+    kind: Literal["supply", "retry", "give up", "cancel", "fork", "start"]
+    workflow: str
+    said: str
+    command: str = ""
+    step: str = ""
+    runs: Sequence[Call] = ()
+    is_safe: bool = False
+
+    @property
+    def effect(self) -> str:
+        """A sentence on what it runs, or ""."""
+        calls = [
+            f"{call.name!r} of {call.workflow}" if is_named_step(call.name) else call.workflow
+            for call in self.runs[:_MOST_NAMED]
+        ]
+        others = len(self.runs) - len(calls)
+        more = f" and {others} more" if others else ""
+        return f"That runs {', '.join(calls)}{more} again." if calls else ""
+
+    def __str__(self) -> str:
+        return f"{self.said}: {self.command}" if self.command else self.said
+
+
+@dataclass(slots=True)
+class Recovery:
+    """The advice for one workflow.
+
+    Attributes:
+        futility: Why a retry cannot help, or "".
+        actions: What to consider first comes first.
+        parent_to_retry: The outermost failed parent whose retry reaches this workflow, or "".
+    """
+
+    cautions: list[Caution] = field(default_factory=list[Caution])
+    futility: str = ""
+    actions: list[Action] = field(default_factory=list[Action])
+    parent_to_retry: str = ""
+    hold_up: HoldUp | None = None
+
+
+async def advise(families: Families, one: Listed) -> Recovery:
+    """Reads a workflow's family, and returns what a person can do."""
+    recovery = Recovery(await find_cautions(families, one))
+    futility = None
+    runs: list[Call] = []
+    with suppress(Unreadable):  # a caution says so
+        if member := await families.read(one.workflow, one):
+            recovery.hold_up = member.hold_up
+            futility = await find_futility(families, member)
+            runs = [] if futility else await _calls_to_run(families, member)
+            if parents := await families.retrying_parents(member):
+                recovery.parent_to_retry = parents[-1].workflow
+    recovery.actions += _supplies(families, recovery.cautions)
+    if not has_catalog(families.store):  # which every command but `show` needs
+        return recovery
+    if futility is not None:
+        recovery.futility = futility.said
+        if futility.call:
+            recovery.actions.append(await run_anew(families, futility))
+    if _is_retry_offered(one, recovery, futility):
+        recovery.actions.append(_retry(one.workflow, recovery, runs))
+    recovery.actions += _endings(one.workflow, recovery)
+    return recovery
+
+
+async def _calls_to_run(families: Families, top: Member) -> list[Call]:
+    found: list[Call] = []
+    if not top.is_failed or await families.is_overdue(top):
+        return found
+    async for member in families.reached_by_retry(top):
+        if member.is_failed:
+            calls = member.reruns or filter(None, [await families.failed_step(member)])
+            steps = (call for call in calls if call not in member.children)
+            found += [Call(member.workflow, step) for step in steps if step not in member.records]
+    return found
+
+
+def _supplies(families: Families, cautions: Sequence[Caution]) -> Iterator[Action]:
+    for caution in cautions:
+        if not caution.takes_result:
+            continue
+        workflow, step = caution.workflow, caution.call
+        when = "If it took effect" if caution.kind == "lost attempt" else "Once its work is done"
+        said = f"{when}, record the result of {step!r}"
+        if has_catalog(families.store):
+            command = command_line("supply", workflow, step, "VALUE", options=["--safe"])
+            yield Action("supply", workflow, said, command, step, is_safe=True)
+        else:
+            method = "mend" if caution.kind == "torn step" else "supply"
+            code = f"await store.checkpointer.{method}({workflow!r}, {step!r}, result)"
+            yield Action("supply", workflow, f"{said}, and then call `revive`", code, step)
+
+
+def _is_retry_offered(one: Listed, recovery: Recovery, futility: Futility | None) -> bool:
+    if one.state not in FAILING or (futility is not None and not futility.call):
+        return False
+    if recovery.hold_up is not None and recovery.hold_up.cause == "raised":
+        return False
+    return not any(it.kind in ("unknown outcome", "torn step") for it in recovery.cautions)
+
+
+def _retry(workflow: str, recovery: Recovery, runs: Sequence[Call]) -> Action:
+    kinds = {caution.kind for caution in recovery.cautions}
+    conditions = {
+        "its code has changed": bool(recovery.futility),
+        "the lost attempt had no effect": "lost attempt" in kinds,
+        "nothing compensates for the failure": bool(kinds & {"later call", "relative"}),
+        "you have checked its family": "unread" in kinds,
+    }
+    needed = " and ".join(text for text, applies in conditions.items() if applies)
+    said = f"Retry it only if {needed}" if needed else "To retry it"
+    command = retry_command(workflow, is_safe=not kinds)
+    return Action("retry", workflow, said, command, runs=runs, is_safe=not kinds)
+
+
+def retry_command(workflow: str, *, is_safe: bool = True) -> str:
+    """Returns the command line that retries a workflow."""
+    return command_line("retry", workflow, options=["--safe"] if is_safe else [])
+
+
+def parent_note(parent: str) -> str:
+    """Returns what to do for a `parent_to_retry` after its child has resumed alone."""
+    return (
+        f"Its parent {parent} stays failed. Retry that once the child has finished: "
+        f"{retry_command(parent)}"
+    )
+
+
+def _endings(workflow: str, recovery: Recovery) -> Iterator[Action]:
+    cancel = command_line("cancel", workflow)
+    hold_up = recovery.hold_up
+    if hold_up is None:
+        if any(caution.kind == "later call" for caution in recovery.cautions):
+            yield Action("cancel", workflow, "If that has compensated, cancel it", cancel)
+        elif recovery.futility:
+            yield Action("cancel", workflow, "To cancel it", cancel)
+        return
+    said = "To give it up, and raise Cancelled there"
+    if hold_up.cause == "raised":
+        yield Action("cancel", workflow, "To end it without `except Cancelled`", cancel)
+        said = "To raise Cancelled there, unless it has compensated already"
+    for step in hold_up.steps:
+        command = command_line("cancel", workflow, options=["--give-up", step])
+        yield Action("give up", workflow, said, command, step)
+
+
+async def run_anew(families: Families, futility: Futility) -> Action:
+    """Returns how to run the call whose failure a retry would only replay."""
+    member, call = futility.member, futility.call
+    workflow = member.workflow
+    if await is_numbered(families.store, workflow):  # `start_next` would start a run beside a fork
+        said = "Start the next run with start_next, which repeats every step"
+        return Action("start", workflow, said)
+    child = member.children.get(call)
+    if child and workflow not in child and not _DIGEST.search(child):  # a fork would name it too
+        said = "Start it again under a new id, with new ids for its children, and delete this one"
+        return Action("start", workflow, said)
+    before = call if child is None else keys.CHILD + call
+    queue = ["--queue", member.listed.other_queue] if member.listed.other_queue else []
+    command = command_line("fork", workflow, f"{workflow}-2", options=["--before", before, *queue])
+    unseen = f", which its parent {member.parent} does not see" if member.parent else ""
+    said = f"Run it again from there under a new id{unseen}, and then delete {workflow}"
+    return Action("fork", workflow, said, command, before, [Call(workflow, call)])

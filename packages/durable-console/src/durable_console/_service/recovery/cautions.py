@@ -1,0 +1,195 @@
+"""What a person has to know before a retry. `--safe` retries only a workflow without any of it.
+
+Nothing shows whether a call after a failure is a refund or is harmless, so each one is a caution.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
+from dataclasses import dataclass, replace
+from itertools import islice
+from typing import Literal, TypeAlias
+
+from durable_console._service.formatting import of_step
+from durable_console._service.queries import FAILING
+from durable_console._service.recovery.cut_off import CutOff, cut_off_steps, has_failed_with
+from durable_console._service.recovery.families import Families, Unreadable
+from durable_console._service.recovery.futility import final_failure
+from durable_console._service.recovery.members import Member
+from durable_core import EffectTorn, keys
+from durable_core._flow import NEEDS_REVIVE, has_failed_child, is_lost_attempt
+from durable_core.contract import Listed
+
+Kind: TypeAlias = Literal[
+    "lost attempt", "unknown outcome", "torn step", "later call", "relative", "unread"
+]
+
+CHECK_EFFECT = "which may have had its effect. Check that before you retry, or it may happen twice."
+
+_MOST_NAMED = 3  # calls in a sentence
+_CUT_OFF: Mapping[Kind, str] = {
+    "lost attempt": "{} has a lost attempt{}, " + CHECK_EFFECT,
+    "unknown outcome": "{} has an unknown outcome{}, and a retry cannot help that. Check whether "
+    "it took effect. If it did not, do its work by hand.",
+    "torn step": "{} has only a part of the writes{}, and a retry cannot help that. Repair the "
+    "data by hand.",
+}
+
+
+@dataclass(frozen=True, slots=True)
+class Caution:
+    """One reason not to retry blindly.
+
+    Attributes:
+        workflow: The member of the family that has it.
+        call: The step that was cut off, or the first call that has followed the failure.
+        takes_result: Whether `supply` settles it.
+    """
+
+    kind: Kind
+    workflow: str
+    said: str
+    call: str = ""
+    takes_result: bool = False
+
+
+async def find_cautions(families: Families, one: Listed) -> list[Caution]:
+    """Returns the cautions for a retry of a workflow, from its whole family."""
+    found: list[Caution] = []
+    try:
+        if one.state in FAILING and (member := await families.read(one.workflow, one)):
+            async for caution in _search(families, member):
+                found.append(caution)
+    except Unreadable as unreadable:
+        if not found and is_lost_attempt(one.reason or ""):
+            found.append(_of_step(one.workflow, CutOff("lost attempt", "", takes_result=False)))
+        found.append(Caution("unread", one.workflow, str(unreadable)))
+    return list(dict.fromkeys(found))
+
+
+async def _search(families: Families, top: Member) -> AsyncIterator[Caution]:
+    if not top.is_failed:  # it runs again by itself
+        for step in cut_off_steps(top, is_futile=False):
+            yield _of_step(top.workflow, step)
+        return
+    async for member in families.reached_by_retry(top):
+        if member.is_failed:
+            async for caution in _of_member(families, member):
+                yield caution
+        elif await families.is_overdue(top):
+            yield _of_deadline(top, member)
+        elif member.listed.state != "finished" and NEEDS_REVIVE not in member.records:
+            said = (  # [RUN-REVIVED-ONCE]
+                f"{member.workflow} runs again already. If it fails, a retry of its parent would "
+                "run it once more: wait for its end."
+            )
+            yield Caution("relative", member.workflow, said)
+    if above := await _of_ancestors(families, top):
+        yield above
+
+
+def _of_step(workflow: str, cut_off: CutOff) -> Caution:
+    said = _CUT_OFF[cut_off.kind].format(workflow, of_step("of", cut_off.step))
+    return Caution(cut_off.kind, workflow, said, cut_off.step, cut_off.takes_result)
+
+
+def _of_deadline(parent: Member, child: Member) -> Caution:
+    said = (
+        f"{parent.workflow} is past its deadline, which a retry does not undo: it is cancelled "
+        f"when it runs, and may refund what {child.workflow} does."
+    )
+    return Caution("relative", parent.workflow, said)
+
+
+def _of_later_calls(member: Member, calls: Iterable[str]) -> Caution | None:
+    named = list(islice(calls, _MOST_NAMED + 1))
+    if not named:
+        return None
+    names = ", ".join(map(repr, named[:_MOST_NAMED]))
+    more = " and more" if len(named) > _MOST_NAMED else ""
+    said = (
+        f"A retry does not undo {names}{more} of {member.workflow}, which came after the failure. "
+        "Check whether that has compensated."
+    )
+    return Caution("later call", member.workflow, said, named[0])
+
+
+# The workflows that a retry runs
+
+
+async def _of_member(families: Families, member: Member) -> AsyncIterator[Caution]:
+    final = await final_failure(families, member)
+    steps = cut_off_steps(member, is_futile=bool(final))
+    for step in steps:
+        yield _of_step(member.workflow, step)
+    if caution := await _after_failures(families, member, steps, final):
+        yield caution
+    if final:
+        async for below in families.descend(member, _failed_children):  # a fork may repeat them
+            for step in cut_off_steps(below, is_futile=True) if below is not member else ():
+                yield _of_step(below.workflow, replace(step, takes_result=False))
+
+
+async def _after_failures(
+    families: Families, member: Member, steps: Sequence[CutOff], final: str
+) -> Caution | None:
+    unsettled = [step.step for step in steps]
+    markers = {step: keys.START + step for step in (*unsettled, *sorted(member.just_supplied))}
+    failures: dict[str, str | None] = {
+        step: marker for step, marker in markers.items() if marker in member.records
+    }
+    if final:  # new code may get past it
+        failures[final] = member.first_failure(final)
+    if has_failed_with(member, EffectTorn):  # once it is repaired, no record shows which step
+        torn = await families.failed_step(member)
+        failures.setdefault(torn, torn if torn in member.records else None)
+    later = dict.fromkeys([*member.reactions, *member.kept_after(failures)])
+    return _of_later_calls(member, (call for call in later if call not in unsettled))
+
+
+def _failed_children(member: Member) -> list[str]:
+    children = member.children.items()
+    return [child for call, child in children if has_failed_child(member.records, call)]
+
+
+# The parents, which have got the failure
+
+
+async def _of_ancestors(families: Families, child: Member) -> Caution | None:
+    seen = {child.workflow}
+    # a retry of a cancelled workflow runs only its cleanup
+    while child.parent and child.parent not in seen and not child.is_cancelled:
+        seen.add(child.parent)
+        parent = await families.read(child.parent)
+        if parent is None or child.workflow not in parent.call_by_child:
+            said = (
+                f"{child.parent} was deleted or has begun again, so nothing shows what it did "
+                f"about {child.workflow}. A retry does not undo that."
+            )
+            return Caution("relative", child.parent, said)
+        if caution := _of_parent(parent, child):
+            return caution
+        if await families.is_overdue(parent):
+            return _of_deadline(parent, child)
+        child = parent
+    return None
+
+
+def _of_parent(parent: Member, child: Member) -> Caution | None:
+    call = parent.call_by_child[child.workflow]
+    failure = parent.first_failure(call)
+    has_finished = parent.listed.state == "finished"
+    if parent.is_rerun(call) and call not in parent.records and not has_finished:
+        if not parent.is_failed:
+            said = f"{parent.workflow} runs again already, and decides on {child.workflow}."
+            return Caution("relative", parent.workflow, f"{said} Wait for its end.")
+        return _of_later_calls(parent, parent.reactions)
+    if caution := _of_later_calls(parent, parent.calls_after(failure, call)):
+        return caution
+    said = (
+        f"{parent.workflow} keeps the first end of its child {child.workflow}, and may compensate "
+        "for it or have done so. A retry of the child does not undo that."
+    )
+    if parent.is_failed and parent.reruns:
+        said += f" Retry {parent.workflow} first."
+    return Caution("relative", parent.workflow, said)

@@ -1,0 +1,165 @@
+"""What is easily missed about a cancellation, a deletion or a fork."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import AsyncIterator, Sequence
+from contextlib import suppress
+from typing import Literal, NamedTuple
+
+from durable_console._service.formatting import count, grouped
+from durable_console._service.recovery.families import Families, Progress, Unreadable
+from durable_console._service.recovery.members import Member
+from durable_core import history, keys
+from durable_core._flow import command_line, has_failed_child
+from durable_core.contract import Finished, Listed
+from durable_core.history.reasons import JOB_STEP, split_reason
+
+
+class _Note(NamedTuple):
+    topic: str
+    said: str
+
+
+async def consequences_of(
+    families: Families,
+    action: Literal["cancel", "delete"],
+    workflows: Sequence[Listed],
+    on_progress: Progress | None = None,
+) -> list[str]:
+    """Returns what to say before the question: each topic once, with an example and a count."""
+    notes = [
+        _Note("schedule", _of_schedule(one.workflow, action))
+        for one in workflows
+        if one.workflow.startswith(keys.SCHEDULE) and one.state != "finished"
+    ]
+    begun = [one for one in workflows if one.state != "finished" and one.moved is not None]
+    if on_progress is not None:
+        on_progress(len(workflows) - len(begun))
+    async for one in families.each(begun, on_progress):
+        try:
+            if member := await families.read(one.workflow, one):
+                async for note in _of_member(families, action, member):
+                    notes.append(note)
+        except Unreadable as unreadable:
+            notes.append(_Note("unread", str(unreadable)))
+    first = dict(reversed(notes))
+    return [
+        first[topic] + (f" The same holds for {grouped(number - 1)} more." if number > 1 else "")
+        for topic, number in Counter(note.topic for note in notes).items()
+    ]
+
+
+def _of_schedule(workflow: str, action: str) -> str:
+    until = "also after a restart" if action == "cancel" else "until it is declared again"
+    return f"{workflow} is a schedule, and will start no more runs, {until}."
+
+
+async def _of_member(families: Families, action: str, member: Member) -> AsyncIterator[_Note]:
+    workflow = member.workflow
+    is_first_request = action == "delete" or not member.is_cancelled
+    if not is_first_request:
+        return
+    if children := await _unfinished_children(families, member):
+        which = f"{count(len(children), 'child', 'children')} of {workflow}, such as {children[0]},"
+        if len(children) == 1:
+            which = f"The child {children[0]} of {workflow}"
+        yield _Note("children", f"{which} will be cancelled, and may clean up, as with a refund.")
+    if cleanup := await _failed_cleanup(families, member):
+        said = f"{cleanup}, which may be a refund, and will not run again. Retry it first."
+        yield _Note("refund", said)
+    if action == "delete" or not member.is_failed:
+        return
+    if not cleanup and not await _gets_cancelled(families, member):
+        said = (
+            f"The cleanup of {workflow} may not run: it may fail again before any call raises "
+            "Cancelled, and then ends without further cleanup. Check whether a refund is still due."
+        )
+        yield _Note("cleanup", said)
+    async for below in families.reached_by_retry(member):
+        outcome = history.read_outcome(below.records.get(keys.OUTCOME))
+        if below.listed.state == "finished" and isinstance(outcome, Finished):
+            said = (
+                f"{below.workflow} has finished since it failed {workflow}, whose cleanup may "
+                f"refund what it has done. To take its result, retry {workflow} instead."
+            )
+            yield _Note("finished", said)
+            break
+
+
+async def _unfinished_children(families: Families, member: Member) -> list[str]:
+    found: list[str] = []
+    for call, child in member.children.items():
+        if keys.ENDED + child not in member.records:
+            found.append(child)
+        elif has_failed_child(member.records, call):
+            below = await families.read(child)
+            if below is not None and below.listed.state != "finished":
+                found.append(child)
+    return found
+
+
+async def _failed_cleanup(families: Families, member: Member) -> str:
+    """Names a failed call that may be a cleanup: of the workflow, or the workflow as a whole."""
+    if member.hold_up is not None:
+        return f"{member.workflow} has not completed its cleanup {member.hold_up.steps[0]!r}"
+    if not member.is_failed:
+        return ""
+    if call := _failed_reaction(member):
+        return f"{member.workflow} has failed at {call!r}"
+    for parent in await families.retrying_parents(member):
+        if parent.is_cancelled or _failed_reaction(parent):
+            return f"{member.workflow} is the failed cleanup of {parent.workflow}"
+    return ""
+
+
+def _failed_reaction(member: Member) -> str:
+    """Returns a failed call that was in a cleanup, or has followed another failure."""
+    for key in member.records:
+        step = key.removeprefix(keys.FAILED_AT)
+        if step != key and step not in member.records:
+            return step
+    for call in member.calls:
+        is_kept = call not in member.records and not member.is_rerun(call)
+        if is_kept and (failure := member.first_failure(call)):
+            return next(filter(member.is_rerun, member.calls_after(failure, call)), "")
+    return ""
+
+
+async def _gets_cancelled(families: Families, member: Member) -> bool:
+    """Returns whether a failed workflow has a call left at which `Cancelled` is raised."""
+    step = split_reason(member.listed.reason or "")[0] or await families.failed_step(member)
+    if step == JOB_STEP:  # a job has no cleanup
+        return True
+    if not step or history.is_outcome_unknown(member.records, step):
+        return False
+    if member.child_end(step) in ("Cancelled", "Deleted"):
+        return False
+    return not any(member.calls_after(member.first_failure(step), step))
+
+
+def mistaken_reason(reason: str, workflows: Sequence[Listed]) -> str:
+    """Returns a note if the reason of a cancellation looks like the filter of other commands."""
+    text = reason.casefold()
+    quoting = sum(text in (one.reason or "").casefold() for one in workflows)
+    if not text or quoting in (0, len(workflows)):
+        return ""
+    return (
+        f"--reason selects nothing here: it is what all {grouped(len(workflows))} receive. To "
+        f"cancel only the {grouped(quoting)} with that error, write --error."
+    )
+
+
+async def left_by_fork(families: Families, one: Listed) -> list[str]:
+    """Returns what becomes of the original of a fork."""
+    if one.state == "finished":
+        return []
+    delete = command_line("delete", one.workflow)
+    notes = [
+        f"{one.workflow} is still {one.state}, and can run the same steps. If the fork replaces "
+        f"it: {delete}"
+    ]
+    with suppress(Unreadable):
+        if (member := await families.read(one.workflow, one)) and member.parent:
+            notes.append(f"Its parent {member.parent} does not see the fork, nor get its result.")
+    return notes

@@ -1,0 +1,78 @@
+"""Finds the steps that may have had their effect, and have no result."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+from typing import Literal
+
+from durable_console._service.formatting import is_named_step
+from durable_console._service.recovery.members import Member
+from durable_core import EffectTorn, OutcomeUnknown, history, keys
+from durable_core._flow import counted_steps, read_begun_key
+from durable_core.contract import Torn
+from durable_core.history.reasons import split_reason
+from durable_flow._timeline.attempts import Attempts
+
+
+@dataclass(frozen=True, slots=True)
+class CutOff:
+    """Such a step. `takes_result` says that its workflow would go on with a supplied result."""
+
+    kind: Literal["lost attempt", "unknown outcome", "torn step"]
+    step: str
+    takes_result: bool
+
+
+def cut_off_steps(member: Member, *, is_futile: bool) -> list[CutOff]:
+    """Returns those that a retry meets or, if that `is_futile`, those that a fork may repeat."""
+    found = list(_lost_attempts(member, is_futile=is_futile))
+    if not member.is_failed:
+        return found
+    records = member.records
+    for step in member.calls:
+        if history.is_outcome_unknown(records, step):
+            has_gone_on = any(member.calls_after(keys.START + step, step))
+            if not has_gone_on or has_failed_with(member, OutcomeUnknown):
+                found.append(CutOff("unknown outcome", step, takes_result=True))
+    for step, value in records.items():
+        if isinstance(value, Torn):
+            has_gone_on = any(member.calls_after(step, step))
+            if not has_gone_on or has_failed_with(member, EffectTorn):
+                is_open = history.failure_key(records, step) is None  # a failure outranks a result
+                found.append(CutOff("torn step", step, takes_result=is_open))
+    return found
+
+
+def has_failed_with(member: Member, error: type[Exception]) -> bool:
+    """Returns whether the stored reason names an exception. A store has no field for that."""
+    return f"{error.__name__}: " in (member.listed.reason or "")
+
+
+def _lost_attempts(member: Member, *, is_futile: bool) -> Iterator[CutOff]:
+    records = member.records
+    steps = sorted(step for step in counted_steps(records) if step not in records)
+    if not steps:
+        return
+    attempts = Attempts(member.listed, member.written, losses=()).by_call
+    failed_step = split_reason(member.listed.reason or "")[0]
+    for step in steps:
+        is_open = history.failure_key(records, step) is None
+        runs_again = is_open or step in member.noted or member.is_rerun(step)
+        matters = runs_again or is_futile or step == failed_step
+        if matters and any(attempt.end == "lost" for attempt in attempts[step]):
+            is_resumable = member.is_failed and runs_again and not is_futile
+            yield CutOff("lost attempt", step, takes_result=is_resumable and is_named_step(step))
+
+
+def result_type(member: Member, step: str) -> str:
+    """Returns the `Wait.type` that a step had at its last attempt, or "" if it is unknown."""
+    marker = member.records.get(keys.START + step)
+    for key, value in member.records.items():
+        if key.startswith(keys.ATTEMPT) and read_begun_key(key)[0] == step:
+            marker = value
+    match marker:
+        case {"returns": str(returns)}:
+            return returns
+        case _:  # of a worker before 0.9
+            return ""

@@ -1,0 +1,127 @@
+"""Reads the members of families, each once, so that many children cost one read of their parent."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from dataclasses import replace
+from typing import TypeAlias
+
+from durable_console._service.concurrency import together
+from durable_console._service.encoded import ADVICE, read_history
+from durable_console._service.recovery.members import Member
+from durable_core import NotParsed, Store, keys
+from durable_core.contract import Listed, Torn, Written
+from durable_flow._timeline.status import has_catalog, read_status
+from durable_flow._timeline.timeline import find_failed_step
+
+Progress: TypeAlias = Callable[[int], object]
+
+_AT_ONCE = 20
+
+
+class Unreadable(Exception):
+    """A member was not read. The message says why, and what to do."""
+
+
+class Families:
+    """The members that one decision has read. A page reads at most `most` of them."""
+
+    def __init__(self, store: Store, *, most: float = math.inf) -> None:
+        self.store = store
+        self._reads_left = most
+        self._members: dict[str, Member | None] = {}
+        self._undecoded: set[str] = set()
+        self._failed_steps: dict[str, str] = {}
+
+    async def read(self, workflow: str, listed: Listed | None = None) -> Member | None:
+        """Returns a member, or `None` if it does not exist. Raises: `Unreadable`."""
+        await self._fetch(workflow, listed)
+        if workflow in self._members:
+            return self._members[workflow]
+        if workflow in self._undecoded:
+            raise Unreadable(f"{workflow} cannot be read, and so was not checked: {ADVICE}.")
+        raise Unreadable("This page has not checked the whole family: durable show does.")
+
+    def include(self, one: Listed, written: Mapping[str, Written]) -> None:
+        """Takes a member whose history the caller has read already."""
+        self._members[one.workflow] = Member(one, written)
+
+    async def _fetch(self, workflow: str, listed: Listed | None = None) -> None:
+        if workflow in self._members or workflow in self._undecoded or self._reads_left < 1:
+            return
+        self._reads_left -= 1
+        try:
+            listed = listed or await read_status(self.store, workflow)
+            written = await read_history(self.store, workflow)
+        except NotParsed:
+            self._undecoded.add(workflow)
+            return
+        kept = {key: _without_result(key, record) for key, record in written.items()}
+        self._members[workflow] = None if listed is None else Member(listed, kept)
+
+    async def each(
+        self, workflows: Sequence[Listed], on_progress: Progress | None = None
+    ) -> AsyncIterator[Listed]:
+        """Yields workflows and reads ahead. It forgets those that have no relatives."""
+        for first in range(0, len(workflows), _AT_ONCE):
+            batch = workflows[first : first + _AT_ONCE]
+            if self._reads_left:
+                await together(*(self._fetch(one.workflow, one) for one in batch))
+            for one in batch:
+                yield one
+                member = self._members.get(one.workflow)
+                if member is not None and not member.parent and not member.children:
+                    del self._members[one.workflow]
+            if on_progress is not None:
+                on_progress(len(batch))
+
+    async def descend(
+        self, top: Member, children_of: Callable[[Member], Sequence[str]]
+    ) -> AsyncIterator[Member]:
+        """Yields a member and some children, and so on below each failed one."""
+        yield top
+        seen = {top.workflow}
+        pending = list(children_of(top))
+        while pending:
+            batch = [child for child in pending[:_AT_ONCE] if child not in seen]
+            del pending[:_AT_ONCE]
+            seen.update(batch)
+            await together(*map(self._fetch, batch))
+            for child in batch:
+                if member := await self.read(child):
+                    yield member
+                    pending += children_of(member) if member.is_failed else ()
+
+    def reached_by_retry(self, top: Member) -> AsyncIterator[Member]:
+        """Yields a member, and the descendants that its retry reaches."""
+        return self.descend(top, lambda member: member.rerun_children)
+
+    async def retrying_parents(self, member: Member) -> list[Member]:
+        """Returns the failed ancestors whose retry reaches a member, the nearest first."""
+        found: list[Member] = []
+        while member.parent and (parent := await self.read(member.parent)):
+            call = parent.call_by_child.get(member.workflow)
+            is_reached = call is not None and call not in parent.records and parent.is_rerun(call)
+            if not parent.is_failed or not is_reached or parent in found:
+                break
+            found.append(parent)
+            member = parent
+        return found
+
+    async def is_overdue(self, member: Member) -> bool:
+        """Returns whether a retry would cancel a member, because its deadline has passed."""
+        return member.deadline is not None and member.deadline <= await self.store.scheduler.now()
+
+    async def failed_step(self, member: Member) -> str:
+        """Returns the call whose exception has failed a member, or ""."""
+        workflow = member.workflow
+        if workflow not in self._failed_steps and has_catalog(self.store):
+            self._failed_steps[workflow] = find_failed_step(await self.store.failure(workflow))
+        return self._failed_steps.get(workflow, "")
+
+
+def _without_result(key: str, record: Written) -> Written:
+    """Inputs and results may be large, and no decision needs them."""
+    is_needed = keys.is_reserved(key) or isinstance(record.value, Torn)
+    return record if is_needed else replace(record, value=None)

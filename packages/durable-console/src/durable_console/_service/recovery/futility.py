@@ -1,0 +1,96 @@
+"""Explains why a retry would only replay a failure."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from durable_console._service.recovery.families import Families
+from durable_console._service.recovery.members import Member
+from durable_core import history, keys
+from durable_core.contract import Failed
+from durable_core.history.reasons import split_reason
+
+_CHILD_ENDS = {"Cancelled": "was cancelled", "Deleted": "was deleted"}
+
+
+@dataclass(frozen=True, slots=True)
+class Futility:
+    """Why a retry cannot help.
+
+    Attributes:
+        member: The workflow itself, or a descendant that its retry reaches.
+        call: The call of that member whose failure stays. Without one, neither new code nor a fork
+            is offered.
+    """
+
+    said: str
+    member: Member
+    call: str = ""
+
+
+async def find_futility(families: Families, top: Member) -> Futility | None:
+    """Searches a workflow and the descendants that its retry reaches. Raises: `Unreadable`."""
+    if not top.is_failed:
+        return None
+    parent = await families.read(top.parent) if top.parent and not top.is_cancelled else None
+    if parent is not None and parent.listed.state == "finished":  # the worker refuses to run it
+        said = f"A retry cannot help {top.workflow}: its parent {top.parent} has ended without it."
+        return Futility(said, top)
+    async for member in families.reached_by_retry(top):
+        if isinstance(history.read_outcome(member.records.get(keys.OUTCOME)), Failed):
+            said = f"A retry cannot help {top.workflow}: {member.workflow} was cancelled."
+            return Futility(said, top)
+        for child in member.rerun_children if member.is_failed else ():
+            if await families.read(child) is None:
+                said = f"{child} was deleted, or has passed its retention."
+                return Futility(f"A retry cannot help {top.workflow}: {said}", top)
+        if call := await final_failure(families, member):
+            said = f"A retry cannot help {member.workflow} unless its code has changed"
+            return Futility(f"{said}: {_explain(member, call)}.", member, call)
+    return None
+
+
+async def final_failure(families: Families, member: Member) -> str:
+    """Returns the call whose failure a retry of a workflow would replay, or ""."""
+    is_cleanup_retried = member.hold_up is not None and member.hold_up.cause == "retried"
+    if not member.is_failed or member.noted or is_cleanup_retried:
+        return ""
+    if not member.is_cancelled and any(_has_new_round(member, call) for call in member.calls):
+        return ""
+    final = [call for call in member.calls if _is_failure_final(member, call)]
+    if not final:
+        return ""
+    failed_step = await families.failed_step(member)
+    is_step_failed = bool(split_reason(member.listed.reason or "")[0])
+    if failed_step and failed_step not in final and not is_step_failed:
+        return ""  # that step has no record, and runs again
+    return failed_step if failed_step in final else final[0]
+
+
+def _has_new_round(member: Member, call: str) -> bool:
+    """Returns whether the failing pass has prepared a call to run again."""
+    records = member.records
+    if call in records or keys.FAILED + call in records or member.child_end(call) in _CHILD_ENDS:
+        return False
+    attempts = history.attempt_keys(records, call)
+    return bool(attempts) and records[attempts[-1]] is None
+
+
+def _is_failure_final(member: Member, call: str) -> bool:
+    """Returns whether a call has a failure that every replay raises."""
+    records = member.records
+    if keys.FAILED + call in records:
+        return True
+    if call in records or call in member.noted or _has_new_round(member, call):
+        return False
+    return bool(member.child_end(call) or history.exhausted_key(records, call))
+
+
+def _explain(member: Member, call: str) -> str:
+    if child := member.children.get(call):
+        if ended := _CHILD_ENDS.get(member.child_end(call)):
+            return f"its child {child} {ended}, and does not run again"
+        return f"it has already acted on the failure of its child {child}, which does not run again"
+    if keys.FAILED + call in member.records:
+        return f"the failure of its step {call!r} is recorded as the result of that step"
+    return f"it has already acted on the failure of its step {call!r}, which does not run again"

@@ -1,0 +1,220 @@
+"""What the history of one workflow shows about its failure."""
+
+from __future__ import annotations
+
+import re
+from bisect import bisect_right
+from collections.abc import Iterator, Mapping
+from datetime import datetime
+from functools import cached_property
+from typing import cast
+
+from durable_console._service.recovery.hold_ups import open_hold_up
+from durable_core import history, keys
+from durable_core._flow import (
+    HAS_WAITED,
+    HoldUp,
+    has_failed_child,
+    is_deadline_lifted,
+    is_reopened,
+    last_hold_up,
+    read_begun_key,
+)
+from durable_core.contract import Listed, Written
+from durable_core.history.reasons import split_reason
+from durable_core.history.signals import signals_in
+from durable_core.history.starts import start_note
+
+_OF_WORK = (keys.CHILD, keys.START, keys.AGAIN, keys.FAILED)
+_ID_OF_ITEM = re.compile(r"/[0-9a-f]{32}/\d+$")  # as `run.children` makes it
+
+
+class Member:
+    """A workflow of a family, as it was when it was read."""
+
+    def __init__(self, listed: Listed, written: Mapping[str, Written]) -> None:
+        self.listed = listed
+        self.workflow = listed.workflow
+        self.written = written
+        self.records = {key: record.value for key, record in written.items()}
+        self.is_failed = listed.state == "failed"
+        self.is_cancelled = keys.CANCEL in written
+        self.parent = history.parent_of(self.records)
+        self.children = {call: str(child) for call, child in history.children(self.records).items()}
+
+    @cached_property
+    def call_by_child(self) -> Mapping[str, str]:
+        """The name of the call that has started each child."""
+        return {child: call for call, child in self.children.items()}
+
+    @cached_property
+    def hold_up(self) -> HoldUp | None:
+        """What keeps its cancellation from ending."""
+        return open_hold_up(self.records) if self.is_cancelled else None
+
+    @cached_property
+    def deadline(self) -> datetime | None:
+        """From when a retry cancels it."""
+        started = self.written.get(keys.STARTED)
+        if started is None or self.is_cancelled:
+            return None
+        deadline = start_note(self.records).deadline_after(started.at)
+        if deadline is None or is_deadline_lifted(self.records, signals_in(self.records)):
+            return None
+        return deadline
+
+    # What a retry runs
+
+    @cached_property
+    def noted(self) -> frozenset[str]:
+        """The calls that a retry runs again although their failures are recorded."""
+        return frozenset(revivable_calls(self.records))
+
+    @cached_property
+    def reruns(self) -> list[str]:
+        """The calls whose recorded failures a retry takes back."""
+        return [call for call in self.calls if self.is_rerun(call)]
+
+    def is_rerun(self, call: str) -> bool:
+        """Returns whether a retry takes back the recorded failure of a call."""
+        records = self.records
+        if self.is_cancelled:  # only its cleanup runs
+            names = self._retried_cleanup
+            return call in names or (call not in records and self._batch_of(call) in names)
+        if call in self.children:
+            is_noted = call in self.noted and has_failed_child(records, call)
+            return is_noted or is_reopened(records, call)
+        if call in self.noted:
+            return True
+        is_open = call not in records and history.failure_key(records, call) is None
+        return is_open and history.attempt_count(records, call) > 0
+
+    @cached_property
+    def _retried_cleanup(self) -> frozenset[str]:
+        last = last_hold_up(self.records)
+        return frozenset(last.steps if last.cause == "retried" else ())
+
+    @cached_property
+    def rerun_children(self) -> list[str]:
+        """The ids of the failed children that a retry runs again, or whose new end it takes."""
+        calls = (call for call in self.reruns if has_failed_child(self.records, call))
+        return [self.children[call] for call in calls]
+
+    def child_end(self, call: str) -> str:
+        """Returns "Failed", "Cancelled" or "Deleted" if that was the first end of a child."""
+        key = history.child_end_key(self.records, call)
+        return history.child_failure_kind(self.records.get(key)) if key else ""
+
+    # What has followed a failure
+
+    @cached_property
+    def _positions(self) -> Mapping[str, int]:
+        return {key: position for position, key in enumerate(self.records)}
+
+    @cached_property
+    def _first_positions(self) -> Mapping[str, int]:
+        copied = self._positions.get(keys.FORK, 0)  # a copy has no token, as a signal has none
+        first: dict[str, int] = {}
+        for key, position in self._positions.items():
+            is_of_pass = self.written[key].token is not None or position < copied
+            if key.startswith(keys.ATTEMPT):
+                first.setdefault(read_begun_key(key)[0], position)
+            elif key.startswith(_OF_WORK) or (is_of_pass and not keys.is_reserved(key)):
+                first.setdefault(keys.call_of(key), position)
+        first.pop(keys.INPUT, None)
+        return first
+
+    @cached_property
+    def calls(self) -> list[str]:
+        """The steps and children that have a record, in the order of their first ones."""
+        return list(self._first_positions)
+
+    def first_failure(self, call: str) -> str | None:
+        """Returns the key of the first failure of a call that the workflow's code could see."""
+        records = self.records
+        if call in self.children:
+            return history.child_end_key(records, call) if self.child_end(call) else None
+        for key in history.attempt_keys(records, call):
+            attempt = history.read_attempt(records[key])
+            if attempt is None or attempt.due is None:
+                return key
+        return history.failure_key(records, call)
+
+    def calls_after(self, key: str | None, call: str) -> Iterator[str]:
+        """Yields the calls that are newer than a record of `call`, except the rest of its batch."""
+        if key is None:
+            return
+        batch = self._batch_of(call)
+        start = bisect_right(
+            self.calls, self._positions[key], key=self._first_positions.__getitem__
+        )
+        for index in range(start, len(self.calls)):
+            later = self.calls[index]
+            if later != call and not (batch and batch == self._batch_of(later)):
+                yield later
+
+    def kept_after(self, failures: Mapping[str, str | None]) -> list[str]:
+        """Returns the calls after the first of some failures, but for those that are retried too.
+
+        `failures` has the key of a record for each failed call.
+        """
+        recorded = [(key, call) for call, key in failures.items() if key is not None]
+        if not recorded:
+            return []
+        key, call = min(recorded, key=lambda failure: self._positions[failure[0]])
+        later = self.calls_after(key, call)
+        return [one for one in later if one in self.records or not self.is_rerun(one)]
+
+    @cached_property
+    def reactions(self) -> list[str]:
+        """The calls that may have compensated for what a retry runs again.
+
+            try:
+                await asyncio.gather(send(1), send(2))  # 2 fails while the refund for 1 runs
+            finally:
+                await run.step("refund", refund)
+
+        The engine reopens only the second call, so the failure that was raised counts as well.
+        """
+        raised = split_reason(self.listed.reason or "")[0]
+        if not self.reruns or self._has_ended_at_once(raised):
+            return []
+        return self.kept_after({call: self.first_failure(call) for call in (*self.reruns, raised)})
+
+    def _has_ended_at_once(self, raised: str) -> bool:
+        """Returns whether a lone `StepFailed` has ended the workflow before any further call.
+
+        Only then does the engine reopen its call. A later record is that of a parallel branch.
+        """
+        if self.is_cancelled or HAS_WAITED in self.records or self.reruns != [raised]:
+            return False
+        others = (call for call in self.calls if call != raised and call not in self.records)
+        has_other_failure = any(map(self.first_failure, others))
+        attempts = [self.records[key] for key in history.attempt_keys(self.records, raised)]
+        is_caught = any(isinstance(one, dict) and "raised" in one for one in attempts)
+        return not has_other_failure and not is_caught  # [RUN-CAUGHT-FINAL]
+
+    def _batch_of(self, call: str) -> str:
+        """Returns the name of the `run.each` or `run.children` that a call is a part of, or ""."""
+        child = self.children.get(call)
+        if child and not child.startswith(keys.GROUP) and not _ID_OF_ITEM.search(child):
+            return ""
+        name, _, number = call.rpartition(" ")
+        return name if number.isdecimal() else ""
+
+    @cached_property
+    def just_supplied(self) -> frozenset[str]:
+        """The keys that clients have written since a worker last recorded something."""
+        supplied: list[str] = []
+        for key in reversed(self.records):
+            if self.written[key].token is not None:
+                break
+            supplied.append(key)
+        return frozenset(supplied)
+
+
+def revivable_calls(records: Mapping[str, object]) -> list[str]:
+    """Returns the calls that a retry runs again although their exceptions are recorded."""
+    markers = sum(key.startswith(keys.REVIVABLE) for key in records)
+    noted = records.get(f"{keys.REVIVABLE}{markers}")
+    return cast("list[str]", noted or [])  # as the engine wrote it

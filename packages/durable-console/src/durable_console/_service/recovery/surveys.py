@@ -1,0 +1,115 @@
+"""Sorts many failed workflows into those that are safe to retry, and the others."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
+
+from durable_console._service.formatting import count
+from durable_console._service.queries import body_of
+from durable_console._service.recovery.advice import run_anew
+from durable_console._service.recovery.cautions import CHECK_EFFECT, Caution, Kind, find_cautions
+from durable_console._service.recovery.families import Families, Progress, Unreadable
+from durable_console._service.recovery.futility import find_futility
+from durable_console._service.recovery.members import Member
+from durable_core import keys
+from durable_core.contract import Listed
+
+_WHAT_THEY_HAVE: Mapping[Kind, str] = {
+    "lost attempt": f"a lost attempt, {CHECK_EFFECT}",
+    "unknown outcome": "an unknown outcome, which needs `durable supply --safe`.",
+    "torn step": "a torn step, which needs `durable supply --safe`.",
+    "later call": "a call after the failure, such as a refund, which a retry does not undo.",
+    "relative": "a parent or a child that may act on the failure, which a retry does not undo.",
+    "unread": "not been checked: `durable retry --dry-run` checks all, given the right codec.",
+}
+
+
+@dataclass(slots=True)
+class Survey:
+    """What was found about some workflows. Each mapping is by id, and has no empty values.
+
+    Attributes:
+        cautions: The first caution of each kind.
+        futile: Why a retry cannot help, and what can.
+        parents: The parent of each child, which is never a group of `run.children`.
+        retrying_parents: The failed ancestors whose retry reaches a child, the nearest first.
+        related: The workflows that have a parent or a child.
+    """
+
+    cautions: dict[str, list[Caution]] = field(default_factory=dict[str, list[Caution]])
+    futile: dict[str, str] = field(default_factory=dict[str, str])
+    parents: dict[str, str] = field(default_factory=dict[str, str])
+    retrying_parents: dict[str, list[str]] = field(default_factory=dict[str, list[str]])
+    related: set[str] = field(default_factory=set[str])
+
+    def safe(self, workflows: Sequence[Listed]) -> list[Listed]:
+        """Returns those without a caution."""
+        return [one for one in workflows if one.workflow not in self.cautions]
+
+    def having(self, kind: Kind, workflows: Sequence[Listed]) -> list[str]:
+        """Returns the ids of those with a caution of some kind."""
+        return [
+            one.workflow
+            for one in workflows
+            if any(caution.kind == kind for caution in self.cautions.get(one.workflow, ()))
+        ]
+
+    def counted(self, workflows: Sequence[Listed], noun: str) -> list[str]:
+        """Returns a sentence for each kind of caution among some of the workflows."""
+        sentences: list[str] = []
+        for kind, what in _WHAT_THEY_HAVE.items():
+            if ids := self.having(kind, workflows):
+                many = f"{count(len(ids), noun)}, such as {ids[0]}, have"
+                sentences.append(f"{many if len(ids) > 1 else f'{ids[0]} has'} {what}")
+        return sentences
+
+    def reason(self, workflow: str) -> str:
+        """Returns why a workflow is not safe to retry."""
+        return " ".join(caution.said for caution in self.cautions[workflow])
+
+    def kinship(self, workflows: Sequence[Listed]) -> str:
+        """Says whose children some of the workflows are, or returns ""."""
+        parents = [self.parents[one.workflow] for one in workflows if one.workflow in self.parents]
+        if not parents:
+            return ""
+        if len(workflows) == 1:
+            return f"It is a child of {parents[0]}."
+        subject = "These are" if len(parents) == len(workflows) else "Among these are"
+        names = ", ".join(name for name, _ in Counter(map(body_of, parents)).most_common(3))
+        whose = parents[0] if len(set(parents)) == 1 else f"{names}, such as {parents[0]}"
+        return f"{subject} children of {whose}."
+
+
+async def survey_of(
+    families: Families, workflows: Sequence[Listed], on_progress: Progress | None = None
+) -> Survey:
+    """Reads failed and retrying workflows, and their families."""
+    survey = Survey()
+    async for one in families.each(workflows, on_progress):
+        by_kind: dict[Kind, Caution] = {}
+        for caution in await find_cautions(families, one):
+            by_kind.setdefault(caution.kind, caution)
+        if by_kind:
+            survey.cautions[one.workflow] = list(by_kind.values())
+        with suppress(Unreadable):  # a caution says so
+            if member := await families.read(one.workflow, one):
+                await _note_family(survey, families, member)
+                if futility := await find_futility(families, member):
+                    remedy = await run_anew(families, futility) if futility.call else ""
+                    survey.futile[one.workflow] = f"{futility.said} {remedy}".rstrip()
+    return survey
+
+
+async def _note_family(survey: Survey, families: Families, member: Member) -> None:
+    workflow, parent = member.workflow, member.parent
+    if parent or member.children:
+        survey.related.add(workflow)
+    while parent:
+        survey.parents[workflow] = parent
+        group = await families.read(parent) if parent.startswith(keys.GROUP) else None
+        parent = group.parent if group else None
+    if member.is_failed and (parents := await families.retrying_parents(member)):
+        survey.retrying_parents[workflow] = [one.workflow for one in parents]
