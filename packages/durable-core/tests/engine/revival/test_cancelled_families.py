@@ -5,12 +5,14 @@ import re
 import shlex
 from contextlib import suppress
 from itertools import count, pairwise
+from unittest.mock import AsyncMock
 
 import pytest
 from timed_family import ONCE, ORDER, Family, fanned_out, gathered, grouped, one_parcel, send
 from timed_world import CACHES, in_virtual_time, now, seconds
 
 from durable_core import Cancelled, Finished, Retry, cancel, delete, status
+from durable_core._engine.cancellation.failed_children import FailedChildren
 
 COUNTED = Retry(attempts=1, count_lost=True)
 
@@ -31,14 +33,15 @@ async def test_the_refund_follows_the_steps_of_revived_children(body, levels, ca
 
 @pytest.mark.parametrize("levels", [2, 3])
 @pytest.mark.parametrize("item", "ab")
+@pytest.mark.parametrize("body", [grouped, gathered])
 @in_virtual_time
-async def test_the_refund_follows_a_member_of_a_group_that_was_retried_by_its_id(item, levels):
+async def test_the_refund_follows_a_sibling_that_was_retried_by_its_id(body, item, levels):
     """RUN-CANCEL-FAMILY"""
-    family = Family(grouped, levels=levels)
+    family = Family(body, levels=levels)
 
     @family.define
     async def parcel(run):
-        if run.workflow == "parcel/b":  # fails after the group has cancelled its task
+        if run.workflow == "parcel/b":  # fails after its parent
             await run.sleep("pack", seconds(0.5))
         await family.parcel(run)
 
@@ -47,6 +50,7 @@ async def test_the_refund_follows_a_member_of_a_group_that_was_retried_by_its_id
         await family.revive(f"parcel/{item}")
         assert (await family.cancel()).cancelled
     assert family.done == [f"ship {item}", "refund"]
+    assert not await family.store.workflows(state="failed")
 
 
 @in_virtual_time
@@ -427,6 +431,19 @@ async def test_a_shielded_child_is_given_up_before_cancelled_is_raised(has_other
         await family.start()
         assert (await family.cancel(give_up="a")).cancelled
     assert family.done == ["refund"]
+
+
+@in_virtual_time
+async def test_a_call_beside_the_chosen_one_is_given_up_after_an_older_worker(monkeypatch):
+    """RUN-REVIVED-GIVE-UP"""
+    monkeypatch.setattr(FailedChildren, "before_choice", AsyncMock())  # as on 0.8
+    family = branches_that_clean_up()
+    async with family.worker():
+        await family.start()
+        await family.revive()
+        assert not (await family.cancel()).cancelled
+        assert (await family.cancel(wait=0.2, give_up="b")).cancelled
+    assert sorted(family.done) == ["refund", "restock a", "restock b", "ship a", "ship b"]
 
 
 @in_virtual_time

@@ -104,9 +104,8 @@ class FailedChildren:
         the cleanup. Test: `test_a_revived_call_beside_the_chosen_one_raises_cancelled`.
         """
         for call, child in self._children.items():
-            is_open = call in self._open_calls and is_reopened(self._records, call)
             may_get_result = child in self._finished or child in self._unknown
-            if is_open and call != chosen and not may_get_result:
+            if is_reopened(self._records, call) and call != chosen and not may_get_result:
                 await self._records.note(keys.TOLD + call, None)
         self._warn(chosen)
 
