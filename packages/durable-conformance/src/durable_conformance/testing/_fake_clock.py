@@ -8,8 +8,11 @@ import random
 import time
 from collections.abc import Callable, Generator
 from contextlib import contextmanager
+from contextvars import ContextVar
 from types import FunctionType, MethodType, ModuleType
 from typing import Final
+
+from durable_conformance.testing._patches import shared
 
 # How far the clock is off, and a seed: the first random numbers after one are small, and after the
 # other large.
@@ -18,41 +21,80 @@ FAKES: Final = (
     (real.timedelta(days=801, hours=16), 12024),
 )
 
+# Only the resumed run sees the shift. The steps of another test may be running beside it.
+_shift: ContextVar[real.timedelta] = ContextVar("durable_clock_shift", default=real.timedelta(0))  # noqa: B039 - it is immutable
+
 
 @contextmanager
 def fake_clock(body: Callable[..., object], number: int) -> Generator[None]:
     """Shifts `time.time` and the datetime of the body's module, and seeds `random`.
 
-    It puts everything back afterwards.
+    The last of several concurrent blocks puts everything back.
     """
     shift, seed = FAKES[number]
-    state, clocks = random.getstate(), (time.time, time.time_ns)  # noqa: TID251 - what is faked
-    fakes: dict[object, object] = {
-        clocks[0]: lambda: clocks[0]() + shift.total_seconds(),
-        clocks[1]: lambda: clocks[1]() + shift // real.timedelta(microseconds=1) * 1_000,
-        real.datetime: _datetime(shift),
-        real.date: _date(shift),
-    }
-    fakes[real] = _module(fakes)
-    names = _globals_of(body)
-    replaced = {name: value for name, value in names.items() if any(value is one for one in fakes)}
-    try:
+    names = globals_of(body)
+    with (
+        shared("time", _faking_time()),
+        shared(("globals", id(names)), _faking_globals(names)),
+    ):
         random.seed(seed)
-        _set_time(fakes[clocks[0]], fakes[clocks[1]])
-        names.update({name: fakes[value] for name, value in replaced.items()})
+        token = _shift.set(shift)
+        try:
+            yield
+        finally:
+            _shift.reset(token)
+
+
+class _ShiftedClock:
+    """Stands in for `time.time` or `time.time_ns`. `in_units` converts the shift."""
+
+    def __init__(
+        self, original: Callable[[], float], in_units: Callable[[real.timedelta], float]
+    ) -> None:
+        self.original = original
+        self._in_units = in_units
+
+    def __call__(self) -> float:
+        return self.original() + self._in_units(_shift.get())
+
+
+def _nanoseconds(shift: real.timedelta) -> int:
+    return shift // real.timedelta(microseconds=1) * 1_000
+
+
+@contextmanager
+def _faking_time() -> Generator[None]:
+    """Replaces the clocks of `time`, and keeps the state of `random`."""
+    names = vars(time)
+    seconds = _ShiftedClock(names["time"], real.timedelta.total_seconds)
+    nanoseconds = _ShiftedClock(names["time_ns"], _nanoseconds)
+    state = random.getstate()
+    names.update(time=seconds, time_ns=nanoseconds)
+    try:
         yield
     finally:
-        _set_time(*clocks)
-        names.update(replaced)
+        names.update(time=seconds.original, time_ns=nanoseconds.original)
         random.setstate(state)
 
 
-def _set_time(seconds: object, nanoseconds: object) -> None:
-    setattr(time, "time", seconds)  # noqa: B010 - a module is not typed to be changed
-    setattr(time, "time_ns", nanoseconds)  # noqa: B010
+@contextmanager
+def _faking_globals(names: dict[str, object]) -> Generator[None]:
+    """Replaces the clocks that a module has imported by name."""
+    fakes: dict[object, object] = {
+        clock.original: clock for clock in vars(time).values() if isinstance(clock, _ShiftedClock)
+    }
+    fakes[real.datetime] = _datetime()
+    fakes[real.date] = _date()
+    fakes[real] = _module(fakes)
+    replaced = {name: value for name, value in names.items() if any(value is one for one in fakes)}
+    names.update({name: fakes[value] for name, value in replaced.items()})
+    try:
+        yield
+    finally:
+        names.update(replaced)
 
 
-def _globals_of(body: Callable[..., object]) -> dict[str, object]:
+def globals_of(body: Callable[..., object]) -> dict[str, object]:
     """Returns the variables of the module that the body is from."""
     function: object = body
     while not isinstance(function, FunctionType):
@@ -91,9 +133,9 @@ class _AsReal(type):
         return handler(cls.__mro__[1])
 
 
-def _datetime(shift: real.timedelta) -> type:
+def _datetime() -> type:
     def now(tz: real.tzinfo | None = None) -> real.datetime:
-        return real.datetime.now(tz) + shift  # noqa: TID251 - this is what is faked
+        return real.datetime.now(tz) + _shift.get()  # noqa: TID251 - this is what is faked
 
     def utcnow() -> real.datetime:
         return now(real.UTC).replace(tzinfo=None)
@@ -102,8 +144,8 @@ def _datetime(shift: real.timedelta) -> type:
     return _AsReal("datetime", (real.datetime,), calls)
 
 
-def _date(shift: real.timedelta) -> type:
+def _date() -> type:
     def today() -> real.date:
-        return real.date.today() + shift
+        return real.date.today() + _shift.get()
 
     return _AsReal("date", (real.date,), {"today": staticmethod(today)})
