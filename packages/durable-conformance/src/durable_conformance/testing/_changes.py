@@ -103,10 +103,10 @@ def _contents(path: str, value: object) -> Iterator[Named]:
     elif isinstance(value, FunctionType):
         if isinstance(mock := vars(value).get("mock"), NonCallableMock):  # made by `autospec`
             yield path, mock
-        elif _is_application(value.__module__):
+        elif is_application(value.__module__):
             yield from _variables(value)
     elif isinstance(value, type):
-        if _is_application(value.__module__):
+        if is_application(value.__module__):
             held = vars(value).items()
             yield from (
                 (f"{path}.{name}", one)
@@ -115,7 +115,7 @@ def _contents(path: str, value: object) -> Iterator[Named]:
             )
     elif hasattr(type(value), "workflow_name"):  # a `@workflow`
         yield path, getattr(value, "__wrapped__", None)
-    elif not isinstance(value, ModuleType) and _is_application(type(value).__module__):
+    elif not isinstance(value, ModuleType) and is_application(type(value).__module__):
         yield path, type(value)
         yield from ((f"{path}.{name}", one) for name, one in _attributes(value))
 
@@ -146,7 +146,7 @@ def _attributes(value: object) -> Iterator[Named]:
     yield from getattr(value, "__dict__", {}).items()
     for kind in type(value).__mro__:
         slots: object = (
-            kind.__dict__.get("__slots__", ()) if _is_application(kind.__module__) else ()
+            kind.__dict__.get("__slots__", ()) if is_application(kind.__module__) else ()
         )
         # what Python takes as slots
         for slot in (slots,) if isinstance(slots, str) else cast("Sequence[str]", slots):
@@ -164,7 +164,7 @@ def _variables(function: FunctionType) -> Iterator[Named]:
     for name in sorted(used & function.__globals__.keys()):
         value: object = function.__globals__[name]
         if isinstance(value, ModuleType):
-            if _is_application(value.__name__):
+            if is_application(value.__name__):
                 yield from (
                     (f"{name}.{inner}", vars(value)[inner])
                     for inner in sorted(used & vars(value).keys())
@@ -178,7 +178,7 @@ def _names(code: CodeType) -> set[str]:
     return set(code.co_names).union(*inner)
 
 
-def _is_application(module: str | None) -> bool:
+def is_application(module: str | None) -> bool:
     """Returns whether a module is the application's: a library's own state is not an effect."""
     top = (module or "").partition(".")[0]
     if top in _LIBRARY or top in sys.stdlib_module_names:

@@ -22,7 +22,7 @@ FAKES: Final = (
 )
 
 # Only the resumed run sees the shift. The steps of another test may be running beside it.
-_shift: ContextVar[real.timedelta] = ContextVar("durable_clock_shift", default=real.timedelta(0))  # noqa: B039 - it is immutable
+_shift: ContextVar[real.timedelta] = ContextVar("durable_clock_shift", default=real.timedelta(0))
 
 
 @contextmanager
@@ -65,7 +65,7 @@ def _nanoseconds(shift: real.timedelta) -> int:
 @contextmanager
 def _faking_time() -> Generator[None]:
     """Replaces the clocks of `time`, and keeps the state of `random`."""
-    names = vars(time)
+    names = time.__dict__
     seconds = _ShiftedClock(names["time"], real.timedelta.total_seconds)
     nanoseconds = _ShiftedClock(names["time_ns"], _nanoseconds)
     state = random.getstate()

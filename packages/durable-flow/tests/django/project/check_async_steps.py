@@ -99,6 +99,16 @@ def test_an_async_step_sees_them_in_a_crash_test(row):
     assert crash_everywhere(in_turn(awaited)).value == [1]
 
 
+def test_fail_on_io_names_a_query_in_the_thread_of_the_test(row):
+    @workflow
+    async def careless(run) -> int:
+        return await awaited()
+
+    with pytest.raises(AssertionError, match=r"outside a step, .*check_async_steps\.py:\d+"):
+        crash_everywhere(careless, fail_on_io=True)
+    assert crash_everywhere(in_turn(awaited, plain), fail_on_io=True).value == [1, 1]
+
+
 def test_the_writes_of_an_async_step_are_rolled_back(row):
     with transaction.atomic():
         assert outcome_of(in_turn(add, plain)) == Finished([None, 2])

@@ -1,0 +1,89 @@
+"""Says which calls are I/O. A profile hook sees a built-in's name and owner, but no arguments."""
+
+import enum
+import io
+import os
+import socket
+import stat
+import sys
+from types import ModuleType
+
+
+class Kind(enum.Enum):
+    """What a call does, in the words of the report."""
+
+    NETWORK = "uses the network"
+    DATABASE = "queries a database"
+    PROCESS = "starts a process"
+    FILE = "changes a file"
+
+
+_SENDS = {"connect", "connect_ex", "send", "sendall", "sendmsg"}
+# `print` and `csv` write unseen, so the end of the writing counts too.
+_WRITES = {"write", "writelines", "truncate", "flush", "close", "__exit__"}
+# A driver's C library sends unseen. These are the methods of PEP 249, psycopg and asyncpg.
+_QUERIES = {
+    *("execute", "executemany", "executescript", "callproc"),
+    *("copy", "copy_expert", "copy_from", "stream", "fetch", "fetchrow", "fetchval"),
+}
+_SYSTEM_MODULES = ("posix", "nt", "_posixsubprocess", "_winapi")
+_SYSTEM_CALLS = {
+    **dict.fromkeys(("fork", "fork_exec", "posix_spawn", "posix_spawnp"), Kind.PROCESS),
+    **dict.fromkeys(("system", "CreateProcess"), Kind.PROCESS),
+    **dict.fromkeys(("remove", "unlink", "rmdir", "rename", "replace"), Kind.FILE),
+    **dict.fromkeys(("link", "symlink", "truncate", "chmod", "utime", "CopyFile2"), Kind.FILE),
+}
+_FUNCTIONS = {
+    # A test usually replaces the transport of these, so that they reach no socket.
+    ("httpx._client", "send"): Kind.NETWORK,
+    ("httpx2._client", "send"): Kind.NETWORK,
+    ("requests.sessions", "send"): Kind.NETWORK,
+    ("django.core.mail.message", "send"): Kind.NETWORK,
+    # Our own clients hand their work to a thread.
+    ("durable_sqlite._thread", "call"): Kind.DATABASE,
+    ("durable_flow._bridge.store_thread", "submit"): Kind.DATABASE,
+    # Under uvloop, all that is below these is compiled.
+    ("asyncio.streams", "write"): Kind.NETWORK,
+    ("asyncio.streams", "writelines"): Kind.NETWORK,
+    ("asyncio.subprocess", "create_subprocess_exec"): Kind.PROCESS,
+    ("asyncio.subprocess", "create_subprocess_shell"): Kind.PROCESS,
+}
+_STDERR = 2
+
+# No call with another name is I/O.
+BUILTIN_NAMES = frozenset({*_SENDS, *_WRITES, *_QUERIES, *_SYSTEM_CALLS})
+FUNCTION_NAMES = frozenset({*_QUERIES, *(name for _, name in _FUNCTIONS)})
+
+
+def kind_of_function(module: str, name: str, owner: object) -> Kind | None:
+    """Returns the I/O of a function that is written in Python. `owner` is its `self`."""
+    return Kind.DATABASE if _is_query(name, owner) else _FUNCTIONS.get((module, name))
+
+
+def kind_of_builtin(name: str, owner: object) -> Kind | None:
+    """Returns the I/O of a compiled function of a module, or of a method of an object."""
+    if isinstance(owner, ModuleType):
+        return _SYSTEM_CALLS.get(name) if owner.__name__ in _SYSTEM_MODULES else None
+    if isinstance(owner, socket.socket):  # datagrams are metrics and logs
+        return Kind.NETWORK if name in _SENDS and owner.type == socket.SOCK_STREAM else None
+    if type(owner).__module__ == "_ssl":
+        return Kind.NETWORK
+    if isinstance(owner, io.IOBase):
+        return Kind.FILE if _is_written_file(owner) else None
+    return Kind.DATABASE if _is_query(name, owner) else None
+
+
+def _is_query(name: str, owner: object) -> bool:
+    return name in _QUERIES and hasattr(type(owner), "executemany")
+
+
+def _is_written_file(stream: io.IOBase) -> bool:
+    for console in (sys.stdout, sys.stderr):  # which a test runner redirects to files
+        if stream is console or stream is getattr(console, "buffer", None):
+            return False
+    try:
+        descriptor = stream.fileno()
+        is_file = descriptor > _STDERR and stat.S_ISREG(os.fstat(descriptor).st_mode)
+        return is_file and stream.writable()
+    except Exception:  # it is closed, or wraps something that is no file
+        return False

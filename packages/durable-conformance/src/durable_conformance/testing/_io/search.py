@@ -1,0 +1,76 @@
+"""Chooses the runs of a crash test to watch, and reports the I/O that they repeat."""
+
+import inspect
+from collections.abc import Callable, Generator, Sequence, Set
+from contextlib import contextmanager
+
+from durable_conformance.testing._fake_clock import globals_of
+from durable_conformance.testing._io import hook
+from durable_conformance.testing._io.excuses import is_excused
+from durable_conformance.testing._io.kinds import Kind
+from durable_conformance.testing._io.origins import Lines, Watch
+from durable_core.errors import Misconfigured
+
+
+class IoSearch:
+    """The I/O that a workflow function does on any path of one crash test.
+
+    A watched run is slow. So only one resumed run of each path with new records is watched, and
+    the next one if that has done I/O. What both have done is reported.
+    """
+
+    def __init__(
+        self, workflow: str, body: Callable[..., object], ignore: Sequence[object]
+    ) -> None:
+        self._workflow = workflow
+        module = str(globals_of(inspect.unwrap(body)).get("__name__"))
+        self._package = module.partition(".")[0]
+        self._ignore = ignore
+        self._covered: set[object] = set()
+        self._suspected: dict[Lines, Kind] = {}
+        self._repeated: dict[Lines, Kind] = {}
+        if hook.is_taken():
+            raise self._cannot_watch()
+
+    def wants(self, path: Set[object]) -> bool:
+        """Returns whether to watch the next run. `path` is all that tells its path from others."""
+        return bool(self._suspected) or not path <= self._covered
+
+    @contextmanager
+    def watching(self, path: Set[object]) -> Generator[None]:
+        """Watches the run in the block. Raises: `Misconfigured` if a profiler is in the way."""
+        if hook.is_taken():
+            raise self._cannot_watch()
+        watch = Watch(self._package, self._ignore)
+        with hook.watching(watch):
+            yield
+        if not watch.is_complete:
+            raise self._cannot_watch()
+        self._covered.update(path)
+        found = watch.found.copy()  # a thread may still add to it
+        if self._suspected:
+            self._repeated |= {lines: found[lines] for lines in self._suspected if lines in found}
+            self._suspected = {}
+        else:
+            self._suspected = {lines: found[lines] for lines in found if self._is_news(lines)}
+
+    def faults(self) -> list[str]:
+        """Returns a message for each place."""
+        return [
+            f"it {kind.value} outside a step, so every replay repeats it: {_shown(lines)}. Move "
+            "that into a step, or mark the line with `# durable: ignore[DUR102]`"
+            for lines, kind in self._repeated.items()
+        ]
+
+    def _is_news(self, lines: Lines) -> bool:
+        return lines not in self._repeated and not any(map(is_excused, lines))
+
+    def _cannot_watch(self) -> Misconfigured:
+        return Misconfigured(
+            f"fail_on_io cannot watch {self._workflow!r}, because a profiler or another tool uses "
+            "`sys.setprofile`: run the test without that tool, or pass fail_on_io=False"
+        )
+
+
+def _shown(lines: Lines) -> str:
+    return " > ".join(f"{line.path}:{line.number}" for line in dict.fromkeys(lines))
