@@ -48,7 +48,13 @@ def test_it_says_that_it_found_no_workflow():
     write({"a.py": "", ".hidden/a.py": FLOW, "env/pyvenv.cfg": "", "env/bin/a.py": FLOW})
     checked = check()
     assert checked.exit_code == 0
-    assert checked.output == "checked 0 workflows and 0 helpers from 1 file: 0 findings\n"
+    assert checked.output.endswith("\nchecked 0 workflows and 0 helpers from 1 file: 0 findings\n")
+
+
+def test_without_a_finding_it_names_the_crash_test(tmp_path):
+    write_shop(tmp_path, "await run.step('ship', ship)")
+    note, _summary = check().output.splitlines()
+    assert "crash_everywhere(..., fail_on_io=True)" in note
 
 
 @pytest.mark.skipif(sys.platform == "win32", reason="a link needs a privilege there")
@@ -214,6 +220,15 @@ def test_the_run_is_followed_through_objects_without_annotations():
         ("Order().save()", ["DUR102"]),
         ("Order.objects.filter(paid=True)", []),
         ("httpx.Client().get(url)", ["DUR102"]),
+        ("with orm.sessionmaker().begin() as session: session.add(1)", ["DUR102"]),
+        ("with orm.Session() as session, session.begin(): session.add(1)", ["DUR102"]),
+        ("with create_engine(url).begin() as connection: save(connection)", ["DUR102"]),
+        ("orm.sessionmaker(create_engine(url))", []),
+        ("stripe.PaymentIntent.create(amount=1)", ["DUR102"]),
+        ("stripe.Webhook.construct_event(body, signature, secret)", []),
+        ("openai.OpenAI().chat.completions.create()", ["DUR102"]),
+        ("anthropic.Anthropic().messages.create()", ["DUR102"]),
+        ("run.step('ask', openai.OpenAI().responses.create, returns=dict)", []),
         ("time.sleep(1)", ["DUR102"]),
         ("if time.time() > 5: return 1", ["DUR101"]),
         ("for name in {'a', 'b'}: run.now(name)", ["DUR103"]),
@@ -223,7 +238,8 @@ def test_the_run_is_followed_through_objects_without_annotations():
 )
 def test_a_def_workflow_and_its_libraries(statement, found):
     shop = f"""
-        import httpx, time
+        import anthropic, httpx, openai, stripe, time
+        from sqlalchemy import create_engine, orm
         from django.db import models
         from durable_flow import workflow
         class Order(models.Model): ...

@@ -161,3 +161,67 @@ def test_a_result_has_a_no_break_space_in_the_braces_of_an_f_string(tmp_path):
             return f"{price.replace('\N{NO-BREAK SPACE}', '')}"
     """
     assert codes(write_shop(tmp_path, body)) == ["DUR101"]
+
+
+@pytest.mark.parametrize(
+    ("before", "given", "count"),
+    [
+        ("", "random.sample(items, 3)", 1),
+        ("", "sorted(random.choices(items, k=3))", 1),
+        ("", "[one.upper() for one in random.sample(items, 3)]", 1),
+        ("", "items + [*random.sample(items, 3)]", 1),
+        ("", "list(enumerate(draw())) if items else []", 1),
+        ("mine = random.sample(items, 3)", "mine", 1),
+        ("mine = random.sample(items, 3); mine.sort()", "mine", 1),
+        ("random.shuffle(mine)", "mine", 1),
+        ("random.shuffle(mine)", "sorted(mine[:3])", 1),
+        ("await quote_all(random.sample(items, 3))", "mine", 1),
+        ("random.shuffle(mine)", "sorted(mine)", 0),
+        ("random.seed(run.workflow)", "random.sample(items, 3)", 0),
+        ("mine = draw(); mine = await run.step('keep', list, mine)", "mine", 0),
+        ("", "await run.step('draw', draw)", 0),
+        ("", "random.Random(run.workflow).sample(items, 3)", 0),
+        ("", "[random.sample(items, 3) for _ in items]", 0),
+        ("", "map(draw, [1, 2])", 0),
+        ("", "[f'{one} at {time.time()}' for one in items]", 0),
+    ],
+)
+def test_the_items_of_a_fan_out_are_drawn(tmp_path, before, given, count):
+    body = f"""
+        def draw(size=3) -> list[str]:
+            return sorted(random.sample(items, size))
+        async def quote_all(some):
+            await run.each("quote", quote, some)
+        mine = list(items)
+        {before}
+        await run.children("inspect", inspection, {given})
+    """
+    assert codes(write_shop(tmp_path, body)) == ["DUR101"] * count
+
+
+@pytest.mark.parametrize(
+    ("line", "caught", "count"),
+    [
+        ("logging.info('quoted %s', price, extra={'id': run.workflow})", "SoldOut", 1),
+        ("logging.getLogger('shop').warning(f'quoted {price!r}')", "ValueError", 1),
+        ("app.logger.info('quoted', price=price)", "SoldOut", 1),
+        ("logging.info(f'{price:.2f}')", "ValueError", 0),
+        ("logging.info('%d' % price)", "TypeError", 0),
+        ("logging.info('%d', int(price))", "ValueError", 0),
+        ("logging.info(price['net'])", "KeyError", 0),
+        ("logging.info(price.net)", "AttributeError", 0),
+        ("print(price, file=report)", "OSError", 0),
+        ("size = math.log(price)", "ValueError", 0),
+        ("catalog.info(price)", "SoldOut", 0),
+    ],
+)
+def test_a_handler_may_be_meant_for_a_log_line(tmp_path, line, caught, count):
+    body = f"""
+        import logging, math
+        try:
+            price = await run.step("quote", quote, "van", retry=ONCE)
+            {line}
+        except {caught}:
+            await run.step("refund", refund)
+    """
+    assert codes(write_shop(tmp_path, body)) == ["DUR303"] * count

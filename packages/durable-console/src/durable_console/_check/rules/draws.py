@@ -1,0 +1,101 @@
+"""Finds a random choice or order of the items of `run.each` and `run.children`.
+
+These name their calls by position, so a replay gives a record to another item. A random value
+inside each item is only the argument of one step, and is harmless.
+"""
+
+import ast
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from durable_console._check.program import Program, Site
+from durable_console._check.scopes import Scope
+from durable_console._check.syntax import receiver
+
+_KEEP_ITEMS = ("list", "tuple", "enumerate", "reversed", "zip", "itertools.batched")
+
+
+class _Items(NamedTuple):
+    """A collection. `blamed` is the call of the plain helper that makes it."""
+
+    scope: Scope
+    node: ast.AST
+    is_sorted: bool = False
+    blamed: Site | None = None
+
+
+def draws_for(program: Program, scope: Scope, call: ast.Call) -> Iterator[Site]:
+    """Yields the calls that draw the items, if this call is a fan-out."""
+    if program.kind(scope, call) not in ("each", "children"):
+        return
+    left = [_Items(scope, node) for node in call.args[2:3]]
+    seen = set(left)
+    while left:
+        items = left.pop()
+        if isinstance(items.node, ast.Call) and _is_draw(program, items, items.node):
+            yield items.blamed or Site(items.scope, items.node)
+        else:
+            sources = set(_sources(program, items)) - seen
+            seen |= sources
+            left += sources
+
+
+def _is_draw(program: Program, items: _Items, call: ast.Call) -> bool:
+    caller = items.blamed or items
+    if "seed" in items.scope.methods_called | caller.scope.methods_called:
+        return False
+    name = program.name(items.scope, call.func)
+    if name == "random.shuffle":
+        return not items.is_sorted
+    return name in ("random.sample", "random.choices")
+
+
+def _sources(program: Program, items: _Items) -> Iterator[_Items]:
+    """Yields the collections that decide which items this one has."""
+    scope = items.scope
+    match node := items.node:
+        case ast.Name(ctx=ast.Load()):
+            yield from (items._replace(scope=at, node=one) for at, one in scope.origins(node))
+        case ast.arg() if not items.blamed:
+            for caller, call in program.callers[scope]:
+                if given := program.arguments(caller, call, scope).get(node):
+                    yield items._replace(scope=caller, node=given)
+        case ast.Subscript(slice=ast.Slice()):
+            yield items._replace(node=node.value, is_sorted=False)
+        case ast.Call(args=[first, *_]) if program.name(scope, node.func) == "sorted":
+            yield items._replace(node=first, is_sorted=True)
+        case ast.Call() if unsorted := receiver(node, "sort"):
+            yield items._replace(node=unsorted, is_sorted=True)
+        case ast.Call() if helper := program.helper(scope, node):
+            if program.name(scope, node.func) == "map":  # its function makes one item
+                return
+            blamed = items.blamed or (None if helper in program.holders else Site(scope, node))
+            for one in helper.nodes:
+                if isinstance(one, ast.Return) and one.value:
+                    yield _Items(helper, one.value, items.is_sorted, blamed)
+        case _:
+            yield from (items._replace(node=part) for part in _parts(program, scope, node))
+
+
+def _parts(program: Program, scope: Scope, node: ast.AST) -> list[ast.expr]:
+    parts: list[ast.expr] = []
+    match node:
+        case ast.Name(ctx=ast.Store()):
+            statement = scope.parents[node]
+            if isinstance(statement, ast.Assign | ast.AnnAssign) and statement.value:
+                parts = [statement.value]
+        case ast.Call() if program.name(scope, node.func) in _KEEP_ITEMS:
+            parts = node.args
+        case ast.ListComp() | ast.GeneratorExp():
+            parts = [one.iter for one in node.generators]
+        case ast.List() | ast.Tuple():
+            parts = [one.value for one in node.elts if isinstance(one, ast.Starred)]
+        case ast.BinOp(op=ast.Add()):
+            parts = [node.left, node.right]
+        case ast.IfExp():
+            parts = [node.body, node.orelse]
+        case ast.Await():
+            parts = [node.value]
+        case _:
+            pass
+    return parts
