@@ -16,6 +16,7 @@ from zoneinfo import ZoneInfo
 import pydantic
 from generated_types import Colour, Generated
 from pydantic_core import TzInfo
+from typing_extensions import TypedDict
 
 
 class Level(enum.IntEnum):
@@ -75,6 +76,9 @@ LEAVES = [
     (Annotated[int, pydantic.Field(gt=0, description="a count")], [1, 0]),
     (Annotated[str, pydantic.AfterValidator(lambda text: text + "!")], ["a"]),
     (Annotated[int, pydantic.PlainSerializer(lambda number: number + 1)], [1]),
+    (Annotated[int, pydantic.Field(ge=1, le=2**53 + 1)], [0, 1, 2**53 + 1, 2**53 + 2]),
+    (Annotated[float, pydantic.Field(ge=0, lt=5)], [-0.0, 0.5, 5.0, -1.0]),
+    (Annotated[str, pydantic.Field(min_length=1, max_length=2)], ["", "a", "😀😀", "abc"]),
     (int | str, [1, "1"]),
     (Any, JSON),
     (object, JSON),
@@ -156,6 +160,7 @@ class NearMisses:
 
     def draw(self, depth=3, in_model=False):
         makers = [self._items, self._dict, self._optional, self._model, self._model]
+        makers += [self._typed_dict, self._tagged]
         makers += [] if in_model and not self._rarely() else [self._dataclass] * 3
         if depth == 0 or (depth < 3 and self._random.random() < 0.5):
             declared, values = self._random.choice(LEAVES[:4] if self._often() else LEAVES)
@@ -193,6 +198,53 @@ class NearMisses:
 
     def _fields(self, depth, in_model):
         return {name: self.draw(depth, in_model) for name in "zam"[: self._random.randint(1, 3)]}
+
+    def _typed_dict(self, depth, in_model):
+        fields = self._fields(depth, in_model)
+        kind = TypedDict("Typed", {name: field.type for name, field in fields.items()})
+
+        def make():
+            made = {name: field.make() for name, field in fields.items() if not self._rarely()}
+            return made | ({"more": self._random.choice(STRAYS)} if self._rarely() else {})
+
+        return Generated(kind, make)
+
+    def _tagged(self, depth, in_model):
+        """Draws a union of two classes, whose tags now and then overlap."""
+        overlaps = self._rarely()
+        one, other = (
+            self._member(tags, depth, in_model) for tags in ("a", "ab" if overlaps else "bc")
+        )
+        union = one.type | other.type
+        if in_model and not overlaps:
+            union = Annotated[union, pydantic.Field(discriminator="role")]
+        return Generated(union, lambda: self._random.choice([one, other]).make())
+
+    def _member(self, tags, depth, in_model):
+        is_model = in_model or not self._often()
+        name, field = self._random.choice("za"), self.draw(depth, is_model)
+        role = Literal[*tags], tags[0]
+        if is_model:
+            kind = pydantic.create_model("Member", **{name: (field.type, ...)}, role=role)
+        else:
+            kind = dataclasses.make_dataclass("Member", [(name, field.type), ("role", *role)])
+
+        def make():
+            given = {"role": self._random.choice("abc")} if self._often() else {}
+            return getattr(kind, "model_construct", kind)(**given, **{name: field.make()})
+
+        return Generated(kind, make)
+
+    def damaged(self, stored):
+        """Returns a record as another version or a person may have written it."""
+        if self._rarely():
+            return self._random.choice([None, 1, 1.0, True, "a", "b", "1", 2**53 + 1, [], {}])
+        if isinstance(stored, list):
+            return [self.damaged(part) for part in stored]
+        if not isinstance(stored, dict):
+            return stored
+        parts = {key: self.damaged(part) for key, part in stored.items() if not self._rarely()}
+        return parts | ({"more": 1} if self._rarely() else {})
 
     def _dataclass(self, depth, in_model):
         fields = self._fields(depth, in_model)

@@ -5,6 +5,7 @@ Each case returns a declared type and a value.
 
 import dataclasses
 from decimal import Decimal
+from typing import Annotated
 
 import pydantic
 from near_misses import CONFIGS, DATACLASS_CODE, FIELD_OPTIONS, MODEL_CODE
@@ -153,6 +154,13 @@ def unset_field_with_a_default_of_another_type():
     value = model(total=1)
     value.model_fields_set.clear()
     return model, value
+
+
+@case
+def limit_on_the_keys_of_a_dict():
+    code = Annotated[str, pydantic.Field(min_length=3)]
+    model = pydantic.create_model("Model", rates=(dict[code, int], ...))
+    return model, model.model_construct(rates={"x": 1})
 
 
 @case

@@ -9,21 +9,21 @@ from contextlib import contextmanager
 from datetime import UTC, datetime, timedelta
 from decimal import Decimal
 from types import SimpleNamespace
-from typing import Literal
+from typing import Annotated, Literal, TypedDict
 from unittest import mock
 from uuid import UUID
 
 import pydantic
 import pytest
 from generated_types import Colour, Types, fingerprint
-from near_misses import STRAYS, NearMisses
+from near_misses import STRAYS, Level, NearMisses
 from special_classes import SPECIAL_CLASSES
 
 from durable_core import JsonCodec, NotEncodable, NotParsed, TooLarge, _log, codec
 from durable_core._engine.records.results import Planned, record_result
 from durable_core._operations.store_calls import as_stored
-from durable_core._values import conversions, plans
-from durable_core._values.plans import planned_form
+from durable_core._values import conversions, models, plans, readers
+from durable_core._values.plans import comes_back, planned_form, planned_list
 from durable_core._values.small import Inexact
 from durable_core.backend.sizes import SizeLimits
 from durable_core.codec import Coding
@@ -73,6 +73,25 @@ class OrderModel(pydantic.BaseModel):
     lines: list[LineModel] = pydantic.Field(default_factory=list)
     note: str | None = None
     more: dict[str, object]
+
+
+class Question(pydantic.BaseModel):
+    role: Literal["user"] = "user"
+    text: str = pydantic.Field(min_length=1)
+
+
+class Answer(pydantic.BaseModel):
+    role: Literal["assistant"] = "assistant"
+    text: str
+    tokens: int = pydantic.Field(0, ge=0)
+
+
+class Chat(pydantic.BaseModel):
+    last: Annotated[Question | Answer, pydantic.Field(discriminator="role")]
+
+
+class Basket(TypedDict):
+    lines: list[Line]
 
 
 FIELDS = {
@@ -128,6 +147,16 @@ async def in_an_envelope(coding, declared, value, seen):
     await as_input(coding, dict[str, declared], {"message": value}, seen)
 
 
+async def without_its_type(coding, _declared, value, seen):
+    await as_input(coding, object, value, seen)
+    _log.logged.clear()
+    await as_outcome(coding, object, value, seen)
+
+
+async def as_record(_coding, declared, stored, seen):
+    seen.append(fingerprint(parsed("w", "k", declared, stored)))
+
+
 ENTRIES = [as_result, as_input, as_outcome, in_an_envelope]
 
 
@@ -142,6 +171,9 @@ def general_path():
     with (
         mock.patch.object(plans, "_plan_of", no_plan),
         mock.patch.object(codec, "small_copy", no_copy),
+        mock.patch.object(models, "_validator_of_list", no_plan),
+        mock.patch.object(readers._Union, "_is_planned", property(lambda _: False)),
+        mock.patch.object(readers._Union, "_closest_by_fields", property(lambda _: {})),
     ):
         yield
 
@@ -159,10 +191,10 @@ async def observe(entry, coding, declared, value, caplog):
     return seen, caplog.messages
 
 
-async def assert_same(declared, value, caplog, coding=None):
+async def assert_same(declared, value, caplog, coding=None, entries=ENTRIES):
     coding = coding or Coding(None, str)
     caplog.set_level(logging.WARNING)
-    for entry in ENTRIES:
+    for entry in entries:
         planned = await observe(entry, coding, declared, value, caplog)
         with general_path():
             general = await observe(entry, coding, declared, value, caplog)
@@ -226,6 +258,9 @@ async def test_untyped_data_fares_the_same_with_and_without_the_short_walk(caplo
         (OrderModel, ORDER_MODEL),
         (OrderModel, OrderModel.model_validate_json(ORDER_MODEL.model_dump_json())),
         (list[Line], [Line("tea", 1.5)]),
+        (list[Question | Answer], [Question(text="Tea?"), Answer(text="Yes", tokens=1)]),
+        (Chat, Chat(last=Answer(text="Yes"))),
+        (Basket, {"lines": [Line("tea", 1.5)]}),
         (optional(LineModel), LineModel(item="tea")),
         (dict[str, tuple[LineModel | None, ...]], {"a": (LineModel(item="tea"), None)}),
     ],
@@ -263,6 +298,63 @@ def test_the_depth_counts_from_the_whole_value():
         value = [value]
     with pytest.raises(NotEncodable, match="nested deeper than 200 levels"):
         JsonCodec().encode(value)
+
+
+@pytest.mark.slow
+async def test_a_long_list_fares_the_same_with_and_without_a_plan(caplog):
+    taken = 0
+    for seed in range(100):
+        drawn = NearMisses(seed).draw()
+        value = [drawn.make()] * 34 + [drawn.make()]
+        await assert_same(list[drawn.type], value, caplog, entries=[*ENTRIES, without_its_type])
+        taken += planned_list(value) is not None
+    assert taken > 5
+
+
+@pytest.mark.slow
+async def test_a_planned_value_is_read_in_silence_and_its_damaged_record_as_without_a_plan(caplog):
+    coding, taken = Coding(None, str), 0
+    for seed in range(400):
+        misses = NearMisses(seed)
+        drawn = misses.draw()
+        declared, value = list[drawn.type], [drawn.make()] * 2
+        if not comes_back(declared, value):
+            continue
+        taken += 1
+        with general_path():
+            stored = coding.roundtrip(value)
+            seen, logged = await observe(as_record, coding, declared, stored, caplog)
+        assert (len(seen), logged) == (1, []), seed
+        for _ in range(10):
+            await assert_same(declared, misses.damaged(stored), caplog, entries=[as_record])
+    assert taken > 100
+
+
+async def test_twin_a_list_of_models_is_read_as_each_model_is(caplog):
+    strict = pydantic.create_model(
+        "Strict", __config__={"strict": True}, low=(Level, ...), high=(Level, ...)
+    )
+    base = pydantic.create_model("Base", item=(str, ...))
+    heir = pydantic.create_model("Heir", __base__=base, more=(int, ...))
+    for model, record in [
+        (strict, {"low": "1", "high": 1}),
+        (base, heir(item="tea", more=1).model_dump()),
+        (LineModel, {"item": "tea", "price": 2**53 + 1}),
+    ]:
+        await assert_same(list[model], [record] * 2, caplog, entries=[as_record])
+
+
+def test_an_ordinary_list_of_models_is_validated_in_one_call():
+    stored = codec.plain([ORDER_MODEL] * 2)
+    assert models.read_models(OrderModel, pytest.fail, stored) == [ORDER_MODEL] * 2
+
+
+@pytest.mark.parametrize("length", [1_999_996, 1_999_997, 16_000_000])
+async def test_large_data_is_warned_of_and_refused_in_the_same_words(length, caplog):
+    for limits in SizeLimits(), SizeLimits(value=2_000_000):
+        coding = Coding(None, str)
+        coding.limits = limits
+        await assert_same(len, ["x" * length], caplog, coding, [as_outcome])
 
 
 async def test_no_plan_vouches_for_a_custom_codec():
