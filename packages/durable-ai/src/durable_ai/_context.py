@@ -163,6 +163,9 @@ class Watch:
         """Returns what has changed since it was last asked, or since the first of the running steps
         began.
         """
+        is_alone = len(self._running) == 1  # so nobody needs another snapshot
+        if is_alone and self._last is not None and self._last.is_current():
+            return None
         before, self._last = self._last, self._snapshot(key)
         if before is None or self._last is None:
             return None

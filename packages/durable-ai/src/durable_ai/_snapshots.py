@@ -8,6 +8,7 @@ import json
 from collections import deque
 from collections.abc import Iterator
 from dataclasses import dataclass
+from functools import lru_cache
 from typing import Any, Literal, NotRequired, TypeAlias, TypedDict  # noqa: TID251 # a context holds anything
 
 from durable_ai._classes import (
@@ -45,7 +46,7 @@ class TooLarge(Exception):
     """The object has more parts than a snapshot may have."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)  # not frozen, which is slower to make
 class Snapshot:
     """An object, and which objects it held at one moment."""
 
@@ -54,6 +55,20 @@ class Snapshot:
     parts: dict[Any, Snapshot]
     # the contents of a set, deque or bytearray, or the length of what is too long
     copy: object = None
+
+    def is_current(self) -> bool:
+        """Returns whether the object still holds the very same objects, in the same order."""
+        if self.shape == "too long":
+            return len(self.value) == self.copy
+        if self.shape == "contents":
+            return bool(self.value == self.copy)
+        now = _parts_of(self.value, self.shape)
+        if list(now) != list(self.parts):
+            return False
+        for key, part in self.parts.items():
+            if now[key] is not part.value or not (part.shape == "opaque" or part.is_current()):
+                return False
+        return True
 
     def digest(self) -> str:
         """Returns a short text that is the same for equal snapshots, in any process."""
@@ -69,15 +84,17 @@ def snapshot_of(root: object) -> Snapshot:
     """
     count = 0
     around: set[int] = set()
+    shapes: dict[int, Shape] = {}  # by the id of the class, which alone decides
 
     def take(value: Any) -> Snapshot:
         nonlocal count
         count += 1
         if count > MAX_PARTS:
             raise TooLarge
-        shape = "opaque" if id(value) in around or len(around) > _MAX_DEPTH else _shape_of(value)
-        if shape == "opaque":
-            return Snapshot(value, shape, {})
+        kind = id(type(value))  # pyright: ignore[reportUnknownArgumentType]
+        shape = shapes.get(kind) or shapes.setdefault(kind, _shape_of(value))
+        if shape == "opaque" or id(value) in around or len(around) > _MAX_DEPTH:
+            return Snapshot(value, "opaque", {})
         if shape != "attributes" and len(value) > MAX_ENTRIES:
             return Snapshot(value, "too long", {}, len(value))
         if shape == "contents":
@@ -120,10 +137,15 @@ def _parts_of(value: Any, shape: Shape) -> dict[Any, object]:
         return {}
     attributes = attributes_of(value)
     kind: type = value.__class__
-    # it may be a library's, whose private state must not be recorded
-    if is_installed(kind) and not is_data(kind):
+    if _has_private_state(kind):
         return {name: part for name, part in attributes.items() if not name.startswith("_")}
     return attributes
+
+
+@lru_cache(maxsize=1024)
+def _has_private_state(kind: type) -> bool:
+    """Returns whether a class may be a library's, whose private state must not be recorded."""
+    return is_installed(kind) and not is_data(kind)
 
 
 def _form_or_type(value: object) -> object:
