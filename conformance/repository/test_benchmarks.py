@@ -19,6 +19,15 @@ def test_the_benchmark_of_sqlite_prints_its_ratios() -> None:
 
 
 @pytest.mark.slow
+def test_the_benchmark_of_values_prints_a_row_for_each_shape() -> None:
+    options = ["--kilobytes=2", "--rounds=1"]
+    command = [sys.executable, "-m", "conformance.benchmarks.values", *options]
+    found = subprocess.check_output(command, text=True)
+    assert found.count("\n| chat history | ") == 2
+    assert "\n| geometric mean | " in found
+
+
+@pytest.mark.slow
 def test_the_benchmark_of_compression_prints_times_and_sizes() -> None:
     command = [sys.executable, "-m", "conformance.benchmarks.postgres_compression"]
     found = subprocess.check_output(command, text=True)

@@ -1,0 +1,1 @@
+"""What a realistic value costs on each path, beside the converters of Temporal and DBOS."""
