@@ -9,11 +9,14 @@ import pytest
 
 from durable_conformance.memory import MemoryDurable
 from durable_core import Again, Cancelled, Failed, Finished, Retry, Worker, WorkflowCache
+from durable_core._engine.lane.lane import Lane
+from durable_core._engine.suspension.outside import Waiters
 from durable_core.errors import Misconfigured
 from durable_core.events import PassEnded
 from durable_flow import workflow
 from durable_flow.blocking import BlockingRun
 from durable_flow.inbox import BlockingInbox
+from durable_flow.workflows._workflow_thread import WorkflowThread
 
 MINUTE = timedelta(minutes=1)
 LOCK = threading.Lock()
@@ -255,3 +258,33 @@ async def test_the_log_says_once_why_a_long_workflow_is_replayed(function, cache
 def test_the_option_is_a_bool(value):
     with pytest.raises(Misconfigured, match="cached= of workflow plain has to be True or False"):
         Bench(add, value)
+
+
+@pytest.mark.parametrize("cached", [True, False])
+async def test_a_stalled_loop_does_not_make_an_unwinding_thread_look_hung(
+    cached, caplog, monkeypatch
+):
+    """The thread has ended, but the loop stalls for a minute before it gets to that news."""
+    deliver, look, true_time = WorkflowThread._deliver, Waiters.outside, Lane.true_time
+    held, looks = [], []
+
+    def hold_the_end(thread, message):
+        if getattr(message, "error", None) is None:
+            deliver(thread, message)
+        else:
+            held.extend([thread, message])
+
+    def look_and_stall(*args, **options):
+        if held:
+            looks.append(None)
+        if len(looks) == 2:
+            deliver(*held)
+        return look(*args, **options)
+
+    monkeypatch.setattr(WorkflowThread, "_deliver", hold_the_end)
+    monkeypatch.setattr(Waiters, "outside", look_and_stall)
+    monkeypatch.setattr(Lane, "true_time", lambda lane: true_time(lane) + 60 * bool(looks))
+    async with Bench(add, cached).running() as bench:
+        await bench.do("start")
+    assert len(looks) >= 2
+    assert caplog.messages == []
