@@ -63,6 +63,7 @@ async def test_a_signal_in_place_of_a_message_is_logged_once(shop, function, pol
         assert await signal_then_send(shop, function, policy, key) == Finished("message")
     [warning] = [line for line in caplog.messages if "send()" in line]
     assert warning.startswith("chat/1: waits for a message, and has got the signal 'paid'")
+    assert "If it is only early, do nothing" in warning
 
 
 async def directly(run):
