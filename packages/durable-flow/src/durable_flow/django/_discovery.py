@@ -14,6 +14,9 @@ from django.conf import settings
 from django.utils.module_loading import module_has_submodule
 
 from durable_core.events import log
+
+# A package comes before its modules, or two threads that import them can deadlock.
+from durable_flow import worker as worker
 from durable_flow.django._jobs import project
 from durable_flow.jobs._decorator import declared_jobs
 from durable_flow.jobs._workflow import JobWorkflow

@@ -10,6 +10,9 @@ from typing import Never
 from durable_core import Durable, status
 from durable_core.contract import Catalog, Listed, offers
 from durable_core.events import log
+
+# A package comes before its modules, or two threads that import them can deadlock.
+from durable_flow import schedule as schedule
 from durable_flow.schedule._listing import describe_schedule, listed_schedules
 from durable_flow.schedule._oversleeping import warn_of_oversleeping
 

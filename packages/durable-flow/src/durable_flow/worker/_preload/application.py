@@ -12,6 +12,9 @@ from importlib import import_module
 from durable_core.backend import urls
 from durable_core.errors import Misconfigured
 from durable_core.events import log
+
+# A package comes before its modules, or two threads that import them can deadlock.
+from durable_flow import inputs as inputs
 from durable_flow.inputs._objects import make_working_directory_importable
 from durable_flow.worker._frameworks import Framework, load_framework
 from durable_flow.worker._limits import Limits
