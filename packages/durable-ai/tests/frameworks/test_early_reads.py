@@ -1,0 +1,133 @@
+"""Histories of a later release, in which a node's early read of the cache is a step."""
+
+import asyncio
+from contextlib import suppress
+from datetime import timedelta
+from typing import TypedDict
+
+import pytest
+from langgraph.cache.memory import InMemoryCache
+from langgraph.graph import START, StateGraph
+from langgraph.types import CachePolicy
+
+from durable_ai._langgraph.cache import CachedSteps
+from durable_ai.langgraph import run_graph
+from durable_conformance.clock import ManualClock
+from durable_conformance.memory import MemoryDurable
+from durable_core import Cancelled, Finished, Worker, answer, cancel, result, start
+
+HOUR = timedelta(hours=1)
+
+
+class Quote(TypedDict):
+    shop: str
+
+
+class Shop:
+    def __init__(self):
+        self.clock = ManualClock()
+        self.store = MemoryDurable(clock=self.clock)
+        self.done = []
+        metadata = {"durable": {"at_most_once": True}}
+        builder = StateGraph(Quote).add_node(
+            self.ask, cache_policy=CachePolicy(), metadata=metadata
+        )
+        self.graph = builder.add_edge(START, "ask").compile(cache=InMemoryCache())
+
+    async def ask(self, state):
+        return state
+
+    async def note(self, what: str) -> None:
+        self.done.append(what)
+
+    def quote(self):
+        return run_graph(self.graph, {"shop": "a"})
+
+    async def settle(self, order):
+        await Worker(self.store).settle({"order": order})
+        return await result(self.store, "order/1")
+
+    async def run_in_later_release(self, order, read, then=None):
+        async def early_hit(steps, key, entry, options):
+            if entry is not None:
+                await steps._run.step(f"{key} (cached node)", read)
+                if then is not None:
+                    raise then
+            return []
+
+        await start(self.store, "order/1", None)
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr(CachedSteps, "early_hit", early_hit)
+            assert await self.settle(order) is None
+        await self.graph.ainvoke({"shop": "a"})  # the cache has the entry from now on
+        self.clock.advance(HOUR)
+
+
+@pytest.fixture
+def shop():
+    return Shop()
+
+
+async def miss() -> None: ...
+
+
+async def test_this_release_writes_no_such_step(shop):
+    await start(shop.store, "order/1", None)
+    assert await shop.settle(lambda run: shop.quote()) == Finished({"shop": "a"})
+    assert "cached node" not in str(await shop.store.checkpointer.load("order/1"))
+
+
+@pytest.mark.parametrize("is_cancelled_first", [False, True])
+async def test_a_cancel_at_the_read_or_after_it_refunds(shop, is_cancelled_first):
+    async def order(run):
+        await run.step("charge", shop.note, "charge")
+        try:
+            await shop.quote()
+        except Cancelled:
+            await run.sleep("grace", HOUR / 2)
+            await run.step("refund", shop.note, "refund")
+            raise
+
+    async def fail() -> None:
+        raise ConnectionError
+
+    if is_cancelled_first:
+        await shop.run_in_later_release(order, fail)
+        await cancel(shop.store, "order/1")
+        await shop.run_in_later_release(order, miss)
+    else:
+        await shop.run_in_later_release(order, miss, then=ConnectionError())
+        await cancel(shop.store, "order/1")
+    await shop.settle(order)
+    shop.clock.advance(HOUR)
+    assert (await shop.settle(order)).cancelled
+    assert shop.done == ["charge", "refund"]
+
+
+@pytest.mark.parametrize("goes_on", [False, True])
+async def test_a_timer_that_fired_during_the_read_fires_again(shop, goes_on, caplog):
+    is_late = asyncio.Event()
+
+    async def hang() -> None:
+        await is_late.wait()
+
+    async def place(how: str) -> None:
+        shop.done.append(how)
+        is_late.set()
+
+    async def order(run):
+        quote = asyncio.create_task(shop.quote())
+        in_time, _ = await asyncio.wait([quote], timeout=0.3)
+        if not goes_on:
+            quote.cancel()
+        how = "automatic" if in_time else "by hand"
+        await run.step(how, place, how)
+        with suppress(asyncio.CancelledError):
+            await quote
+        return await run.awaiting("paid", bool)
+
+    await shop.run_in_later_release(order, hang)
+    await answer(shop.store, "order/1", "paid", True)
+    assert await shop.settle(order) == Finished(True)
+    assert shop.done == ["by hand"]
+    assert not caplog.messages
