@@ -8,7 +8,9 @@ import sys
 from datetime import timedelta
 from uuid import uuid4
 
-from durable_flow import Cancelled, Finished, Run, StepFailed, serve, workflow
+from durable_flow import Cancelled, Finished, Retry, Run, StepFailed, serve, workflow
+
+FOREVER = Retry(attempts=sys.maxsize, most=timedelta(hours=1))  # a compensation must not give up
 
 seats = {"flight": 1, "hotel": 1, "car": 0}
 
@@ -52,7 +54,7 @@ async def trip(run: Run) -> str:
 async def undo(run: Run, begun: list[str]) -> None:
     """Compensate the bookings in reverse order."""
     for what in reversed(begun):
-        await run.step(f"cancel {what}", cancel, what, run.idempotency_key(what))
+        await run.step(f"cancel {what}", cancel, what, run.idempotency_key(what), retry=FOREVER)
 
 
 async def main(url: str = "sqlite:///examples.db") -> None:
