@@ -199,7 +199,7 @@ class Trial:
         has_crashed = "crash" in self.fault
         times = Counter(one for one in self.effects if one != "notify still booking")
         assert max(times.values(), default=0) <= 1 + has_crashed, self
-        # the guide names two limits of revived children: a second `revive`, and an early cleanup
+        # the guide says that a crash may cost revived children a second `revive`
         has_revived_child = self.form == "tour" and self.revivals > 0
         may_fail = self.is_down and self.form in FAILING
         assert self.revivals <= may_fail + (has_revived_child and has_crashed), self
@@ -213,7 +213,7 @@ class Trial:
         else:
             assert ended.cancelled, self
             assert self.fault != "crash", self
-            assert "refund" in (self.effects if has_revived_child else self.effects[-1:]), self
+            assert self.effects[-1:] == ["refund"], self
         if self.form == "first_offer":
             assert len(self.done("buy")) <= 1, self
         elif self.form == "itinerary" and isinstance(ended, Finished):

@@ -91,7 +91,7 @@ async def failed_group(agency, branch):
 async def test_cancel_of_such_a_failed_group_skips_its_handler(agency, failed_group, caplog):
     assert await agency.cancel() == CANCELLED
     assert "refund" not in agency.done
-    assert "without cleanup" in caplog.text
+    assert "without further cleanup" in caplog.text
 
 
 async def test_revive_of_such_a_failed_group_fails_again(agency, failed_group):

@@ -298,3 +298,18 @@ async def test_retry_counts_an_exit_that_the_step_translates(durable, clock, ste
     await report.start(durable, 1)
     await settled(durable, clock, report)
     assert await report.result(durable, 1) == Finished(kind)
+
+
+async def exiting() -> None:
+    sys.exit(2)
+
+
+@pytest.mark.parametrize("function", [exiting, cancelled_request])
+async def test_the_error_says_that_retry_does_not_count_an_exit(durable, function):
+    @workflow
+    async def report(run: Run) -> None:
+        await run.step("call", function, retry=ONCE)
+
+    await report.start(durable, 1)
+    await Worker(durable, retry=ONCE).settle(report)
+    assert "retry= does not count" in (await report.result(durable, 1)).reason
