@@ -15,7 +15,7 @@ from durable_console._cli import main
 _ASKING = "cancel", "delete", "retry"
 _CONSOLES_MEMORY = Memory()
 
-store: MemoryDurable | None = None  # `--app` finds it here
+store: object = None  # `--app` finds it here
 
 
 @cache
@@ -29,6 +29,19 @@ class Reply(NamedTuple):
     text: str = ""
 
 
+def run_command(on: object, line: str) -> Reply:
+    """Runs the CLI on a store, or on a context manager that opens one."""
+    global store
+    store = on
+    words = [*shlex.split(line), "--app", f"{__name__}:store"]
+    if words[0] in _ASKING:
+        words.append("--yes")
+    # with this variable, a bug of the CLI does not look like a refusal
+    ran = CliRunner(env={"DURABLE_DEBUG": "1"}).invoke(main, words, catch_exceptions=False)
+    assert "Usage:" not in ran.output, f"durable {line}: {ran.output}"
+    return Reply(ran.exit_code == 0, ran.output)
+
+
 class Desk:
     """Its methods run an event loop of their own, so no virtual time passes in them."""
 
@@ -36,15 +49,7 @@ class Desk:
         self._memory = memory
 
     def run(self, line: str) -> Reply:
-        global store
-        store = MemoryDurable(memory=self._memory)
-        words = [*shlex.split(line), "--app", f"{__name__}:store"]
-        if words[0] in _ASKING:
-            words.append("--yes")
-        # with this variable, a bug of the CLI does not look like a refusal
-        ran = CliRunner(env={"DURABLE_DEBUG": "1"}).invoke(main, words, catch_exceptions=False)
-        assert "Usage:" not in ran.output, f"durable {line}: {ran.output}"
-        return Reply(ran.exit_code == 0, ran.output)
+        return run_command(MemoryDurable(memory=self._memory), line)
 
     def page_of(self, workflow: str) -> str:
         parts = []

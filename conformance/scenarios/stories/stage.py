@@ -3,8 +3,8 @@
 import asyncio
 import inspect
 from abc import ABC, abstractmethod
-from collections.abc import Generator
-from contextlib import contextmanager
+from collections.abc import AsyncGenerator, Generator
+from contextlib import asynccontextmanager, contextmanager
 from datetime import timedelta
 
 from conformance.scenarios.stories.calls import CLIENT
@@ -72,14 +72,20 @@ class Stage(ABC):
 
     async def perform(self, story: Story) -> None:
         """Plays a story, which must leave no workflow open. Raises: `Wrong`."""
+        async with self.running():
+            await story.play(self)
+            await self.all_end()
+
+    @asynccontextmanager
+    async def running(self) -> AsyncGenerator[None]:
+        """Connects, and has the workers run during a block."""
         world.reset(SECOND_QUEUE if self.setup is Setup.QUEUES else None)
         self.observer = await self.connect(None, DEFAULT_QUEUE)
         self.store = await self.connect(CLIENT, DEFAULT_QUEUE)
         try:
             with self.arranging():
                 await self.deploy()
-            await story.play(self)
-            await self.all_end()
+            yield
         finally:
             with self.arranging():
                 await self._stop_workers()

@@ -1,15 +1,13 @@
 """Each advised recovery works in real time, with workers on SQLite, Postgres and Redis."""
 
 from contextlib import AsyncExitStack
-from dataclasses import replace
-from datetime import timedelta
 
 import pytest
 
-from conformance.scenarios.place import Place
 from conformance.scenarios.stories.library import STORIES
+from conformance.scenarios.stories.real_stage import RealStage
 from conformance.scenarios.stories.stage import FAILED, Stage
-from conformance.scenarios.stories.story import Setup, Story
+from conformance.scenarios.stories.story import Story
 from durable_core import Run, revive
 from durable_flow import workflow
 from durable_redis import LuaEffect
@@ -17,26 +15,6 @@ from durable_redis import LuaEffect
 pytestmark = pytest.mark.slow
 
 RECOVERIES = [story for story in STORIES.values() if story.is_recovery]
-PATIENCE = 120  # seconds, for a busy machine
-LEASE = timedelta(minutes=10)  # too long to rescue a story
-
-
-class RealStage(Stage):
-    """Opens the store separately for the client and for each worker."""
-
-    def __init__(self, place: Place, exits: AsyncExitStack) -> None:
-        super().__init__(Setup.PLAIN, PATIENCE)
-        self._place = place
-        self._exits = exits
-
-    async def connect(self, caller, queue, codec=None):
-        opening = replace(
-            self._place.at, queue=queue, lease=LEASE, codec=codec or self._place.at.codec
-        )
-        return await self._exits.enter_async_context(replace(self._place, at=opening).open())
-
-    def is_prompt(self, duration):
-        return True  # real time says nothing on a busy machine
 
 
 @pytest.mark.in_turns

@@ -15,6 +15,7 @@ class World:
         self.done: list[str] = []
         self.down: set[str] = set()
         self.child_queue = child_queue
+        self.released = asyncio.Event()
 
     def outage(self, *actions: str) -> None:
         """From now on these actions fail, and no others."""
@@ -38,6 +39,12 @@ async def do_slowly(action: str) -> str:
     """Lasts until after the client's next action."""
     await do(action)
     await beat(1.5)
+    return await do(f"{action} ends")
+
+
+async def do_until_released(action: str) -> str:
+    await do(action)
+    await world.released.wait()
     return await do(f"{action} ends")
 
 

@@ -2,6 +2,7 @@
 
 from conformance.scenarios.stories.library import (  # noqa: F401
     deploys,
+    failed_families,
     families,
     groups,
     jobs,
