@@ -4,7 +4,12 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from conformance.scenarios.operators import rules
+from conformance.scenarios.operators.command import Command
+from conformance.scenarios.operators.family import ROOT
+from conformance.scenarios.operators.fates import SLOW
+from conformance.scenarios.operators.library.steps import NO_CARRIER
 from conformance.scenarios.operators.move import Move
+from conformance.scenarios.operators.world import kind_of
 
 
 @dataclass(frozen=True)
@@ -15,19 +20,67 @@ class Excuse:
     rule: rules.Rule
     applies: Callable[[Move], bool]
 
+    def __str__(self) -> str:
+        return self.applies.__name__.strip("_")
+
 
 def _was_warned(move: Move) -> bool:
-    return move.after.world.is_warned
+    return move.after.world.is_warned and not move.command.is_safe
 
+
+def _has_retried_parent_and_child(move: Move) -> bool:
+    """One retry has paid the child's refund, and the other has shipped."""
+    has_refunded = any(kind_of(service) == "refund" for service, _ in move.effects)
+    is_in_the_child = all(attempt.workflow != ROOT for attempt in move.attempts)
+    return move.command == Command.parse("retry --all") and has_refunded and is_in_the_child
+
+
+def _has_retried_only_a_descendant(move: Move) -> bool:
+    """It has shipped while the root was failed."""
+    shipping = next(one for one in move.way if "ship" in one.after.world.done)
+    return ROOT in shipping.before.failed and shipping.command.workflow not in (ROOT, None)
+
+
+def _has_failed_with_give_up(move: Move) -> bool:
+    root = move.before.members.get(ROOT)
+    return root is not None and root.reason == NO_CARRIER
+
+
+def _has_ended_a_child_first(move: Move) -> bool:
+    """The child had not failed, so its cancellation or deletion has failed the root."""
+    return any(
+        one.command.verb in ("cancel", "delete")
+        and one.command.workflow not in (ROOT, None, *one.before.failed)
+        and ROOT in one.after.failed
+        for one in move.way
+    )
+
+
+_SKIPPED_CLEANUP = "`cancel` of a failed workflow can"
 
 EXCUSES = [
     Excuse("ship a refunded order", rules.ships_nothing_refunded, _was_warned),
+    Excuse(
+        "One retry of both parent and child",
+        rules.ships_nothing_refunded,
+        _has_retried_parent_and_child,
+    ),
+    Excuse("refund a shipped order", rules.refunds_nothing_shipped, _was_warned),
+    Excuse(
+        "if you have retried only the child",
+        rules.refunds_nothing_shipped,
+        _has_retried_only_a_descendant,
+    ),
+    Excuse(_SKIPPED_CLEANUP, rules.owes_no_refund, _has_failed_with_give_up),
+    Excuse(_SKIPPED_CLEANUP, rules.owes_no_refund, _has_ended_a_child_first),
 ]
 
 
 def limitation_for(rule: rules.Rule, move: Move) -> str:
     """Returns what excuses a broken rule, or ""."""
-    if move.family.is_strict or move.command.is_safe:
+    # with a slow step, a cancellation follows the command, and may be to blame
+    is_only_safe = move.command.is_safe and not move.fates.include(SLOW)
+    if move.family.is_strict or is_only_safe:
         return ""
     met = (one.limitation for one in EXCUSES if one.rule is rule and one.applies(move))
     return next(met, "")

@@ -130,7 +130,7 @@ def _world_at(command: Command, family: Family, before: State) -> World:
     world = copy.deepcopy(before.world)
     if command.verb in ("retry", "fork", "supply"):
         repeats_lost = command.verb != "supply" and not command.is_safe
-        kept = () if repeats_lost else world.lost
+        kept = () if repeats_lost else world.in_doubt
         world.counted = [service for service in world.counted if service in kept]
         world.is_warned |= _is_warned_of(command, before)
     world.is_waived |= _waives_the_refund(command, family, before)

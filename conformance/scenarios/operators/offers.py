@@ -17,7 +17,7 @@ from conformance.scenarios.operators.family import ROOT, Family
 from conformance.scenarios.operators.state import State
 
 _VERBS = "answer|cancel|delete|fork|retry|revive|supply|wake"
-_PRINTED = re.compile(rf"durable (?:{_VERBS}) (?:--safe )?\S+/.*?(?=[.,;] |`|\.?$)", re.MULTILINE)
+_PRINTED = re.compile(rf"durable (?:{_VERBS}) \S+/.*?(?=[.,;] |`|\.?$)", re.MULTILINE)
 _FORM = re.compile(r'<form method="post" action="(\w+)"[^>]*>(.*?)</form>', re.DOTALL)
 _FIELD = re.compile(r'name="(\w+)" value="([^"]*)"')
 _VALUES = {"answer": "true", "supply": "null"}
@@ -29,10 +29,17 @@ def commands_for(family: Family, state: State) -> list[Command]:
     for command in *_offered(state), *_unprompted(state), *_waits(family, state):
         if command.verb in _VALUES:
             command = replace(command, arguments=(*command.arguments[:2], _VALUES[command.verb]))
-        if command.verb == "supply" and not state.world.lost:
+        if command.verb == "supply" and not state.world.in_doubt:
             continue  # it is offered for a step that took effect
         offers[command] += command.offer
+        if command.verb in ("retry", "supply"):
+            offers.setdefault(_with_safe_toggled(command), "")
     return [replace(command, offer=offer) for command, offer in offers.items()]
+
+
+def _with_safe_toggled(command: Command) -> Command:
+    others = tuple(option for option in command.options if option != "--safe")
+    return replace(command, options=others if command.is_safe else (*others, "--safe"))
 
 
 def printed_in(text: str) -> Iterator[Command]:
@@ -44,18 +51,20 @@ def printed_in(text: str) -> Iterator[Command]:
 def _offered(state: State) -> Iterator[Command]:
     for member in state.open:
         yield from printed_in(state.shown[member])
-        yield from _forms_in(member, Desk(state.memory).page_of(member))
+        yield from forms_in(member, Desk(state.memory).page_of(member))
     for member in state.failed:
         for line in state.world.log.get(member, ()):
             yield from printed_in(line)
 
 
-def _forms_in(member: str, page: str) -> Iterator[Command]:
+def forms_in(member: str, page: str) -> Iterator[Command]:
     """Yields the command that does the same as each form."""
     for action, form in _FORM.findall(page):
         fields = {name: html.unescape(value) for name, value in _FIELD.findall(form)}
         label = re.sub(r"<[^>]*>", "", form)
         match action:
+            case "revive" if "safe" in fields:
+                yield Command("retry", (member,), ("--safe",), label)
             case "revive":
                 yield Command("retry", (member,), offer=label)
             case "cancel" if "step" in fields:

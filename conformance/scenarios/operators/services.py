@@ -28,6 +28,7 @@ async def call(workflow: str, service: str, is_counted: bool = False) -> None:
     await stage.halt_if_dead()
     stage.attempts.append(attempt)
     world.failing.add(attempt)
+    world.in_doubt.discard(service)
     if is_counted:
         world.counted.append(service)
 

@@ -132,6 +132,7 @@ class Stage:
             records = await self._observer.checkpointer.load(workflow)
             if service in world.done and service not in records:
                 world.lost.add(service)
+                world.in_doubt.add(service)
         if _ROOTS_FAILURE in self.fates.script:  # the operator may act before the lease expires
             members = await workflows(self._observer)
             world.orphans = {one.workflow for one in members if one.state == "running"}

@@ -21,6 +21,7 @@ class World:
     Attributes:
         done: The services that have had their effect, in order.
         lost: Those of them whose worker has died before it recorded the result.
+        in_doubt: Those of the lost ones that have had no attempt since.
         counted: The attempts of steps with `count_lost` or `at_most_once` since the last retry.
         failing: The calls whose last attempt has failed or is lost.
         orphans: The workflows whose lease a dead worker has.
@@ -32,6 +33,7 @@ class World:
 
     done: list[str] = field(default_factory=list)
     lost: set[str] = field(default_factory=set)
+    in_doubt: set[str] = field(default_factory=set)
     counted: list[str] = field(default_factory=list)
     failing: set[Attempt] = field(default_factory=set)
     orphans: set[str] = field(default_factory=set)
@@ -44,5 +46,5 @@ class World:
 
     def outline(self) -> tuple:
         """Returns what tells two states apart whose stores look alike."""
-        services = map(frozenset, (self.done, self.lost, self.counted))
+        services = map(frozenset, (self.done, self.lost, self.in_doubt, self.counted))
         return *services, self.is_waived, self.is_warned, self.is_fixed, self.is_overdue

@@ -1,11 +1,9 @@
 """The search finds each wrong engine for revivals, without being told which call to disturb."""
 
-import subprocess
-import sys
-from pathlib import Path
-
 import pytest
 import revival_mutants
+
+from conformance.scenarios.stories.mutants import OPERATOR_CLAUSES, find_mutant
 
 pytestmark = pytest.mark.slow
 
@@ -25,28 +23,10 @@ SEARCHES = {
     "cancel replays the failure": "cancel_failure_that_has_waited",
 }
 
-# A mutant lasts as long as its process.
-PROGRAM = """
-import sys
-sys.path.append({support!r})
-from conformance.scenarios.stories.__main__ import main
-from revival_mutants import MUTANTS
-MUTANTS[{index}].apply()
-sys.exit(main())
-"""
+MUTANTS = [one for one in revival_mutants.MUTANTS if one.clause not in OPERATOR_CLAUSES]
 
 
 @pytest.mark.in_turns
-@pytest.mark.parametrize("mutant", revival_mutants.MUTANTS, ids=str)
+@pytest.mark.parametrize("mutant", MUTANTS, ids=str)
 def test_the_stories_find_a_mutant(mutant):
-    support = str(Path(revival_mutants.__file__).parent)
-    program = PROGRAM.format(support=support, index=revival_mutants.MUTANTS.index(mutant))
-    arguments = ["--setup=plain", *SEARCHES.get(mutant.text, "").split()]
-    search = subprocess.run(
-        [sys.executable, "-c", program, *arguments],
-        cwd=Path(__file__).parents[3],
-        capture_output=True,
-        text=True,
-    )
-    assert "Traceback" not in search.stderr
-    assert search.returncode == 1, search.stdout
+    find_mutant(mutant, "stories", "--setup=plain", *SEARCHES.get(mutant.text, "").split())

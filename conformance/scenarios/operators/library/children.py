@@ -44,6 +44,26 @@ def child_that_waits():
     return [order_with(parcel), parcel]
 
 
+@family({"ship": DOWN}, depth=2)
+def child_beside_a_wait():
+    @workflow
+    async def order(run: Run) -> None:
+        try:
+            await step(run, "charge")
+            await asyncio.gather(run.awaiting("paid", bool), run.child("deliver", parcel, 1))
+        except Cancelled:
+            await step(run, "refund", retry=ONCE)
+            raise
+
+    @workflow
+    async def parcel(run: Run) -> None:
+        await step(run, "ship a", retry=ONCE)
+        await run.awaiting("packed", bool)
+        await step(run, "ship b")
+
+    return [order, parcel]
+
+
 @family({"ship": DOWN | SLOW, "refund": DOWN}, has_deadline=True)
 def deadline():
     return [order_with(shipment), shipment]
@@ -69,7 +89,7 @@ async def parcel_of_an_item(run: Run, item: str) -> None:
     await step(run, f"ship {item}", retry=ONCE)
 
 
-@family({"ship": DOWN | SLOW}, depth=1)
+@family({"ship": DOWN | SLOW}, depth=2)
 def grandchildren_in_a_gather():
     @workflow
     async def delivery(run: Run) -> None:
@@ -123,6 +143,26 @@ def fan_out():
             raise
 
     return [order, parcel_of_an_item]
+
+
+@family({"ship": DOWN, "refund": DOWN}, depth=2)
+def children_in_a_gather_before_finally():
+    @workflow
+    async def parcel(run: Run, item: str) -> None:
+        await step(run, f"ship {item}", retry=ONCE)
+
+    @workflow
+    async def order(run: Run) -> None:
+        is_shipped = False
+        try:
+            await step(run, "charge")
+            await asyncio.gather(*(run.child(item, parcel, item, item) for item in "ab"))
+            is_shipped = True
+        finally:
+            if not is_shipped:
+                await step(run, "refund", retry=ONCE)
+
+    return [order, parcel]
 
 
 @family({"ship": DIES | SLOW, "refund": DIES})

@@ -8,6 +8,8 @@ from durable_core import Cancelled, GiveUp, Run, StepFailed
 from durable_flow import workflow
 from durable_flow.blocking import BlockingClient
 
+NO_CARRIER = "no carrier takes it"
+
 
 @family({"ship": DOWN | SLOW, "refund": DOWN | SLOW}, depth=4)
 def except_blocks():
@@ -79,7 +81,7 @@ def give_up():
             await step(run, "charge")
             await step(run, "ship", failures=(Declined,))
         except StepFailed as failed:
-            raise GiveUp("no carrier takes it") from failed
+            raise GiveUp(NO_CARRIER) from failed
         except Cancelled:
             await step(run, "refund", retry=ONCE)
             raise
