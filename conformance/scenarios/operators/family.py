@@ -16,7 +16,8 @@ class Family:
         fates: What else a service may do than work. "ship" also stands for "ship a".
         depth: How many commands follow the start. The nightly run goes further.
         has_deadline: The root has one, which passes during a slow step in place of a `cancel`.
-        may_crash_at_failure: The worker may die just before the store has the root's failure.
+        may_crash_at_ends: The worker may die just before the store has the root's failure, or the
+            result of a descendant.
         is_strict: Nothing excuses a fault, and only `--give-up` or `delete` waives a refund.
         rules: Further rules, like those of the module `rules`.
     """
@@ -27,7 +28,7 @@ class Family:
     depth: int = 3
     input: object = None
     has_deadline: bool = False
-    may_crash_at_failure: bool = False
+    may_crash_at_ends: bool = False
     is_strict: bool = False
     rules: Sequence[Callable] = ()
 

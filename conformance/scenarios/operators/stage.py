@@ -23,7 +23,6 @@ PAST_THE_LEASE = timedelta(seconds=61)
 _SOON = timedelta(seconds=20)  # a family does not rest before such a timer
 _SLOW_STEP = 10  # seconds that it goes on after the cancellation
 _MOST_TURNS = 60
-_ROOTS_FAILURE = "the root's failure"
 
 
 class Stage:
@@ -46,6 +45,7 @@ class Stage:
         self._memory = memory
         self._observer = MemoryDurable(memory=memory)
         self._turns = 0
+        self._has_died_at_an_end = False
         self._slow_step: asyncio.Event | None = None
 
     @property
@@ -133,7 +133,7 @@ class Stage:
             if service in world.done and service not in records:
                 world.lost.add(service)
                 world.in_doubt.add(service)
-        if _ROOTS_FAILURE in self.fates.script:  # the operator may act before the lease expires
+        if self._has_died_at_an_end:  # the operator may act before the lease expires
             members = await workflows(self._observer)
             world.orphans = {one.workflow for one in members if one.state == "running"}
         else:
@@ -141,21 +141,28 @@ class Stage:
         await self._start_worker()
 
     async def _reach(self, point: Point) -> None:
-        is_roots_failure = (point.side, point.method, point.workflow) == ("before", "fail", ROOT)
         if point.method == "begin":
             self._turns += 1
             self.world.orphans.discard(point.workflow)
             if self.is_looping:
                 self.kill_worker()
-        elif is_roots_failure and self.family.may_crash_at_failure:
-            fate = self.fates.choose(_ROOTS_FAILURE, DIES)
-            if fate is DIES:
-                await beat(0.5)  # the turn of its child ends first
-                self.kill_worker()
+        end = _end_at(point)
+        if end and self.family.may_crash_at_ends and self.fates.choose(end, DIES) is DIES:
+            self._has_died_at_an_end = True
+            await beat(0.5)  # the turns of its relatives end first
+            self.kill_worker()
 
     def _note_line(self, record: logging.LogRecord) -> None:
         if not self._connection.is_cut:
             self.lines.append(record.getMessage())
+
+
+def _end_at(point: Point) -> str | None:
+    """Names a call that stores the failure of the root, or the result of a descendant."""
+    method = "fail" if point.workflow == ROOT else "finish"
+    if (point.side, point.method) == ("before", method):
+        return f"the end of {point.workflow}"
+    return None
 
 
 def has_timer(member: Listed) -> bool:

@@ -15,7 +15,8 @@ from conformance.scenarios.operators.offers import commands_for, forms_in, print
 from conformance.scenarios.operators.search import Search
 from conformance.scenarios.operators.services import step
 from conformance.scenarios.stories.library.shared import ONCE
-from durable_core import StepFailed
+from durable_core import Run, StepFailed
+from durable_flow import workflow
 
 
 def test_the_log_and_show_and_the_console_are_each_understood():
@@ -55,6 +56,15 @@ async def ship_in_a_child_that_fails(run) -> None:
     await run.child("send", children.shipment, 1)
 
 
+@workflow
+async def silent_child(run: Run) -> bool:
+    return await sagas.attempt(sagas.ship(run))
+
+
+async def ship_in_a_silent_child(run) -> bool:
+    return await run.child("send", silent_child, 1)
+
+
 SHIPS, OWES = "ships after the refund", "neither shipped nor refunded"
 WRONG_SAGAS = {
     "the refund has few attempts": (sagas.order_with_except(sagas.ship, refund_retry=ONCE), OWES),
@@ -63,6 +73,10 @@ WRONG_SAGAS = {
         SHIPS,
     ),
     "a branch fails": (sagas.order_with_except(ship_in_a_bare_gather), SHIPS),
+    "no step follows the GiveUp of a child": (
+        sagas.order_with_finally(ship_in_a_silent_child),
+        SHIPS,
+    ),
     "a child fails": (sagas.order_with_except(ship_in_a_child_that_fails), "refunds a shipped"),
 }
 
@@ -71,5 +85,7 @@ WRONG_SAGAS = {
 @pytest.mark.parametrize(("order", "complaint"), WRONG_SAGAS.values(), ids=WRONG_SAGAS)
 def test_a_wrong_saga_is_found(order, complaint):
     fates = {**sagas.FATES, "charge": WORKS}
-    family = replace(sagas.saga_of_steps, workflows=[order, children.shipment], fates=fates)
+    family = replace(
+        sagas.saga_of_steps, workflows=[order, children.shipment, silent_child], fates=fates
+    )
     assert any(complaint in fault.complaint for fault in Search(family).faults())

@@ -16,7 +16,6 @@ import pytest
 from conformance.scenarios.operators import doomed_worker, phrases
 from conformance.scenarios.operators.desk import Reply, run_command
 from conformance.scenarios.operators.doomed_worker import parent, refunding_child
-from conformance.scenarios.operators.offers import printed_in
 from conformance.scenarios.stories.library.shared import ONCE, arrange_failure, order, shipment
 from conformance.scenarios.stories.real_stage import PATIENCE, RealStage
 from conformance.scenarios.stories.stage import CANCELLED, FAILED
@@ -91,7 +90,7 @@ async def test_a_safe_bulk_retry_ships_nothing_that_a_parent_has_refunded(stage,
     assert world.done == ["ship", "refund"]
 
 
-async def test_no_retry_is_offered_that_would_not_reach_the_child_of_a_cleanup(stage, cli):
+async def test_show_advises_no_retry_that_would_not_reach_the_child_of_a_cleanup(stage, cli):
     @workflow
     async def exchange(run: Run) -> None:
         try:
@@ -104,10 +103,11 @@ async def test_no_retry_is_offered_that_would_not_reach_the_child_of_a_cleanup(s
 
     world.outage("ship")
     await arrange_failed_cleanup(stage, cli, exchange)
-    offers = {str(one) for one in printed_in((await cli("show exchange/1")).text)}
-    assert not offers & {"retry exchange/1", "retry exchange/1 --safe"}
+    shown = (await cli("show exchange/1")).text
+    assert phrases.RETRY_IS_FUTILE.search(shown)
+    assert "To retry it" not in shown
     give_up = "cancel exchange/1 --give-up 'send back'"
-    assert give_up in offers
+    assert give_up in shown
     await cli(give_up)
     await stage.ends("exchange/1", CANCELLED)
 

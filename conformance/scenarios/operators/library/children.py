@@ -199,7 +199,7 @@ def blocking_parent_with_finally():
     return [order, shipment]
 
 
-@family({"ship": DOWN, "refund": DOWN}, may_crash_at_failure=True, depth=2)
+@family({"ship": DOWN, "refund": DOWN}, may_crash_at_ends=True, depth=2)
 def child_that_refunds():
     @workflow
     async def parcel(run: Run) -> None:

@@ -16,7 +16,7 @@ async def repayment(run: Run) -> None:
     await step(run, "refund", retry=NEVER_TWICE)
 
 
-@family({"lookup": DOWN, "refund": DOWN}, may_crash_at_failure=True, depth=2)
+@family({"lookup": DOWN, "refund": DOWN}, may_crash_at_ends=True, depth=2)
 def crash_at_the_failure():
     @workflow
     async def order(run: Run) -> None:

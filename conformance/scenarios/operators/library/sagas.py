@@ -25,7 +25,7 @@ FATES = {
 
 
 def saga(**options):
-    return family(FATES, is_strict=True, may_crash_at_failure=True, **options)
+    return family(FATES, is_strict=True, may_crash_at_ends=True, **options)
 
 
 def order_with_except(deliver, caught=ENDS, refund_retry=FOREVER):
@@ -78,7 +78,12 @@ async def ship_in_branches(run: Run, caught=ENDS) -> bool:
 
 @workflow
 async def parcel(run: Run, item: str) -> bool:
-    return await attempt(step(run, f"ship {item}", retry=ONCE))
+    try:
+        await step(run, f"ship {item}", retry=ONCE)
+    except ENDS:
+        await step(run, "alert", retry=FOREVER)  # a `GiveUp` is recorded only if a step follows
+        return False
+    return True
 
 
 async def ship_in_children(run: Run) -> bool:
@@ -105,12 +110,12 @@ def saga_of_branches_with_a_deadline():
     return [order_with_finally(ship_in_branches)]
 
 
-@saga()
+@saga(depth=2)
 def saga_of_children():
     return [order_with_finally(ship_in_children), parcel]
 
 
-@saga(has_deadline=True)
+@saga(has_deadline=True, depth=2)
 def saga_of_children_with_a_deadline():
     return [order_with_finally(ship_in_children), parcel]
 
@@ -124,6 +129,12 @@ def saga_of_steps_that_fails_at_give_up():
 def saga_of_a_child_that_waits():
     @workflow
     async def shipment(run: Run) -> bool:
-        return await attempt(run.awaiting("packed", bool)) and await attempt(ship(run))
+        try:
+            await run.awaiting("packed", bool)
+            await ship(run)
+        except ENDS:
+            await step(run, "alert", retry=FOREVER)
+            return False
+        return True
 
     return [order_with_finally(lambda run: run.child("send", shipment, 1)), shipment]
