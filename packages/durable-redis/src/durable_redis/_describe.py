@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from datetime import timedelta
 
 from redis.exceptions import NoPermissionError, ReadOnlyError, ResponseError
@@ -12,6 +12,7 @@ from redis.exceptions import NoPermissionError, ReadOnlyError, ResponseError
 from durable_core.contract import Description, Word
 from durable_core.errors import Misconfigured
 from durable_redis._coding import parts, text
+from durable_redis._connection import Reply
 from durable_redis._schema import VERSION, Layout
 from durable_redis._server import Server
 
@@ -50,6 +51,13 @@ async def prepare(
             )
         except ReadOnlyError as refused:
             raise ReadOnlyReplica(READ_ONLY) from refused
+        except ResponseError as refused:
+            # After a failed write to its disk, an operator still has to read the store.
+            if not str(refused).startswith("MISCONF"):
+                raise
+            reply = await _read_layout(server, keys, layout.queue)
+            if None in reply:
+                raise
         stored, found_kind = parts(reply)
         layout.check_version(text(stored))
         layout.check_partitions(text(stored))
@@ -66,6 +74,14 @@ async def prepare(
         ]
         for problem in dict.fromkeys(filter(None, problems)):
             logger.warning("%s", problem)
+
+
+async def _read_layout(server: Server, keys: Sequence[bytes], queue: str) -> list[Reply]:
+    """Returns what the script `prepare` would, without writing what is missing."""
+    layout, queues = map(text, keys)
+    kind = await server.ask("HGET", queues, queue, key=keys[0])
+    kind = kind or await server.ask("HGET", f"{queues}:idle", queue, key=keys[0])
+    return [await server.ask("GET", layout, key=keys[0]), kind]
 
 
 async def explain_failing_flush(server: Server, key: bytes) -> str | None:
