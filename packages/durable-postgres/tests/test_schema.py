@@ -136,7 +136,7 @@ async def test_printed_schema_is_what_prepare_makes(
             with pytest.raises(SchemaMismatch, match="grant SELECT on its tables"):
                 await durable.prepare()
             operator.execute("GRANT SELECT ON ALL TABLES IN SCHEMA app TO worker")
-            with pytest.raises(SchemaMismatch, match="workflow_begin_v1: grant EXECUTE"):
+            with pytest.raises(SchemaMismatch, match=r"workflow_begin_v1[\w, ]*: grant EXECUTE"):
                 await durable.prepare()
             operator.execute("GRANT EXECUTE ON ALL FUNCTIONS IN SCHEMA app TO worker")
             await durable.prepare()
@@ -317,8 +317,9 @@ async def test_a_schema_that_was_renamed(
     """Its functions still look for the old name: the store says so when it is opened."""
     async with PostgresDurable.on(pool, schema="app"):
         operator.execute("ALTER SCHEMA app RENAME TO other")
-    with pytest.raises(SchemaMismatch, match="made for a schema of another name"):
+    with pytest.raises(SchemaMismatch, match="made for a schema of another name") as refused:
         await opened(PostgresDurable.on(pool, schema="other"))
+    assert str(refused.value).count("another name") == 1
 
 
 async def test_tables_of_somebody_else(pool: Pool, operator: psycopg.Connection[TupleRow]) -> None:
