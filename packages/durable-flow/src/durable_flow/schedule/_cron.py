@@ -5,7 +5,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta, timezone
 from itertools import count
-from zoneinfo import ZoneInfo
+from zoneinfo import ZoneInfo, available_timezones
 
 from cronsim import CronSim, CronSimError
 
@@ -148,6 +148,10 @@ def _clocks_of(zone: str) -> ZoneInfo:
     try:
         return ZoneInfo(zone)
     except (LookupError, ValueError, OSError):
+        if not available_timezones():
+            raise ValueError(
+                "unknown time zone: this machine has none, so install tzdata"
+            ) from None
         raise ValueError("unknown time zone: write an IANA name, such as 'Europe/Berlin'") from None
 
 
