@@ -276,3 +276,15 @@ async def test_a_large_backlog_comes_before_a_few_failures(desk):
     desk.clock.advance(5 * MINUTE)
     lines = (await desk.cli("names")).splitlines()
     assert [line.split()[0] for line in lines[1:3]] == ["send", "convert"]
+
+
+async def test_a_limit_that_was_raised_is_not_shown_as_exceeded(desk):
+    async def stocktake(run: Run) -> None:
+        async with run.hold("lock", Limit("warehouse", at_once=await run.input(int))):
+            await run.sleep("settle", HOUR)
+
+    for slots in 1, 2:
+        await start(desk.store, f"stocktake/{slots}", slots)
+        await Worker(desk.store).settle([stocktake])
+    assert "at once: 2 taken" in await desk.cli("limits")
+    assert "2 slots taken" in await desk.page("limits")
