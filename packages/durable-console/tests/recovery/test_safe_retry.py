@@ -195,3 +195,16 @@ async def test_an_outage_is_cleared_on_each_store(stored):
     await stored.do("cancel order/2 --yes")
     assert stored.done == ["ship", "pay"]
     assert not await stored.store.workflows(state="failed")
+
+
+@pytest.mark.slow
+async def test_a_failed_cleanup_is_retried_or_given_up_on_each_store(stored):
+    for key in "12":
+        await stored.fail(f"returnable/{key}", f"shipment/{key}")
+    await stored.do("cancel --all --yes")
+    stored.down.clear()
+    await stored.follow(await stored.cli("show returnable/1"), "retry")
+    assert "cancel returnable/2 --give-up deliver" in await stored.cli("show returnable/2")
+    await stored.do("cancel returnable/2 --give-up deliver --yes")
+    assert stored.done == ["ship"]
+    assert (await stored.store.counts())["finished"] == 4

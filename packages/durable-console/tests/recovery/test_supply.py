@@ -3,9 +3,11 @@
 import pytest
 
 from asking import ask
+from durable_conformance.memory import MemoryDurable
 from durable_console import console
-from durable_core import Finished, result
+from durable_core import Finished, result, revive
 from durable_redis import LuaEffect
+from durable_split import SplitDurable
 
 BOTH = pytest.mark.parametrize("workflow", ["lost/1", "unknown/1"])
 
@@ -122,3 +124,19 @@ async def test_a_torn_step_takes_its_result(stored, unlocks):
         assert "not undo 'unlock'" in said
         await stored.follow(said, "retry")
     assert await result(stored.store, "torn/1") == Finished("by hand")
+
+
+@BOTH
+async def test_a_split_store_gets_python_calls(outage, workflow, monkeypatch):
+    def split():
+        halves = MemoryDurable(memory=outage.store.memory)
+        return SplitDurable(halves.checkpointer, halves.scheduler)
+
+    await outage.fail(workflow, cut_off=["pay"])
+    monkeypatch.setattr("outage_store.store", split)
+    code = f"`revive`: await store.checkpointer.supply({workflow!r}, 'pay', result)"
+    assert code in await outage.cli(f"show {workflow}")
+    await split().checkpointer.supply(workflow, "pay", "by hand")
+    await revive(split(), workflow)
+    await outage.work()
+    assert await result(outage.store, workflow) == Finished("by hand")

@@ -353,3 +353,20 @@ def test_the_first_button_of_a_bulk_retry_is_the_safe_one(browser, site, caplog,
     assert "safe='yes'" in caplog.text
     press("button.danger", "Retry", "shipment/2")
     assert outage.done == ["refund", "ship", "ship"]
+
+
+@pytest.mark.slow
+def test_the_fork_that_is_advised_is_a_button(browser, site):
+    outage = Outage(site.store)
+
+    async def declared(run):
+        await run.step("ship", outage.call, "ship", failures=(ConnectionError,))
+
+    outage.functions["declared"] = declared
+    site.do(outage.fail("declared/1"))
+    outage.down.clear()
+    browser.open(f"{site.url}/workflow?id=declared/1")
+    browser.click("#recovery [action=fork] button")
+    browser.wait_for("h1", "declared/1-2")
+    site.do(outage.work())
+    assert outage.done == ["ship"]

@@ -42,7 +42,7 @@ def advice_lines(recovery: Recovery) -> list[str]:
     if recovery.futility:
         lines.append(recovery.futility)
     if parent := recovery.parent_to_retry:
-        lines.append(f"Its parent {parent} is failed, and needs a retry, which covers this one.")
+        lines.append(f"Its parent {parent} stays failed until you retry it, which covers this one.")
     seen = Counter[str]()
     for action in recovery.actions:
         seen[action.kind] += 1

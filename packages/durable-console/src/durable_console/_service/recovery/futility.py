@@ -42,7 +42,7 @@ async def find_futility(families: Families, top: Member) -> Futility | None:
             return Futility(said, top)
         for child in member.rerun_children if member.is_failed else ():
             if await families.read(child) is None:
-                said = f"{child} was deleted, or has passed its retention."
+                said = f"{child} is gone. Check whether it had finished before you cancel."
                 return Futility(f"A retry cannot help {top.workflow}: {said}", top)
         if call := await final_failure(families, member):
             said = f"A retry cannot help {member.workflow} unless its code has changed"

@@ -144,7 +144,8 @@ class Member:
         """Yields the calls that are newer than a record of `call`, except the rest of its batch."""
         if key is None:
             return
-        batch = self._batch_of(call)
+        # such an exception is recorded only once the workflow has gone on from the whole batch
+        batch = "" if _is_caught(self.records[key]) else self._batch_of(call)
         start = bisect_right(
             self.calls, self._positions[key], key=self._first_positions.__getitem__
         )
@@ -191,8 +192,7 @@ class Member:
         others = (call for call in self.calls if call != raised and call not in self.records)
         has_other_failure = any(map(self.first_failure, others))
         attempts = [self.records[key] for key in history.attempt_keys(self.records, raised)]
-        is_caught = any(isinstance(one, dict) and "raised" in one for one in attempts)
-        return not has_other_failure and not is_caught  # [RUN-CAUGHT-FINAL]
+        return not has_other_failure and not any(map(_is_caught, attempts))
 
     def _batch_of(self, call: str) -> str:
         """Returns the name of the `run.each` or `run.children` that a call is a part of, or ""."""
@@ -211,6 +211,11 @@ class Member:
                 break
             supplied.append(key)
         return frozenset(supplied)
+
+
+def _is_caught(record: object) -> bool:
+    """Returns whether a record is an exception on which the workflow has acted. [RUN-CAUGHT]"""
+    return isinstance(record, dict) and "raised" in record
 
 
 def revivable_calls(records: Mapping[str, object]) -> list[str]:
