@@ -96,7 +96,7 @@ async def _(real, call):
     return False
 
 
-@breaks("RUN-REVIVED-GIVE-UP", f"{CANCELLATION}.raise_if_given_up", "giving up is a revival")
+@breaks("RUN-REVIVED-GIVE-UP", f"{CANCELLATION}.raise_if_stopped", "giving up is a revival")
 async def _(real, cancellation, call):
     return None
 
@@ -127,8 +127,8 @@ async def _(real, *arguments):
 
 @breaks(
     "RUN-CANCEL-REVIVED",
-    f"{FAILED}:FailedChildren.before_choice",
+    f"{CANCELLATION}._is_beside_chosen",
     "another branch gets the end of its cancelled child",
 )
-async def _(real, failed, chosen):
-    failed._warn(chosen)
+def _(real, cancellation, call):
+    return False

@@ -5,14 +5,13 @@ import re
 import shlex
 from contextlib import suppress
 from itertools import count, pairwise
-from unittest.mock import AsyncMock
 
 import pytest
 from timed_family import ONCE, ORDER, Family, fanned_out, gathered, grouped, one_parcel, send
 from timed_world import CACHES, in_virtual_time, now, seconds
 
-from durable_core import Cancelled, Finished, Retry, cancel, delete, status
-from durable_core._engine.cancellation.failed_children import FailedChildren
+from durable_core import Cancelled, Finished, Retry, StepFailed, cancel, delete, status
+from durable_core._engine.cancellation.cancellation import Cancellation
 
 COUNTED = Retry(attempts=1, count_lost=True)
 
@@ -131,13 +130,31 @@ def branches_that_clean_up():
 
 
 @in_virtual_time
-async def test_each_branch_with_a_failed_child_cleans_up():
+async def test_each_branch_with_a_revived_child_cleans_up():
     """RUN-CANCEL-REVIVED"""
     family = branches_that_clean_up()
     async with family.worker():
         await family.start()
+        await family.revive()
         assert (await family.cancel()).cancelled
-    assert sorted(family.done) == ["refund", "restock a", "restock b"]
+    assert sorted(family.done[2:]) == ["refund", "restock a", "restock b"]
+
+
+@in_virtual_time
+async def test_twin_a_branch_whose_waiting_child_still_finishes_does_not_clean_up():
+    family = branches_that_clean_up()
+    family.durations.clear()
+
+    @family.define
+    async def parcel(run):
+        with suppress(Cancelled if run.workflow == "parcel/b" else ()):
+            await family.parcel(run)
+
+    async with family.worker():
+        await family.start()
+        await family.revive()
+        assert (await family.cancel()).cancelled
+    assert family.done[2:] == ["restock a", "refund"]
 
 
 @in_virtual_time
@@ -232,15 +249,26 @@ async def test_a_shielded_heartbeat_goes_on_while_the_parent_waits():
     assert family.done[: family.done.index("ship b")].count("beat") >= 9
 
 
+@pytest.mark.parametrize("is_caught", [False, True])
 @in_virtual_time
-async def test_giving_the_call_up_ends_the_wait():
+async def test_a_long_wait_is_logged_once_and_giving_the_call_up_ends_it(is_caught, caplog):
     """RUN-CANCEL-FAMILY"""
-    family = Family()
+
+    async def body(run):
+        with suppress(StepFailed if is_caught else ()):
+            await run.children("send", "parcel", ["a"], returns=object)
+        await run.awaiting("paid", bool)
+
+    family = Family(body)
+    family.durations["ship a"] = 500
     async with family.worker():
         await family.start()
-        await family.revive()
-        assert await family.cancel(wait=1) is None
-        assert (await family.cancel(wait=1, give_up="a")).cancelled
+        [child] = await family.store.workflows(prefix="parcel/")
+        await family.revive(child.workflow)
+        caplog.clear()
+        assert await family.cancel(wait=200) is None
+        assert (await family.cancel(wait=1, give_up=offered_name(caplog))).cancelled
+        assert len(caplog.messages) == 1
     assert family.done == ["refund"]
 
 
@@ -436,7 +464,7 @@ async def test_a_shielded_child_is_given_up_before_cancelled_is_raised(has_other
 @in_virtual_time
 async def test_a_call_beside_the_chosen_one_is_given_up_after_an_older_worker(monkeypatch):
     """RUN-REVIVED-GIVE-UP"""
-    monkeypatch.setattr(FailedChildren, "before_choice", AsyncMock())  # as on 0.8
+    monkeypatch.setattr(Cancellation, "_is_beside_chosen", lambda *_: False)  # as on 0.8
     family = branches_that_clean_up()
     async with family.worker():
         await family.start()

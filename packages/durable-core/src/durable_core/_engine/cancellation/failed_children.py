@@ -11,15 +11,15 @@ shipment. Tests: `test_cancelled_families.py`.
 [RUN-CANCEL-FAMILY] A parent gets `Cancelled` only when no child that has reported a failure, and no
     descendant of one, is in a turn or is due in the parent's queue. The parent looks again at
     intervals that double from a second up to a minute. It does not wait for a shielded call, or one
-    that is given up. If the store has no catalog, the worker warns instead.
+    that is given up. The worker warns once after a minute, or if the store has no catalog to ask.
 
 Reason for RUN-CANCEL-FAMILY: Another queue may have no worker, and a cleanup may wait for weeks. So
 a parent that waited for each end might never refund.
 
 [RUN-CANCEL-REVIVED] If a revived parent has passed its revival on, and the child finishes before
     the parent gets `Cancelled`, the call returns the result. A parent that is still failed gets
-    `Cancelled` although its child has finished, and the worker warns. If the child has not
-    finished, the call raises `Cancelled` in whichever branch it is, and revives nothing.
+    `Cancelled` although its child has finished, and the worker warns. A revived call in another
+    branch waits for its child's end, and raises `Cancelled` unless that is a result.
 """
 
 from collections.abc import Callable, Collection
@@ -29,20 +29,20 @@ from datetime import datetime, timedelta
 from durable_core import history, keys
 from durable_core._engine.records.records import Records
 from durable_core._log import log
-from durable_core._operations.family import records_of_child
 from durable_core._operations.store_calls import listed_in
 from durable_core.backend import sizes
 from durable_core.contract import Catalog, Durable, Finished, Listed, offers
 from durable_core.errors import NotParsed
+from durable_core.history._cancellation import give_up_command
 from durable_core.history._revived_children import (
     AWAITED_SINCE,
     has_failed_child,
-    is_reopened,
     waiting_since,
 )
 
 _SOONEST_LOOK = timedelta(seconds=1)
 _LATEST_LOOK = timedelta(minutes=1)
+_HAS_WARNED = f"{AWAITED_SINCE}:warned"
 
 
 class FailedChildren:
@@ -93,23 +93,18 @@ class FailedChildren:
         if AWAITED_SINCE not in self._records:
             await self._records.note(AWAITED_SINCE, now.isoformat())
         waited = now - datetime.fromisoformat(str(self._records[AWAITED_SINCE]))
+        if waited >= _LATEST_LOOK and _HAS_WARNED not in self._records:
+            log.warning(
+                "%s: is cancelled, and still waits for %s or a workflow below it. To clean up "
+                "now, although that work may still take effect: %s",
+                self._records.workflow,
+                self._children[self.awaited],
+                give_up_command(self._records.workflow, self.awaited),
+            )
+            await self._records.note(_HAS_WARNED, None)
         return now + min(max(waited, _SOONEST_LOOK), _LATEST_LOOK)
 
-    async def before_choice(self, chosen: str) -> None:
-        """Makes the other calls that would ask for their child's new end raise `Cancelled` too.
-
-            await asyncio.gather(run.awaiting("paid", bool), run.child("deliver", ...))
-
-        "paid" is chosen. "deliver" would find its child cancelled, and its `StepFailed` would skip
-        the cleanup. Test: `test_a_revived_call_beside_the_chosen_one_raises_cancelled`.
-        """
-        for call, child in self._children.items():
-            may_get_result = child in self._finished or child in self._unknown
-            if is_reopened(self._records, call) and call != chosen and not may_get_result:
-                await self._records.note(keys.TOLD + call, None)
-        self._warn(chosen)
-
-    def _warn(self, chosen: str) -> None:
+    def warn(self, chosen: str) -> None:
         """Logs what the cleanup does not know of."""
         if self._children.get(chosen) in self._finished:
             log.warning(
@@ -130,8 +125,11 @@ class FailedChildren:
     async def _is_at_work(self, durable: Durable, child: str, parent: str) -> bool:
         """Returns whether a child or a descendant is in a turn, or is due in this queue."""
         before = await _listed(durable, child)
-        records = await records_of_child(durable, child, parent)
-        if records is None:
+        try:
+            records = await durable.checkpointer.load(child)
+        except NotParsed:  # the child's queue may have another codec
+            return _is_active(before)
+        if history.parent_of(records) != parent:
             return False
         if keys.OUTCOME in records:
             if isinstance(history.read_outcome(records[keys.OUTCOME]), Finished):
