@@ -132,6 +132,32 @@ async def test_the_child_of_an_overdue_parent_does_not_ship(monkeypatch):
     assert (await outage.state("order/1"), outage.done) == ("finished", [])
 
 
+@pytest.mark.parametrize("root", ["split_order/1", "split_steps/1"])
+async def test_one_retry_does_not_both_refund_and_ship(outage, root):
+    outage.down.add("refund")
+    await outage.fail(root)
+    outage.down.clear()
+    await outage.do("retry --safe --all --yes")
+    assert "ship" not in outage.done
+
+
+async def test_a_failed_refund_is_left_out_once_the_child_has_shipped(outage):
+    outage.down.add("refund")
+    await outage.fail("refunding_order/1", "order/1")
+    await outage.cli("retry --safe refunding_order/1 --dry-run")
+    outage.down.clear()
+    await outage.do("retry shipment/1")
+    assert "shipment/1 has gone on" in await outage.cli("retry --safe refunding_order/1", 1)
+
+
+async def test_twin_the_children_of_a_gather_need_at_most_one_retry_each(outage):
+    await outage.fail("three_parcels/1")
+    outage.down.clear()
+    for _ in range(3):
+        await outage.do("retry --safe --all --yes")
+    assert (await outage.state("three_parcels/1"), outage.done) == ("finished", ["ship"] * 3)
+
+
 async def test_show_has_the_same_advice_as_json(outage):
     await outage.fail("order/1", "refunding/1")
     shown = await outage.cli("show order/1")

@@ -166,6 +166,9 @@ class Shapes:
     async def mixed_batch(self, run):
         await run.children("send", "parcel", range(await run.input(int)), returns=object, at_once=1)
 
+    async def three_parcels(self, run):
+        await asyncio.gather(*(run.child(n, f"shipment/{n}", returns=object) for n in "abc"))
+
     async def split_steps(self, run):
         parcels = (run.step(name, self._call, "ship", retry=ONCE) for name in ("books", "toys"))
         await self._or_refund(run, asyncio.gather(*parcels))

@@ -17,7 +17,7 @@ from durable_console._service.recovery.families import Families, Unreadable
 from durable_console._service.recovery.futility import final_failure
 from durable_console._service.recovery.members import Member
 from durable_core import EffectTorn, keys
-from durable_core._flow import NEEDS_REVIVE, has_failed_child, is_lost_attempt
+from durable_core._flow import NEEDS_REVIVE, is_lost_attempt
 from durable_core.contract import Listed
 
 Kind: TypeAlias = Literal[
@@ -124,8 +124,10 @@ async def _of_member(families: Families, member: Member) -> AsyncIterator[Cautio
         yield _of_step(member.workflow, step)
     if caution := await _after_failures(families, member, steps, final):
         yield caution
-    if final:
-        async for below in families.descend(member, _failed_children):  # a fork may repeat them
+    if caution := await _of_kept_children(families, member):
+        yield caution
+    if final:  # a fork may repeat what its children have lost
+        async for below in families.descend(member, lambda one: one.failed_children):
             for step in cut_off_steps(below, is_futile=True) if below is not member else ():
                 yield _of_step(below.workflow, replace(step, takes_result=False))
 
@@ -147,9 +149,20 @@ async def _after_failures(
     return _of_later_calls(member, (call for call in later if call not in unsettled))
 
 
-def _failed_children(member: Member) -> list[str]:
-    children = member.children.items()
-    return [child for call, child in children if has_failed_child(member.records, call)]
+async def _of_kept_children(families: Families, top: Member) -> Caution | None:
+    """Finds a descendant that was retried alone, and whose work a retry of `top` may refund."""
+
+    def children_of(member: Member) -> list[str]:
+        return member.kept_children if member is top else member.failed_children
+
+    async for below in families.descend(top, children_of):
+        if not below.is_failed and not below.has_ended_as_cancelled:
+            said = (
+                f"{below.workflow} has gone on since its failure, which a retry does not undo. "
+                f"{top.workflow} does not take its result, and may refund what it has done."
+            )
+            return Caution("relative", below.workflow, said)
+    return None
 
 
 # The parents, which have got the failure
@@ -167,7 +180,7 @@ async def _of_ancestors(families: Families, child: Member) -> Caution | None:
                 f"about {child.workflow}. A retry does not undo that."
             )
             return Caution("relative", child.parent, said)
-        if caution := _of_parent(parent, child):
+        if caution := _of_parent(parent, child) or await _of_kept_children(families, parent):
             return caution
         if await families.is_overdue(parent):
             return _of_deadline(parent, child)

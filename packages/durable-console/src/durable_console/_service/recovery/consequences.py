@@ -12,8 +12,8 @@ from durable_console._service.recovery.families import Families, Progress, Unrea
 from durable_console._service.recovery.members import Member
 from durable_core import history, keys
 from durable_core._flow import command_line, has_failed_child
-from durable_core.contract import Finished, Listed
-from durable_core.history.reasons import JOB_STEP, split_reason
+from durable_core.contract import Listed
+from durable_core.history.reasons import JOB_STEP
 
 
 class _Note(NamedTuple):
@@ -77,8 +77,7 @@ async def _of_member(families: Families, action: str, member: Member) -> AsyncIt
         )
         yield _Note("cleanup", said)
     async for below in families.reached_by_retry(member):
-        outcome = history.read_outcome(below.records.get(keys.OUTCOME))
-        if below.listed.state == "finished" and isinstance(outcome, Finished):
+        if below.listed.state == "finished" and not below.has_ended_as_cancelled:
             said = (
                 f"{below.workflow} has finished since it failed {workflow}, whose cleanup may "
                 f"refund what it has done. To take its result, retry {workflow} instead."
@@ -105,30 +104,17 @@ async def _failed_cleanup(families: Families, member: Member) -> str:
         return f"{member.workflow} has not completed its cleanup {member.hold_up.steps[0]!r}"
     if not member.is_failed:
         return ""
-    if call := _failed_reaction(member):
+    if call := member.failed_reaction:
         return f"{member.workflow} has failed at {call!r}"
     for parent in await families.retrying_parents(member):
-        if parent.is_cancelled or _failed_reaction(parent):
+        if parent.is_cancelled or parent.failed_reaction:
             return f"{member.workflow} is the failed cleanup of {parent.workflow}"
-    return ""
-
-
-def _failed_reaction(member: Member) -> str:
-    """Returns a failed call that was in a cleanup, or has followed another failure."""
-    for key in member.records:
-        step = key.removeprefix(keys.FAILED_AT)
-        if step != key and step not in member.records:
-            return step
-    for call in member.calls:
-        is_kept = call not in member.records and not member.is_rerun(call)
-        if is_kept and (failure := member.first_failure(call)):
-            return next(filter(member.is_rerun, member.calls_after(failure, call)), "")
     return ""
 
 
 async def _gets_cancelled(families: Families, member: Member) -> bool:
     """Returns whether a failed workflow has a call left at which `Cancelled` is raised."""
-    step = split_reason(member.listed.reason or "")[0] or await families.failed_step(member)
+    step = member.raised or await families.failed_step(member)
     if step == JOB_STEP:  # a job has no cleanup
         return True
     if not step or history.is_outcome_unknown(member.records, step):

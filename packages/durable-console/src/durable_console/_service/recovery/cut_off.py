@@ -11,7 +11,6 @@ from durable_console._service.recovery.members import Member
 from durable_core import EffectTorn, OutcomeUnknown, history, keys
 from durable_core._flow import counted_steps, read_begun_key
 from durable_core.contract import Torn
-from durable_core.history.reasons import split_reason
 from durable_flow._timeline.attempts import Attempts
 
 
@@ -55,11 +54,10 @@ def _lost_attempts(member: Member, *, is_futile: bool) -> Iterator[CutOff]:
     if not steps:
         return
     attempts = Attempts(member.listed, member.written, losses=()).by_call
-    failed_step = split_reason(member.listed.reason or "")[0]
     for step in steps:
         is_open = history.failure_key(records, step) is None
         runs_again = is_open or step in member.noted or member.is_rerun(step)
-        matters = runs_again or is_futile or step == failed_step
+        matters = runs_again or is_futile or step == member.raised
         if matters and any(attempt.end == "lost" for attempt in attempts[step]):
             is_resumable = member.is_failed and runs_again and not is_futile
             yield CutOff("lost attempt", step, takes_result=is_resumable and is_named_step(step))

@@ -7,8 +7,6 @@ from dataclasses import dataclass
 from durable_console._service.recovery.families import Families
 from durable_console._service.recovery.members import Member
 from durable_core import history, keys
-from durable_core.contract import Failed
-from durable_core.history.reasons import split_reason
 
 _CHILD_ENDS = {"Cancelled": "was cancelled", "Deleted": "was deleted"}
 
@@ -37,7 +35,7 @@ async def find_futility(families: Families, top: Member) -> Futility | None:
         said = f"A retry cannot help {top.workflow}: its parent {top.parent} has ended without it."
         return Futility(said, top)
     async for member in families.reached_by_retry(top):
-        if isinstance(history.read_outcome(member.records.get(keys.OUTCOME)), Failed):
+        if member.has_ended_as_cancelled:
             said = f"A retry cannot help {top.workflow}: {member.workflow} was cancelled."
             return Futility(said, top)
         for child in member.rerun_children if member.is_failed else ():
@@ -53,7 +51,11 @@ async def find_futility(families: Families, top: Member) -> Futility | None:
 async def final_failure(families: Families, member: Member) -> str:
     """Returns the call whose failure a retry of a workflow would replay, or ""."""
     is_cleanup_retried = member.hold_up is not None and member.hold_up.cause == "retried"
-    if not member.is_failed or member.noted or is_cleanup_retried:
+    if not member.is_failed or is_cleanup_retried:
+        return ""
+    if _is_failure_final(member, member.raised):  # whatever else a retry runs
+        return member.raised
+    if member.noted:
         return ""
     if not member.is_cancelled and any(_has_new_round(member, call) for call in member.calls):
         return ""
@@ -61,8 +63,7 @@ async def final_failure(families: Families, member: Member) -> str:
     if not final:
         return ""
     failed_step = await families.failed_step(member)
-    is_step_failed = bool(split_reason(member.listed.reason or "")[0])
-    if failed_step and failed_step not in final and not is_step_failed:
+    if failed_step and failed_step not in final and not member.raised:
         return ""  # that step has no record, and runs again
     return failed_step if failed_step in final else final[0]
 

@@ -20,7 +20,7 @@ from durable_core._flow import (
     last_hold_up,
     read_begun_key,
 )
-from durable_core.contract import Listed, Written
+from durable_core.contract import Failed, Listed, Written
 from durable_core.history.reasons import split_reason
 from durable_core.history.signals import signals_in
 from durable_core.history.starts import start_note
@@ -39,6 +39,7 @@ class Member:
         self.records = {key: record.value for key, record in written.items()}
         self.is_failed = listed.state == "failed"
         self.is_cancelled = keys.CANCEL in written
+        self.raised = split_reason(listed.reason or "")[0]  # the call of its `StepFailed`, if any
         self.parent = history.parent_of(self.records)
         self.children = {call: str(child) for call, child in history.children(self.records).items()}
 
@@ -99,6 +100,22 @@ class Member:
         """The ids of the failed children that a retry runs again, or whose new end it takes."""
         calls = (call for call in self.reruns if has_failed_child(self.records, call))
         return [self.children[call] for call in calls]
+
+    @cached_property
+    def failed_children(self) -> list[str]:
+        """The ids of the children that have failed, and whose calls have got no result since."""
+        children = self.children.items()
+        return [child for call, child in children if has_failed_child(self.records, call)]
+
+    @cached_property
+    def kept_children(self) -> list[str]:
+        """Those of the `failed_children` for which a retry keeps the failure."""
+        return [one for one in self.failed_children if not self.is_rerun(self.call_by_child[one])]
+
+    @property
+    def has_ended_as_cancelled(self) -> bool:
+        """Whether its outcome is a cancellation."""
+        return isinstance(history.read_outcome(self.records.get(keys.OUTCOME)), Failed)
 
     def child_end(self, call: str) -> str:
         """Returns "Failed", "Cancelled" or "Deleted" if that was the first end of a child."""
@@ -177,10 +194,30 @@ class Member:
 
         The engine reopens only the second call, so the failure that was raised counts as well.
         """
-        raised = split_reason(self.listed.reason or "")[0]
-        if not self.reruns or self._has_ended_at_once(raised):
+        if not self.reruns or self._has_ended_at_once(self.raised):
             return []
-        return self.kept_after({call: self.first_failure(call) for call in (*self.reruns, raised)})
+        failed = (*self.reruns, self.raised)
+        found = self.kept_after({call: self.first_failure(call) for call in failed})
+        cleanup = self.failed_reaction
+        if cleanup and cleanup not in found and not self.is_cancelled:
+            batch = self._batch_of(cleanup) or cleanup
+            if any((self._batch_of(call) or call) != batch for call in self.reruns):
+                found.append(cleanup)  # one retry would run both the refund and the second call
+        return found
+
+    @cached_property
+    def failed_reaction(self) -> str:
+        """The call that has failed it, if that was in a cleanup or has followed another failure."""
+        for key in self.records:
+            step = key.removeprefix(keys.FAILED_AT)
+            if step != key and step not in self.records:
+                return step
+        kept = (call for call in self.calls if call not in self.records and not self.is_rerun(call))
+        for call in kept:
+            if failure := self.first_failure(call):
+                later = [one for one in self.calls_after(failure, call) if self.is_rerun(one)]
+                return later[-1] if later else ""
+        return ""
 
     def _has_ended_at_once(self, raised: str) -> bool:
         """Returns whether a lone `StepFailed` has ended the workflow before any further call.
