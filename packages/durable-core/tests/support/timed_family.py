@@ -71,8 +71,12 @@ class Family:
     # The operator
 
     @asynccontextmanager
-    async def worker(self, queue=None, **options):
-        store = self.store if queue is None else MemoryDurable(memory=self.memory, queue=queue)
+    async def worker(self, queue=None, codec=None, **options):
+        store = (
+            self.store
+            if queue is None
+            else MemoryDurable(memory=self.memory, queue=queue, codec=codec)
+        )
         worker = Worker(store, retry=ONCE, grace=seconds(0.1), **options)
         task = asyncio.create_task(worker.run(self.functions))
         try:

@@ -48,11 +48,19 @@ def unfinished_counted_steps(records: History) -> set[str]:
 
 
 def tried_since_revival(records: History) -> set[str]:
-    """Returns the steps with `count_lost`, and the children, that have run since `revive`."""
+    """Returns the steps with `count_lost`, and the children, that have run since `revive`.
+
+    A request is spent once the workflow has failed again, also for a call that it has not reached.
+    Test: `test_a_second_cancel_does_not_use_the_revival_of_another_step`.
+    """
     tried: set[str] = set()
+    earlier: set[str] = set()
     for key in records:
         if key.startswith(REVIVED):
+            earlier |= tried
             tried.clear()
+        elif key.startswith(keys.REVIVABLE) and records[key]:
+            tried |= earlier
         elif key.startswith(keys.ATTEMPT):
             tried.add(read_begun_key(key)[0])
         elif key.startswith((keys.CHILD, keys.AGAIN)) and keys.CHILD + keys.call_of(key) in records:

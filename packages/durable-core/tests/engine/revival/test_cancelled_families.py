@@ -10,7 +10,7 @@ import pytest
 from timed_family import ONCE, ORDER, Family, fanned_out, gathered, grouped, one_parcel, send
 from timed_world import CACHES, in_virtual_time, now, seconds
 
-from durable_core import Cancelled, Finished, Retry, StepFailed, cancel, delete, status
+from durable_core import Cancelled, Finished, JsonCodec, Retry, StepFailed, cancel, delete, status
 from durable_core._engine.cancellation.cancellation import Cancellation
 
 COUNTED = Retry(attempts=1, count_lost=True)
@@ -70,15 +70,27 @@ async def test_the_refund_follows_a_grandchild_whose_parent_ends_without_a_clean
     assert family.done == ["label", "ship a", "refund"]
 
 
+class PrivateAttempts:
+    """The default codec reads all that this one writes, except the records of failed attempts."""
+
+    def encode(self, value):
+        is_attempt = isinstance(value, dict) and "attempt" in value
+        return "!" * is_attempt + JsonCodec().encode(value)
+
+    def decode(self, encoded):
+        return JsonCodec().decode(encoded.removeprefix("!"))
+
+
+@pytest.mark.parametrize("codec", [None, PrivateAttempts()], ids=["same codec", "other codec"])
 @in_virtual_time
-async def test_an_overdue_parent_waits_for_a_child_that_runs_in_another_queue():
+async def test_an_overdue_parent_waits_for_a_child_that_runs_in_another_queue(codec):
     """RUN-CANCEL-FAMILY"""
 
     async def body(run):
         await send(run, "a", queue="host")
 
     family = Family(body)
-    async with family.worker(), family.worker("host"):
+    async with family.worker(), family.worker("host", codec):
         await family.start(deadline=seconds(5))
         await family.revive()
         await asyncio.sleep(30)
@@ -507,6 +519,28 @@ async def test_a_second_cancel_repeats_no_counted_step_of_a_child(retry, attempt
         family.down.clear()
         await family.revive()
     assert family.done == ["ship a", "pay", "mail"]
+
+
+@in_virtual_time
+async def test_a_second_cancel_does_not_use_the_revival_of_another_step():
+    """RUN-STEP-LOST-REVIVE"""
+
+    async def cleanup(run):
+        try:
+            await family.step(run, "refund", COUNTED)
+        finally:
+            await family.step(run, "unlock")
+
+    family = cleaning_up_with(cleanup)
+    family.down = {"refund", "unlock"}
+    async with family.worker():
+        await fail_in_the_cleanup(family)
+        family.down.clear()
+        await family.revive()
+        await family.cancel(wait=1)
+        assert family.done == ["unlock"]
+        await family.revive()
+    assert family.done == ["unlock", "refund", "mail"]
 
 
 @pytest.mark.parametrize("is_followed", [True, False])
