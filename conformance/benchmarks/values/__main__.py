@@ -68,7 +68,8 @@ async def measure(url: str, shape: Shape, size: int, rounds: int, peers: Convert
             gc.collect()
             gc.freeze()  # the collector stays on, for what the paths make
             small += [await measure_paths(store, client, next(keys), shape.declared, shape.make(1))]
-            times = measure_converters(converters, shape, value)
+            # twice, because a cold floor would flatter every figure
+            times = best_of([measure_converters(converters, shape, value) for _ in range(2)])
             large += [times | await measure_paths(store, client, next(keys), shape.declared, value)]
         await asyncio.to_thread(client.close)
     fixed = best_of(small)
