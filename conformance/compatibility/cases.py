@@ -6,7 +6,7 @@ from conformance.compatibility.releases import LAST, Release
 
 
 def case(release: Release, name: str, *values: object, slow: bool = True) -> object:
-    """Returns the parameter `(release, *values)`, for a check of stored data or public names.
+    """Returns the parameter `(release, *values)`, for a check of data, names or programs.
 
     For the last release, it runs in every turn.
     """
@@ -17,5 +17,5 @@ def case(release: Release, name: str, *values: object, slow: bool = True) -> obj
 
 
 def case_in_turn(release: Release, name: str, *values: object) -> object:
-    """Returns the same for a check of programs, backends or rolling deploys, which take turns."""
+    """Returns the same for a check of backends or rolling deploys, which always takes turns."""
     return pytest.param(release, *values, id=f"{release.commit}-{name}", marks=pytest.mark.slow)
