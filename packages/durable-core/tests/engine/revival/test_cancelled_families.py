@@ -141,15 +141,18 @@ def branches_that_clean_up():
     return family
 
 
+@pytest.mark.parametrize("children", ["running", "waiting", "failed"])
 @in_virtual_time
-async def test_each_branch_with_a_revived_child_cleans_up():
+async def test_each_branch_cleans_up_whose_child_had_failed(children):
     """RUN-CANCEL-REVIVED"""
     family = branches_that_clean_up()
     async with family.worker():
         await family.start()
-        await family.revive()
+        if children != "failed":
+            await family.revive()
+        await asyncio.sleep(30 if children == "waiting" else 0)
         assert (await family.cancel()).cancelled
-    assert sorted(family.done[2:]) == ["refund", "restock a", "restock b"]
+    assert sorted(family.done[-3:]) == ["refund", "restock a", "restock b"]
 
 
 @in_virtual_time

@@ -37,6 +37,7 @@ from durable_core.history._cancellation import give_up_command
 from durable_core.history._revived_children import (
     AWAITED_SINCE,
     has_failed_child,
+    is_reopened,
     waiting_since,
 )
 
@@ -53,31 +54,54 @@ class FailedChildren:
         has_results: Whether the look has recorded a result, which the next pass has to return.
     """
 
-    def __init__(self, records: Records, open_calls: Collection[str]) -> None:
+    def __init__(
+        self, records: Records, open_calls: Collection[str], is_given_up: Callable[[str], bool]
+    ) -> None:
         self._records = records
         self._open_calls = set(open_calls)
+        self._is_given_up = is_given_up
         self._children: dict[str, str] = {}  # ids, by the names of the calls
         self._finished: set[str] = set()
         self._unknown: set[str] = set()  # the descendants that may be at work
         self.awaited = ""
         self.has_results = False
 
-    async def look(
-        self, durable: Durable, spared: Collection[str], is_given_up: Callable[[str], bool]
-    ) -> None:
+    async def look(self, durable: Durable, spared: Collection[str]) -> None:
         """Asks the store. This comes before the children are cancelled, which makes them due."""
         self._children = {
             call: str(child)
             for call, child in self._records.children().items()
             if has_failed_child(self._records, call) and call not in spared
         }
-        for call, child in self._children.items():
-            # before the result, so that an end between the two reads is not missed
-            has_to_ask = not self.awaited and not is_given_up(call)
-            if has_to_ask and await self._is_at_work(durable, child, self._records.workflow):
-                self.awaited = call
-            if call in self._open_calls and waiting_since(self._records, call) is not None:
-                await self._take_result(durable, call, child)
+        for call in self._children:
+            await self._look_at(durable, call)
+
+    async def look_at_woken(self, durable: Durable) -> None:
+        """Asks again for the children that were just cancelled, if their calls need their ends.
+
+            await asyncio.gather(run.awaiting("paid", bool), deliver_or_restock(run))
+
+        The second branch cleans up only if its child ends before the function does. A revived call
+        may also get a result. Test: `test_each_branch_cleans_up_whose_child_had_failed`.
+        """
+        if self.awaited or AWAITED_SINCE in self._records or not offers(durable, Catalog):
+            return
+        has_branches = len(self._open_calls) > 1
+        for call in self._children:
+            if is_reopened(self._records, call) and (has_branches or self._is_revived(call)):
+                await self._look_at(durable, call)
+
+    async def _look_at(self, durable: Durable, call: str) -> None:
+        """Reads the state before the result, so that an end between the two is not missed."""
+        child = self._children[call]
+        has_to_ask = not self.awaited and not self._is_given_up(call)
+        if has_to_ask and await self._is_at_work(durable, child, self._records.workflow):
+            self.awaited = call
+        if self._is_revived(call):
+            await self._take_result(durable, call, child)
+
+    def _is_revived(self, call: str) -> bool:
+        return call in self._open_calls and waiting_since(self._records, call) is not None
 
     @property
     def undisturbed(self) -> Collection[str]:
