@@ -30,13 +30,14 @@ def forward(importing: str, package: str) -> None:
     `importing` is the module that calls this. The submodules are registered at once, or Python
     would find their files and run them again.
     """
+    # A package comes before its modules, or two threads that import them can deadlock.
+    current = import_module(f"durable_console._{package}")
     for name in _SUBMODULES[package].split():
         former = f"{package}.{name}"
         module = import_module(f"durable_console._{_JOINED.get(former, former)}")
         if former in _WITH_PARSE_DURATION:
             vars(module)["parse_duration"] = import_module("durable_flow.inputs").parse_duration
         sys.modules[f"durable_console.{former}"] = module
-    current = import_module(f"durable_console._{package}")
     # A thread that waits for this import already holds the module that is replaced.
     vars(sys.modules[importing])["__getattr__"] = current.__getattribute__
     sys.modules[f"durable_console.{package}"] = current
