@@ -5,6 +5,7 @@ inside each item is only the argument of one step, and is harmless.
 """
 
 import ast
+import re
 from collections.abc import Iterator
 from typing import NamedTuple
 
@@ -12,16 +13,21 @@ from durable_console._check.program import Program, Site
 from durable_console._check.scopes import Scope
 from durable_console._check.syntax import receiver
 
-_KEEP_ITEMS = ("list", "tuple", "enumerate", "reversed", "zip", "itertools.batched")
+_KEEP_ITEMS = ("list", "tuple", "enumerate", "reversed", "itertools.batched")
+_DRAW = re.compile(r"(?:random|(?:random|secrets)\.SystemRandom\(\))\.(sample|shuffle|choices)")
 
 
 class _Items(NamedTuple):
-    """A collection. `blamed` is the call of the plain helper that makes it."""
+    """A collection. `blamed` is the call of the plain helper that makes it.
+
+    It `is_paired` if `zip` only adds its values to the items of another collection.
+    """
 
     scope: Scope
     node: ast.AST
     is_sorted: bool = False
     blamed: Site | None = None
+    is_paired: bool = False
 
 
 def draws_for(program: Program, scope: Scope, call: ast.Call) -> Iterator[Site]:
@@ -44,10 +50,17 @@ def _is_draw(program: Program, items: _Items, call: ast.Call) -> bool:
     caller = items.blamed or items
     if "seed" in items.scope.methods_called | caller.scope.methods_called:
         return False
-    name = program.name(items.scope, call.func)
-    if name == "random.shuffle":
+    method = _draw_method(program, items.scope, call)
+    if method == "shuffle":
         return not items.is_sorted
-    return name in ("random.sample", "random.choices")
+    if method == "choices":  # unlike those of a sample, its values do not depend on each other
+        return not items.is_paired
+    return method == "sample"
+
+
+def _draw_method(program: Program, scope: Scope, node: ast.expr) -> str | None:
+    found = _DRAW.fullmatch(program.name(scope, node.func)) if isinstance(node, ast.Call) else None
+    return found[1] if found else None
 
 
 def _sources(program: Program, items: _Items) -> Iterator[_Items]:
@@ -64,6 +77,9 @@ def _sources(program: Program, items: _Items) -> Iterator[_Items]:
             yield items._replace(node=node.value, is_sorted=False)
         case ast.Call(args=[first, *_]) if program.name(scope, node.func) == "sorted":
             yield items._replace(node=first, is_sorted=True)
+        case ast.Call() if program.name(scope, node.func) == "zip":
+            is_paired = not all(_draw_method(program, scope, one) for one in node.args)
+            yield from (items._replace(node=one, is_paired=is_paired) for one in node.args)
         case ast.Call() if unsorted := receiver(node, "sort"):
             yield items._replace(node=unsorted, is_sorted=True)
         case ast.Call() if helper := program.helper(scope, node):
@@ -72,7 +88,7 @@ def _sources(program: Program, items: _Items) -> Iterator[_Items]:
             blamed = items.blamed or (None if helper in program.holders else Site(scope, node))
             for one in helper.nodes:
                 if isinstance(one, ast.Return) and one.value:
-                    yield _Items(helper, one.value, items.is_sorted, blamed)
+                    yield items._replace(scope=helper, node=one.value, blamed=blamed)
         case _:
             yield from (items._replace(node=part) for part in _parts(program, scope, node))
 
