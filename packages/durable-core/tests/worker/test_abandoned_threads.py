@@ -119,6 +119,24 @@ async def test_it_stops_after_a_cancellation_unless_it_is_shielded(work, is_shie
     await asyncio.to_thread(work.check)  # a later call in the same thread
 
 
+@pytest.mark.parametrize(
+    ("call", "outcome"),
+    [(raise_if_cancelled, "stopped"), (partial(checkpoint, 7), "stopped"), (int, "went on")],
+)
+async def test_only_a_thread_that_makes_neither_call_is_sure_to_finish(call, outcome, monkeypatch):
+    work = Work(call)
+
+    async def step() -> str:
+        if not work.has_begun:
+            try:
+                await timeout_of_step(asyncio.shield(await work.begin()), monkeypatch)
+            finally:
+                await work.resume()  # while the attempt is ending
+        return work.outcome
+
+    assert await run_step(step, retry=TWICE, timeout=timedelta(seconds=20)) == Finished(outcome)
+
+
 async def test_twin_it_goes_on_if_its_step_has_succeeded_without_it(work):
     async def step() -> None:
         with suppress(TimeoutError):
