@@ -2,6 +2,7 @@
 
 import asyncio
 import cProfile
+import linecache
 import re
 import runpy
 import socket
@@ -21,7 +22,7 @@ from durable_core.errors import Misconfigured
 from durable_flow import BlockingClient
 
 SHOP = """
-import asyncio, functools, io, logging, os, shutil, socket, subprocess, sys, threading
+import asyncio, functools, io, logging, os, shutil, socket, subprocess, sys, tempfile, threading
 from datetime import timedelta
 from durable_flow import Cancelled, Retry, StepFailed, workflow
 from durable_flow.logs import is_repeat
@@ -110,6 +111,8 @@ async def test_a_worker_repeats_it_unless_it_is_a_step(shop, body, rows):
         ("journal.write('x')", FILE),
         ("report.write_text('x')", FILE),
         ("report.touch()", FILE),
+        ("tempfile.mkdtemp(dir=report.parent)", FILE),
+        ("os.close(tempfile.mkstemp(dir=report.parent)[0])", FILE),
         ("with open(report, 'a') as file: print('x', file=file)", FILE),
         ("shutil.copyfile(journal.name, report)", FILE),
     ],
@@ -155,6 +158,24 @@ WRONG = {
 @pytest.mark.parametrize("name", WRONG)
 async def test_each_place_is_named(shop, name):
     await shop.assert_named(shop.workflow(WRONG[name]), answers={"paid": True}, raise_once=True)
+
+
+@pytest.mark.parametrize("head", ["async def", "def"])
+@pytest.mark.parametrize("stage", range(4))
+@pytest.mark.parametrize("call", ["step(str(stage), ship)", "sleep(str(stage), DAY)"])
+async def test_a_cleanup_that_depends_on_the_progress_is_named(shop, call, stage, head):
+    wait = "await " if head == "async def" else ""
+    body = f"""
+        try:
+            for stage in range(4):
+                {wait}run.{call}
+        except Cancelled:
+            if stage == {stage}:
+                save()  # here
+            {wait}run.step("release", ship)
+            raise
+    """
+    await shop.assert_named(shop.workflow(body, head))
 
 
 RIGHT = {
@@ -217,6 +238,23 @@ async def test_a_mocked_transport_is_named_unless_its_client_is_ignored(shop):
         order = shop.workflow("await client.post('http://shop.invalid')  # here")
         await shop.assert_named(order, NETWORK)
         await crash_everywhere(order, fail_on_io=True, ignore=[shop.names["client"]])
+
+
+async def test_a_comment_allows_what_a_client_does_through_other_objects(shop):
+    import sqlalchemy
+
+    engine = shop.names["engine"] = sqlalchemy.create_engine("sqlite://")
+    body = """
+        with engine.begin() as connection:
+            connection.exec_driver_sql("SELECT 1")  # here
+    """
+    try:
+        await shop.assert_named(shop.workflow(body))
+        marked = shop.workflow(body.replace("here", "durable: ignore[DUR102]"))
+        linecache.checkcache(str(shop.path))
+        await crash_everywhere(marked, fail_on_io=True)
+    finally:
+        engine.dispose()
 
 
 async def test_a_call_of_a_store_is_named(shop, tmp_path):

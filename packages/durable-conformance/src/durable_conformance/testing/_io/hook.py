@@ -50,9 +50,13 @@ def watching(watch: Watch) -> Generator[None]:
     """Notes the I/O of the workflow that the block runs."""
     token = _of_task.set(Origin(watch, None))
     try:
-        with shared("threads", _hooking_other_threads()), _watching_this_thread(watch):
+        with shared("threads", _hooking_other_threads()), ExitStack() as stack:
+            watch.begin = lambda: stack.enter_context(_watching_this_thread(watch))
+            if not watch.skipped:
+                _begin(watch)
             yield
     finally:
+        watch.begin = None
         _of_task.reset(token)
 
 
@@ -60,6 +64,18 @@ def enter_workflow() -> None:
     """Tells the watch, if there is one, that this task runs the workflow function."""
     if origin := _of_task.get():
         _of_task.set(Origin(origin.watch, ()))
+
+
+def enter_call(key: str) -> None:
+    """Tells the watch, if there is one, that the workflow makes a call."""
+    if (origin := _of_task.get()) and key not in origin.watch.skipped:
+        _begin(origin.watch)
+
+
+def _begin(watch: Watch) -> None:
+    if begin := watch.begin:
+        watch.begin = None
+        begin()
 
 
 def _current_origin() -> Origin | None:

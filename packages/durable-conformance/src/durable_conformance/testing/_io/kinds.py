@@ -39,6 +39,9 @@ _FUNCTIONS = {
     ("httpx2._client", "send"): Kind.NETWORK,
     ("requests.sessions", "send"): Kind.NETWORK,
     ("django.core.mail.message", "send"): Kind.NETWORK,
+    # `os.mkdir` and `os.open` may change nothing, but below these they always do.
+    ("tempfile", "mkdtemp"): Kind.FILE,
+    ("tempfile", "mkstemp"): Kind.FILE,
     # Our own clients hand their work to a thread.
     ("durable_sqlite._thread", "call"): Kind.DATABASE,
     ("durable_flow._bridge.store_thread", "submit"): Kind.DATABASE,

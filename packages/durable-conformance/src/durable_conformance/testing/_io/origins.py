@@ -2,7 +2,7 @@
 
 import asyncio
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from types import FrameType
 from typing import NamedTuple, TypeAlias
@@ -45,11 +45,15 @@ class Watch:
     Attributes:
         package: That of the workflow. It is the application's, even if it is installed.
         ignore: The clients that may do I/O.
+        skipped: The workflow's first calls, which another run has watched.
+        begin: Hooks the event loop's thread, if that is still to do.
         is_complete: Whether the hook has stayed in place.
     """
 
     package: str
     ignore: Sequence[object]
+    skipped: Sequence[str] = ()
+    begin: Callable[[], None] | None = None
     found: dict[Lines, Kind] = field(default_factory=dict[Lines, Kind])
     is_complete: bool = True
 

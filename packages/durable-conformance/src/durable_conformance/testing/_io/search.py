@@ -1,7 +1,7 @@
 """Chooses the runs of a crash test to watch, and reports the I/O that they repeat."""
 
 import inspect
-from collections.abc import Callable, Generator, Sequence, Set
+from collections.abc import Callable, Generator, Hashable, Sequence
 from contextlib import contextmanager
 
 from durable_conformance.testing._fake_clock import globals_of
@@ -15,8 +15,8 @@ from durable_core.errors import Misconfigured
 class IoSearch:
     """The I/O that a workflow function does on any path of one crash test.
 
-    A watched run is slow. So only one resumed run of each path with new records is watched, and
-    the next one if that has done I/O. What both have done is reported.
+    A watched run is slow. So only one resumed run of each path is watched, and the next one if
+    that has done I/O. What both have done is reported.
     """
 
     def __init__(
@@ -26,27 +26,31 @@ class IoSearch:
         module = str(globals_of(inspect.unwrap(body)).get("__name__"))
         self._package = module.partition(".")[0]
         self._ignore = ignore
-        self._covered: set[object] = set()
+        self._covered: set[Hashable] = set()
         self._suspected: dict[Lines, Kind] = {}
         self._repeated: dict[Lines, Kind] = {}
         if hook.is_taken():
             raise self._cannot_watch()
 
-    def wants(self, path: Set[object]) -> bool:
+    def wants(self, path: Hashable) -> bool:
         """Returns whether to watch the next run. `path` is all that tells its path from others."""
-        return bool(self._suspected) or not path <= self._covered
+        return bool(self._suspected) or path not in self._covered
 
     @contextmanager
-    def watching(self, path: Set[object]) -> Generator[None]:
-        """Watches the run in the block. Raises: `Misconfigured` if a profiler is in the way."""
+    def watching(self, path: Hashable, skipped: Sequence[str] = ()) -> Generator[None]:
+        """Watches the run in the block, from its first call that is not `skipped`.
+
+        Raises: `Misconfigured` if a profiler is in the way.
+        """
         if hook.is_taken():
             raise self._cannot_watch()
-        watch = Watch(self._package, self._ignore)
+        # To confirm I/O takes the whole run: the line that has started its task may excuse it.
+        watch = Watch(self._package, self._ignore, () if self._suspected else skipped)
         with hook.watching(watch):
             yield
         if not watch.is_complete:
             raise self._cannot_watch()
-        self._covered.update(path)
+        self._covered.add(path)
         found = watch.found.copy()  # a thread may still add to it
         if self._suspected:
             self._repeated |= {lines: found[lines] for lines in self._suspected if lines in found}
