@@ -19,6 +19,7 @@ from durable_conformance.memory import MemoryEffect
 from durable_conformance.testing import Messages, Survived, crash_everywhere
 from durable_core import OutcomeUnknown, Run, StepFailed, in_thread
 from durable_core.errors import GiveUp
+from durable_flow import workflow
 
 SECOND = timedelta(seconds=1)
 DAY = timedelta(days=1)
@@ -519,3 +520,9 @@ async def test_lists_come_back_as_lists_of_what_was_sent() -> None:
         await asyncio.sleep(0)
 
     assert (await crash_everywhere(body)).value == [1, 2]
+
+
+async def test_only_time_is_shifted_for_a_decorated_workflow() -> None:
+    assert (await crash_everywhere(workflow(a_wall_clock_that_decides))).value == "spring"
+    with pytest.raises(AssertionError, match="it ended with 'late'"):
+        await crash_everywhere(workflow(seconds_that_decide))

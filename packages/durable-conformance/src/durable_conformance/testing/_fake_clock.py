@@ -29,6 +29,9 @@ _shift: ContextVar[real.timedelta] = ContextVar("durable_clock_shift", default=r
 def fake_clock(body: Callable[..., object], number: int) -> Generator[None]:
     """Shifts `time.time` and the datetime of the body's module, and seeds `random`.
 
+    For a decorated body, such as a `@workflow`, that is the decorator's module. To shift its own
+    would fail tests that pass.
+
     The last of several concurrent blocks puts everything back.
     """
     shift, seed = FAKES[number]
