@@ -2,6 +2,7 @@
 
 import asyncio
 from decimal import Decimal
+from enum import IntEnum
 from typing import Literal
 
 import pytest
@@ -172,3 +173,17 @@ async def test_twin_a_second_start_reports_the_type_that_the_first_has_lost(stor
     assert not caplog.messages
     await echo.start(store, 1, {"total": "1.50"})
     assert "is of type Decimal, which is not declared" in caplog.text
+
+
+def test_twin_an_enum_that_pydantic_cannot_read_back_is_refused_before_it_is_stored():
+    class Mask(IntEnum):
+        TOP = 2**63
+
+    class Rights(BaseModel):
+        mask: Mask
+
+    @workflow
+    async def grant(run, rights: Rights) -> None: ...
+
+    with pytest.raises(Misconfigured):
+        grant.check_input("grant/1", Rights(mask=Mask.TOP))
