@@ -177,6 +177,7 @@ async def test_twin_a_second_start_reports_the_type_that_the_first_has_lost(stor
 
 def test_twin_an_enum_that_pydantic_cannot_read_back_is_refused_before_it_is_stored():
     class Mask(IntEnum):
+        READ = 1
         TOP = 2**63
 
     class Rights(BaseModel):
