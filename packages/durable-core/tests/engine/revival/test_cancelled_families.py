@@ -155,6 +155,35 @@ async def test_each_branch_cleans_up_whose_child_had_failed(children):
     assert sorted(family.done[-3:]) == ["refund", "restock a", "restock b"]
 
 
+@pytest.mark.parametrize("cleanup", ["waits", "returns"])
+@in_virtual_time
+async def test_twin_the_wait_does_not_change_which_call_is_chosen(cleanup, caplog):
+    async def send_or_restock(run):
+        try:
+            await send(run, "a")
+        except Cancelled:
+            await family.step(run, "restock")
+            raise
+
+    async def body(run):
+        await asyncio.gather(run.awaiting("paid", bool), send_or_restock(run))
+
+    family = Family(body)
+
+    @family.define
+    async def parcel(run):
+        with suppress(Cancelled):
+            await family.parcel(run)
+        if cleanup == "waits":
+            await run.awaiting("returned", bool)
+
+    async with family.worker():
+        await family.start()
+        caplog.clear()
+        assert (await family.cancel()).cancelled
+    assert (family.done, caplog.messages) == (["restock", "refund"], [])
+
+
 @in_virtual_time
 async def test_twin_a_branch_whose_waiting_child_still_finishes_does_not_clean_up():
     family = branches_that_clean_up()

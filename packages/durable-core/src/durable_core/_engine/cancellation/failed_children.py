@@ -43,6 +43,7 @@ from durable_core.history._revived_children import (
 
 _SOONEST_LOOK = timedelta(seconds=1)
 _LATEST_LOOK = timedelta(minutes=1)
+_FIRST_CHOICE = f"{AWAITED_SINCE}:chosen"
 _HAS_WARNED = f"{AWAITED_SINCE}:warned"
 
 
@@ -112,9 +113,18 @@ class FailedChildren:
         """
         return self._children if self.awaited and AWAITED_SINCE in self._records else ()
 
-    async def next_look(self, now: datetime) -> datetime:
+    def was_first_choice(self, call: str) -> bool:
+        """Returns whether a call would have been chosen without the wait.
+
+        In a later pass the calls may reach the gate in another order.
+        Test: `test_twin_the_wait_does_not_change_which_call_is_chosen`.
+        """
+        return self._records.get(_FIRST_CHOICE) == call
+
+    async def next_look(self, now: datetime, chosen: str) -> datetime:
         """Returns when to look again, since a descendant that pauses wakes nobody."""
         if AWAITED_SINCE not in self._records:
+            await self._records.note(_FIRST_CHOICE, chosen)
             await self._records.note(AWAITED_SINCE, now.isoformat())
         waited = now - datetime.fromisoformat(str(self._records[AWAITED_SINCE]))
         if waited >= _LATEST_LOOK and _HAS_WARNED not in self._records:
@@ -156,7 +166,8 @@ class FailedChildren:
         if history.parent_of(records) != parent:
             return False
         if keys.OUTCOME in records:
-            if isinstance(history.read_outcome(records[keys.OUTCOME]), Finished):
+            outcome = history.read_outcome(records[keys.OUTCOME])
+            if isinstance(outcome, Finished) and keys.CANCELLED not in records:
                 self._finished.add(child)
         elif before is None and await durable.result(child) is None:
             self._unknown.add(child)
