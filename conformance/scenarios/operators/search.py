@@ -66,7 +66,8 @@ class Search:
         scripts = deque[Script]([{}])
         while scripts:
             move = play(self._family, previous, command, scripts.popleft())
-            scripts.extend(move.fates.longer_scripts())
+            if command.verb != "fork" or command.offer:  # a page has a fork for every step
+                scripts.extend(move.fates.longer_scripts())
             yield move
 
     def _goes_on_after(self, move: Move) -> bool:
