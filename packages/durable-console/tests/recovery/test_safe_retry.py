@@ -13,6 +13,7 @@ import durable_core
 from asking import ask
 from durable_console._service.bulk import BulkJob
 from durable_console._service.search import WorkflowFilter
+from durable_flow import BlockingClient
 
 REFUNDED = [
     ("refunding/1", None),
@@ -22,6 +23,8 @@ REFUNDED = [
     ("tolerant_order/1", "shipment/1"),
     ("split_order/1", None),
     ("split_steps/1", None),
+    ("mistyped/1", None),
+    ("grouped/1", "shipment/1"),
 ]
 
 
@@ -132,7 +135,7 @@ async def test_the_child_of_an_overdue_parent_does_not_ship(monkeypatch):
     assert (await outage.state("order/1"), outage.done) == ("finished", [])
 
 
-@pytest.mark.parametrize("root", ["split_order/1", "split_steps/1"])
+@pytest.mark.parametrize("root", ["split_order/1", "split_steps/1", "plain_steps/1"])
 async def test_one_retry_does_not_both_refund_and_ship(outage, root):
     outage.down.add("refund")
     await outage.fail(root)
@@ -158,14 +161,42 @@ async def test_twin_the_children_of_a_gather_need_at_most_one_retry_each(outage)
     assert (await outage.state("three_parcels/1"), outage.done) == ("finished", ["ship"] * 3)
 
 
+async def test_a_job_whose_on_failure_has_run_is_left_out(outage):
+    async def refund() -> None:
+        await outage.call("refund")
+
+    @BlockingClient("memory://").job(name="ship", on_failure=refund)
+    async def ship() -> None:
+        await outage.call("ship")
+
+    outage.functions = [ship.workflow]
+    await outage.fail("ship/1", {})
+    assert "not undo 'on_failure'" in await outage.cli("retry --safe ship/1", 1)
+
+
+async def test_a_child_is_offered_the_retry_of_its_parent(outage):
+    await outage.fail("order/1", "shipment/1")
+    outage.down.clear()
+    await outage.follow(await outage.cli("show shipment/1"), "retry")
+    assert await outage.state("order/1") == "finished"
+
+
+async def test_a_parent_whose_child_has_refunded_is_deleted_and_not_cancelled(outage):
+    await outage.fail("order/1", "refunding/1")
+    assert "delete it instead" in await outage.cli("cancel order/1 --dry-run")
+    assert "durable delete order/1" in await outage.cli("show order/1")
+    await outage.do("delete order/1 --yes")
+    assert outage.done == ["refund"]
+
+
 async def test_show_has_the_same_advice_as_json(outage):
     await outage.fail("order/1", "refunding/1")
     shown = await outage.cli("show order/1")
     recovery = json.loads(await outage.cli("show order/1 --json"))["recovery"]
-    (caution,), (retry, cancel) = recovery["cautions"], recovery["actions"]
+    (caution,), (delete, retry) = recovery["cautions"], recovery["actions"]
     assert (caution["kind"], caution["call"]) == ("later call", "refund")
     assert retry["runs"] == [{"workflow": "refunding/1", "name": "ship"}]
-    for text in caution["said"], retry["command"], cancel["command"]:
+    for text in caution["said"], retry["command"], delete["command"]:
         assert text in shown
     assert "its child refunding/1 failed: ConnectionError: cannot ship" in shown
     assert '"kind"' not in shown

@@ -19,6 +19,8 @@ async def test_a_mistake_writes_nothing_and_says_what_would_do(outage, workflow)
     for words, hint in [
         (f"{workflow} pay 4711", "'\"4711\"'"),
         (f"{workflow} pay paid", "'\"paid\"'"),
+        (f"{workflow} pay null", "must be str"),
+        (f"{workflow} pay VALUE", "replace VALUE"),
         (f"{workflow} pya null", f"'pay' of {workflow}"),
         (f"x{workflow} pay null", f"'pay' of {workflow}"),
     ]:
@@ -52,6 +54,20 @@ async def test_it_does_not_resume_after_a_refund(outage, root, workflow):
     assert await outage.state(workflow) == "failed"
     await outage.follow(await outage.cli(f"retry --safe {workflow}", 1), "retry")
     assert (await outage.state(workflow), outage.done) == ("finished", ["pay", "refund"])
+
+
+async def test_a_numbered_reversal_is_no_item_of_the_same_batch(outage):
+    await outage.fail("numbered/1", cut_off=["pay"])
+    assert "stays failed" in await outage.cli("supply --safe numbered/1 'pay 1' --text paid")
+
+
+async def test_a_lost_attempt_before_an_unlock_is_forked_only_without_an_effect(outage):
+    await outage.fail("locked/1", cut_off=["pay"])
+    assert "by hand" in await outage.cli("supply --safe locked/1 pay --text paid", 1)
+    shown = await outage.cli("show locked/1")
+    assert "but only if the lost attempt had no effect" in shown
+    await outage.follow(shown, "fork")
+    assert await outage.state("locked/1-2") == "finished"
 
 
 async def test_twin_without_the_flag_an_unknown_outcome_takes_any_value_and_resumes(outage):

@@ -169,6 +169,33 @@ class Shapes:
     async def three_parcels(self, run):
         await asyncio.gather(*(run.child(n, f"shipment/{n}", returns=object) for n in "abc"))
 
+    async def plain_steps(self, run):
+        parcels = (run.step(name, self._call, "ship") for name in ("books", "toys"))
+        await self._or_refund(run, asyncio.gather(*parcels))
+
+    async def mistyped(self, run):
+        await self._or_refund(run, run.step("quote", asyncio.sleep, 0, returns=str))
+
+    async def numbered(self, run):
+        try:
+            await run.step("pay 1", self._call, "pay", at_most_once=True)
+        finally:
+            await run.step("pay 2", self._call, "refund")
+
+    async def locked(self, run):
+        try:
+            await self.lost(run)
+        finally:
+            await self._step(run, "unlock")
+
+    async def payment(self, run):
+        await self._or_refund(run, self.waits(run))
+
+    async def grouped(self, run):
+        async with asyncio.TaskGroup() as group:
+            group.create_task(run.child("pay", "payment/1", returns=object, cancellable=True))
+            group.create_task(self.order(run))
+
     async def split_steps(self, run):
         parcels = (run.step(name, self._call, "ship", retry=ONCE) for name in ("books", "toys"))
         await self._or_refund(run, asyncio.gather(*parcels))

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Literal
 
 from durable_console._service.formatting import is_named_step
@@ -21,6 +21,7 @@ from durable_core.contract import Listed
 from durable_flow._timeline.status import has_catalog
 
 _DIGEST = re.compile(r"/[0-9a-f]{32}(/|$)")  # of the parent's id, in the default id of a child
+_MOST_RELATIVES = 200  # that are read to offer the retry of a parent
 _MOST_NAMED = 3  # calls in a sentence
 
 
@@ -44,7 +45,7 @@ class Action:
         is_safe: Whether the command has `--safe`.
     """
 
-    kind: Literal["supply", "retry", "give up", "cancel", "fork", "start"]
+    kind: Literal["supply", "retry", "give up", "cancel", "delete", "fork", "start"]
     workflow: str
     said: str
     command: str = ""
@@ -99,14 +100,32 @@ async def advise(families: Families, one: Listed) -> Recovery:
     recovery.actions += _supplies(families, recovery.cautions)
     if not has_catalog(families.store):  # which every command but `show` needs
         return recovery
+    reruns: list[Action] = []
     if futility is not None:
         recovery.futility = futility.said
         if futility.call:
-            recovery.actions.append(await run_anew(families, futility))
+            reruns.append(await run_anew(families, futility, recovery.cautions))
     if _is_retry_offered(one, recovery, futility):
-        recovery.actions.append(_retry(one.workflow, recovery, runs))
-    recovery.actions += _endings(one.workflow, recovery)
+        of_parent = await _retry_of_parent(families, recovery)
+        reruns.append(of_parent or _retry(one.workflow, recovery, runs))
+    endings = list(_endings(one.workflow, recovery))
+    recovery.actions += [*reruns, *endings] if recovery.hold_up else [*endings, *reruns]
     return recovery
+
+
+async def _retry_of_parent(families: Families, recovery: Recovery) -> Action | None:
+    """Returns the retry that brings the whole family on, if that is safe."""
+    if not recovery.parent_to_retry or recovery.cautions or recovery.futility or recovery.hold_up:
+        return None
+    few = Families(families.store, most=_MOST_RELATIVES)
+    with suppress(Unreadable):
+        parent = await few.read(recovery.parent_to_retry)
+        if parent is None or await find_cautions(few, parent.listed):
+            return None
+        if not await find_futility(few, parent):
+            action = _retry(parent.workflow, Recovery(), await _calls_to_run(few, parent))
+            return replace(action, said="To retry it through its parent")
+    return None
 
 
 async def _calls_to_run(families: Families, top: Member) -> list[Call]:
@@ -145,18 +164,23 @@ def _is_retry_offered(one: Listed, recovery: Recovery, futility: Futility | None
     return not any(it.kind in ("unknown outcome", "torn step") for it in recovery.cautions)
 
 
-def _retry(workflow: str, recovery: Recovery, runs: Sequence[Call]) -> Action:
-    kinds = {caution.kind for caution in recovery.cautions}
+def _conditions(cautions: Sequence[Caution], *, is_futile: bool = False) -> str:
+    """Returns what has to be true for a failed call to run again, or ""."""
+    kinds = {caution.kind for caution in cautions}
     conditions = {
-        "its code has changed": bool(recovery.futility),
-        "the lost attempt had no effect": "lost attempt" in kinds,
+        "its code has changed": is_futile,
+        "the lost attempt had no effect": bool(kinds & {"lost attempt", "unknown outcome"}),
         "nothing compensates for the failure": bool(kinds & {"later call", "relative"}),
         "you have checked its family": "unread" in kinds,
     }
-    needed = " and ".join(text for text, applies in conditions.items() if applies)
+    return " and ".join(text for text, applies in conditions.items() if applies)
+
+
+def _retry(workflow: str, recovery: Recovery, runs: Sequence[Call]) -> Action:
+    needed = _conditions(recovery.cautions, is_futile=bool(recovery.futility))
     said = f"Retry it only if {needed}" if needed else "To retry it"
-    command = retry_command(workflow, is_safe=not kinds)
-    return Action("retry", workflow, said, command, runs=runs, is_safe=not kinds)
+    command = retry_command(workflow, is_safe=not recovery.cautions)
+    return Action("retry", workflow, said, command, runs=runs, is_safe=not recovery.cautions)
 
 
 def retry_command(workflow: str, *, is_safe: bool = True) -> str:
@@ -176,7 +200,11 @@ def _endings(workflow: str, recovery: Recovery) -> Iterator[Action]:
     cancel = command_line("cancel", workflow)
     hold_up = recovery.hold_up
     if hold_up is None:
-        if any(caution.kind == "later call" for caution in recovery.cautions):
+        acted = {one.workflow for one in recovery.cautions if one.kind == "later call"}
+        if acted - {workflow}:
+            said = "If that has compensated, delete it, since a cancellation may compensate again"
+            yield Action("delete", workflow, said, command_line("delete", workflow))
+        elif acted:
             yield Action("cancel", workflow, "If that has compensated, cancel it", cancel)
         elif recovery.futility:
             yield Action("cancel", workflow, "To cancel it", cancel)
@@ -190,8 +218,14 @@ def _endings(workflow: str, recovery: Recovery) -> Iterator[Action]:
         yield Action("give up", workflow, said, command, step)
 
 
-async def run_anew(families: Families, futility: Futility) -> Action:
+async def run_anew(families: Families, futility: Futility, cautions: Sequence[Caution]) -> Action:
     """Returns how to run the call whose failure a retry would only replay."""
+    action = await _fork_or_start(families, futility)
+    needed = _conditions(cautions)
+    return replace(action, said=f"{action.said}, but only if {needed}") if needed else action
+
+
+async def _fork_or_start(families: Families, futility: Futility) -> Action:
     member, call = futility.member, futility.call
     workflow = member.workflow
     if await is_numbered(families.store, workflow):  # `start_next` would start a run beside a fork

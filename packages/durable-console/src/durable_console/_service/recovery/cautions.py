@@ -16,9 +16,10 @@ from durable_console._service.recovery.cut_off import CutOff, cut_off_steps, has
 from durable_console._service.recovery.families import Families, Unreadable
 from durable_console._service.recovery.futility import final_failure
 from durable_console._service.recovery.members import Member
-from durable_core import EffectTorn, keys
+from durable_core import EffectTorn, NotParsed, keys
 from durable_core._flow import NEEDS_REVIVE, is_lost_attempt
 from durable_core.contract import Listed
+from durable_flow._timeline.failure_handlers import handlers_in
 
 Kind: TypeAlias = Literal[
     "lost attempt", "unknown outcome", "torn step", "later call", "relative", "unread"
@@ -142,10 +143,12 @@ async def _after_failures(
     }
     if final:  # new code may get past it
         failures[final] = member.first_failure(final)
-    if has_failed_with(member, EffectTorn):  # once it is repaired, no record shows which step
-        torn = await families.failed_step(member)
-        failures.setdefault(torn, torn if torn in member.records else None)
+    if has_failed_with(member, EffectTorn) or has_failed_with(member, NotParsed):
+        unusable = await families.failed_step(member)  # its result stands for the failure
+        failures.setdefault(unusable, unusable if unusable in member.records else None)
     later = dict.fromkeys([*member.reactions, *member.kept_after(failures)])
+    if handlers_in(member.records):
+        later["on_failure"] = None
     return _of_later_calls(member, (call for call in later if call not in unsettled))
 
 
@@ -162,6 +165,20 @@ async def _of_kept_children(families: Families, top: Member) -> Caution | None:
                 f"{top.workflow} does not take its result, and may refund what it has done."
             )
             return Caution("relative", below.workflow, said)
+    return None if top.is_cancelled else await _of_cancelled_children(families, top)
+
+
+async def _of_cancelled_children(families: Families, top: Member) -> Caution | None:
+    """A failure in a `TaskGroup` cancels the other children, which may refund."""
+    for child in (*top.dropped_children, *top.kept_children):
+        below = await families.read(child)
+        if below is None or not below.is_cancelled:
+            continue
+        if caution := _of_later_calls(below, below.calls_after(keys.CANCEL, "")):
+            return caution
+        if below.children or below.listed.state != "finished":
+            said = f"{child} was cancelled, and may clean up. A retry does not undo that."
+            return Caution("relative", child, said)
     return None
 
 

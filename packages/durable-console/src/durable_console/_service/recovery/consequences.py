@@ -8,6 +8,7 @@ from contextlib import suppress
 from typing import Literal, NamedTuple
 
 from durable_console._service.formatting import count, grouped
+from durable_console._service.recovery.cautions import find_cautions
 from durable_console._service.recovery.families import Families, Progress, Unreadable
 from durable_console._service.recovery.members import Member
 from durable_core import history, keys
@@ -76,6 +77,14 @@ async def _of_member(families: Families, action: str, member: Member) -> AsyncIt
             "Cancelled, and then ends without further cleanup. Check whether a refund is still due."
         )
         yield _Note("cleanup", said)
+    for caution in await find_cautions(families, member.listed):
+        if caution.kind == "later call" and caution.workflow != workflow:
+            said = (
+                f"{caution.workflow} has run {caution.call!r} since the failure. If that has "
+                f"compensated, the cleanup of {workflow} may do so again: delete it instead."
+            )
+            yield _Note("twice", said)
+            break
     async for below in families.reached_by_retry(member):
         if below.listed.state == "finished" and not below.has_ended_as_cancelled:
             said = (

@@ -118,7 +118,14 @@ class Families:
         workflow = member.workflow
         if workflow not in self._failed_steps and has_catalog(self.store):
             self._failed_steps[workflow] = find_failed_step(await self.store.failure(workflow))
-        return self._failed_steps.get(workflow, "")
+        return self._failed_steps.get(workflow) or _unparsed_call(member)
+
+
+def _unparsed_call(member: Member) -> str:
+    """Returns the call of a `NotParsed`, which only the stored reason names."""
+    reason = member.listed.reason or ""
+    named = (key for key in member.records if reason.startswith(f"NotParsed: {key!r} of workflow"))
+    return next((key for key in named if key != keys.INPUT), "")
 
 
 def _without_result(key: str, record: Written) -> Written:

@@ -10,10 +10,11 @@ from functools import cached_property
 from typing import cast
 
 from durable_console._service.recovery.hold_ups import open_hold_up
-from durable_core import history, keys
+from durable_core import NotParsed, history, keys
 from durable_core._flow import (
     HAS_WAITED,
     HoldUp,
+    StoredOrder,
     has_failed_child,
     is_deadline_lifted,
     is_reopened,
@@ -112,6 +113,15 @@ class Member:
         """Those of the `failed_children` for which a retry keeps the failure."""
         return [one for one in self.failed_children if not self.is_rerun(self.call_by_child[one])]
 
+    @cached_property
+    def dropped_children(self) -> list[str]:
+        """The children that were cancelled, or have not ended and so may be."""
+        return [
+            child
+            for call, child in self.children.items()
+            if keys.ENDED + child not in self.records or self.child_end(call) == "Cancelled"
+        ]
+
     @property
     def has_ended_as_cancelled(self) -> bool:
         """Whether its outcome is a cancellation."""
@@ -161,8 +171,9 @@ class Member:
         """Yields the calls that are newer than a record of `call`, except the rest of its batch."""
         if key is None:
             return
-        # such an exception is recorded only once the workflow has gone on from the whole batch
-        batch = "" if _is_caught(self.records[key]) else self._batch_of(call)
+        # A numbered name may be that of a reversal. Only a `StepFailed` would then stay final.
+        is_ambiguous = key.startswith(keys.START) or _is_caught(self.records[key]) or key == call
+        batch = "" if is_ambiguous else self._batch_of(call)
         start = bisect_right(
             self.calls, self._positions[key], key=self._first_positions.__getitem__
         )
@@ -194,14 +205,15 @@ class Member:
 
         The engine reopens only the second call, so the failure that was raised counts as well.
         """
-        if not self.reruns or self._has_ended_at_once(self.raised):
+        if self._has_ended_at_once(self.raised):
             return []
-        failed = (*self.reruns, self.raised)
+        failed = (*self.reruns, self.raised) if self.reruns else ()
         found = self.kept_after({call: self.first_failure(call) for call in failed})
         cleanup = self.failed_reaction
         if cleanup and cleanup not in found and not self.is_cancelled:
             batch = self._batch_of(cleanup) or cleanup
-            if any((self._batch_of(call) or call) != batch for call in self.reruns):
+            others = (*self.reruns, *self._unrecorded_branches())
+            if any((self._batch_of(call) or call) != batch for call in others):
                 found.append(cleanup)  # one retry would run both the refund and the second call
         return found
 
@@ -218,6 +230,14 @@ class Member:
                 later = [one for one in self.calls_after(failure, call) if self.is_rerun(one)]
                 return later[-1] if later else ""
         return ""
+
+    def _unrecorded_branches(self) -> set[str]:
+        """Returns the parallel calls that had begun, and have no record: a retry runs them."""
+        try:
+            known = StoredOrder(self.workflow, self.records).known
+        except NotParsed:  # no worker replays it either
+            return set()
+        return {call for call in known - {*self.records, *self.calls} if not keys.is_reserved(call)}
 
     def _has_ended_at_once(self, raised: str) -> bool:
         """Returns whether a lone `StepFailed` has ended the workflow before any further call.

@@ -23,7 +23,7 @@ _WHAT_THEY_HAVE: Mapping[Kind, str] = {
     "torn step": "a torn step, which needs `durable supply --safe`.",
     "later call": "a call after the failure, such as a refund, which a retry does not undo.",
     "relative": "a parent or a child that may act on the failure, which a retry does not undo.",
-    "unread": "not been checked: `durable retry --dry-run` checks all, given the right codec.",
+    "unread": "not been checked: `durable retry --all --dry-run` does, given the right codec.",
 }
 
 
@@ -98,7 +98,8 @@ async def survey_of(
             if member := await families.read(one.workflow, one):
                 await _note_family(survey, families, member)
                 if futility := await find_futility(families, member):
-                    remedy = await run_anew(families, futility) if futility.call else ""
+                    cautions = list(by_kind.values())
+                    remedy = await run_anew(families, futility, cautions) if futility.call else ""
                     survey.futile[one.workflow] = f"{futility.said} {remedy}".rstrip()
     return survey
 
