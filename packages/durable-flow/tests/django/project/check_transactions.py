@@ -12,6 +12,7 @@ from durable_core import Finished, GiveUp, Retry, checkpoint, last_checkpoint
 from durable_core.errors import Misconfigured
 from durable_core.history.messages import replies_of
 from durable_flow import workflow
+from durable_flow._saga.saga import Saga
 from durable_flow.django import atomic, client, store_url
 
 pytestmark = pytest.mark.django_db(transaction=True, databases="__all__")
@@ -325,3 +326,26 @@ def test_an_atomic_step_is_retried_only_for_the_named_exceptions(ending):
     retry = Retry(attempts=5, first=timedelta(microseconds=1), on=(OSError,))
     assert "ValueError: bad file" in ending(write, retry=retry).reason
     assert (len(errors), texts()) == (1, [])
+
+
+def test_an_atomic_undo_commits_once_and_may_return_a_model(settle):
+    outages = [GiveUp("the ledger is closed")]
+
+    @atomic
+    def refund():
+        entry = Entry.objects.create(text="refund")
+        if outages:
+            raise outages.pop()
+        return entry
+
+    @workflow
+    def order(run) -> None:
+        with Saga(run) as saga:
+            saga.undo("refund", refund, retry=TWICE)
+            raise GiveUp("sold out")
+
+    client.start(order, 1)
+    while (ended := client.result(order, 1)) is None:
+        settle(order)
+    assert ended.reason == "undone: sold out"
+    assert texts() == ["refund"]

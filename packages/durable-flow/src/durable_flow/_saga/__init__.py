@@ -1,0 +1,23 @@
+"""Sagas: a block either completes, or its work stops and its declared undos run.
+
+A block that fails goes through these stages:
+
+1. **Stop.** Its calls that wait, and its new calls, raise `Stopped`. Running steps and the cleanups
+   of its branches finish. The saga waits until the block's tasks have ended.
+2. **Decide.** One call records the `Decision`. In each later pass the block only replays.
+3. **Stop the children.** They are cancelled, and the saga waits for their end.
+4. **Undo,** in reverse.
+
+A crash before stage 2 has undone nothing, so the block may still complete.
+
+| module | job |
+| --- | --- |
+| `engine` | all that the other modules know of a pass |
+| `block` | the state of one block, and stage 1 |
+| `sagas` | the blocks of a pass: finds their decisions, refuses their calls, and waits for them |
+| `children` | stage 3 |
+| `undos` | checks the declaration of an undo |
+| `undoing` | takes a block through the stages |
+
+`durable_flow._timeline.sagas` has the records.
+"""

@@ -1,0 +1,134 @@
+"""`Block`: one `with Saga(run)` in one pass, and how its tasks are stopped."""
+
+from __future__ import annotations
+
+import asyncio
+from contextvars import Context, ContextVar
+from weakref import WeakSet
+
+from durable_core._flow.engine import Task
+from durable_core._flow.sagas import Stopped, tasks
+from durable_core.contract import Wait
+from durable_core.errors import Cancelled
+from durable_core.execution.limits import Call
+from durable_flow._saga.engine import SagaPass, is_gate
+from durable_flow._timeline.sagas import Decision
+
+_MOST_ROUNDS = 100  # of the event loop, after which a task counts as spinning
+
+entered: ContextVar[tuple[Block, ...]] = ContextVar("durable_sagas", default=())
+"""The blocks that the running task is in, or was created in, the outermost first."""
+
+
+def stopped_at(workflow: str, key: str) -> Stopped:
+    """Returns the exception of a call that may not go on."""
+    return Stopped(f"{key!r} of workflow {workflow!r} is stopped, because its saga is undone")
+
+
+class Block:
+    """What has happened inside a block. It refers to no undo, whose arguments would look shared.
+
+    Attributes:
+        calls: The names of the calls inside, and whether a cleanup would protect each.
+        own_calls: The first of those that are in no inner block.
+        decision: From an earlier pass or, once it is recorded, from this one.
+        is_recognized: Whether a name shows that `decision` is this block's, and not only its place.
+        interrupted: The calls that have raised `Stopped` or `Cancelled`, and that exception.
+        spared: The calls of cleanups, which go on while the block stops.
+    """
+
+    def __init__(self, active: SagaPass, place: str, outer: list[Block]) -> None:
+        self.active = active
+        self.place = place
+        self.outer = outer
+        self.line = active.line_of_caller()
+        self.calls: dict[str, bool] = {}
+        self.own_calls: list[str] = []
+        self.decision: Decision | None = None
+        self.is_recognized = False
+        self.is_stopping = False
+        self.interrupted: dict[str, Stopped | Cancelled] = {}
+        self.spared: set[str] = set()
+        self._swept: WeakSet[Task] = WeakSet()
+        self._is_sweep_due = False
+
+    @property
+    def is_doomed(self) -> bool:
+        """Whether the block has begun to stop, in this pass or an earlier one."""
+        return self.is_stopping or self.decision is not None
+
+    def tasks(self) -> list[Task]:
+        """Returns the unfinished tasks inside the block, the oldest first."""
+        return [task for task, context in self.active.tasks().items() if self._is_around(context)]
+
+    def _is_around(self, context: Context) -> bool:
+        return self in context.get(entered, ())
+
+    def refuses(self, call: Call, wait: Wait | None) -> bool:
+        """Returns whether a call inside the block has to raise `Stopped`.
+
+            with suppress(Undone):
+                async with Saga(run): ...  # has stopped a call, which has no result
+            async with Saga(run): ...  # `cancel` comes here
+
+        A later cancellation must not land in the first block, or the second is never undone.
+        Test: `test_a_later_cancel_passes_an_undone_block`.
+        """
+        if self.decision is not None:
+            return not (is_gate(wait) and self.decision.follows_cancelled)
+        if not self.is_stopping or is_gate(wait):
+            return False
+        self._spare_cleanups([call])
+        return call.key not in self.spared
+
+    def stop(self) -> None:
+        """Ends the waits inside the block, and refuses its new calls."""
+        self.is_stopping = True
+        waiting = self.active.waiting_calls()
+        inside = [call for call in waiting if self._is_around(tasks.context_of(call.task))]
+        self._spare_cleanups(inside)
+        for call in inside:
+            if call.key not in self.spared:
+                self.active.interrupt(call, stopped_at(self.active.workflow, call.key))
+        self.sweep_soon()
+
+    def _spare_cleanups(self, calls: list[Call]) -> None:
+        """Spares what a cancellation would: a cleanup's steps, and all calls while it unwinds."""
+        inside = {*self.tasks(), *(call.task for call in calls)}  # an eager task is not known yet
+        for is_step in (True, False):
+            if alike := [call for call in calls if self.calls.get(call.key) is is_step]:
+                cleaning = self.active.in_cleanups(inside, only_unwinding=not is_step)
+                self.spared.update(call.key for call in alike if call.task in cleaning)
+
+    def sweep_soon(self) -> None:
+        """Cancels the tasks that are left once no call is, because `Stopped` cannot reach them.
+
+            await asyncio.gather(pack(), ship_when(packed))  # "pack" fails, and sets no event
+
+        Test: `test_a_branch_that_only_waits_holds_up_no_undo`.
+        """
+        if self.is_stopping and not self._is_sweep_due:
+            self._is_sweep_due = True
+            asyncio.get_running_loop().call_soon(self._sweep, _MOST_ROUNDS)
+
+    def _sweep(self, rounds: int) -> None:
+        if self.active.is_over:
+            return
+        if rounds and not self.active.is_quiet:
+            asyncio.get_running_loop().call_soon(self._sweep, rounds - 1)
+            return
+        self._is_sweep_due = False
+        if any(self._is_around(tasks.context_of(task)) for task in self.active.callers()):
+            return
+        inside = self.tasks()
+        unwinding = self.active.in_cleanups(inside, only_unwinding=True)
+        for task in inside:
+            # it may pause in its `finally`, or wait there for an inner saga
+            ends_by_itself = task in unwinding and not tasks.waits_for_peer(task)
+            if task not in self._swept and not ends_by_itself and not _awaits(task, unwinding):
+                self._swept.add(task)
+                task.cancel()
+
+
+def _awaits(task: Task, others: set[Task]) -> bool:
+    return not others.isdisjoint(tasks.tasks_awaited_by(task) - {task})

@@ -1,0 +1,169 @@
+"""Cancels the children of a block, and waits until none of them can go on.
+
+The parent's history does not show that. A failed child can be retried, and one that has reported
+its result may crash, and run a step again. So the saga asks the store for each child's own end.
+Tests: `test_saga_children.py`.
+"""
+
+import hashlib
+from collections.abc import Mapping
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+from typing import cast
+
+from durable_core import Retry, cancel, history, keys, status
+from durable_core._flow import command_line, given_up
+from durable_core._flow.engine import list_names
+from durable_core._flow.sagas import cancel_if_started
+from durable_core.contract import Catalog, Durable, Failed, Listed, Recorded, Wait, offers
+from durable_core.errors import Misconfigured, NotAsked, NotParsed
+from durable_core.events import log
+from durable_core.execution.limits import Call
+from durable_flow._saga.engine import SagaPass
+from durable_flow._timeline.sagas import STOPPING, Decision
+
+_REASON = "a saga above it is being undone"
+_DONE_ONCE = "life:saga-look:"  # followed by a hash of what a look must not repeat
+_LONG_WAIT = timedelta(minutes=1)
+
+
+@dataclass(frozen=True)
+class _Child:
+    workflow: str
+    parent: str
+
+
+def started_by(records: history.History) -> dict[str, str]:
+    """Returns the ids of the children by their calls, also if a crash has interrupted the start."""
+    noted = (key for key in records if key.startswith(keys.STARTING))
+    starting = {str(records[key]): key.removeprefix(keys.STARTING) for key in noted}
+    return starting | {call: str(child) for call, child in history.children(records).items()}
+
+
+class ChildStopper:
+    """The call that stops the children of one block. `backoff` bounds the time between looks."""
+
+    def __init__(self, active: SagaPass, decision: Decision, backoff: Retry) -> None:
+        self.key = f"{STOPPING}{decision.number}"
+        self._active = active
+        self._records = active.records
+        self._decision = decision
+        self._backoff = backoff
+        self._store = cast("Durable", active.records.claim.store)  # which has started the children
+
+    async def run(self) -> None:
+        """Returns once the children have ended, or an operator has given up the wait."""
+        if self.key in self._records or self.key not in given_up(self._records):
+            await self._active.call(self.key, self._wait)
+
+    async def _wait(self, call: Call) -> Recorded:
+        claim = self._records.claim
+        while True:
+            await self._active.before_write(call)
+            busy = await claim.insist(self.key, self._look)
+            if not busy:
+                return await self._records.record(self.key, None)
+            waited = claim.now() - datetime.fromisoformat(self._decision.at)
+            if waited >= _LONG_WAIT:
+                await self._warn_once(busy)
+            # Only the first end of a child wakes its parent.
+            interval = min(max(waited, self._backoff.first), self._backoff.most)
+            await self._active.wait(call, Wait("time", self.key, claim.now() + interval))
+
+    async def _look(self) -> list[str]:
+        """Returns the highest descendants that may go on. Those stop their own children."""
+        started = started_by(self._records)
+        calls = (call for call in self._decision.children if call in started)
+        level = [_Child(started[call], self._active.workflow) for call in calls]
+        busy: list[str] = []
+        while level and not busy:
+            below: list[_Child] = []
+            for child in level:
+                if (left := await self._stop(child)) is None:
+                    busy.append(child.workflow)
+                else:
+                    below += (_Child(one, child.workflow) for one in left)
+            level = below
+        return busy
+
+    async def _stop(self, child: _Child) -> list[str] | None:
+        """Cancels a child. Returns `None` if it may go on, and otherwise its own children."""
+        try:
+            records = await self._store.checkpointer.load(child.workflow)
+            if history.parent_of(records) != child.parent:  # it was deleted, or this is a fork
+                return []
+            has_stopped = await self._stop_readable(child.workflow, records)
+            return list(started_by(records).values()) if has_stopped else None
+        except NotParsed:  # its queue has another codec
+            if await self._state_of(child.workflow) == "finished":
+                return []
+            await self._cancel_once(child.workflow, "unread")
+            return None
+
+    async def _stop_readable(self, child: str, records: Mapping[str, object]) -> bool:
+        if keys.OUTCOME in records:
+            return True
+        if keys.INPUT not in records:
+            link = cast("list[object]", records[keys.PARENT])  # as `parent_of` has found
+            return not await cancel_if_started(self._store, child, link, _REASON)
+        if keys.CANCEL not in records:
+            await self._cancel(child)
+        elif await self._state_of(child) == "failed":
+            if keys.CANCELLED in records:  # a retry would only run its cleanup
+                return True
+            # A crash has interrupted the first request, or the child ends only at the second.
+            request = "second" if keys.FAILED_SINCE_CANCEL in records else "first"
+            await self._cancel_once(child, request)
+        return _has_never_begun(await self._listed(child))
+
+    async def _cancel(self, child: str) -> None:
+        try:
+            await cancel(self._store, child, _REASON)
+        except (NotAsked, Misconfigured):
+            pass  # it has just finished, or has failed in a queue that this store cannot reach
+        except NotParsed:  # a split store reads the records before it takes a request
+            await self._store.arrive(child, keys.CANCEL, _REASON)
+            await self._store.scheduler.make_due(child, revive=True)
+
+    async def _cancel_once(self, child: str, request: str) -> None:
+        """Each request retries a failed child, and each failure wakes this workflow."""
+        if (marker := _marker(f"{request} {child}")) not in self._records:
+            await self._cancel(child)
+            await self._records.note(marker, None)
+
+    async def _listed(self, child: str) -> Listed | None:
+        return await status(self._store, child) if offers(self._store, Catalog) else None
+
+    async def _state_of(self, child: str) -> str:
+        if (listed := await self._listed(child)) is not None:
+            return listed.state
+        try:
+            ended = await self._store.result(child)
+        except NotParsed as unread:
+            return "finished" if unread.key == keys.OUTCOME else "open"
+        if ended is None:
+            return "open"
+        return "failed" if isinstance(ended, Failed) and not ended.cancelled else "finished"
+
+    async def _warn_once(self, busy: list[str]) -> None:
+        workflow = self._active.workflow
+        if (marker := _marker(self.key)) not in self._records:
+            log.warning(
+                "%s: its undos wait for the end of %s. Check whether that has failed, or lacks a "
+                "worker. To undo although it may go on: %s",
+                workflow,
+                list_names(busy),
+                command_line("cancel", workflow, options=["--give-up", self.key]),
+            )
+            await self._records.note(marker, None)
+
+
+def _has_never_begun(child: Listed | None) -> bool:
+    """Such a child gets `Cancelled` at its first call, and its queue may have no worker."""
+    if child is None or not child.other_queue:
+        return False
+    return child.state == "due" and child.moved is None
+
+
+def _marker(subject: str) -> str:
+    return _DONE_ONCE + hashlib.sha256(subject.encode()).hexdigest()[:32]

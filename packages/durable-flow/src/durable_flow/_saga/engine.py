@@ -1,0 +1,184 @@
+"""`SagaPass`: all that a saga asks of the engine, apart from ordinary steps."""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Collection
+from contextvars import Context
+from typing import Never
+
+from durable_core import Run, keys
+from durable_core._flow import sagas as hooks
+from durable_core._flow.engine import Records, Task
+from durable_core._flow.sagas import cleanup_blocks
+from durable_core.contract import Recorded, Wait
+from durable_core.errors import Cancelled
+from durable_core.execution.limits import Call
+
+
+def is_gate(wait: Wait | None) -> bool:
+    """Returns whether a call of a cancelled workflow waits for its `Cancelled`."""
+    return wait is not None and wait == Wait("time", wait.key, None)
+
+
+class SagaPass:
+    """The pass of a run, as seen by its sagas."""
+
+    def __init__(self, run: Run[Never]) -> None:
+        self._replay = hooks.replay_of(run)
+        self._calls = self._replay.calls
+        self.records: Records = self._replay.records
+        self.workflow = run.workflow
+
+    # Where the workflow is
+
+    @property
+    def is_over(self) -> bool:
+        """Whether the pass is suspended or interrupted."""
+        return self._calls.state.is_over
+
+    @property
+    def is_quiet(self) -> bool:
+        """Whether no task is about to run."""
+        return self._calls.lane.is_quiet
+
+    @property
+    def has_real_children(self) -> bool:
+        """Whether children run. A test tool may only answer in their place."""
+        interceptor = self._replay.interceptor
+        return interceptor is None or not interceptor.answers_for_others
+
+    def raise_if_over(self) -> None:
+        """Raises the suspension or the interruption of the pass, if any."""
+        self._calls.state.raise_if_over()
+
+    def is_in_step(self, call: Call | None = None) -> bool:
+        """Returns whether a step function has made a call, or else is the caller."""
+        return (
+            hooks.branches.scope.get() if call is None else call.made_in
+        ) is not self._calls.mark
+
+    def line_of_caller(self) -> str:
+        """Returns the application's line that has called the saga."""
+        frames = self._replay.cancellation.cleanups.frames_of_caller()
+        own = [
+            one
+            for one in frames
+            if not one.f_globals.get("__name__", "").startswith("durable_flow.")
+        ]
+        return cleanup_blocks.first_line_of(own) or "a saga"
+
+    # Tasks
+
+    def current_task(self) -> Task:
+        """Returns the calling task."""
+        return self._calls.current_task()
+
+    def callers(self) -> list[Task]:
+        """Returns the branches that are in a call."""
+        return self._replay.order.callers()
+
+    def tasks(self) -> dict[Task, Context]:
+        """Returns the unfinished branches, the oldest first, with their context variables."""
+        tasks = dict.fromkeys([*self._calls.lane.branches(), *self.callers()])
+        contexts = [(task, hooks.tasks.context_of(task)) for task in tasks]
+        return dict(sorted(contexts, key=lambda pair: pair[1][hooks.branches.branch].created_at))
+
+    def in_cleanups(self, tasks: Collection[Task], *, only_unwinding: bool) -> set[Task]:
+        """Returns the tasks in `finally`, `except` or `__exit__`, and all that these await.
+
+        With `only_unwinding`, an exception has to be passing through the cleanup.
+        """
+        is_in_cleanup = cleanup_blocks.is_unwinding if only_unwinding else cleanup_blocks.cleanup_in
+        found: set[Task] = set()
+        for task in tasks:
+            if task is asyncio.current_task():
+                frames = cleanup_blocks.running_frames(task)
+            else:
+                frames = cleanup_blocks.waiting_frames(task)
+            if is_in_cleanup(frames):
+                found |= hooks.tasks.tasks_awaited_by(task)
+        return found
+
+    # Calls
+
+    def whole_call(self, key: str) -> str:
+        """Returns the name of a call or, for one of its steps, the engine's name of an `each`."""
+        return self._calls.ordered_as(key)
+
+    def waiting_calls(self) -> list[Call]:
+        """Returns the calls that wait for anything but `Cancelled`."""
+        return [call for call, wait in self._calls.all_waits().items() if not is_gate(wait)]
+
+    def interrupt(self, call: Call, error: BaseException) -> None:
+        """Ends the wait of a call with an error."""
+        self._calls.dormant.restore(call)
+        call.go_on(error)
+
+    async def call(self, key: str, work: Callable[[Call], Awaitable[Recorded]]) -> None:
+        """Makes a call that a cleanup protects like a step, and that can wait."""
+        await self._replay.call(key, key, object, work, is_protectable=True)
+
+    async def record(self, key: str, value: Callable[[], Awaitable[object]] | None = None) -> None:
+        """Makes such a call, which only records a value. A test tool would replace a step's."""
+
+        async def write(call: Call) -> Recorded:
+            await self.before_write(call)
+            return await self.records.record(key, None if value is None else await value())
+
+        await self.call(key, write)
+
+    async def before_write(self, call: Call) -> None:
+        """Waits until such a call may change something."""
+        await self._replay.before_write(call, is_protectable=True)
+
+    async def wait(self, call: Call, wait: Wait) -> None:
+        """Makes such a call wait."""
+        await self._calls.wait_for(call, wait)
+
+    @property
+    def is_path_final(self) -> bool:
+        """Whether no tool runs the pass, and a replay of its order will get as far."""
+        replay = self._replay
+        return replay.interceptor is None and not (
+            replay.skipping.is_trial or replay.failures.errors
+        )
+
+    async def note_after_order(self, marker: str) -> None:
+        """Writes a marker that depends on the winners of races."""
+        if self._replay.order.is_unsaved:
+            await self._replay.order.log.save()
+        await self.records.note(marker, None)
+
+    async def record_late(self) -> None:
+        """Writes the records that wait for the workflow's next call."""
+        await self._replay.record_empty_reads()
+
+    async def calls_ahead(self) -> list[str]:
+        """Returns the recorded calls that the replay has neither reached nor passed."""
+        return await self._replay.ahead.find_calls(self._replay.called)
+
+    def act_on_failures(self, steps: Collection[str]) -> None:
+        """Has the next call record the exceptions of these steps, so that no retry comes first."""
+        failures = self._replay.failures
+        if not failures.is_postponing:
+            failed = [
+                step for step in failures.errors if step in steps and step not in self.records
+            ]
+            failures.unrecorded.make_due(failed, is_for_cleanup=True)
+
+    # Cancellation
+
+    def protect(self, line: str | None) -> None:
+        """Makes the calling task's next steps a cleanup at that line, or else ordinary steps."""
+        none: frozenset[Never] = frozenset()
+        cleanup = cleanup_blocks.Cleanup(line, none, none, none, False, line) if line else None
+        hooks.declare_cleanup(self._replay, cleanup)
+
+    @property
+    def is_cancellation_pending(self) -> bool:
+        """Whether the pass knows of a cancellation, and has not raised `Cancelled` yet."""
+        cancellation = self._replay.cancellation
+        return cancellation.is_noticed and not cancellation.is_delivered
+
+    def cancellation(self) -> Cancelled:
+        """Returns the exception that ends a cancelled workflow."""
+        return Cancelled(self.workflow, keys.CANCEL, str(self.records[keys.CANCEL]))

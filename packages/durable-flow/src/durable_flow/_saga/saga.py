@@ -1,0 +1,201 @@
+"""`Saga`: a block that either completes, or runs the compensations that it has declared."""
+
+import asyncio
+import sys
+from collections.abc import Callable
+from contextvars import copy_context
+from datetime import timedelta
+from typing import Never, Self, TypeVarTuple, Unpack, cast
+
+from durable_core import Retry, Run, keys
+from durable_core._flow.sagas import Stopped
+from durable_core.codec import as_name
+from durable_core.errors import (
+    Cancelled,
+    GiveUp,
+    Misconfigured,
+    StepFailed,
+    shortened,
+    with_details,
+)
+from durable_core.run import Options
+from durable_flow._saga.block import Block, entered, stopped_at
+from durable_flow._saga.sagas import Sagas, Undone, has_any, has_only
+from durable_flow._saga.undoing import REASONS, Undoing
+from durable_flow._saga.undos import Undo, UndoOptions, checked_undo
+from durable_flow._timeline.sagas import UNDO
+from durable_flow.workflows._blocking_run import BlockingRun
+
+__all__ = ["Saga", "Undone"]
+
+_Ts = TypeVarTuple("_Ts")
+_FOREVER = Retry(attempts=sys.maxsize, most=timedelta(minutes=10))
+
+
+class Saga:
+    """A block that either completes, or is undone. Use `with` in a `def` workflow.
+
+    `StepFailed`, `GiveUp`, a cancellation and the deadline undo the block: its calls and children
+    stop, and then each undo runs until it succeeds, the last declared one first. From the first
+    undo on, no crash, retry or deploy makes the block's work go on.
+
+    Any other exception undoes nothing, so a retry can still complete the block. If that exception
+    fails the workflow, `cancel` undoes the block.
+
+    Args:
+        run: The first argument of the workflow function.
+
+    Raises:
+        Undone: The block has failed, and is undone.
+        Cancelled: The workflow was cancelled, and the block is undone.
+
+    Example:
+        ```python
+        async with Saga(run) as saga:
+            saga.undo("refund", refund, key)
+            await run.step("charge", charge, key, retry=Retry())
+            await run.step("ship", ship, item, retry=Retry())
+        ```
+    """
+
+    def __init__(self, run: Run[Never] | BlockingRun[Never]) -> None:
+        if not isinstance(run, (Run, BlockingRun)):  # pyright: ignore[reportUnnecessaryIsInstance]
+            raise Misconfigured(f"Saga was given {shortened(run)}: write Saga(run)")
+        self._given = run
+        self._undos: dict[str, Undo] = {}
+        self._block: Block | None = None
+
+    def undo(
+        self,
+        key: str,
+        function: Callable[[*_Ts], object],
+        /,
+        *args: *_Ts,
+        **options: Unpack[UndoOptions],
+    ) -> None:
+        """Declares a compensation, which runs as the step `undo: <key>` if the block is undone.
+
+        Call this before the step that it undoes, since a step may take effect and still fail. So
+        the function must be idempotent, and do nothing if there is nothing to undo.
+
+        Args:
+            key: A name that is unique among the workflow's undos.
+            function: A step function. Each exception is retried, and the result is dropped.
+            *args: The arguments of the function.
+            **options: `timeout`, `within` and `limit`, as for `Run.step`. Of `retry`, only the
+                backoff counts, which by default doubles from a second up to ten minutes.
+
+        Raises:
+            DuplicateStep: Another undo has that name.
+            Misconfigured: The call is outside the block or in a step, or the function or an option
+                is invalid.
+        """
+        workflow = self._given.workflow
+        key = as_name(key)
+        keys.check_name(key, "the name of an undo", workflow=workflow)
+        block = self._block
+        if block is None or not self._sagas.is_open(block) or block.active.is_in_step():
+            raise Misconfigured(
+                f"workflow {workflow!r} declares the undo {key!r} outside its saga's block, or in "
+                "a step: declare it in the workflow function, before the block ends"
+            )
+        step = UNDO + key
+        given = Undo(function, args, cast("Options", options))  # they are some of those
+        undo = self._outside.run(checked_undo, block.active.records, step, given, _FOREVER)
+        self._sagas.note_undo(block, step)
+        self._undos[step] = undo
+
+    async def __aenter__(self) -> Self:
+        if not isinstance(self._given, Run):
+            raise self._misuse("is a def workflow: write `with Saga(run)`")
+        await self._enter(self._given)
+        return self
+
+    async def __aexit__(self, _kind: object, error: BaseException | None, _trace: object) -> None:
+        _raise_instead(await self._exit(error), error)
+
+    def __enter__(self) -> Self:
+        self._blocking().call(self._enter)
+        return self
+
+    def __exit__(self, _kind: object, error: BaseException | None, _trace: object) -> None:
+        _raise_instead(self._blocking().call(lambda _: self._exit(error)), error)
+
+    def _blocking(self) -> BlockingRun[Never]:
+        if isinstance(self._given, Run):
+            raise self._misuse("is async: write `async with Saga(run)`")
+        return self._given
+
+    def _misuse(self, what: str) -> Misconfigured:
+        return Misconfigured(f"workflow {self._given.workflow!r} {what}")
+
+    async def _enter(self, run: Run[Never]) -> None:
+        if self._block is not None:
+            raise self._misuse("enters a Saga twice: write Saga(run) for each block")
+        self._run = run
+        self._outside = copy_context()  # has the holds under which the undos run
+        self._sagas = Sagas.of(run)
+        if self._sagas.active.is_in_step():
+            raise self._misuse("enters a Saga in a step: put the block around the step")
+        self._block = self._sagas.enter()
+
+    async def _exit(self, error: BaseException | None) -> BaseException | None:
+        """Returns the exception with which the block ends, if any."""
+        block, sagas = self._block, self._sagas
+        assert block is not None
+        if block.active.is_over:
+            # The block has swallowed a suspension, or a `TaskGroup` adds its failure to one.
+            if has_any(error, StepFailed, GiveUp):
+                block.active.raise_if_over()
+            return error
+        if error is not None and not has_only(error, Exception, *REASONS):
+            return error
+        entered.set(tuple(block.outer))
+
+        if block.decision is None and any(outer.decision for outer in block.outer):
+            sagas.leave(block)  # it had ended before the outer block was undone
+            return error
+        if block.decision is None and sagas.has_completed(self._undos):
+            return self._complete(block, error)
+        if error is None and block.decision is None and not block.interrupted:
+            return self._complete(block, None)
+        is_doomed = any(one.is_doomed for one in (block, *block.outer))
+        if error is not None and not is_doomed and not has_any(error, *REASONS):
+            sagas.abandon(block, error, self._undo_block)
+            return error
+        return await self._undo_block(error)
+
+    def _complete(self, block: Block, error: BaseException | None) -> BaseException | None:
+        block.is_stopping = False
+        self._sagas.leave(block)
+        self._sagas.note_completed(list(self._undos))
+        if error is None and self._sagas.is_ending:  # the function waits for the end of this task
+            return stopped_at(self._given.workflow, "Saga")
+        return error
+
+    async def _undo_block(self, error: BaseException | None) -> BaseException:
+        block, sagas = self._block, self._sagas
+        assert block is not None
+        undoing = Undoing(self._run, sagas, block, self._undos, _FOREVER)
+        try:
+            decision = await undoing.run(error)
+        except Exception as bug:
+            sagas.abandon(block, bug, self._undo_block)
+            raise
+        sagas.leave(block)
+
+        if interruption := undoing.first(Cancelled) or undoing.first(asyncio.CancelledError):
+            return interruption
+        if sagas.is_ending or any(outer.is_stopping for outer in block.outer):
+            return undoing.first(Stopped) or stopped_at(self._given.workflow, "Saga")
+        return with_details(Undone(decision.message), undoing.first(StepFailed, GiveUp))
+
+
+def _raise_instead(ending: BaseException | None, error: BaseException | None) -> None:
+    if ending is None or ending is error:
+        return
+    try:
+        raise ending
+    finally:
+        if isinstance(ending, Undone):  # or the engine would offer to run the failed step again
+            ending.__context__ = None

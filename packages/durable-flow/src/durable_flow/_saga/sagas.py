@@ -1,0 +1,341 @@
+"""`Sagas`: the blocks of one pass, and the engine's `Fence`."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Awaitable, Callable, Coroutine, Iterable
+from dataclasses import dataclass
+from typing import Never, NoReturn
+
+from durable_core import Run, history, keys
+from durable_core._flow.engine import Task, leaves
+from durable_core._flow.sagas import Stopped, branches, futures, replay_of
+from durable_core.contract import Wait
+from durable_core.errors import Cancelled, DuplicateStep, GiveUp, StepFailed
+from durable_core.events import log
+from durable_core.execution.limits import Call
+from durable_flow._saga.block import Block, entered, stopped_at
+from durable_flow._saga.engine import SagaPass
+from durable_flow._timeline.sagas import COMPLETED, decisions_in
+
+_KNOWN_BY = 20  # calls of a block that its decision names
+
+
+class Undone(GiveUp):
+    """The block of a saga has failed, and its undos have run. No retry runs the block again.
+
+    `reason` says why, and `details_as` returns the details of that failure.
+    """
+
+    _durable_undone = True  # so that the worker's log advises no retry
+
+
+class DuplicateUndo(DuplicateStep):
+    """Unlike the name of a call, that of an undo is never free again."""
+
+    _text = (
+        "workflow {workflow!r} declares {key!r} twice: give each undo a unique name, for example "
+        "with the index in a loop"
+    )
+
+
+def has_any(error: BaseException | None, *kinds: type[BaseException]) -> bool:
+    """Returns whether an exception, or one in its group, is of any of the classes."""
+    return error is not None and any(isinstance(leaf, kinds) for leaf in leaves(error))
+
+
+def has_only(error: BaseException, *kinds: type[BaseException]) -> bool:
+    """Returns whether an exception, or each one in its group, is of any of the classes."""
+    return all(isinstance(leaf, kinds) for leaf in leaves(error))
+
+
+async def end_of(task: Task) -> BaseException | None:
+    """Waits for a task, and returns its exception. The caller checks whether the pass is over."""
+    try:
+        await task
+    except (GeneratorExit, KeyboardInterrupt):
+        raise
+    except BaseException as error:
+        return error
+    return None
+
+
+@dataclass(frozen=True)
+class _Abandoned:
+    """A block that a bug has left neither complete nor undone."""
+
+    block: Block
+    owner: Task
+    error: BaseException
+    undo: Callable[[BaseException], Awaitable[BaseException]]
+
+    def is_behind(self, ending: BaseException | None) -> bool:
+        """Returns whether its error has led to the end of the workflow function, or of its task."""
+        own = set(map(id, leaves(self.error)))
+        pending = [ending, futures.error_in(self.owner)]
+        seen: set[int] = set()
+        while pending:
+            if (error := pending.pop()) is not None and id(error) not in seen:
+                seen.add(id(error))
+                pending += [*leaves(error), error.__cause__, error.__context__]
+        return not own.isdisjoint(seen)
+
+
+class Sagas:
+    """Knows which calls are inside which blocks.
+
+    Attributes:
+        is_ending: Whether the workflow function has ended, and only waits for its sagas.
+    """
+
+    def __init__(self, active: SagaPass) -> None:
+        self.active = active
+        self.is_ending = False
+        self._owners: dict[Block, Task] = {}  # of the blocks that have not ended
+        self._abandoned: list[_Abandoned] = []
+        self._counts: Counter[str] = Counter()  # of blocks, by the path of their branch
+        self._undos: set[str] = set()
+        self._unsaved: dict[str, None] = {}  # the markers of completed blocks
+
+        decisions = decisions_in(active.records)
+        self._numbers = {one.number for one in decisions}
+        self._by_place = {one.place: one for one in decisions}
+        self._by_name = {name: one for one in decisions for name in (*one.calls, *one.undos)}
+        self._recognized: set[int] = set()
+
+    @classmethod
+    def of(cls, run: Run[Never]) -> Sagas:
+        """Returns the fence of a run, installed at the first call."""
+        calls = replay_of(run).calls
+        calls.check_caller()
+        if not isinstance(calls.fence, Sagas):
+            calls.fence = cls(SagaPass(run))
+        return calls.fence
+
+    def _around(self) -> list[Block]:
+        return [block for block in entered.get() if block in self._owners]
+
+    # What a saga calls
+
+    def enter(self) -> Block:
+        """Begins a block in the running task."""
+        if self.is_ending:
+            raise stopped_at(self.active.workflow, "Saga")
+        path = branches.branch.get().path
+        self._counts[path] += 1
+        block = Block(self.active, f"{path}#{self._counts[path]}", self._around())
+        decision = self._by_place.get(block.place)
+        if decision is not None and decision.number not in self._recognized:
+            block.decision = decision
+            block.is_recognized = not (decision.calls or decision.undos)
+        self._owners[block] = self.active.current_task()
+        entered.set((*block.outer, block))
+        return block
+
+    def is_open(self, block: Block) -> bool:
+        """Returns whether a block has yet to end."""
+        return block in self._owners
+
+    def note_undo(self, block: Block, step: str) -> None:
+        """Reserves the name of an undo's step."""
+        if step in self._undos:
+            raise DuplicateUndo(self.active.workflow, step)
+        self._undos.add(step)
+        self._recognize(block, step)
+
+    def _recognize(self, block: Block, name: str) -> None:
+        """Finds a block's decision by a name, since a deploy may have changed the block's place.
+
+        Test: `test_a_saga_that_a_deploy_puts_in_front_does_not_get_the_decision`.
+        """
+        if block.is_recognized:
+            return
+        decision = self._by_name.get(name)
+        if decision is not None and decision.number not in self._recognized:
+            self._recognized.add(decision.number)
+            block.decision, block.is_recognized = decision, True
+        elif self.active.records.result_of(name) is not None:
+            block.decision = None
+
+    def take_number(self) -> int:
+        """Returns the number for a new decision."""
+        number = 1
+        while number in self._numbers:
+            number += 1
+        self._numbers.add(number)
+        return number
+
+    def has_completed(self, undos: Iterable[str]) -> bool:
+        """Returns whether an earlier pass has completed the block with these undos.
+
+            async with Saga(run) as saga:
+                ...
+                await run.step("audit", audit, retry=RETRY)  # added, and fails
+            await run.sleep("warranty", YEAR)  # the workflow was here
+
+        Test: `test_no_deploy_undoes_a_completed_block`.
+        """
+        return any(COMPLETED + undo in self.active.records for undo in undos)
+
+    def note_completed(self, undos: list[str]) -> None:
+        """Has the workflow's next call or pause record that a block is complete."""
+        if undos and not self.has_completed(undos):
+            self._unsaved[COMPLETED + undos[0]] = None
+
+    def leave(self, block: Block) -> None:
+        """Ends a block that is complete or undone."""
+        del self._owners[block]
+        block.interrupted.clear()
+        for outer in block.outer:
+            outer.sweep_soon()
+
+    def abandon(
+        self,
+        block: Block,
+        error: BaseException,
+        undo: Callable[[BaseException], Awaitable[BaseException]],
+    ) -> None:
+        """Ends a block for an error that a retry may cure."""
+        self._abandoned.append(_Abandoned(block, self._owners.pop(block), error, undo))
+
+    # What the engine calls
+
+    @property
+    def is_unsaved(self) -> bool:
+        """Implements `Fence.is_unsaved`."""
+        return bool(self._unsaved) and self.active.is_path_final
+
+    async def save(self) -> None:
+        """Implements `Fence.save`."""
+        while self.is_unsaved:
+            marker = next(iter(self._unsaved))
+            await self.active.note_after_order(marker)
+            self._unsaved.pop(marker, None)
+
+    def note_call(self, key: str, /, *, is_protectable: bool) -> None:
+        """Implements `Fence.note_call`."""
+        blocks = entered.get()
+        if not blocks or self.active.is_in_step():
+            return
+        for block in blocks:
+            block.calls[key] = is_protectable
+        innermost = blocks[-1]
+        if len(innermost.own_calls) < _KNOWN_BY:
+            innermost.own_calls.append(key)
+        self._recognize(innermost, key)
+
+    def admit(self, call: Call, wait: Wait | None = None, /) -> None:
+        """Implements `Fence.admit`. This is the one place that refuses new work."""
+        doomed = [block for block in entered.get() if block.is_doomed]
+        if not doomed or self.active.is_over or self.active.is_in_step(call):
+            return
+        is_patch = call.key.startswith(keys.PATCH)
+        if is_patch or history.is_outcome_unknown(self.active.records, call.key):
+            return  # neither has an effect
+        if any(block.refuses(call, wait) for block in doomed):
+            raise stopped_at(self.active.workflow, call.key)
+
+    def repeated_stop(self, key: str, /) -> Coroutine[object, object, NoReturn] | None:
+        """Implements `Fence.repeated_stop`. A loop may first catch an exception of the call."""
+        decisions = filter(None, (block.decision for block in entered.get()))
+        is_listed = any(key in decision.stopped for decision in decisions)
+        if not is_listed or self.active.records.caught.upcoming(self.active.records, key):
+            return None
+        return self._refuse(key)
+
+    async def _refuse(self, key: str) -> NoReturn:
+        raise stopped_at(self.active.workflow, key)
+
+    def note_error(self, key: str, error: BaseException, /) -> bool:
+        """Implements `Fence.note_error`."""
+        if not isinstance(error, (Stopped, Cancelled)):
+            return False
+        self.active.current_task().add_done_callback(_retrieve_stop)
+        for block in reversed(entered.get()):
+            block.interrupted[key] = error
+            # The outer block may catch the `Undone` of this one, and complete.
+            # Test: `test_twin_a_block_completes_after_it_has_caught_an_inner_undone`.
+            is_own_stop = isinstance(error, Stopped) and block.is_doomed
+            if is_own_stop and not any(outer.is_stopping for outer in block.outer):
+                break
+        return isinstance(error, Stopped)
+
+    def note_end(self) -> None:
+        """Implements `Fence.note_end`."""
+        for block in self._around():
+            block.sweep_soon()
+
+    # The end of the workflow function
+
+    async def before_end(self, error: BaseException | None, /) -> None:
+        """Implements `Fence.before_end`.
+
+            await asyncio.gather(order(run, "a"), order(run, "b"))  # raises the `Undone` of "a"
+
+        The end of the pass would cut off the saga of "b", which has charged.
+        Test: `test_a_saga_beside_a_failing_one_is_undone_too`.
+        """
+        try:
+            if error is None or has_any(error, Exception, Cancelled):
+                await self._end_blocks(error)
+        finally:
+            self._abandoned.clear()
+
+    async def _end_blocks(self, error: BaseException | None) -> None:
+        active = self.active
+        is_final = error is None or has_only(error, StepFailed, GiveUp)
+        if active.is_over:
+            # A `TaskGroup` raises its failure together with the suspension of an undo.
+            if self._owners and has_any(error, StepFailed, GiveUp):
+                active.raise_if_over()
+            return
+        if error is not None and self.is_unsaved:
+            await active.record_late()
+        misses_cancelled = error is not None and active.is_cancellation_pending
+        is_cancelled = misses_cancelled or has_any(error, Cancelled)
+        if not (is_final or is_cancelled):
+            return
+        owed = [one for one in self._abandoned if is_cancelled and one.is_behind(error)]
+        has_open_blocks = bool(self._owners)
+        await self._stop_open_blocks()
+        for one in owed:
+            self._owners[one.block] = one.owner
+            await one.undo(one.error)
+        if error is None or is_cancelled:
+            self._warn_of_abandoned()
+        if owed or (misses_cancelled and has_open_blocks) or (is_cancelled and _is_undone(error)):
+            raise active.cancellation()
+
+    async def _stop_open_blocks(self) -> None:
+        self.is_ending = True
+        main_task = self.active.current_task()
+        owners = {block: task for block, task in self._owners.items() if task is not main_task}
+        for block in owners:
+            block.stop()
+        for task in owners.values():
+            await end_of(task)
+            self.active.raise_if_over()
+        for one in self._abandoned:
+            if one.block in owners:
+                raise one.error
+
+    def _warn_of_abandoned(self) -> None:
+        for one in self._abandoned:
+            if one.block.decision is not None:
+                continue
+            log.warning(
+                "%s: ends although its saga in %s is neither complete nor undone, because %s "
+                "undoes nothing. To undo the block, raise GiveUp inside it",
+                self.active.workflow,
+                one.block.line,
+                type(one.error).__name__,
+            )
+
+
+def _is_undone(error: BaseException | None) -> bool:
+    return error is not None and has_any(error, Undone) and has_only(error, Undone, Cancelled)
+
+
+def _retrieve_stop(task: Task) -> None:
+    if isinstance(futures.error_in(task), Stopped):
+        futures.retrieve_error(task)

@@ -1,0 +1,87 @@
+"""`Undo`: a declared compensation. A mistake in it is refused before the work that it undoes."""
+
+import inspect
+import sys
+from collections.abc import Callable
+from dataclasses import dataclass
+from datetime import timedelta
+from typing import TypedDict
+
+from durable_core import Retry, keys
+from durable_core._flow.engine import Records
+from durable_core._flow.sagas import options, transactional
+from durable_core.contract import Host, offers
+from durable_core.errors import Misconfigured
+from durable_core.execution.limits import Limiting
+from durable_core.parsing import signature_of
+from durable_core.run import Options
+from durable_flow.limit import Limit
+from durable_flow.limit._holds import refuse_if_held
+from durable_flow.limit._limit import needs_of
+
+
+class UndoOptions(TypedDict, total=False):
+    """The options of a step that let it run until it succeeds."""
+
+    retry: Retry | None
+    timeout: timedelta | None
+    within: timedelta | None
+    limit: Limiting | None
+
+
+class _Endless(Retry):
+    """Retries an exception with `durable_final` too."""
+
+    def again_in(self, failures: int, error: BaseException | None = None) -> timedelta:
+        return super().again_in(failures, error) or self.delay(failures)
+
+
+@dataclass(frozen=True)
+class Undo:
+    """The arguments for `run.step`."""
+
+    function: Callable[..., object]
+    args: tuple[object, ...]
+    options: Options
+
+
+def checked_undo(records: Records, step: str, given: Undo, backoff: Retry) -> Undo:
+    """Returns an undo with unlimited attempts. Raises what its step would before it begins."""
+    workflow = records.workflow
+    keys.check_own_key(workflow, step)
+    options.parser_of(workflow, step, given.function, options.parse_undo)
+    options.check_options(step, given.options)
+    _check_arguments(workflow, step, given)
+    if isinstance(limit := given.options.get("limit"), Limit):
+        refuse_if_held(records.claim, step, needs_of(limit, step).concurrency)
+    if (store := records.claim.store) is not None and not offers(store, Host):
+        transactional.as_transaction(
+            given.function, given.args, store, records, step, options.parse_undo
+        )
+
+    retry = given.options.get("retry") or backoff
+    refused = [
+        name for name in ("failures", "at_most_once", "cancellable") if given.options.get(name)
+    ]
+    if retry.count_lost:
+        refused.append("count_lost")
+    if refused:
+        raise Misconfigured(
+            f"{step!r} of workflow {workflow!r} has {refused[0]}=, but an undo runs until it "
+            "succeeds: remove the option, and make the function idempotent"
+        )
+    endless: Options = {**given.options, "retry": _Endless(retry.first, retry.most, sys.maxsize)}
+    return Undo(given.function, given.args, endless)
+
+
+def _check_arguments(workflow: str, step: str, undo: Undo) -> None:
+    function = undo.function
+    is_plain = inspect.isfunction(function) or inspect.ismethod(function)
+    if not is_plain or hasattr(function, "__wrapped__"):  # a decorator may add arguments
+        return
+    try:
+        signature_of(function).bind(*undo.args)
+    except TypeError as refused:
+        raise Misconfigured(
+            f"{step!r} of workflow {workflow!r} cannot be called with its arguments: {refused}"
+        ) from None

@@ -1,0 +1,168 @@
+"""No undo runs while a descendant of the block can go on."""
+
+import asyncio
+from contextlib import suppress
+
+import pytest
+from saga_shop import Shop, each_cache, is_undone
+from timed_family import ORDER, fanned_out, gathered, grouped, one_parcel, send
+from timed_world import in_virtual_time, seconds
+
+from durable_core import Finished, GiveUp, NotParsed, revive
+from durable_core._flow.sagas import branches
+from durable_flow._saga.saga import Undone
+
+each_store = pytest.mark.parametrize("is_split", [False, True])
+
+
+async def give_up_beside(run, call):
+    async def give_up():
+        await run.sleep("patience", seconds(5))
+        raise GiveUp("too late")
+
+    await asyncio.gather(call, give_up())
+
+
+@each_cache
+@each_store
+@pytest.mark.parametrize("body", [gathered, grouped, fanned_out])
+@in_virtual_time
+async def test_the_undo_follows_each_grandchild_and_none_can_be_retried(body, is_split, cache):
+    shop = Shop(lambda run: run.child("deliver", "delivery/1", returns=object), is_split=is_split)
+    shop.functions |= {"delivery": body, "parcel": shop.ship}
+    shop.down = {"ship a", "refund"}
+    shop.durations["ship b"] = 10
+    async with shop.worker(cache=cache):
+        await shop.start(wait=5)
+        assert not shop.tried["refund"]
+        await shop.after(30)
+        assert shop.tried["refund"]
+        assert not await revive(shop.store, "delivery/1")
+        assert is_undone(await shop.repair())
+    assert shop.done == ["charge", "ship b", "refund"]
+
+
+@in_virtual_time
+async def test_a_child_with_a_saga_is_undone_first_and_the_wait_is_no_failure(caplog):
+    shop = Shop(lambda run: give_up_beside(run, send(run, "a")))
+    shop.durations["refund a"] = 10
+
+    @shop.define
+    async def parcel(run):
+        async with shop.paid(run, "a"):
+            await run.awaiting("delivered", bool)
+
+    assert is_undone(await shop.run_order())
+    assert shop.done == ["charge", "charge a", "refund a", "refund"]
+    assert [line for line in caplog.messages if "too late" not in line] == []
+
+
+@in_virtual_time
+async def test_a_child_that_no_worker_has_taken_holds_up_nothing_and_never_ships():
+    shop = Shop(lambda run: give_up_beside(run, send(run, "a", queue="depot")))
+    assert is_undone(await shop.run_order())
+    async with shop.worker("depot"):
+        await shop.after(5)
+    assert await shop.state("parcel/a") == "finished"
+    assert shop.done == ["charge", "refund"]
+
+
+@pytest.mark.parametrize("remedy", ["worker", "give up"])
+@in_virtual_time
+async def test_the_log_names_a_child_that_has_lost_its_worker(remedy, caplog):
+    shop = Shop(lambda run: give_up_beside(run, send(run, "a", queue="depot")))
+    async with shop.worker():
+        async with shop.worker("depot"):
+            await shop.start(wait=2)
+        assert await shop.after(200) is None
+        (line,) = caplog.messages
+        assert "'parcel/a'" in line
+        assert line.endswith("durable cancel order/1 --give-up 'durable:stopping 1'")
+        if remedy == "give up":
+            await shop.cancel()
+            await shop.cancel(give_up="durable:stopping 1")
+            assert caplog.messages == [line]
+        else:
+            async with shop.worker("depot"):
+                await shop.after(5)
+    assert shop.done == ["charge", "ship a", "refund"]
+
+
+@in_virtual_time
+async def test_a_child_that_has_reported_its_result_may_still_crash(monkeypatch):
+    async def body(run):
+        await send(run, "a")
+        raise GiveUp("not shipped")
+
+    shop = Shop(body)
+    shop.hopeless = {"ship a"}
+
+    @shop.define
+    async def parcel(run):
+        with suppress(GiveUp):
+            await shop.ship(run)
+
+    async def lose_the_end(turn, *args, **options):
+        monkeypatch.undo()
+        shop.hopeless.clear()
+        await shop.store.hand_back(turn, seconds(10))
+
+    monkeypatch.setattr(shop.store, "finish", lose_the_end)
+    assert is_undone(await shop.run_order())
+    assert shop.done == ["charge", "refund"]
+
+
+@each_store
+@in_virtual_time
+async def test_a_child_whose_records_cannot_be_read_is_awaited(is_split, monkeypatch):
+    shop = Shop(gathered, down={"ship a"}, is_split=is_split)
+    shop.durations["ship b"] = 10
+    load = shop.store.checkpointer.load
+
+    async def load_unless_stopping(workflow, **options):
+        if (
+            workflow != ORDER
+            and not options.get("skip")
+            and branches.scope.get() == "durable:stopping 1"
+        ):
+            raise NotParsed(workflow, "input", "", "another codec")
+        return await load(workflow, **options)
+
+    monkeypatch.setattr(shop.store.checkpointer, "load", load_unless_stopping)
+    assert is_undone(await shop.run_order())
+    assert shop.done == ["charge", "ship b", "refund"]
+
+
+@in_virtual_time
+async def test_a_child_whose_cleanup_fails_holds_up_nothing():
+    shop = Shop(lambda run: give_up_beside(run, send(run, "a")), down={"unlock"})
+
+    @shop.define
+    async def parcel(run):
+        try:
+            await run.awaiting("packed", bool)
+        finally:
+            await shop.step(run, "unlock")
+
+    assert is_undone(await shop.run_order())
+    assert shop.tried == {"charge": 1, "unlock": 1, "refund": 1}
+
+
+@in_virtual_time
+async def test_twin_a_child_outside_the_block_goes_on():
+    shop = Shop(one_parcel, down={"ship a"})
+
+    @shop.define
+    async def parcel(run):
+        await run.sleep("pack", seconds(1 if run.workflow == "parcel/a" else 20))
+        await shop.ship(run)
+
+    @shop.define
+    async def order(run):
+        other = asyncio.create_task(send(run, "b"))
+        with suppress(Undone):
+            await shop.order(run)
+        await other
+
+    assert await shop.run_order() == Finished(None)
+    assert shop.done == ["charge", "refund", "ship b"]

@@ -1,0 +1,166 @@
+"""No deploy makes an undone block go on, and none drops an undo silently."""
+
+from contextlib import suppress
+
+import pytest
+from saga_shop import Shop, is_undone
+from timed_family import ORDER, send
+from timed_world import in_virtual_time
+
+from durable_core import Finished, GiveUp, signal, status
+from durable_flow._saga.saga import Saga, Undone
+
+
+def deploy(shop, *lines, before=None, waits=False):
+    """Defines the order. A line is an action, "undo" and an action, or a function of the run."""
+
+    @shop.define
+    async def order(run):
+        if before:
+            await before(run)
+        with suppress(*[Undone] * waits):
+            async with Saga(run) as saga:
+                for line in lines:
+                    if callable(line):
+                        await line(run)
+                    elif line.startswith("undo "):
+                        shop.undo(saga, line.removeprefix("undo "))
+                    else:
+                        await shop.step(run, line)
+        if waits:
+            await run.awaiting("closed", bool)
+
+
+async def give_up(run):
+    raise GiveUp("too heavy")
+
+
+async def bug(run):
+    raise KeyError("address")
+
+
+async def owing_a_refund():
+    shop = Shop(down={"refund"})
+    deploy(shop, "undo unlock", "undo refund", "charge", give_up)
+    assert await shop.run_order() is None
+    return shop
+
+
+async def repair(shop):
+    async with shop.worker():
+        return await shop.repair()
+
+
+@pytest.mark.parametrize(
+    "rest",
+    [[], ["ship"], [lambda run: send(run, "a")], [lambda run: run.awaiting("go", bool)], [bug]],
+)
+@in_virtual_time
+async def test_the_block_stays_undone_when_its_reason_is_removed(rest):
+    shop = await owing_a_refund()
+    deploy(shop, "undo unlock", "undo refund", "charge", *rest)
+    assert (await repair(shop)).reason == "undone: too heavy"
+    assert shop.done == ["charge", "refund", "unlock"]
+
+
+@pytest.mark.parametrize("undos", [["mail", "unlock", "refund"], ["refund"], ["repay"], []])
+@in_virtual_time
+async def test_the_decision_does_not_depend_on_the_undos(undos, caplog):
+    shop = await owing_a_refund()
+    deploy(shop, *(f"undo {undo}" for undo in undos), "charge")
+    assert is_undone(await repair(shop))
+    assert shop.done == ["charge", *reversed(undos)]
+    assert ("'undo: unlock', which its saga no longer" in caplog.text) == ("unlock" not in undos)
+
+
+@pytest.mark.parametrize(
+    ("added", "is_cancelled"),
+    [("audit", False), (lambda run: run.now("audited"), True), (bug, False), (bug, True)],
+)
+@pytest.mark.parametrize("position", [0, 1])
+@in_virtual_time
+async def test_an_added_step_neither_runs_nor_hides_an_undo(position, added, is_cancelled):
+    shop = await owing_a_refund()
+    lines = ["undo unlock", "undo refund", "charge", "ship"]
+    lines.insert(position, added)
+    deploy(shop, *lines)
+    async with shop.worker():
+        await (shop.cancel(wait=50) if is_cancelled else shop.after(50))
+    assert "behind `run.patched`" in (await status(shop.store, ORDER)).reason
+
+    async def patched(run):
+        if await run.patched("audit"):
+            await shop.step(run, "audit")
+
+    lines[position] = patched
+    deploy(shop, *lines)
+    assert (await repair(shop)).cancelled == is_cancelled
+    assert shop.done == ["charge", "refund", "unlock"]
+
+
+@in_virtual_time
+async def test_an_added_undo_does_not_run_for_a_block_that_was_undone_before():
+    shop = Shop()
+    deploy(shop, "undo refund", "charge", give_up, waits=True)
+    await shop.run_order()
+    deploy(shop, "undo mail", "undo refund", "audit", "charge", waits=True)
+    await signal(shop.store, ORDER, "closed", True)
+    assert await repair(shop) == Finished(None)
+    assert shop.done == ["charge", "refund"]
+
+
+@in_virtual_time
+async def test_a_saga_that_a_deploy_puts_in_front_does_not_get_the_decision():
+    async def wrapped(run):
+        async with shop.paid(run, "a"):
+            pass
+
+    shop = Shop(down={"refund"})
+    deploy(shop, "undo refund", "charge", give_up, before=lambda run: shop.step(run, "charge a"))
+    await shop.run_order()
+    deploy(shop, "undo refund", "charge", "ship", before=wrapped)
+    assert is_undone(await repair(shop))
+    assert shop.done == ["charge a", "charge", "refund"]
+
+
+@in_virtual_time
+async def test_a_block_with_only_new_names_runs_nothing_in_the_place_of_an_undone_one():
+    shop = Shop()
+    deploy(shop, "undo refund", "charge", give_up, waits=True)
+    await shop.run_order()
+    deploy(shop, "undo repay", "pay", "ship", waits=True)
+    await signal(shop.store, ORDER, "closed", True)
+    assert "has other calls and undos now" in (await repair(shop)).reason
+    assert shop.done == ["charge", "refund"]
+
+
+@pytest.mark.parametrize("added", ["audit", bug, give_up, lambda run: run.awaiting("go", bool)])
+@in_virtual_time
+async def test_no_deploy_undoes_a_completed_block(added):
+    shop = Shop(down={"audit"})
+    deploy(shop, "undo refund", "charge", "ship", waits=True)
+    await shop.run_order()
+    deploy(shop, "undo mail", "undo refund", "charge", "ship", added, waits=True)
+    await signal(shop.store, ORDER, "closed", True)
+    async with shop.worker():
+        await shop.after(5)
+        assert (await shop.cancel()).cancelled
+    assert shop.done == ["charge", "ship"]
+
+
+@pytest.mark.parametrize("is_patched", [True, False])
+@in_virtual_time
+async def test_a_patch_keeps_the_undos_behind_an_added_call(is_patched, caplog):
+    async def audit(run):
+        if not is_patched or await run.patched("audit"):
+            await shop.step(run, "audit")
+
+    shop = Shop(down={"audit", "ship"})
+    lines = ["undo refund", "charge", lambda run: run.awaiting("packed", bool), "ship"]
+    deploy(shop, *lines)
+    await shop.run_order()
+    deploy(shop, audit, *lines)
+    await signal(shop.store, ORDER, "packed", True)
+    assert is_undone(await shop.run_order())
+    assert ("refund" in shop.done) == is_patched
+    assert ("before the replay has reached 'charge'" in caplog.text) != is_patched

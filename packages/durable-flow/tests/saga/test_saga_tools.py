@@ -1,0 +1,77 @@
+"""`crash_everywhere` and `fork` know what a saga does."""
+
+import asyncio
+
+import pytest
+from saga_shop import Shop
+from timed_family import ONCE, ORDER
+from timed_world import in_virtual_time
+
+from durable_conformance.testing import crash_everywhere
+from durable_core import DurableError, Failed, Finished, GiveUp, Retry
+from durable_flow._saga.saga import Saga, Undone
+from durable_flow.fork import fork
+
+
+async def work() -> None: ...
+
+
+async def fail(kind) -> None:
+    raise kind("no carrier")
+
+
+def order_of(deliver, *refund):
+    async def order(run) -> bool:
+        try:
+            async with Saga(run) as saga:
+                saga.undo("refund", *(refund or [work]))
+                await run.step("charge", work, retry=Retry())
+                await deliver(run)
+        except Undone:
+            await run.step("apologize", work)
+            return False
+        return True
+
+    return order
+
+
+def failing(run, kind=ConnectionError):
+    return run.step("ship", fail, kind, returns=type(None), retry=ONCE)
+
+
+DELIVERIES = {
+    "ships": lambda run: run.step("ship", work),
+    "fails": failing,
+    "gives up": lambda run: failing(run, GiveUp),
+    "branches": lambda run: asyncio.gather(run.awaiting("packed", bool), failing(run)),
+    "child": lambda run: run.child("send", "parcel/1", returns=object),
+}
+
+
+@pytest.mark.parametrize("name", DELIVERIES)
+async def test_a_saga_survives_a_crash_test(name):
+    def check(ended):
+        assert set(ended.steps) <= {"charge", "ship", "undo: refund", "apologize"}
+        assert ("undo: refund" in ended.steps) == (ended.result != Finished(True))
+
+    answers = {"send": Failed("no carrier")} if name == "child" else {}
+    survived = await crash_everywhere(
+        order_of(DELIVERIES[name]), answers, check=check, raise_once=True, fail_on_io=True
+    )
+    assert survived.value == (name == "ships")
+
+
+@pytest.mark.parametrize("name", ["ships", "fails"])
+async def test_an_undo_that_always_fails_ends_the_crash_test(name):
+    with pytest.raises(DurableError, match=r"'undo: refund' .* failed 20 times: KeyError"):
+        await crash_everywhere(order_of(DELIVERIES[name], fail, KeyError))
+
+
+@pytest.mark.parametrize("before", ["ship", "undo: refund", "apologize"])
+@in_virtual_time
+async def test_a_fork_warns_unless_it_begins_after_the_undos(before, caplog):
+    shop = Shop()
+    shop.define(order_of(failing))
+    await shop.run_order()
+    await fork(shop.store, ORDER, "order/2", before=before)
+    assert ("may ship a refunded order" in caplog.text) == (before != "apologize")
