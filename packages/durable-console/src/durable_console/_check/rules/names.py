@@ -66,6 +66,8 @@ def _own_name(program: Program, scope: Scope, call: ast.Call) -> list[_Name]:
     match call.args:
         case [ast.Constant(text) | ast.JoinedStr([ast.Constant(text)]), *_] if kind in NAMED:
             return [_Name(text, is_prefix=kind in ("each", "children"))]
+        case [ast.Constant(str(name)), *_] if program.is_undo(scope, call):
+            return [_Name(f"undo: {name}", is_prefix=False)]
         case _:
             return []
 

@@ -90,9 +90,11 @@ async def advise(families: Families, one: Listed) -> Recovery:
     recovery = Recovery(await find_cautions(families, one))
     futility = None
     runs: list[Call] = []
+    of_sagas: list[Action] = []
     with suppress(Unreadable):  # a caution says so
         if member := await families.read(one.workflow, one):
             recovery.hold_up = member.hold_up
+            of_sagas += _ways_past_undos(member)
             futility = await find_futility(families, member)
             runs = [] if futility else await _calls_to_run(families, member)
             if parents := await families.retrying_parents(member):
@@ -110,6 +112,7 @@ async def advise(families: Families, one: Listed) -> Recovery:
         reruns.append(of_parent or _retry(one.workflow, recovery, runs))
     endings = list(_endings(one.workflow, recovery))
     recovery.actions += [*reruns, *endings] if recovery.hold_up else [*endings, *reruns]
+    recovery.actions += of_sagas
     return recovery
 
 
@@ -218,6 +221,18 @@ def _endings(workflow: str, recovery: Recovery) -> Iterator[Action]:
         yield Action("give up", workflow, said, command, step)
 
 
+def _ways_past_undos(member: Member) -> Iterator[Action]:
+    """Offers to give up what a saga waits for, unless `_endings` does."""
+    if member.listed.state not in ("sleeping", "retrying"):
+        return
+    offered = member.hold_up.steps if member.hold_up else ()
+    for decision in member.decisions:
+        if (call := decision.open_call(member.records)) and call not in offered:
+            command = command_line("cancel", member.workflow, options=["--give-up", call])
+            said = "To give that up, run the other undos, and cancel the workflow"
+            yield Action("give up", member.workflow, said, command, call)
+
+
 async def run_anew(families: Families, futility: Futility, cautions: Sequence[Caution]) -> Action:
     """Returns how to run the call whose failure a retry would only replay."""
     action = await _fork_or_start(families, futility)
@@ -231,6 +246,8 @@ async def _fork_or_start(families: Families, futility: Futility) -> Action:
     if await is_numbered(families.store, workflow):  # `start_next` would start a run beside a fork
         said = "Start the next run with start_next, which repeats every step"
         return Action("start", workflow, said)
+    if member.precedes_undo(call):
+        return Action("start", workflow, "Start a new run, because a fork would keep undone steps")
     child = member.children.get(call)
     if child and workflow not in child and not _DIGEST.search(child):  # a fork would name it too
         said = "Start it again under a new id, with new ids for its children, and delete this one"

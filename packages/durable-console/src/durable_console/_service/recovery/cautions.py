@@ -119,6 +119,8 @@ def _of_later_calls(member: Member, calls: Iterable[str]) -> Caution | None:
 
 
 async def _of_member(families: Families, member: Member) -> AsyncIterator[Caution]:
+    if member.is_undone:  # a retry runs nothing, and no result would change that
+        return
     final = await final_failure(families, member)
     steps = cut_off_steps(member, is_futile=bool(final))
     for step in steps:

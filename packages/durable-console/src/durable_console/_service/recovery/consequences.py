@@ -69,7 +69,9 @@ async def _of_member(families: Families, action: str, member: Member) -> AsyncIt
     if cleanup := await _failed_cleanup(families, member):
         said = f"{cleanup}, which may be a refund, and will not run again. Retry it first."
         yield _Note("refund", said)
-    if action == "delete" or not member.is_failed:
+    if action == "delete" and (owed := _owed_undo(member)):
+        yield _Note("undo", f"{workflow} has not completed {owed!r}, which will not run.")
+    if action == "delete" or not member.is_failed or member.is_undone:
         return
     if not cleanup and not await _gets_cancelled(families, member):
         said = (
@@ -93,6 +95,10 @@ async def _of_member(families: Families, action: str, member: Member) -> AsyncIt
             )
             yield _Note("finished", said)
             break
+
+
+def _owed_undo(member: Member) -> str:
+    return next((undo for one in member.decisions for undo in one.owed(member.records)), "")
 
 
 async def _unfinished_children(families: Families, member: Member) -> list[str]:

@@ -12,6 +12,7 @@ from durable_console._service.encoded import ADVICE, read_history
 from durable_console._service.recovery.members import Member
 from durable_core import NotParsed, Store, keys
 from durable_core.contract import Listed, Torn, Written
+from durable_flow._timeline.sagas import UNDOING
 from durable_flow._timeline.status import has_catalog, read_status
 from durable_flow._timeline.timeline import find_failed_step
 
@@ -130,5 +131,5 @@ def _unparsed_call(member: Member) -> str:
 
 def _without_result(key: str, record: Written) -> Written:
     """Inputs and results may be large, and no decision needs them."""
-    is_needed = keys.is_reserved(key) or isinstance(record.value, Torn)
+    is_needed = keys.is_reserved(key) or key.startswith(UNDOING) or isinstance(record.value, Torn)
     return record if is_needed else replace(record, value=None)

@@ -35,6 +35,9 @@ async def find_futility(families: Families, top: Member) -> Futility | None:
         said = f"A retry cannot help {top.workflow}: its parent {top.parent} has ended without it."
         return Futility(said, top)
     async for member in families.reached_by_retry(top):
+        if member.is_undone:
+            said = f"the saga of {member.workflow} is undone. To try again, start a new run."
+            return Futility(f"A retry cannot help {top.workflow}: {said}", top)
         if member.has_ended_as_cancelled:
             said = f"A retry cannot help {top.workflow}: {member.workflow} was cancelled."
             return Futility(said, top)
@@ -60,9 +63,10 @@ async def final_failure(families: Families, member: Member) -> str:
     if not member.is_cancelled and any(_has_new_round(member, call) for call in member.calls):
         return ""
     final = [call for call in member.calls if _is_failure_final(member, call)]
+    failed_step = await families.failed_step(member) if final else ""
+    final = [call for call in final if call == failed_step or not member.precedes_undo(call)]
     if not final:
         return ""
-    failed_step = await families.failed_step(member)
     if failed_step and failed_step not in final and not member.raised:
         return ""  # that step has no record, and runs again
     return failed_step if failed_step in final else final[0]

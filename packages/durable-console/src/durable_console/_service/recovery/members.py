@@ -25,7 +25,9 @@ from durable_core.contract import Failed, Listed, Written
 from durable_core.history.reasons import split_reason
 from durable_core.history.signals import signals_in
 from durable_core.history.starts import start_note
+from durable_flow._timeline.sagas import UNDOING, Decision, decisions_in
 
+_COMPARED = 200  # characters of a reason, which the store may have shortened
 _OF_WORK = (keys.CHILD, keys.START, keys.AGAIN, keys.FAILED)
 _ID_OF_ITEM = re.compile(r"/[0-9a-f]{32}/\d+$")  # as `run.children` makes it
 
@@ -65,6 +67,28 @@ class Member:
             return None
         return deadline
 
+    # Sagas
+
+    @cached_property
+    def decisions(self) -> list[Decision]:
+        """One for each of its sagas that is undone, or being undone."""
+        return decisions_in(self.records)
+
+    @cached_property
+    def is_undone(self) -> bool:
+        """Whether it has failed with the `Undone` of one of its sagas."""
+        reason = self.listed.reason or ""
+        ended = (one for one in self.decisions if one.has_ended(self.records))
+        return self.is_failed and any(one.message[:_COMPARED] in reason for one in ended)
+
+    def precedes_undo(self, call: str) -> bool:
+        """Returns whether a call has begun before a saga was undone."""
+        if not self.decisions or call not in self._first_positions:
+            return False
+        return (
+            self._first_positions[call] < self._positions[f"{UNDOING}{self.decisions[-1].number}"]
+        )
+
     # What a retry runs
 
     @cached_property
@@ -80,6 +104,8 @@ class Member:
     def is_rerun(self, call: str) -> bool:
         """Returns whether a retry takes back the recorded failure of a call."""
         records = self.records
+        if any(call in one.stopped or call in one.children for one in self.decisions):
+            return False
         if self.is_cancelled:  # only its cleanup runs
             names = self._retried_cleanup
             return call in names or (call not in records and self._batch_of(call) in names)
