@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from typing import TypeAlias
 
 from conformance.faults.payouts import Payout
+from conformance.faults.sagas import Purchase
 from conformance.faults.workload import Ended, Transfer
 from examples.payments.ledger import Charge
 
@@ -94,6 +95,29 @@ def judge_payouts(verdict: Verdict, payouts: Sequence[Payout], charges: Sequence
             verdict.stuck.append(f"{payout.parent}: has not finished {after}")
         elif not paid:
             verdict.lost.append(f"{payout.child}: the payment is missing")
+
+
+def judge_purchases(
+    verdict: Verdict,
+    purchases: Sequence[Purchase],
+    lines: Sequence[Line],
+    charges: Sequence[Charge],
+) -> None:
+    """Each purchase ships all its parcels, or is refunded and ships none afterwards."""
+    shipments = Counter(name for name, account, _ in lines if account == "shipped")
+    booked = {charge.reference: charge.cents for charge in charges}
+    for purchase in purchases:
+        name = purchase.workflow
+        shipped = sum(shipments[f"{member}#1"] for member in purchase.members)
+        refund = booked.get(f"{name} refund")
+        if refund is not None and (shipped > refund - 1 or purchase.end == "shipped"):
+            verdict.doubled.append(f"{name}: has gone on after its refund")
+        if not purchase.end:
+            verdict.stuck.append(f"{name}: has not ended")
+        elif purchase.end == "shipped" and shipped < len(purchase.members):
+            verdict.lost.append(f"{name}: a parcel is missing")
+        elif purchase.end == "cancelled" and f"{name} charge" in booked and refund is None:
+            verdict.lost.append(f"{name}: the refund is missing")
 
 
 def _by_name(lines: Sequence[Line]) -> dict[str, list[tuple[str, int]]]:

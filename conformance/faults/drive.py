@@ -15,7 +15,7 @@ from pathlib import Path
 from random import Random
 from typing import Final
 
-from conformance.faults.books import Seen, Verdict, judge_payouts, judged
+from conformance.faults.books import Seen, Verdict, judge_payouts, judge_purchases, judged
 from conformance.faults.faults import DISKS, Door, Scene, faults_of
 from conformance.faults.fleet import Fleet
 from conformance.faults.operators import Operators
@@ -69,6 +69,7 @@ class Report:
     seconds: float
     transfers: int
     revivals: int
+    sagas: Counter[str]
     said: Counter[str]
     struck: Counter[str]
     verdict: Verdict
@@ -88,7 +89,8 @@ class Report:
         struck = ", ".join(f"{name} {self.struck[name]}" for name in self.plan.only)
         head = (
             f"{self.plan.store}, seed {self.plan.seed}, {self.seconds:.0f} s, {self.transfers} "
-            f"transfers and {self.revivals} revivals"
+            f"transfers, {self.sagas.total()} sagas ({self.sagas['cancelled']} undone) and "
+            f"{self.revivals} revivals"
         )
         passes = (
             f"{self.said['PassBegan']} passes, of which {self.said['ClaimLost']} were taken over"
@@ -210,7 +212,9 @@ async def ran(plan: Plan, room: Path) -> Report:
             changed = await _lived(plan, scene, customers, operators, diary)
         with closing(Ledger(room / "gateway.db")) as ledger:
             charges = ledger.statement().charges
-        verdict = judged(customers.seen, place.lines(), charges)
+        lines = place.lines()
+    verdict = judged(customers.seen, lines, charges)
+    judge_purchases(verdict, operators.purchases, lines, charges)
     judge_payouts(verdict, operators.payouts, charges)
     verdict.lost += changed
     fleet = scene.fleet
@@ -219,6 +223,7 @@ async def ran(plan: Plan, room: Path) -> Report:
         time.monotonic() - began,
         len(customers.seen),
         sum(payout.revivals for payout in operators.payouts),
+        Counter(purchase.end for purchase in operators.purchases),
         fleet.said,
         diary.struck,
         verdict,
@@ -237,6 +242,7 @@ async def _lived(
         keeping = group.create_task(scene.fleet.keep())
         buying = [group.create_task(customers.one()) for _ in range(plan.customers)]
         reviving = [group.create_task(operators.one()) for _ in range(OPERATORS)]
+        buying += [group.create_task(operators.buy()) for _ in range(OPERATORS)]
         async with asyncio.TaskGroup() as lanes:
             lanes.create_task(_broken(scene, plan, 0, until, diary))
             lanes.create_task(_broken(scene, plan, 1, until, diary))

@@ -1,29 +1,33 @@
-"""Operators, who revive failed parents and children while the faults go on."""
+"""Operators, who revive and cancel parents and children while the faults go on."""
 
 from __future__ import annotations
 
 import asyncio
+from contextlib import suppress
 from datetime import timedelta
+from functools import partial
 from itertools import count
 from random import Random
 from typing import Final
 
 from conformance.faults.faults import Door
 from conformance.faults.payouts import Payout
-from durable_core import Durable, Failed, Finished, result, revive, start
+from conformance.faults.sagas import Purchase
+from durable_core import Durable, Failed, Finished, NotAsked, cancel, result, revive, start
 
 _LOOK: Final = timedelta(seconds=2)
 _HESITATIONS: Final = 0, 0, 0.1, 0.5  # seconds before a revival
 
 
 class Operators:
-    """They start one payout after the other, and revive it until it has finished.
+    """They start one payout or purchase after the other, and stay with it until it has ended.
 
     They never wake a workflow, so a parent that misses its child's end stays stuck.
     """
 
     def __init__(self, door: Door, seed: int) -> None:
         self.payouts = list[Payout]()
+        self.purchases = list[Purchase]()
         self.closed = False
         self._door, self._seed, self._numbers = door, seed, count(1)
 
@@ -52,3 +56,39 @@ class Operators:
             await revive(store, workflow)
 
         await self._door.call(request)
+
+    async def buy(self) -> None:
+        """Makes purchases until the shop closes, and sees the last one through."""
+        while not self.closed:
+            purchase = Purchase(f"purchase/{self._seed}/{next(self._numbers)}")
+            self.purchases.append(purchase)
+            await self._meddle_with(purchase)
+
+    async def _meddle_with(self, purchase: Purchase) -> None:
+        """Retries any member at any time, cancels some early, and a failed purchase in the end."""
+        workflow = purchase.workflow
+        chance = Random(f"{workflow}/operator")
+        await self._door.call(lambda store: start(store, workflow))
+        if chance.random() < 0.3:
+            await asyncio.sleep(chance.uniform(0, 2))
+            await self._door.call(partial(_cancel, chance.choice([workflow, *purchase.members])))
+        while not purchase.end:
+            await asyncio.sleep(chance.uniform(0.1, 0.8))
+            match await self._door.call(lambda store: result(store, workflow)):
+                case Finished():
+                    purchase.end = "shipped"
+                case Failed(cancelled=True):
+                    purchase.end = "cancelled"
+                case Failed() if chance.random() < 0.3:
+                    await self._door.call(partial(_cancel, workflow))
+                case _:
+                    await self._door.call(partial(_retry, chance.choice(purchase.members)))
+
+
+async def _cancel(workflow: str, store: Durable[object]) -> None:
+    with suppress(NotAsked):  # it has finished, or was not started
+        await cancel(store, workflow)
+
+
+async def _retry(workflow: str, store: Durable[object]) -> None:
+    await revive(store, workflow)

@@ -8,11 +8,12 @@ from pathlib import Path
 
 import pytest
 
-from conformance.faults.books import Seen, Verdict, judge_payouts, judged
+from conformance.faults.books import Seen, Verdict, judge_payouts, judge_purchases, judged
 from conformance.faults.drive import Plan, ran, right
 from conformance.faults.faults import faults_of
 from conformance.faults.payouts import Payout
 from conformance.faults.places import PLACES, RedisPlace
+from conformance.faults.sagas import Purchase
 from conformance.faults.workload import FULL_CARD, Ended, Transfer
 from durable_conformance import servers
 from examples.payments.ledger import Charge
@@ -41,6 +42,7 @@ async def test_transfers_outlive_their_workers(tmp_path: Path) -> None:
     )
     assert not report.faults
     assert report.transfers
+    assert report.sagas
 
 
 def test_the_count_finds_nothing_where_nothing_is_wrong() -> None:
@@ -102,6 +104,31 @@ def test_the_count_judges_a_payout_that_was_revived_once(
     payout = Payout("1/1", revivals=1, has_finished=has_finished)
     judge_payouts(verdict, [payout], [Charge(payout.child, 1, 0)] * payments)
     assert str(verdict) == expected
+
+
+@pytest.mark.parametrize(
+    ("end", "shipped", "shipped_at_refund", "fault"),
+    [
+        ("shipped", 3, None, None),
+        ("cancelled", 1, 1, None),
+        ("shipped", 2, None, "a parcel is missing"),
+        ("shipped", 3, 3, "has gone on after its refund"),
+        ("cancelled", 2, 1, "has gone on after its refund"),
+        ("cancelled", 0, None, "the refund is missing"),
+        ("", 0, None, "has not ended"),
+    ],
+)
+def test_the_count_judges_a_purchase(
+    end: str, shipped: int, shipped_at_refund: int | None, fault: str | None
+) -> None:
+    verdict = Verdict()
+    purchase = Purchase("purchase/1", end)
+    lines = [(f"{member}#1", "shipped", 1) for member in purchase.members[:shipped]]
+    charges = [Charge("purchase/1 charge", 1, 0)]
+    if shipped_at_refund is not None:
+        charges.append(Charge("purchase/1 refund", 1 + shipped_at_refund, 0))
+    judge_purchases(verdict, [purchase], lines, charges)
+    assert verdict.faults == ([f"purchase/1: {fault}"] if fault else [])
 
 
 @pytest.mark.slow

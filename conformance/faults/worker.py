@@ -24,6 +24,7 @@ from typing import TYPE_CHECKING, Final, TypeAlias, cast
 import durable_core
 from conformance.faults.broken import BROKEN
 from conformance.faults.payouts import PayoutWorkflows
+from conformance.faults.sagas import SagaWorkflows
 from conformance.faults.workload import Bodies, Move
 from durable_core import Durable, Run, WorkflowCache
 from durable_core.events import Event
@@ -156,7 +157,8 @@ def functions_of(order: Order, durable: Durable[object]) -> Functions:
     move = _citus if order.is_distributed else move_in(durable)
     bank = Bank(order.gateway)
     bodies = Bodies[object](move, bank, order.release)
-    return {**bodies.named(), **PayoutWorkflows(bank).named()}
+    sagas = SagaWorkflows(durable, move, bank, order.release)
+    return {**bodies.named(), **PayoutWorkflows(bank).named(), **sagas.named()}
 
 
 async def work(order: Order) -> None:

@@ -13,6 +13,7 @@ from durable_conformance.memory import Memory, MemoryDurable
 from durable_conformance.testing import ManualClock
 from durable_core import history, keys, workflows
 from durable_core.contract import Listed
+from durable_flow._timeline.sagas import STOPPING, UNDONE
 
 _VARYING = re.compile(r"[0-9a-f]{16,}|(?<=[:/])\d+|(?<=pass )\d+")
 _BOOKKEEPING = keys.ORDER, "began:", "life:revives:", f"{keys.ENDED}durable:waiter"
@@ -52,7 +53,9 @@ class State:
 
     def is_in_backoff(self, member: str) -> bool:
         is_failing = any(attempt.workflow == member for attempt in self.world.failing)
-        return is_failing and has_timer(self.members[member])
+        listed = self.members[member]
+        saga_looks_again = any(wait.key.startswith((STOPPING, UNDONE)) for wait in listed.waiting)
+        return (is_failing or saga_looks_again) and has_timer(listed)
 
     def descendants(self, member: str, call: str | None = None) -> list[str]:
         """Returns all of them, or those of one call."""

@@ -10,6 +10,7 @@ from conformance.scenarios.stories.library import (  # noqa: F401
     messages,
     repairs,
     revivals,
+    sagas,
     schedules,
     waiters,
 )
