@@ -211,6 +211,8 @@ def test_the_items_of_a_fan_out_are_drawn(tmp_path, before, given, count):
         ("logging.info('quoted %s', price, extra={'id': run.workflow})", "SoldOut", 1),
         ("logging.getLogger('shop').warning(f'quoted {price!r}')", "ValueError", 1),
         ("app.logger.info('quoted', price=price)", "SoldOut", 1),
+        ("logging.info('%d', len(items))", "ValueError", 1),
+        ("logging.info('%d', len(price))", "TypeError", 0),
         ("logging.info(f'{price:.2f}')", "ValueError", 0),
         ("logging.info('%d' % price)", "TypeError", 0),
         ("logging.info('%d', int(price))", "ValueError", 0),
