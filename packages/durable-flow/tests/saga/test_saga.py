@@ -389,3 +389,28 @@ async def test_an_undo_that_would_wait_for_its_own_hold_is_refused():
 
     assert "could wait for itself" in (await shop.run_order()).reason
     assert not shop.tried
+
+
+@pytest.mark.parametrize("is_first", [True, False])
+@in_virtual_time
+async def test_sagas_in_a_loop_may_share_a_name_that_is_free_again(is_first):
+    shop = Shop(down={"ship b", "refund b"})
+
+    async def allow_veto(run):
+        with suppress(TimeoutError):
+            await asyncio.wait_for(run.awaiting("veto", bool), 2)
+
+    @shop.define
+    async def order(run):
+        for item in "ab":
+            async with Saga(run) as saga:
+                if is_first:
+                    await allow_veto(run)
+                shop.undo(saga, f"refund {item}")
+                await allow_veto(run)
+                await shop.step(run, f"ship {item}")
+
+    async with shop.worker():
+        await shop.start()
+        assert is_undone(await shop.repair())
+    assert shop.done == ["ship a", "refund b"]

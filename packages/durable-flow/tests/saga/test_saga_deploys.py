@@ -164,3 +164,45 @@ async def test_a_patch_keeps_the_undos_behind_an_added_call(is_patched, caplog):
     assert is_undone(await shop.run_order())
     assert ("refund" in shop.done) == is_patched
     assert ("before the replay has reached 'charge'" in caplog.text) != is_patched
+
+
+@pytest.mark.parametrize("target", ["outer", "before the undo", "after the undo"])
+@in_virtual_time
+async def test_a_step_that_a_deploy_moves_does_not_take_the_decision_along(target):
+    shop, place = Shop(down={"refund b"}), "undone"
+
+    async def mail(run, here):
+        if here == place:
+            await shop.step(run, "mail")
+
+    @shop.define
+    async def order(run):
+        async with shop.paid(run):
+            await mail(run, "outer")
+            async with Saga(run) as saga:
+                await mail(run, "before the undo")
+                shop.undo(saga, "refund a")
+                await mail(run, "after the undo")
+            with suppress(Undone):
+                async with shop.paid(run, "b"):
+                    await mail(run, "undone")
+                    await give_up(run)
+
+    await shop.run_order()
+    place = target
+    assert await repair(shop) == Finished(None)
+    assert shop.done == ["charge", "charge b", "mail", "refund b"]
+
+
+@in_virtual_time
+async def test_a_completed_and_an_undone_block_cannot_be_merged():
+    async def completed(run):
+        async with shop.paid(run, "a"):
+            pass
+
+    shop = Shop(down={"refund"})
+    deploy(shop, "undo refund", "charge", give_up, before=completed)
+    await shop.run_order()
+    deploy(shop, "undo refund a", "charge a", "undo refund", "charge", "ship")
+    assert "of a completed and of an undone one" in (await repair(shop)).reason
+    assert shop.done == ["charge a", "charge"]

@@ -46,6 +46,7 @@ class Block:
         self.own_calls: list[str] = []
         self.decision: Decision | None = None
         self.is_recognized = False
+        self.is_known_by_undo = False
         self.is_stopping = False
         self.interrupted: dict[str, Stopped | Cancelled] = {}
         self.spared: set[str] = set()

@@ -95,13 +95,14 @@ class Sagas:
         self._abandoned: list[_Abandoned] = []
         self._counts: Counter[str] = Counter()  # of blocks, by the path of their branch
         self._undos: set[str] = set()
+        self._called: set[str] = set()
         self._unsaved: dict[str, None] = {}  # the markers of completed blocks
 
         decisions = decisions_in(active.records)
         self._numbers = {one.number for one in decisions}
         self._by_place = {one.place: one for one in decisions}
         self._by_name = {name: one for one in decisions for name in (*one.calls, *one.undos)}
-        self._recognized: set[int] = set()
+        self._holders: dict[int, Block] = {}  # by the number of the decision
 
     @classmethod
     def of(cls, run: Run[Never]) -> Sagas:
@@ -125,7 +126,7 @@ class Sagas:
         self._counts[path] += 1
         block = Block(self.active, f"{path}#{self._counts[path]}", self._around())
         decision = self._by_place.get(block.place)
-        if decision is not None and decision.number not in self._recognized:
+        if decision is not None and decision.number not in self._holders:
             block.decision = decision
             block.is_recognized = not (decision.calls or decision.undos)
         self._owners[block] = self.active.current_task()
@@ -141,21 +142,48 @@ class Sagas:
         if step in self._undos:
             raise DuplicateUndo(self.active.workflow, step)
         self._undos.add(step)
-        self._recognize(block, step)
+        if block.is_known_by_undo:
+            return
+        if step in self._by_name:
+            self._recognize_by_undo(block, self._by_name[step])
+        elif self.has_completed([step]):
+            self._release(block)
+            block.is_recognized = True
 
-    def _recognize(self, block: Block, name: str) -> None:
+    def _recognize_by_undo(self, block: Block, decision: Decision) -> None:
+        """An undo outranks a call, which a deploy may have moved to another block.
+
+        Test: `test_a_step_that_a_deploy_moves_does_not_take_the_decision_along`.
+        """
+        if (holder := self._holders.get(decision.number, block)) is not block:
+            if holder.is_known_by_undo or holder.place == decision.place:
+                return
+            self._release(holder)
+        self._assign(block, decision)
+        block.is_known_by_undo = True
+
+    def _recognize_by_call(self, block: Block, key: str) -> None:
         """Finds a block's decision by a name, since a deploy may have changed the block's place.
 
         Test: `test_a_saga_that_a_deploy_puts_in_front_does_not_get_the_decision`.
         """
         if block.is_recognized:
             return
-        decision = self._by_name.get(name)
-        if decision is not None and decision.number not in self._recognized:
-            self._recognized.add(decision.number)
-            block.decision, block.is_recognized = decision, True
-        elif self.active.records.result_of(name) is not None:
+        decision = self._by_name.get(key)
+        if decision is not None and decision.number not in self._holders:
+            self._assign(block, decision)
+        elif self.active.records.result_of(key) is not None:
             block.decision = None
+
+    def _assign(self, block: Block, decision: Decision) -> None:
+        self._release(block)
+        self._holders[decision.number] = block
+        block.decision, block.is_recognized = decision, True
+
+    def _release(self, block: Block) -> None:
+        if block.decision is not None and self._holders.get(block.decision.number) is block:
+            del self._holders[block.decision.number]
+        block.decision = None
 
     def take_number(self) -> int:
         """Returns the number for a new decision."""
@@ -219,10 +247,15 @@ class Sagas:
             return
         for block in blocks:
             block.calls[key] = is_protectable
+        # A name that has become free again tells nothing about its second block.
+        # Test: `test_sagas_in_a_loop_may_share_a_name_that_is_free_again`.
+        if key in self._called:
+            return
+        self._called.add(key)
         innermost = blocks[-1]
         if len(innermost.own_calls) < _KNOWN_BY:
             innermost.own_calls.append(key)
-        self._recognize(innermost, key)
+        self._recognize_by_call(innermost, key)
 
     def admit(self, call: Call, wait: Wait | None = None, /) -> None:
         """Implements `Fence.admit`. This is the one place that refuses new work."""

@@ -116,6 +116,9 @@ class Undoing:
         block = self._block
         if block.decision is not None and not block.is_recognized:
             self._check_unrecognized(block.decision)
+        if block.decision is not None and self._sagas.has_completed(self._undos):
+            why = "one saga now declares the undos of a completed and of an undone one"
+            raise Nondeterministic(self._active.workflow, f"{UNDOING}{block.decision.number}", why)
         number = self._sagas.take_number() if block.decision is None else block.decision.number
         key = f"{UNDOING}{number}"
         self._active.act_on_failures(block.calls)
