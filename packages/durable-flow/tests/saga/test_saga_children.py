@@ -58,13 +58,17 @@ async def test_a_child_with_a_saga_is_undone_first_and_the_wait_is_no_failure(ca
 
 
 @in_virtual_time
-async def test_a_child_that_no_worker_has_taken_holds_up_nothing_and_never_ships():
+async def test_a_child_that_no_worker_has_taken_is_awaited_since_it_may_have_a_shield():
     shop = Shop(lambda run: give_up_beside(run, send(run, "a", queue="depot")))
-    assert is_undone(await shop.run_order())
-    async with shop.worker("depot"):
-        await shop.after(5)
-    assert await shop.state("parcel/a") == "finished"
-    assert shop.done == ["charge", "refund"]
+
+    @shop.define
+    async def parcel(run):
+        await asyncio.shield(shop.step(run, "ship"))
+
+    assert await shop.run_order() is None
+    async with shop.worker(), shop.worker("depot"):
+        assert is_undone(await shop.after(60))
+    assert shop.done == ["charge", "ship", "refund"]
 
 
 @pytest.mark.parametrize("remedy", ["worker", "give up"])

@@ -15,7 +15,7 @@ from durable_core import Retry, cancel, history, keys, status
 from durable_core._flow import command_line, given_up
 from durable_core._flow.engine import list_names
 from durable_core._flow.sagas import cancel_if_started
-from durable_core.contract import Catalog, Durable, Failed, Listed, Recorded, Wait, offers
+from durable_core.contract import Catalog, Durable, Failed, Recorded, Wait, offers
 from durable_core.errors import Misconfigured, NotAsked, NotParsed
 from durable_core.events import log
 from durable_core.execution.limits import Call
@@ -114,7 +114,7 @@ class ChildStopper:
             # A crash has interrupted the first request, or the child ends only at the second.
             request = "second" if keys.FAILED_SINCE_CANCEL in records else "first"
             await self._cancel_once(child, request)
-        return _has_never_begun(await self._listed(child))
+        return False
 
     async def _cancel(self, child: str) -> None:
         try:
@@ -131,11 +131,8 @@ class ChildStopper:
             await self._cancel(child)
             await self._records.note(marker, None)
 
-    async def _listed(self, child: str) -> Listed | None:
-        return await status(self._store, child) if offers(self._store, Catalog) else None
-
     async def _state_of(self, child: str) -> str:
-        if (listed := await self._listed(child)) is not None:
+        if offers(self._store, Catalog) and (listed := await status(self._store, child)):
             return listed.state
         try:
             ended = await self._store.result(child)
@@ -156,13 +153,6 @@ class ChildStopper:
                 command_line("cancel", workflow, options=["--give-up", self.key]),
             )
             await self._records.note(marker, None)
-
-
-def _has_never_begun(child: Listed | None) -> bool:
-    """Such a child gets `Cancelled` at its first call, and its queue may have no worker."""
-    if child is None or not child.other_queue:
-        return False
-    return child.state == "due" and child.moved is None
 
 
 def _marker(subject: str) -> str:
