@@ -328,3 +328,32 @@ async def test_queued_work_does_not_begin_after_the_undo(shape, is_cancelled, ca
         assert (await shop.repair()).cancelled == is_cancelled
     assert shop.done == ["charge", *["pack"] * (0 if shape == "race" else 2), "refund"]
     assert [line for line in caplog.messages if "cannot" not in line and "undo: " not in line] == []
+
+
+@pytest.mark.parametrize("is_fixed", [False, True])
+@pytest.mark.parametrize("is_cancelled", [False, True])
+@in_virtual_time
+async def test_an_inner_saga_that_a_bug_has_ended_is_undone_with_the_outer_one(
+    is_cancelled, is_fixed
+):
+    shop, has_bug = Shop(down={"unpack"}), True
+
+    @shop.define
+    async def order(run):
+        async with shop.paid(run) as saga:
+            with suppress(KeyError):
+                async with shop.paid(run, "a"):
+                    if has_bug:
+                        raise KeyError("address")
+            shop.undo(saga, "unpack")
+            if is_cancelled:
+                await run.awaiting("packed", bool)
+            raise GiveUp("no address")
+
+    async with shop.worker():
+        await shop.start()
+        if is_cancelled:
+            await shop.cancel()
+        has_bug = not is_fixed
+        assert (await shop.repair()).cancelled == is_cancelled
+    assert shop.done == ["charge", "charge a", "unpack", "refund a", "refund"]

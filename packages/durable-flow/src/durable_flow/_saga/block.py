@@ -31,6 +31,7 @@ class Block:
     Attributes:
         calls: The names of the calls inside, and whether a cleanup would protect each.
         own_calls: The first of those that are in no inner block.
+        adopted: The undos that it has taken over from inner blocks.
         decision: From an earlier pass or, once it is recorded, from this one.
         is_recognized: Whether a name shows that `decision` is this block's, and not only its place.
         interrupted: The calls that have raised `Stopped` or `Cancelled`, and that exception.
@@ -44,6 +45,7 @@ class Block:
         self.line = active.line_of_caller()
         self.calls: dict[str, bool] = {}
         self.own_calls: list[str] = []
+        self.adopted: list[str] = []
         self.decision: Decision | None = None
         self.is_recognized = False
         self.is_known_by_undo = False

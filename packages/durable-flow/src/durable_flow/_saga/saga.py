@@ -152,7 +152,10 @@ class Saga:
             return error
         entered.set(tuple(block.outer))
 
-        if block.decision is None and any(outer.decision for outer in block.outer):
+        around = [outer.decision for outer in block.outer if outer.decision]
+        if block.decision is None and around:
+            if any(undo in self._undos for decision in around for undo in decision.adopted):
+                sagas.offer_undos(block, self._undos)
             sagas.leave(block)  # it had ended before the outer block was undone
             return error
         if block.decision is None and sagas.has_completed(self._undos):
@@ -162,6 +165,7 @@ class Saga:
         is_doomed = any(one.is_doomed for one in (block, *block.outer))
         if error is not None and not is_doomed and not has_any(error, *REASONS):
             sagas.abandon(block, error, self._undo_block)
+            sagas.offer_undos(block, self._undos)
             return error
         return await self._undo_block(error)
 

@@ -16,7 +16,8 @@ from durable_core.events import log
 from durable_core.execution.limits import Call
 from durable_flow._saga.block import Block, entered, stopped_at
 from durable_flow._saga.engine import SagaPass
-from durable_flow._timeline.sagas import COMPLETED, decisions_in
+from durable_flow._saga.undos import Undo
+from durable_flow._timeline.sagas import COMPLETED, Decision, decisions_in
 
 _KNOWN_BY = 20  # calls of a block that its decision names
 
@@ -94,14 +95,15 @@ class Sagas:
         self._owners: dict[Block, Task] = {}  # of the blocks that have not ended
         self._abandoned: list[_Abandoned] = []
         self._counts: Counter[str] = Counter()  # of blocks, by the path of their branch
-        self._undos: set[str] = set()
+        self._orphans: dict[Block, dict[str, Undo]] = {}  # see `adopt_undos`
+        self._undos: dict[str, int] = {}  # numbered as they were declared
         self._called: set[str] = set()
         self._unsaved: dict[str, None] = {}  # the markers of completed blocks
 
         decisions = decisions_in(active.records)
         self._numbers = {one.number for one in decisions}
         self._by_place = {one.place: one for one in decisions}
-        self._by_name = {name: one for one in decisions for name in (*one.calls, *one.undos)}
+        self._by_name = {name: one for one in decisions for name in one.names}
         self._holders: dict[int, Block] = {}  # by the number of the decision
 
     @classmethod
@@ -128,7 +130,7 @@ class Sagas:
         decision = self._by_place.get(block.place)
         if decision is not None and decision.number not in self._holders:
             block.decision = decision
-            block.is_recognized = not (decision.calls or decision.undos)
+            block.is_recognized = not decision.names
         self._owners[block] = self.active.current_task()
         entered.set((*block.outer, block))
         return block
@@ -141,7 +143,7 @@ class Sagas:
         """Reserves the name of an undo's step."""
         if step in self._undos:
             raise DuplicateUndo(self.active.workflow, step)
-        self._undos.add(step)
+        self._undos[step] = len(self._undos)
         if block.is_known_by_undo:
             return
         if step in self._by_name:
@@ -225,6 +227,23 @@ class Sagas:
     ) -> None:
         """Ends a block for an error that a retry may cure."""
         self._abandoned.append(_Abandoned(block, self._owners.pop(block), error, undo))
+
+    def offer_undos(self, block: Block, undos: dict[str, Undo]) -> None:
+        """Leaves the undos of a block that has not completed to the blocks around it."""
+        if block.outer and undos:
+            self._orphans[block] = undos
+
+    def adopt_undos(self, block: Block, own: dict[str, Undo]) -> dict[str, Undo]:
+        """Returns a block's undos and those offered to it, as they were declared.
+
+        With a decision of its own, an inner block would raise `Undone` in a replay, not its bug.
+        Test: `test_an_inner_saga_that_a_bug_has_ended_is_undone_with_the_outer_one`.
+        """
+        inner = [one for one in self._orphans if block in one.outer and one.decision is None]
+        adopted = {key: undo for one in inner for key, undo in self._orphans.pop(one).items()}
+        block.adopted += adopted
+        self._abandoned = [one for one in self._abandoned if one.block not in inner]
+        return dict(sorted((own | adopted).items(), key=lambda pair: self._undos[pair[0]]))
 
     # What the engine calls
 
@@ -313,6 +332,7 @@ class Sagas:
                 await self._end_blocks(error)
         finally:
             self._abandoned.clear()
+            self._orphans.clear()
 
     async def _end_blocks(self, error: BaseException | None) -> None:
         active = self.active
@@ -332,8 +352,9 @@ class Sagas:
         has_open_blocks = bool(self._owners)
         await self._stop_open_blocks()
         for one in owed:
-            self._owners[one.block] = one.owner
-            await one.undo(one.error)
+            if one in self._abandoned:  # or an outer block has adopted its undos
+                self._owners[one.block] = one.owner
+                await one.undo(one.error)
         if error is None or is_cancelled:
             self._warn_of_abandoned()
         if owed or (misses_cancelled and has_open_blocks) or (is_cancelled and _is_undone(error)):

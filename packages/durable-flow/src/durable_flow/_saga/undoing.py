@@ -66,6 +66,7 @@ class Undoing:
         await sleep(0)  # the engine has yet to note where an eager task was created
         entered.set(())  # no outer block refuses an undo
         await self._wait_for_tasks()
+        self._undos = self._sagas.adopt_undos(self._block, self._undos)
 
         self._active.protect(self._block.line)
         decision = await self._decide()
@@ -145,6 +146,7 @@ class Undoing:
             place=block.place,
             calls=block.own_calls,
             undos=list(self._undos),
+            adopted=block.adopted,
             stopped=sorted(stopped),
             cancelled=sorted(block.interrupted.keys() - stopped),
             children=[call for call in started_by(self._records) if call in block.calls],

@@ -34,6 +34,7 @@ class Decision:
         place: The block's branch, and its number there.
         calls: The block's first calls. A replay knows the block by any of these, or by any undo.
         undos: The names of the undos' steps, in the order of their declaration.
+        adopted: Those of `undos` that inner blocks have declared, before a bug ended them.
         stopped: The calls that have raised `Stopped`.
         cancelled: The calls that have raised `Cancelled`.
         children: The calls that have started a child, or may have.
@@ -46,11 +47,17 @@ class Decision:
     place: str
     calls: list[str]
     undos: list[str]
+    adopted: list[str]
     stopped: list[str]
     cancelled: list[str]
     children: list[str]
     follows_cancelled: bool
     at: str
+
+    @property
+    def names(self) -> set[str]:
+        """The names by which a replay knows the block."""
+        return {*self.calls, *self.undos}.difference(self.adopted)
 
     @property
     def message(self) -> str:
