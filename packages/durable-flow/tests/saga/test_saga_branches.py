@@ -357,3 +357,40 @@ async def test_an_inner_saga_that_a_bug_has_ended_is_undone_with_the_outer_one(
         has_bug = not is_fixed
         assert (await shop.repair()).cancelled == is_cancelled
     assert shop.done == ["charge", "charge a", "unpack", "refund a", "refund"]
+
+
+async def bug_after_a_while(run):
+    await run.sleep("a while", seconds(5))
+    raise KeyError("address")
+
+
+@in_virtual_time
+async def test_a_group_undoes_the_saga_beside_a_bug_to_its_end_and_with_a_warning(caplog):
+    shop = Shop(lambda run: run.awaiting("packed", bool), down={"refund"})
+
+    @shop.define
+    async def order(run):
+        await in_a_group(shop.order(run), bug_after_a_while(run))
+
+    async with shop.worker():
+        assert await shop.start() is None
+        assert "KeyError" in (await shop.repair()).reason
+    assert shop.done == ["charge", "refund"]
+    assert "No retry completes that saga" in caplog.text
+    assert "swallowed" not in caplog.text
+
+
+@in_virtual_time
+async def test_the_log_names_an_undo_that_a_bug_beside_the_saga_holds_up(caplog):
+    shop = Shop(down={"ship", "refund"})
+
+    @shop.define
+    async def order(run):
+        await asyncio.gather(shop.order(run), bug_after_a_while(run))
+
+    async with shop.worker():
+        await shop.start()
+        assert "still owes 'undo: refund'" in caplog.text
+        shop.down.clear()
+        await shop.cancel()
+    assert shop.done == ["charge", "refund"]

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from typing import Never, NoReturn
 
 from durable_core import Run, history, keys
-from durable_core._flow.engine import Task, leaves
+from durable_core._flow.engine import Task, leaves, list_names
 from durable_core._flow.sagas import Stopped, branches, futures, replay_of
 from durable_core.contract import Wait
 from durable_core.errors import Cancelled, DuplicateStep, GiveUp, StepFailed
@@ -19,6 +19,7 @@ from durable_flow._saga.engine import SagaPass
 from durable_flow._saga.undos import Undo
 from durable_flow._timeline.sagas import COMPLETED, Decision, decisions_in
 
+TASK_CANCELLED = "its task was cancelled"
 _KNOWN_BY = 20  # calls of a block that its decision names
 
 
@@ -330,6 +331,7 @@ class Sagas:
         try:
             if error is None or has_any(error, Exception, Cancelled):
                 await self._end_blocks(error)
+                self._warn_of_decisions(error)
         finally:
             self._abandoned.clear()
             self._orphans.clear()
@@ -339,7 +341,8 @@ class Sagas:
         is_final = error is None or has_only(error, StepFailed, GiveUp)
         if active.is_over:
             # A `TaskGroup` raises its failure together with the suspension of an undo.
-            if self._owners and has_any(error, StepFailed, GiveUp):
+            is_undoing = any(block.is_stopping for block in self._owners)
+            if is_undoing or (self._owners and has_any(error, StepFailed, GiveUp)):
                 active.raise_if_over()
             return
         if error is not None and self.is_unsaved:
@@ -372,6 +375,25 @@ class Sagas:
         for one in self._abandoned:
             if one.block in owners:
                 raise one.error
+
+    def _warn_of_decisions(self, error: BaseException | None) -> None:
+        if self.active.is_over:
+            return
+        is_bug = error is not None and not has_only(error, StepFailed, GiveUp, Cancelled)
+        for decision in decisions_in(self.active.records):
+            if owed := decision.owed(self.active.records):
+                log.warning(
+                    "%s: its function has ended, but its saga still owes %s. That runs only if a "
+                    "retry or `cancel` reaches the saga's block",
+                    self.active.workflow,
+                    list_names(owed),
+                )
+            elif is_bug and decision.reason == TASK_CANCELLED:
+                log.warning(
+                    "%s: its saga is undone because its task was cancelled, as by a timeout or a "
+                    "TaskGroup around it. No retry completes that saga",
+                    self.active.workflow,
+                )
 
     def _warn_of_abandoned(self) -> None:
         for one in self._abandoned:

@@ -15,7 +15,7 @@ from durable_core.errors import Cancelled, GiveUp, Nondeterministic, StepFailed
 from durable_core.events import log
 from durable_flow._saga.block import Block, entered
 from durable_flow._saga.children import ChildStopper, started_by
-from durable_flow._saga.sagas import Sagas, end_of
+from durable_flow._saga.sagas import TASK_CANCELLED, Sagas, end_of
 from durable_flow._saga.undos import Undo
 from durable_flow._timeline.sagas import UNDOING, UNDONE, Decision, read_decision
 
@@ -189,7 +189,7 @@ class Undoing:
             return "the workflow function has ended"
         if any(outer.is_doomed for outer in self._block.outer):
             return "the saga around it is undone"
-        return "its task was cancelled"
+        return TASK_CANCELLED
 
     # Undo
 
