@@ -65,7 +65,7 @@ def test_an_undone_run_says_why_and_offers_no_retry_or_fork(caught, caplog):
 
 def test_an_undo_that_keeps_failing_is_shown_and_can_be_given_up():
     shop = Shop("ship", "refund")
-    assert shop.says(f"is being undone, and waits for 'undo: refund': {REASON}")
+    assert shop.says(f"is being undone ({REASON}), and waits for 'undo: refund'")
     assert "'undo: refund', which will not run" in shop.desk.run("delete order/1 --dry-run").text
     printed, form = (offer for offer in shop.offers if offer.given_up)
     assert printed == form

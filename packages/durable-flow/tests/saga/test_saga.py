@@ -414,3 +414,18 @@ async def test_sagas_in_a_loop_may_share_a_name_that_is_free_again(is_first):
         await shop.start()
         assert is_undone(await shop.repair())
     assert shop.done == ["ship a", "refund b"]
+
+
+@in_virtual_time
+async def test_a_workflow_is_refused_as_an_undo():
+    shop = Shop()
+
+    @workflow
+    async def repayment(run) -> None: ...
+
+    @shop.define
+    async def order(run):
+        async with Saga(run) as saga:
+            saga.undo("refund", repayment)
+
+    assert "is a workflow, but an undo is a step" in (await shop.run_order()).reason

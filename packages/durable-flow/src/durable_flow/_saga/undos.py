@@ -5,7 +5,7 @@ import sys
 from collections.abc import Callable
 from dataclasses import dataclass
 from datetime import timedelta
-from typing import TypedDict
+from typing import TypedDict, cast
 
 from durable_core import Retry, keys
 from durable_core._flow.engine import Records
@@ -18,6 +18,7 @@ from durable_core.run import Options
 from durable_flow.limit import Limit
 from durable_flow.limit._holds import refuse_if_held
 from durable_flow.limit._limit import needs_of
+from durable_flow.workflows._workflow import Workflow
 
 
 class UndoOptions(TypedDict, total=False):
@@ -49,6 +50,11 @@ def checked_undo(records: Records, step: str, given: Undo, backoff: Retry) -> Un
     """Returns an undo with unlimited attempts. Raises what its step would before it begins."""
     workflow = records.workflow
     keys.check_own_key(workflow, step)
+    if isinstance(cast("object", given.function), Workflow):
+        raise Misconfigured(
+            f"{step!r} of workflow {workflow!r} is a workflow, but an undo is a step: pass a "
+            "function"
+        )
     options.parser_of(workflow, step, given.function, options.parse_undo)
     options.check_options(step, given.options)
     _check_arguments(workflow, step, given)

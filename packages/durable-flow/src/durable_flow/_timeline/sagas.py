@@ -80,7 +80,9 @@ class Decision:
             return f"Its saga was undone{f', without {skipped}' * bool(skipped)}: {self.reason}"
         call = self.open_call(records)
         awaited = "the end of its children" if call.startswith(STOPPING) else repr(call)
-        return f"Its saga is being undone{f', and waits for {awaited}' * bool(call)}: {self.reason}"
+        return (
+            f"Its saga is being undone ({self.reason}){f', and waits for {awaited}' * bool(call)}"
+        )
 
     def has_ended(self, records: History) -> bool:
         """Returns whether nothing is left to do for the block."""
