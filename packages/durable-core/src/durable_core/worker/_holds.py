@@ -72,9 +72,8 @@ async def _kept_for_children(
     for held in open_holds(records, records.hold_markers):
         if active is not None and active.has_left(held):
             continue
-        for slot in await slots_of(store, records.workflow, held):
-            if await is_still_held(store, held.limit, slot, children):
-                kept.append(held)
+        slots = await slots_of(store, records.workflow, held)
+        kept += [held for slot in slots if await is_still_held(store, held.limit, slot, children)]
     return kept
 
 

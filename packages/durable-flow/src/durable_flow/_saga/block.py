@@ -6,8 +6,7 @@ import asyncio
 from contextvars import Context, ContextVar
 from weakref import WeakSet
 
-from durable_core._flow.engine import Task
-from durable_core._flow.sagas import Stopped, tasks
+from durable_core._flow.engine import Stopped, Task, tasks
 from durable_core.contract import Wait
 from durable_core.errors import Cancelled
 from durable_core.execution.limits import Call

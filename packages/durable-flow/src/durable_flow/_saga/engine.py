@@ -6,9 +6,8 @@ from contextvars import Context
 from typing import Never
 
 from durable_core import Run, keys
-from durable_core._flow import sagas as hooks
-from durable_core._flow.engine import Records, Task
-from durable_core._flow.sagas import cleanup_blocks
+from durable_core._flow import engine as hooks
+from durable_core._flow.engine import Records, Task, cleanup_blocks
 from durable_core.contract import Recorded, Wait
 from durable_core.errors import Cancelled
 from durable_core.execution.limits import Call

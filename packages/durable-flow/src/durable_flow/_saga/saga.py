@@ -8,7 +8,7 @@ from datetime import timedelta
 from typing import Never, Self, TypeVarTuple, Unpack, cast
 
 from durable_core import Retry, Run, keys
-from durable_core._flow.sagas import Stopped
+from durable_core._flow.engine import Stopped
 from durable_core.codec import as_name
 from durable_core.errors import (
     Cancelled,

@@ -8,8 +8,15 @@ from dataclasses import dataclass
 from typing import Never, NoReturn
 
 from durable_core import Run, history, keys
-from durable_core._flow.engine import Task, leaves, list_names
-from durable_core._flow.sagas import Stopped, branches, futures, replay_of
+from durable_core._flow.engine import (
+    Stopped,
+    Task,
+    branches,
+    futures,
+    leaves,
+    list_names,
+    replay_of,
+)
 from durable_core.contract import Wait
 from durable_core.errors import Cancelled, DuplicateStep, GiveUp, StepFailed
 from durable_core.events import log

@@ -9,8 +9,15 @@ from typing import Never
 
 from durable_core import Retry, Run, history, keys
 from durable_core._flow import given_up
-from durable_core._flow.engine import internal_step, leaves, list_names, reason_of, step_of
-from durable_core._flow.sagas import Stopped, options
+from durable_core._flow.engine import (
+    Stopped,
+    internal_step,
+    leaves,
+    list_names,
+    options,
+    reason_of,
+    step_of,
+)
 from durable_core.errors import Cancelled, GiveUp, Nondeterministic, StepFailed
 from durable_core.events import log
 from durable_flow._saga.block import Block, entered

@@ -8,8 +8,7 @@ from datetime import timedelta
 from typing import TypedDict, cast
 
 from durable_core import Retry, keys
-from durable_core._flow.engine import Records
-from durable_core._flow.sagas import options, transactional
+from durable_core._flow.engine import Records, options, transactional
 from durable_core.contract import Host, offers
 from durable_core.errors import Misconfigured
 from durable_core.execution.limits import Limiting
