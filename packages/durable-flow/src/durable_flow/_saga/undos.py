@@ -17,7 +17,7 @@ from durable_core.run import Options
 from durable_flow.limit import Limit
 from durable_flow.limit._holds import refuse_if_held
 from durable_flow.limit._limit import needs_of
-from durable_flow.workflows._workflow import Workflow
+from durable_flow.workflows import Workflow
 
 
 class UndoOptions(TypedDict, total=False):
