@@ -394,3 +394,31 @@ async def test_the_log_names_an_undo_that_a_bug_beside_the_saga_holds_up(caplog)
         shop.down.clear()
         await shop.cancel()
     assert shop.done == ["charge", "refund"]
+
+
+@each_cache
+@pytest.mark.parametrize("shape", ["plain", "saga in a task", "step in a task"])
+@in_virtual_time
+async def test_a_cancel_undoes_a_saga_in_an_except_block(shape, cache):
+    shop = Shop(down={"ship"})
+
+    async def fallback(run):
+        async with shop.paid(run, "b"):
+            try:
+                shipping = shop.step(run, "ship", HOURLY)
+                await (asyncio.gather(shipping) if shape == "step in a task" else shipping)
+            finally:
+                await shop.step(run, "close")
+
+    @shop.define
+    async def order(run):
+        try:
+            async with shop.paid(run, "a"):
+                raise GiveUp("sold out")
+        except Undone:
+            await (asyncio.gather(fallback(run)) if shape == "saga in a task" else fallback(run))
+
+    async with shop.worker(cache=cache):
+        await shop.start()
+        assert (await shop.cancel()).cancelled
+    assert shop.done == ["charge a", "refund a", "charge b", "close", "refund b"]

@@ -42,6 +42,7 @@ class Block:
         self.place = place
         self.outer = outer
         self.line = active.line_of_caller()
+        self.handlers = active.handlers_around_caller()
         self.calls: dict[str, bool] = {}
         self.own_calls: list[str] = []
         self.adopted: list[str] = []

@@ -65,6 +65,13 @@ class SagaPass:
         ]
         return cleanup_blocks.first_line_of(own) or "a saga"
 
+    def handlers_around_caller(self) -> frozenset[object]:
+        """Returns the `except` blocks that the caller is in, or its task was created in."""
+        cleanups = self._replay.cancellation.cleanups
+        own = cleanup_blocks.cleanup_in(cleanups.frames_of_caller())
+        cleanup = own or cleanups.around_task(self.current_task())
+        return frozenset() if cleanup is None else cleanup.handlers
+
     # Tasks
 
     def current_task(self) -> Task:

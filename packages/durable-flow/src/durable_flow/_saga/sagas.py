@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Awaitable, Callable, Coroutine, Iterable
+from collections.abc import Awaitable, Callable, Collection, Coroutine, Iterable
 from dataclasses import dataclass
 from typing import Never, NoReturn
 
@@ -283,6 +283,10 @@ class Sagas:
         if len(innermost.own_calls) < _KNOWN_BY:
             innermost.own_calls.append(key)
         self._recognize_by_call(innermost, key)
+
+    def is_fallback(self, cleanups: Collection[object], /) -> bool:
+        """Implements `Fence.is_fallback`."""
+        return any(block.handlers.issuperset(cleanups) for block in self._around())
 
     def admit(self, call: Call, wait: Wait | None = None, /) -> None:
         """Implements `Fence.admit`. This is the one place that refuses new work."""
