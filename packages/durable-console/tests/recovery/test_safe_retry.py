@@ -24,6 +24,7 @@ REFUNDED = [
     ("split_order/1", None),
     ("split_steps/1", None),
     ("mistyped/1", None),
+    ("mistyped_child/1", None),
     ("grouped/1", "shipment/1"),
 ]
 
@@ -193,7 +194,7 @@ async def test_show_has_the_same_advice_as_json(outage):
     await outage.fail("order/1", "refunding/1")
     shown = await outage.cli("show order/1")
     recovery = json.loads(await outage.cli("show order/1 --json"))["recovery"]
-    (caution,), (delete, retry) = recovery["cautions"], recovery["actions"]
+    (caution,), (_, delete, retry) = recovery["cautions"], recovery["actions"]
     assert (caution["kind"], caution["call"]) == ("later call", "refund")
     assert retry["runs"] == [{"workflow": "refunding/1", "name": "ship"}]
     for text in caution["said"], retry["command"], delete["command"]:

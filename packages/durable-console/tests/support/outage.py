@@ -176,6 +176,32 @@ class Shapes:
     async def mistyped(self, run):
         await self._or_refund(run, run.step("quote", asyncio.sleep, 0, returns=str))
 
+    async def mistyped_child(self, run):
+        await self._or_refund(run, run.child("quote", "empty/1", returns=str))
+
+    async def empty(self, run):
+        pass
+
+    async def cancellable_order(self, run):
+        try:
+            await self.order(run)
+        except Cancelled:
+            await self._step(run, "refund")
+            raise
+
+    async def restocking(self, run):
+        try:
+            await self._step(run, "ship")
+        except ConnectionError:
+            await self._step(run, "restock")
+            raise
+
+    async def numbered_shipment(self, run):
+        try:
+            await run.step("move 1", self._call, "ship", retry=ONCE)
+        finally:
+            await run.step("move 2", self._call, "refund")
+
     async def numbered(self, run):
         try:
             await run.step("pay 1", self._call, "pay", at_most_once=True)

@@ -45,7 +45,7 @@ class Action:
         is_safe: Whether the command has `--safe`.
     """
 
-    kind: Literal["supply", "retry", "give up", "cancel", "delete", "fork", "start"]
+    kind: Literal["supply", "retry", "give up", "stop waiting", "cancel", "delete", "fork", "start"]
     workflow: str
     said: str
     command: str = ""
@@ -99,6 +99,7 @@ async def advise(families: Families, one: Listed) -> Recovery:
             runs = [] if futility else await _calls_to_run(families, member)
             if parents := await families.retrying_parents(member):
                 recovery.parent_to_retry = parents[-1].workflow
+            recovery.actions += _ways_past_families(member)
     recovery.actions += _supplies(families, recovery.cautions)
     if not has_catalog(families.store):  # which every command but `show` needs
         return recovery
@@ -159,6 +160,21 @@ def _supplies(families: Families, cautions: Sequence[Caution]) -> Iterator[Actio
             yield Action("supply", workflow, f"{said}, and then call `revive`", code, step)
 
 
+def _ways_past_families(member: Member) -> Iterator[Action]:
+    """Offers to end the wait of a cancelled parent for a failed child. [RUN-CANCEL-FAMILY]"""
+    if not member.is_cancelled or keys.CANCELLED in member.records or member.hold_up:
+        return
+    for wait in member.listed.waiting:
+        child = member.children.get(wait.key)
+        if wait.kind == "child" and child in member.failed_children:
+            said = (
+                f"Its cleanup begins when {child} and the workflows below it have stopped. To "
+                "clean up now, although their work may still take effect"
+            )
+            command = command_line("cancel", member.workflow, options=["--give-up", wait.key])
+            yield Action("stop waiting", member.workflow, said, command, wait.key)
+
+
 def _is_retry_offered(one: Listed, recovery: Recovery, futility: Futility | None) -> bool:
     if one.state not in FAILING or (futility is not None and not futility.call):
         return False
@@ -167,13 +183,15 @@ def _is_retry_offered(one: Listed, recovery: Recovery, futility: Futility | None
     return not any(it.kind in ("unknown outcome", "torn step") for it in recovery.cautions)
 
 
-def _conditions(cautions: Sequence[Caution], *, is_futile: bool = False) -> str:
+def _conditions(
+    cautions: Sequence[Caution], *, is_futile: bool = False, is_anew: bool = False
+) -> str:
     """Returns what has to be true for a failed call to run again, or ""."""
     kinds = {caution.kind for caution in cautions}
     conditions = {
         "its code has changed": is_futile,
         "the lost attempt had no effect": bool(kinds & {"lost attempt", "unknown outcome"}),
-        "nothing compensates for the failure": bool(kinds & {"later call", "relative"}),
+        "nothing compensates for the failure": is_anew or bool(kinds & {"later call", "relative"}),
         "you have checked its family": "unread" in kinds,
     }
     return " and ".join(text for text, applies in conditions.items() if applies)
@@ -205,7 +223,9 @@ def _endings(workflow: str, recovery: Recovery) -> Iterator[Action]:
     if hold_up is None:
         acted = {one.workflow for one in recovery.cautions if one.kind == "later call"}
         if acted - {workflow}:
-            said = "If that has compensated, delete it, since a cancellation may compensate again"
+            said = "If that has compensated, but its own cleanup is still due, cancel it"
+            yield Action("cancel", workflow, said, cancel)
+            said = "If its own cleanup would compensate a second time, delete it, which runs none"
             yield Action("delete", workflow, said, command_line("delete", workflow))
         elif acted:
             yield Action("cancel", workflow, "If that has compensated, cancel it", cancel)
@@ -236,8 +256,8 @@ def _ways_past_undos(member: Member) -> Iterator[Action]:
 async def run_anew(families: Families, futility: Futility, cautions: Sequence[Caution]) -> Action:
     """Returns how to run the call whose failure a retry would only replay."""
     action = await _fork_or_start(families, futility)
-    needed = _conditions(cautions)
-    return replace(action, said=f"{action.said}, but only if {needed}") if needed else action
+    needed = _conditions(cautions, is_anew=True)  # a numbered reversal may be no caution
+    return replace(action, said=f"{action.said}, but only if {needed}")
 
 
 async def _fork_or_start(families: Families, futility: Futility) -> Action:

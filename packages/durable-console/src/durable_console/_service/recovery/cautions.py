@@ -147,7 +147,9 @@ async def _after_failures(
         failures[final] = member.first_failure(final)
     if has_failed_with(member, EffectTorn) or has_failed_with(member, NotParsed):
         unusable = await families.failed_step(member)  # its result stands for the failure
-        failures.setdefault(unusable, unusable if unusable in member.records else None)
+        child = member.children.get(unusable)
+        result = keys.ENDED + child if child and unusable not in member.records else unusable
+        failures.setdefault(unusable, result if result in member.records else None)
     later = dict.fromkeys([*member.reactions, *member.kept_after(failures)])
     if handlers_in(member.records):
         later["on_failure"] = None

@@ -61,7 +61,15 @@ async def _of_member(families: Families, action: str, member: Member) -> AsyncIt
     is_first_request = action == "delete" or not member.is_cancelled
     if not is_first_request:
         return
-    if children := await _unfinished_children(families, member):
+    children = await _unfinished_children(families, member)
+    if action == "delete" and (left := await _left_failed(families, member)):
+        children = [child for child in children if child not in left]
+        said = (
+            f"The child {min(left)} of {workflow} stays failed, and does not clean up. Its own "
+            "children are cancelled."
+        )
+        yield _Note("left", said)
+    if children:
         which = f"{count(len(children), 'child', 'children')} of {workflow}, such as {children[0]},"
         if len(children) == 1:
             which = f"The child {children[0]} of {workflow}"
@@ -82,8 +90,8 @@ async def _of_member(families: Families, action: str, member: Member) -> AsyncIt
     for caution in await find_cautions(families, member.listed):
         if caution.kind == "later call" and caution.workflow != workflow:
             said = (
-                f"{caution.workflow} has run {caution.call!r} since the failure. If that has "
-                f"compensated, the cleanup of {workflow} may do so again: delete it instead."
+                f"{caution.workflow} has run {caution.call!r} since the failure. If the cleanup "
+                f"of {workflow} would do the same again, delete it instead, which runs no cleanup."
             )
             yield _Note("twice", said)
             break
@@ -110,6 +118,16 @@ async def _unfinished_children(families: Families, member: Member) -> list[str]:
             below = await families.read(child)
             if below is not None and below.listed.state != "finished":
                 found.append(child)
+    return found
+
+
+async def _left_failed(families: Families, member: Member) -> set[str]:
+    """Returns the failed children that the deletion of their parent does not cancel."""
+    found: set[str] = set()
+    for child in () if member.is_cancelled else member.failed_children:
+        is_revived = history.next_attempt_due(member.records, member.call_by_child[child])
+        if not is_revived and (below := await families.read(child)) and below.is_failed:
+            found.add(child)
     return found
 
 

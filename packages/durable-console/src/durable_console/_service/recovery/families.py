@@ -125,7 +125,8 @@ class Families:
 def _unparsed_call(member: Member) -> str:
     """Returns the call of a `NotParsed`, which only the stored reason names."""
     reason = member.listed.reason or ""
-    named = (key for key in member.records if reason.startswith(f"NotParsed: {key!r} of workflow"))
+    calls = (*member.records, *member.children)
+    named = (key for key in calls if reason.startswith(f"NotParsed: {key!r} of workflow"))
     return next((key for key in named if key != keys.INPUT), "")
 
 
