@@ -13,7 +13,7 @@ from killing import World
 from asking import ask
 from durable_console import console
 from durable_console._cli import tables
-from durable_console._service.run_times import times_of
+from durable_console._service.run_history.run_times import times_of
 from durable_core import GiveUp, Retry, Run, Worker, cancel, raise_if_cancelled, revive, status
 from durable_flow import workflow
 from durable_flow._timeline.timeline import build_timeline

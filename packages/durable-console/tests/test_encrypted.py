@@ -24,7 +24,7 @@ import durable_core
 from asking import ask
 from durable_console import console
 from durable_console._cli import main
-from durable_console._service.encoded import revealing
+from durable_console._service.reading.encoded import revealing
 from durable_console.telemetry import Telemetry
 from durable_core import Failed, Finished, result, start, status
 

@@ -19,7 +19,7 @@ from asking import ask
 from durable_conformance.memory import MemoryDurable
 from durable_console import console
 from durable_console._cli import main
-from durable_console._service import schedules
+from durable_console._service.summaries import schedules
 from durable_console.doctor import examined
 from durable_core import Run, cancel, start, start_many, status
 from durable_flow import workflow as declare
@@ -152,7 +152,7 @@ async def test_a_store_that_cannot_count_by_name_counts_its_lists(tmp_path, monk
         old = WithoutProtocols(store)
         assert await numbers_and_lists(old) == BACKED_UP
         assert "There are more" not in await text_of(old, "names")
-        monkeypatch.setattr("durable_console._service.names.MOST_READ", 2)
+        monkeypatch.setattr("durable_console._service.summaries.names.MOST_READ", 2)
         assert "There are more" in await text_of(old, "names")
 
 

@@ -11,7 +11,7 @@ from desk import Desk, text_of
 
 import durable_core
 from durable_console._cli import main
-from durable_console._service.differences import tell_apart
+from durable_console._service.run_history.differences import tell_apart
 from durable_console._web.pages import breakable
 from durable_core import Retry, Run, Worker, start, tell
 from durable_flow.blocking import BlockingClient

@@ -12,9 +12,9 @@ from desk import Desk, text_of
 import durable_core
 from asking import ask
 from durable_console import console
-from durable_console._service import runs
-from durable_console._service.known_names import known_names
-from durable_console._service.runs import read_name_history
+from durable_console._service.reading.known_names import known_names
+from durable_console._service.run_history import runs
+from durable_console._service.run_history.runs import read_name_history
 from durable_core import GiveUp, Run, Worker, cancel, start
 from durable_flow.blocking import BlockingClient
 from durable_flow.jobs._long_step import new_key

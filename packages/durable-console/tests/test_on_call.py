@@ -11,7 +11,7 @@ import pytest
 from desk import Desk, text_of
 from polling import until
 
-from durable_console._service import causes
+from durable_console._service.text import causes
 from durable_console.doctor import examined
 from durable_core import Cancelled, GiveUp, Run, Worker, cancel, start, start_many, status
 from durable_flow.limit import Limit

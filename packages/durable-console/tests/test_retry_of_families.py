@@ -7,9 +7,9 @@ from unittest.mock import AsyncMock
 import pytest
 
 from durable_conformance.testing import ManualClock, MemoryDurable
-from durable_console._service import operations
-from durable_console._service.bulk import BulkJob
-from durable_console._service.search import WorkflowFilter
+from durable_console._service.actions import operations
+from durable_console._service.actions.bulk import BulkJob
+from durable_console._service.reading.search import WorkflowFilter
 from durable_core import GiveUp, Retry, Worker, start, status
 
 SECOND = timedelta(seconds=1)

@@ -20,9 +20,9 @@ from pydantic import BaseModel
 import durable_core
 from asking import ask
 from durable_console import console
-from durable_console._service import latest_first, run_search
-from durable_console._service.run_search import search_runs
-from durable_console._service.search_text import SearchText
+from durable_console._service.run_history import latest_first, run_search
+from durable_console._service.run_history.run_search import search_runs
+from durable_console._service.run_history.search_text import SearchText
 from durable_core import Worker, start
 from durable_core.history.reasons import JOB_STEP
 from durable_flow import workflow

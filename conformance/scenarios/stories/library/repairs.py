@@ -19,7 +19,7 @@ from conformance.scenarios.stories.story import (
     story,
 )
 from conformance.scenarios.stories.world import beat, do, hang_while_down, world
-from durable_console._service import operations
+from durable_console._service.actions import operations
 from durable_core import (
     Cancelled,
     GiveUp,

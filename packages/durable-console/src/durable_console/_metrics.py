@@ -10,7 +10,7 @@ from weakref import WeakKeyDictionary
 
 from opentelemetry.metrics import CallbackOptions, Meter, Observation
 
-from durable_console._service import queries
+from durable_console._service.reading import queries
 
 MAX_NAMES = 100
 MAX_STEPS = 200  # pairs of a workflow name and a step

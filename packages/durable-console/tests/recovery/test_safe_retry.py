@@ -11,8 +11,8 @@ from outage import Outage
 
 import durable_core
 from asking import ask
-from durable_console._service.bulk import BulkJob
-from durable_console._service.search import WorkflowFilter
+from durable_console._service.actions.bulk import BulkJob
+from durable_console._service.reading.search import WorkflowFilter
 from durable_flow import BlockingClient
 
 REFUNDED = [

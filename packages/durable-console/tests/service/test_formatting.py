@@ -2,7 +2,7 @@ from datetime import UTC, datetime, timedelta, timezone
 
 import pytest
 
-from durable_console._service import causes, formatting
+from durable_console._service.text import causes, formatting
 from durable_flow.inputs import parse_time
 
 NOW = datetime(2026, 12, 17, 13, 30, tzinfo=UTC)

@@ -6,8 +6,8 @@ from datetime import timedelta
 import pytest
 
 import durable_core
-from durable_console._service.encoded import revealing
-from durable_console._service.search import WorkflowFilter
+from durable_console._service.reading.encoded import revealing
+from durable_console._service.reading.search import WorkflowFilter
 from durable_core import start_many
 from durable_core.contract import QueueCatalog
 from durable_sqlite import _catalog
@@ -31,7 +31,7 @@ def read(monkeypatch):
         return find(tx, workflow, own)
 
     monkeypatch.setattr(_catalog, "find", noting)
-    monkeypatch.setattr("durable_console._service.search._LARGEST_READ", 10)
+    monkeypatch.setattr("durable_console._service.reading.search._LARGEST_READ", 10)
     return seen
 
 

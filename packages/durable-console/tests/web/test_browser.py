@@ -23,7 +23,7 @@ import little_shop
 from browser import MISSING, Browser, chromium
 from durable_conformance.memory import MemoryDurable
 from durable_console import console
-from durable_console._service import run_search
+from durable_console._service.run_history import run_search
 from durable_core import Worker, start, start_many
 from durable_flow.jobs._long_step import new_key
 from little_shop import BODIES, fill

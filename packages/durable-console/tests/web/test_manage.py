@@ -13,8 +13,8 @@ from asking import ask
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable
 from durable_console import console
-from durable_console._service.bulk import BulkJob
-from durable_console._service.search import WorkflowFilter
+from durable_console._service.actions.bulk import BulkJob
+from durable_console._service.reading.search import WorkflowFilter
 from durable_console.doctor import Finding, examined
 from durable_core import Worker, cancel, delete, revive, start, status
 from durable_flow.limit import Limit

@@ -15,7 +15,7 @@ from asking import ask
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable
 from durable_console import console
-from durable_console._service import queries
+from durable_console._service.reading import queries
 from durable_core import Finished, Retry, Run, Worker, cancel, status, tell
 from durable_core.contract import State
 from durable_core.parsing import Parser

@@ -9,9 +9,9 @@ from dataclasses import asdict
 
 import click
 
-from durable_console._service.formatting import count, grouped, one_line
 from durable_console._service.recovery.advice import Recovery
 from durable_console._service.recovery.cautions import Caution
+from durable_console._service.text.formatting import count, grouped, one_line
 
 _MOST_SHOWN = 10  # cautions, and actions of one kind
 _PROGRESS_INTERVAL = 2.0  # seconds

@@ -18,7 +18,8 @@ from durable_console._cli.options import (
     refuse_queue,
     with_store,
 )
-from durable_console._service import formatting, queries
+from durable_console._service.reading import queries
+from durable_console._service.text import formatting
 from durable_core import Store, keys, status
 from durable_core.contract import State
 

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from datetime import datetime
 
-from durable_console._service.queries import (
+from durable_console._service.reading.queries import (
     FAILING,
     LATE,
     SILENT,
@@ -24,7 +24,7 @@ from durable_console._service.queries import (
     moment,
     results,
 )
-from durable_console._service.search import WorkflowFilter
+from durable_console._service.reading.search import WorkflowFilter
 from durable_core import Store
 from durable_core.contract import Listed, State
 

@@ -1,5 +1,5 @@
 """`durable_console.reviving` of version 0.1."""
 
-from durable_console._service.operations import retry as run_again
+from durable_console._service.actions.operations import retry as run_again
 
 __all__ = ["run_again"]

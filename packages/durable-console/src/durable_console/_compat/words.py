@@ -2,8 +2,8 @@
 
 from datetime import datetime, tzinfo
 
-from durable_console._service.causes import pattern
-from durable_console._service.formatting import (
+from durable_console._service.text.causes import pattern
+from durable_console._service.text.formatting import (
     INVISIBLE,
     STATES,
     as_text,

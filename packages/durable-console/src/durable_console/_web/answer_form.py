@@ -4,7 +4,7 @@ import json
 
 from starlette.datastructures import FormData
 
-from durable_console._service import queries
+from durable_console._service.reading import queries
 from durable_core import Store
 from durable_core.client.answer_types import AnswerField, answer_type
 from durable_flow.inputs import parse_answer

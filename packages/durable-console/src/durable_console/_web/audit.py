@@ -7,7 +7,7 @@ import logging
 from starlette.datastructures import FormData
 from starlette.requests import Request
 
-from durable_console._service.formatting import one_line, shortened
+from durable_console._service.text.formatting import one_line, shortened
 
 log: logging.Logger = logging.getLogger("durable_console.audit")
 if log.level == logging.NOTSET:  # the root logger's default level would drop every line

@@ -7,7 +7,7 @@ from datetime import timedelta
 from itertools import count
 from typing import NamedTuple
 
-from durable_console._service.run_details import Run
+from durable_console._service.run_history.run_details import Run
 
 _LEAST_PLACES = 30  # so that few runs do not make wide bars
 _LEAST_HEIGHT = 2.0  # percent

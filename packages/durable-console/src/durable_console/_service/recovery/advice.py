@@ -8,13 +8,13 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from typing import Literal
 
-from durable_console._service.formatting import is_named_step
-from durable_console._service.numbered_runs import is_numbered
-from durable_console._service.queries import FAILING
+from durable_console._service.reading.queries import FAILING
 from durable_console._service.recovery.cautions import Caution, find_cautions
 from durable_console._service.recovery.families import Families, Unreadable
 from durable_console._service.recovery.futility import Futility, find_futility
 from durable_console._service.recovery.members import Member
+from durable_console._service.run_history.numbered_runs import is_numbered
+from durable_console._service.text.formatting import is_named_step
 from durable_core import keys
 from durable_core._flow import HoldUp, command_line
 from durable_core.contract import Listed

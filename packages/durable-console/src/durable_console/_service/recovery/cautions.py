@@ -10,12 +10,12 @@ from dataclasses import dataclass, replace
 from itertools import islice
 from typing import Literal, TypeAlias
 
-from durable_console._service.formatting import of_step
-from durable_console._service.queries import FAILING
+from durable_console._service.reading.queries import FAILING
 from durable_console._service.recovery.cut_off import CutOff, cut_off_steps, has_failed_with
 from durable_console._service.recovery.families import Families, Unreadable
 from durable_console._service.recovery.futility import final_failure
 from durable_console._service.recovery.members import Member
+from durable_console._service.text.formatting import of_step
 from durable_core import EffectTorn, NotParsed, keys
 from durable_core._flow import NEEDS_REVIVE, is_lost_attempt
 from durable_core.contract import Listed

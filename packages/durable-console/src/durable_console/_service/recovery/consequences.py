@@ -7,10 +7,10 @@ from collections.abc import AsyncIterator, Sequence
 from contextlib import suppress
 from typing import Literal, NamedTuple
 
-from durable_console._service.formatting import count, grouped
 from durable_console._service.recovery.cautions import find_cautions
 from durable_console._service.recovery.families import Families, Progress, Unreadable
 from durable_console._service.recovery.members import Member
+from durable_console._service.text.formatting import count, grouped
 from durable_core import history, keys
 from durable_core._flow import command_line, has_failed_child
 from durable_core.contract import Listed

@@ -6,8 +6,8 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Literal
 
-from durable_console._service.formatting import is_named_step
 from durable_console._service.recovery.members import Member
+from durable_console._service.text.formatting import is_named_step
 from durable_core import EffectTorn, OutcomeUnknown, history, keys
 from durable_core._flow import counted_steps, read_begun_key
 from durable_core.contract import Torn

@@ -7,8 +7,8 @@ from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from dataclasses import replace
 from typing import TypeAlias
 
-from durable_console._service.concurrency import together
-from durable_console._service.encoded import ADVICE, read_history
+from durable_console._service.reading.concurrency import together
+from durable_console._service.reading.encoded import ADVICE, read_history
 from durable_console._service.recovery.members import Member
 from durable_core import NotParsed, Store, keys
 from durable_core.contract import Listed, Torn, Written

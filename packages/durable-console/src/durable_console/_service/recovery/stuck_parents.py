@@ -13,8 +13,8 @@ from contextlib import suppress
 from datetime import datetime, timedelta
 from typing import NamedTuple
 
-from durable_console._service.queries import name_of
-from durable_console._service.screening import may_have_record
+from durable_console._service.reading.queries import name_of
+from durable_console._service.reading.screening import may_have_record
 from durable_core import NotParsed, Store, history, keys, status
 from durable_core.contract import Listed, State
 from durable_flow._timeline.status import ended_at

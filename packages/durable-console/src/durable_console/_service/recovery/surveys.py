@@ -7,13 +7,13 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 
-from durable_console._service.formatting import count
-from durable_console._service.queries import body_of
+from durable_console._service.reading.queries import body_of
 from durable_console._service.recovery.advice import run_anew
 from durable_console._service.recovery.cautions import CHECK_EFFECT, Caution, Kind, find_cautions
 from durable_console._service.recovery.families import Families, Progress, Unreadable
 from durable_console._service.recovery.futility import find_futility
 from durable_console._service.recovery.members import Member
+from durable_console._service.text.formatting import count
 from durable_core import keys
 from durable_core.contract import Listed
 

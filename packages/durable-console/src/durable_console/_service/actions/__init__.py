@@ -1,0 +1,1 @@
+"""What an operator changes, in one workflow or in many."""

@@ -1,0 +1,290 @@
+"""Cancels, retries or deletes all workflows that match a filter."""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+from collections import Counter
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field
+from datetime import datetime
+from typing import Literal, TypeAlias
+
+import durable_core
+from durable_console._service.actions import operations
+from durable_console._service.reading import other_queues, queries
+from durable_console._service.reading.encoded import check_codec
+from durable_console._service.reading.search import UNFINISHED, WorkflowFilter
+from durable_console._service.recovery.cautions import find_cautions
+from durable_console._service.recovery.consequences import (
+    consequences_of,
+)
+from durable_console._service.recovery.families import Families, Progress
+from durable_console._service.recovery.surveys import Survey, survey_of
+from durable_console._service.text.formatting import STATES, count, grouped
+from durable_console._service.text.nouns import Noun, noun_for, noun_of_store
+from durable_core import NotAsked, Store, keys
+from durable_core.contract import Listed, State
+
+Action: TypeAlias = Literal["cancel", "retry", "delete"]
+
+APPLIES_TO: Mapping[Action, Sequence[State]] = {
+    "cancel": UNFINISHED,
+    "retry": queries.FAILING,
+    "delete": STATES,
+}
+_PAST_TENSE: Mapping[Action, str] = {
+    "cancel": "requested the cancellation of",
+    "retry": "retried",
+    "delete": "deleted",
+}
+
+
+@dataclass(slots=True)
+class BulkJob:
+    """An action on the workflows that matched a filter, and its progress.
+
+    Attributes:
+        workflows: Those that it is for.
+        elsewhere: Those that match too, but are in queues that it does not change.
+        selection: The filter.
+        done: How many it has changed.
+        skipped: How many it has left alone, because they had ceased to match.
+        error: Why it stopped early.
+        futile: How many it has retried although that cannot help them.
+        first_advice: What to do instead for the first of those.
+        give_up: The step that a cancellation gives up, if any.
+        noun: What to call the workflows.
+        is_safe: Whether a retry leaves out what has a caution, and retries a family only once.
+        examined: How many workflows `examine` has read.
+        survey: What `examine` has found for a retry.
+        left_out: Why a safe retry leaves out each workflow that has a caution, by id.
+    """
+
+    action: Action
+    workflows: Sequence[Listed]
+    elsewhere: Sequence[Listed] = ()
+    selection: WorkflowFilter = field(default_factory=WorkflowFilter)
+    done: int = 0
+    skipped: int = 0
+    error: str = ""
+    futile: int = 0
+    first_advice: str = ""
+    give_up: str = ""
+    noun: Noun = "workflow"
+    is_safe: bool = False
+    survey: Survey | None = None
+    left_out: dict[str, str] = field(default_factory=dict[str, str])
+    examined: int = 0
+
+    @classmethod
+    async def plan(
+        cls, store: Store, action: Action, selection: WorkflowFilter, *, in_all_queues: bool = True
+    ) -> BulkJob:
+        """Finds the workflows, and changes nothing."""
+        matching = await selection.all(store, APPLIES_TO[action])
+        noun = await (noun_for(store, matching) if matching else noun_of_store(store))
+        if action == "cancel":
+            return cls(action, matching, selection=selection, noun=noun)
+        reached: list[Listed] = []
+        elsewhere: list[Listed] = []
+        for one in matching:
+            is_reached = (
+                other_queues.can_change(store, one) if in_all_queues else not one.other_queue
+            )
+            (reached if is_reached else elsewhere).append(one)
+        return cls(action, reached, elsewhere, selection, noun=noun)
+
+    @property
+    def is_running(self) -> bool:
+        """Whether workflows are left to change."""
+        return not self.error and self.done + self.skipped < len(self.workflows)
+
+    @property
+    def scope(self) -> str:
+        """How many workflows it is for, by state: "3 workflows (2 failed, 1 due)"."""
+        states = Counter(one.state for one in self.workflows).most_common()
+        by_state = ", ".join(f"{grouped(number)} {state}" for state, number in states)
+        if schedules := sum(one.workflow.startswith(keys.SCHEDULE) for one in self.workflows):
+            by_state += f"; among them {count(schedules, 'schedule')}"
+        if not self.workflows:
+            return f"no {self.noun}"
+        return f"{count(len(self.workflows), self.noun)} ({by_state})"
+
+    @property
+    def digest(self) -> str:
+        """Identifies the set of workflows that it is for."""
+        ids = sorted(one.workflow for one in self.workflows)
+        return hashlib.sha256(ascii(ids).encode()).hexdigest()
+
+    @property
+    def summary(self) -> str:
+        """What it has done so far."""
+        done = f"{_PAST_TENSE[self.action]} {count(self.done, self.noun)}"
+        if self.left_out:
+            done += f"; left out {grouped(len(self.left_out))} with a caution"
+        if not self.skipped:
+            return done
+        return f"{done}; skipped {grouped(self.skipped)} that had changed meanwhile"
+
+    @property
+    def advice(self) -> str:
+        """Why the retry cannot help some workflows, or ""."""
+        if self.futile < 2:
+            return self.first_advice
+        number = count(self.futile, self.noun)
+        return f"{number} will fail again, and `durable show` says why. {self.first_advice}"
+
+    @property
+    def parents_left(self) -> list[str]:
+        """The failed parents that need a retry of their own after that of their children."""
+        parents = self.survey.retrying_parents if self.survey else {}
+        selected = {one.workflow for one in self.workflows}
+        outermost = {parents[child][-1] for child in selected if child in parents}
+        return sorted(outermost - selected)
+
+    async def examine(self, store: Store, on_progress: Progress | None = None) -> list[str]:
+        """Returns what to say before the question. A safe retry drops what has a caution."""
+
+        def advance(number: int) -> None:
+            self.examined += number
+            if on_progress is not None:
+                on_progress(number)
+
+        if self.action != "retry":
+            return await consequences_of(Families(store), self.action, self.workflows, advance)
+        survey = self.survey = await survey_of(Families(store), self.workflows, advance)
+        notes = survey.counted(self.workflows, self.noun)
+        if self.is_safe:
+            self.left_out = {workflow: survey.reason(workflow) for workflow in survey.cautions}
+            self.workflows = survey.safe(self.workflows)
+        return notes
+
+    async def check(self, store: Store) -> None:
+        """Raises `ValueError` if the store's codec is not the application's."""
+        # a retry checks this itself in the rare case that it writes a record
+        if self.workflows and self.action != "retry":
+            await check_codec(store, self.workflows[0].workflow)
+
+    async def run(
+        self,
+        store: Store,
+        *,
+        batch_size: int,
+        reason: str = "",
+        on_progress: Callable[[int], object] | None = None,
+    ) -> None:
+        """Changes the workflows batch by batch, and stops after a batch with an error.
+
+        `reason` is that of a cancellation. `on_progress` gets the size of each batch.
+        """
+        try:
+            began = await store.scheduler.now()
+            if self.action == "retry" and self.survey is None:
+                await self.examine(store)
+            shares = self._shares()
+            direct = [one for one in self.workflows if one.workflow in shares]
+            families = Families(store)
+            for first in range(0, len(direct), batch_size):
+                batch = direct[first : first + batch_size]
+                changed = await self._no_longer_safe(families, batch)
+                self.skipped += sum(shares[workflow] for workflow in changed)
+                changes = [
+                    self._change(store, one, reason, began, shares[one.workflow])
+                    for one in batch
+                    if one.workflow not in changed
+                ]
+                # no task group: an error must not cancel the others, which could not be counted
+                errors = await asyncio.gather(*changes, return_exceptions=True)  # noqa: TID251
+                if error := next(filter(None, errors), None):
+                    raise error
+                if on_progress is not None:
+                    on_progress(sum(shares[one.workflow] for one in batch))
+        except BaseException as failure:
+            self.error = f"{type(failure).__name__}: {failure}"
+            raise
+
+    def _shares(self) -> Counter[str]:
+        """Returns the workflows to change, each with the number of those that it stands for.
+
+        A safe retry leaves a child to its parent. Retried by both, a child could refund the first
+        time, and ship the second.
+        """
+        selected = {one.workflow for one in self.workflows}
+        parents = self.survey.retrying_parents if self.survey and self.is_safe else {}
+        shares = Counter[str]()
+        for workflow in selected:
+            above = [parent for parent in parents.get(workflow, ()) if parent in selected]
+            shares[above[-1] if above else workflow] += 1
+        return shares
+
+    async def _no_longer_safe(self, families: Families, batch: Sequence[Listed]) -> set[str]:
+        """Reads families again: a relative may have compensated while the question was open."""
+        if self.survey is None or not self.is_safe:
+            return set()
+        related = [one for one in batch if one.workflow in self.survey.related]
+        return {
+            one.workflow
+            async for one in families.each(related)
+            if await find_cautions(families, one)
+        }
+
+    async def _change(
+        self, store: Store, one: Listed, reason: str, began: datetime, share: int
+    ) -> None:
+        if self.action == "retry":
+            if not self.is_safe:
+                await self._retry(store, one, began)
+            elif _is_unchanged(one, await durable_core.status(store, one.workflow)):
+                await operations.retry(store, one, began)
+            else:
+                self.skipped += share
+                return
+            advice = self.survey.futile.get(one.workflow, "") if self.survey else ""
+            self.futile += bool(advice)
+            self.first_advice = self.first_advice or advice
+            self.done += share
+            return
+        # what cannot be undone must still match, however long the operator took to confirm
+        current = await durable_core.status(store, one.workflow)
+        matching = [current] if current is not None and self.selection.matches(current) else []
+        if not await self.selection.by_outcome(store, matching):
+            self.skipped += 1
+            return
+        try:
+            if self.action == "cancel":
+                await durable_core.cancel(store, one.workflow, reason, give_up=self.give_up)
+            else:
+                await durable_core.delete(store, one.workflow)
+        except NotAsked:  # it has finished
+            self.skipped += 1
+        else:
+            self.done += 1
+
+    async def _retry(self, store: Store, one: Listed, began: datetime) -> None:
+        """Retries a workflow for the failure that it had when this job began.
+
+        The job may have both a parent and its child, and the retry of either runs the child. That
+        may fail again before the job gets to the other one.
+        """
+        if one.state == "failed":
+            current = await durable_core.status(store, one.workflow)
+            if current is None or current.state != "failed":
+                return
+            has_failed_again = current.failed_at != one.failed_at  # the clock may have gone back
+            if has_failed_again and (current.failed_at or began) > began:
+                return
+        await operations.retry(store, one, began)
+
+
+def _is_unchanged(one: Listed, current: Listed | None) -> bool:
+    if current is None or current.state != one.state:
+        return False
+    return (current.failed_at, current.records) == (one.failed_at, one.records)
+
+
+async def count_finished(store: Store, before: datetime) -> int:
+    """Counts the workflows that `sweep` would delete."""
+    finished = (await store.counts())["finished"]
+    kept = sum(minute.finished for minute in await store.ended(before))
+    return max(0, finished - kept)

@@ -1,0 +1,167 @@
+"""The changes that an operator can make to workflows, for the CLI and the web console."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from datetime import datetime, timedelta, tzinfo
+
+import durable_core
+from durable_console._service.reading import other_queues, queries
+from durable_console._service.reading.encoded import check_codec
+from durable_console._service.recovery.cautions import find_cautions
+from durable_console._service.recovery.families import Families
+from durable_console._service.recovery.hold_ups import open_hold_up
+from durable_console._service.recovery.members import revivable_calls
+from durable_core import NotParsed, Store, history, keys
+from durable_core._flow import has_failed_child, tried_since_revival
+from durable_core.contract import Listed, Recorded
+from durable_flow.fork import fork
+from durable_flow.inputs import parse_duration, parse_time
+
+
+@dataclass(frozen=True, slots=True)
+class WorkflowHandle:
+    """One workflow to change. `open` has checked that the store's codec may write to it.
+
+    `listed` is its status at that time, or `None` if it does not exist. All methods raise
+    `ValueError` or a `DurableError` when they refuse.
+    """
+
+    store: Store
+    workflow: str
+    listed: Listed | None
+
+    @classmethod
+    async def open(cls, store: Store, workflow: str) -> WorkflowHandle:
+        """Returns the handle of a workflow, or refuses a codec that is not the application's."""
+        await check_codec(store, workflow)
+        return cls(store, workflow, await durable_core.status(store, workflow))
+
+    async def answer(self, key: str, value: object) -> Recorded:
+        """Answers a wait, and returns the answer that counts: it may be an earlier one."""
+        return await durable_core.answer(self.store, self.workflow, key, value)
+
+    async def retry(self, *, is_safe: bool = False) -> None:
+        """Runs the workflow now, if it exists. With `is_safe`, it refuses one with a caution."""
+        if self.listed is None:
+            return
+        if is_safe and (cautions := await find_cautions(Families(self.store), self.listed)):
+            raise ValueError(f"{self.workflow} was not retried. {cautions[0].said}")
+        await retry(self.store, self.listed)
+
+    async def fork(self, new: str, before: str) -> None:
+        """Starts the workflow `new` with the records that this one had before a call.
+
+        It runs in the store's queue.
+        """
+        other_queues.check_can_change(self.store, self.listed)
+        await fork(self.store, self.workflow, new, before=before)
+
+    async def cancel(self, reason: str, give_up: str = "") -> None:
+        """Requests the cancellation of the workflow, in whichever queue it is.
+
+        If that is held up, `give_up` has to be one of the steps that hold it up, or the call of
+        a failed child for whose family it waits.
+        """
+        if give_up:
+            records = await self.store.checkpointer.load(self.workflow)
+            hold_up = open_hold_up(records)
+            waits = [wait.key for wait in self.listed.waiting] if self.listed else []
+            is_awaited = give_up in waits and has_failed_child(records, give_up)
+            if hold_up is not None and give_up not in hold_up.steps and not is_awaited:
+                raise ValueError(
+                    f"{self.workflow} does not wait for {give_up!r}, so nothing was given up: its "
+                    f"cancellation {hold_up.summary}"
+                )
+        await durable_core.cancel(self.store, self.workflow, reason, give_up=give_up)
+
+    async def delete(self) -> int:
+        """Deletes the workflow, and returns how many records it had."""
+        other_queues.check_can_change(self.store, self.listed)
+        return await durable_core.delete(self.store, self.workflow)
+
+    async def has_failed_in_cleanup(self) -> bool:
+        """Returns whether the workflow has failed after it got `Cancelled`."""
+        if self.listed is None or self.listed.state not in queries.FAILING:
+            return False
+        try:
+            records = await self.store.checkpointer.load(self.workflow)
+        except NotParsed:  # a damaged record must not block a cancellation
+            return False
+        return history.cancellation_point(records) is not None
+
+    async def calls_left_to_retry(self) -> list[str]:
+        """Returns the failed calls that a second cancellation does not run again."""
+        records = await self.store.checkpointer.load(self.workflow)
+        tried = tried_since_revival(records)
+        return [call for call in revivable_calls(records) if call in tried]
+
+
+async def retry(store: Store, one: Listed, asked_at: datetime | None = None) -> None:
+    """Runs a failed or retrying workflow now.
+
+    A step with `retry=` has recorded when its next attempt is due, and would wait for that. So it
+    gets a new round of attempts. A parent does not repeat a step with `count_lost` at which its
+    child has failed since `asked_at`, which is now by default.
+    """
+    other_queues.check_can_change(store, one)
+    timers = [wait.key for wait in one.waiting if wait.kind == "time"]
+    if one.state == "retrying" and timers:
+        records = await store.checkpointer.load(one.workflow)
+        for step in timers:
+            if step not in records and history.next_attempt_due(records, step) is not None:
+                await check_codec(store, one.workflow)
+                key = history.next_attempt_key(records, step)
+                await store.checkpointer.supply(one.workflow, key, None)
+    await other_queues.make_due(store, one, revive=True, asked_at=asked_at)
+
+
+def parse_delay(text: str, now: datetime, *, zone: tzinfo | None = None) -> datetime | timedelta:
+    """Reads a duration, or else a time that lies ahead. Raises: `ValueError`."""
+    try:
+        return parse_duration(text)
+    except ValueError as no_duration:
+        try:
+            moment = parse_time(text, now, zone=zone, future=True)
+        except ValueError as no_time:
+            raise ValueError(f"{no_duration}. {no_time}") from None
+    if moment <= now:  # more likely a slip than a wish to start at once
+        raise ValueError(f"the delay {text[:80]!r} ends in the past")
+    return moment
+
+
+async def start(
+    store: Store,
+    workflow: str,
+    value: object,
+    *,
+    delay: datetime | timedelta | None = None,
+    deadline: datetime | timedelta | None = None,
+    queue: str | None = None,
+    tags: Mapping[str, str] | None = None,
+) -> bool:
+    """Starts a workflow, and returns whether it is new.
+
+    Raises: `ValueError` if it exists with another input, its deadline would pass before it
+    begins, or the codec is not the application's.
+    """
+    keys.check_workflow(workflow)
+    await check_codec(store, workflow)
+    records = await store.checkpointer.load(workflow)
+    is_new = keys.INPUT not in records
+    if is_new and isinstance(deadline, datetime):
+        now = await store.scheduler.now()
+        begins = max(delay, now) if isinstance(delay, datetime) else now + (delay or timedelta())
+        if deadline <= begins:
+            raise ValueError(
+                f"{workflow} would be cancelled before it begins: its deadline must be "
+                f"{'after the end of its delay' if delay else 'in the future'}"
+            )
+    recorded = await durable_core.start(
+        store, workflow, value, delay=delay, deadline=deadline, queue=queue, tags=tags or None
+    )
+    if not recorded.first:
+        found = "has continued as new" if keys.LIFE in records else "was started before"
+        raise ValueError(f"{workflow} {found} with another input: choose another id")
+    return is_new

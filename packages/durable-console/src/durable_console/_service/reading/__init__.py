@@ -1,0 +1,1 @@
+"""Reads any store, whatever its queue, codec and size."""

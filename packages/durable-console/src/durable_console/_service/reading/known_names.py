@@ -1,0 +1,45 @@
+"""Finds the names that a store has workflows of, in any state."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from durable_console._service.reading.queries import name_of
+from durable_core import Store, keys
+
+_PAGE = 10
+_PAGE_WITHOUT_NAMES = 200  # after an id without a slash, of which nothing can be skipped
+_MOST_SEARCHED = 300
+_MOST_SIMILAR = 10
+
+
+class KnownNames(NamedTuple):
+    """Names in the order of their ids. Unless `are_all`, there may be more."""
+
+    names: list[str]
+    are_all: bool
+
+
+async def known_names(store: Store, most_reads: int) -> KnownNames:
+    """Returns the first names. Each costs one read at most, however many workflows it has."""
+    found: dict[str, None] = {}
+    after: str | None = None
+    size = _PAGE
+    for _ in range(most_reads):
+        page = await store.workflows(after=after, limit=size)
+        ids = [one.workflow for one in page if not one.workflow.startswith(keys.OWN_WORKFLOWS)]
+        found |= dict.fromkeys(filter(None, map(name_of, ids)))
+        if len(page) < size:
+            return KnownNames(list(found), are_all=True)
+        after, size = page[-1].workflow, _PAGE_WITHOUT_NAMES
+        if name := name_of(after):
+            after, size = max(after, f"{name}/\U0010ffff"), _PAGE
+    return KnownNames(list(found), are_all=False)
+
+
+async def similar_names(store: Store, typed: str | None) -> list[str]:
+    """Returns the names that contain a text, unless that is a name itself."""
+    if not typed or await store.workflows(prefix=f"{typed}/", limit=1):
+        return []
+    known = await known_names(store, _MOST_SEARCHED)
+    return [name for name in known.names if typed.casefold() in name.casefold()][:_MOST_SIMILAR]

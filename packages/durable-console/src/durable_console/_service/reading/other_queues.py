@@ -1,0 +1,124 @@
+"""Reads and wakes a workflow in its own queue, whichever queue the store was opened for."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from datetime import datetime
+
+from durable_console._service.reading import queries
+from durable_console._service.reading.catalogs import name_catalog
+from durable_console._service.reading.encoded import Revealing
+from durable_core import NotAsked, Store, keys
+from durable_core._flow import note_revival
+from durable_core.contract import Listed, Locator, NamedQueue, Reviver, offers
+
+_AFTER_SURROGATES = 0xE000
+
+
+def own_queue(store: Store) -> str:
+    """Returns the queue that a store was opened for, or "" if its scheduler does not say."""
+    scheduler = store.scheduler
+    return str(scheduler.queue) if offers(scheduler, NamedQueue) else ""
+
+
+def can_change(store: Store, one: Listed) -> bool:
+    """Returns whether the store may retry, wake and delete a workflow."""
+    if not one.other_queue or one.state == "finished":
+        return True
+    is_confined = isinstance(store, Revealing) and store.is_confined
+    return offers(store, Reviver) and not is_confined
+
+
+def check_can_change(store: Store, one: Listed | None) -> None:
+    """Raises `ValueError`, which names the queue, unless `can_change`."""
+    if one is not None and not can_change(store, one):
+        queries.check_queue(one)
+
+
+async def make_due(
+    store: Store, one: Listed, *, revive: bool = False, asked_at: datetime | None = None
+) -> None:
+    """Is `Scheduler.make_due` in the workflow's own queue. Raises: `ValueError`."""
+    check_can_change(store, one)
+    if revive:
+        await note_revival(store, one.workflow, asked_at)
+    if not one.other_queue:
+        await store.scheduler.make_due(one.workflow, revive=revive)
+        return
+    if revive and offers(store, Reviver) and await store.revive(one.workflow):
+        return
+    if any(wait.key == keys.INPUT for wait in one.waiting):  # the value below would be its input
+        queries.check_queue(one)
+    # An input that is recorded stays, and its repetition wakes the workflow. [DUR-ARRIVE-QUEUE]
+    try:
+        await store.arrive(one.workflow, keys.INPUT, None, asked=True)
+    except NotAsked as refused:
+        if refused.state not in (None, "finished"):  # it was started without an input
+            queries.check_queue(one)
+
+
+async def locate(store: Store, page: Sequence[Listed]) -> list[Listed]:
+    """Corrects a page of a `Locator`, which lists a failed workflow of another queue as waiting."""
+    if not offers(store, Locator):
+        return list(page)
+    return [
+        await store.locate(one.workflow) or one if _may_have_failed(one) else one for one in page
+    ]
+
+
+async def locate_backlog(store: Store, page: Sequence[Listed]) -> list[Listed]:
+    """Corrects the workflows that `locate` leaves alone, for a page that is about to be shown."""
+    if not offers(store, Locator):
+        return list(page)
+    located = [await store.locate(one.workflow) or one if may_be_due(one) else one for one in page]
+    return await place_by_name(store, located)
+
+
+async def in_own_queue(store: Store, one: Listed) -> Listed:
+    """Is `place_by_name` for one status."""
+    (placed,) = await place_by_name(store, [one])
+    return placed
+
+
+async def place_by_name(store: Store, page: Sequence[Listed]) -> list[Listed]:
+    """Corrects a page of a `Locator`, which may learn a workflow's queue only at its first pass.
+
+    Until then it shows the workflow as waiting, and only the list by name has it as due.
+    """
+    catalog = name_catalog(store)
+    if catalog is None or not offers(store, Locator):
+        return list(page)
+    unread = sorted(one.workflow for one in page if _has_not_run(one))
+    placed: dict[str, Listed] = {}
+    size = 1
+    while unread:
+        named = await catalog.workflows_by_name(after=_just_before(unread[0]), limit=size)
+        placed |= {one.workflow: one for one in named}
+        if len(named) < size:
+            break
+        rest = [workflow for workflow in unread[1:] if workflow > named[-1].workflow]
+        # the ids of a backlog follow each other, and those of a search may be far apart
+        size = min(len(rest), 4 * (len(unread) - len(rest)))
+        unread = rest
+    return [placed.get(one.workflow, one) if _has_not_run(one) else one for one in page]
+
+
+def _just_before(workflow: str) -> str:
+    """Returns a text that sorts before an id, and after nearly all ids that come before it."""
+    last = ord(workflow[-1])
+    has_predecessor = last not in (1, _AFTER_SURROGATES)
+    return workflow[:-1] + (f"{chr(last - 1)}\U0010ffff" if has_predecessor else "")
+
+
+def may_be_due(one: Listed) -> bool:
+    """Returns whether a `Locator` may list a workflow as waiting only because it has not run."""
+    return bool(one.other_queue) and _has_not_run(one)
+
+
+def _has_not_run(one: Listed) -> bool:
+    return one.state == "waiting" and one.moved is None
+
+
+def _may_have_failed(one: Listed) -> bool:
+    # a backlog has not run, and so costs no lookups
+    return bool(one.other_queue) and one.state == "waiting" and one.moved is not None

@@ -1,0 +1,1 @@
+"""The runs of one job, workflow or schedule."""

@@ -1,0 +1,114 @@
+"""Reads the arguments, the times and the end of runs, for the history of their name."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from datetime import datetime, timedelta
+
+from durable_console._service.reading import encoded
+from durable_console._service.reading.concurrency import together
+from durable_console._service.run_history.run_times import time_to_end, times_of, took_in_json
+from durable_console._service.status import attempts
+from durable_console._service.text.formatting import as_arguments, headline
+from durable_core import Failed, NotParsed, Store, keys
+from durable_core._flow import prefers
+from durable_core.contract import Excerpts, Listed
+from durable_core.history import attempt_key, read_outcome
+from durable_core.history.reasons import JOB_STEP
+from durable_flow._timeline.failure_handlers import handled_job, readable_input
+from durable_flow._timeline.status import ended_at
+from durable_flow._timeline.timeline import build_timeline
+
+_MOST_RECORDS = 60  # of a history that is read whole
+_AT_ONCE = 10  # histories that are read concurrently
+
+
+@dataclass(frozen=True, slots=True)
+class Run:
+    """One run of a name. `RunTimes` explains `waited` and `took`.
+
+    Attributes:
+        state: That of `listed`, or "cancelled".
+        input: As the codec has decoded it.
+        context: Empty also for a run with very many records.
+    """
+
+    listed: Listed
+    state: str
+    input: object
+    waited: timedelta | None = None
+    took: timedelta | None = None
+    is_job: bool = False
+    took_in_json: timedelta | None = None
+    context: Mapping[str, object] = field(default_factory=dict[str, object])
+
+    @property
+    def arguments(self) -> str:
+        """Its input on one line, shortened."""
+        return as_arguments(self.input)
+
+    @property
+    def shown_input(self) -> object:
+        """Its input as people read it."""
+        return readable_input(self.listed.workflow, self.input)
+
+    @property
+    def ended(self) -> datetime | None:
+        """When it finished, was cancelled, or failed permanently."""
+        return ended_at(self.listed)
+
+    @property
+    def error(self) -> str:
+        """The first line of its last failure, or ""."""
+        return headline(self.listed.reason or "")
+
+
+async def read_runs(store: Store, runs: Sequence[Listed]) -> list[Run]:
+    """Returns some runs, with one call to the store for each."""
+    now = await store.scheduler.now()
+    slots = asyncio.Semaphore(_AT_ONCE)
+
+    async def read(one: Listed) -> Run:
+        async with slots:
+            return await _read_run(store, one, now)
+
+    return list(await together(*map(read, runs)))
+
+
+async def _read_run(store: Store, one: Listed, now: datetime) -> Run:
+    try:
+        if one.records > _MOST_RECORDS:
+            return await _read_long_run(store, one)
+        history = await encoded.read_history(store, one.workflow)
+    except NotParsed:
+        return Run(one, one.state, encoded.UNREADABLE)
+    timeline = build_timeline(one, history, None, now)
+    state = "cancelled" if timeline.was_cancelled else one.state
+    given = history[keys.INPUT].value if keys.INPUT in history else None
+    return Run(
+        one,
+        state,
+        given,
+        *times_of(one, timeline, now),
+        is_job=attempts.is_job(timeline),
+        took_in_json=took_in_json(one, timeline),
+        context=timeline.context,
+    )
+
+
+async def _read_long_run(store: Store, one: Listed) -> Run:
+    checkpointer = store.checkpointer
+    of_job = JOB_STEP, attempt_key(JOB_STEP, 1)
+    if prefers(checkpointer, Excerpts, to="load"):
+        records = await checkpointer.excerpt(one.workflow, [keys.INPUT, keys.OUTCOME, *of_job])
+    else:
+        records = await checkpointer.load(one.workflow)
+    given = records.get(keys.INPUT)
+    if keys.OUTCOME in records and isinstance(read_outcome(records[keys.OUTCOME]), Failed):
+        return Run(one, "cancelled", given)
+    may_be_job = any(key in records for key in of_job)
+    span = None if may_be_job else time_to_end(one)
+    took = None if handled_job(one.workflow, given) else span
+    return Run(one, one.state, given, took=took, took_in_json=span)

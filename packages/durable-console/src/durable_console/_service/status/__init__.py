@@ -1,0 +1,1 @@
+"""What a workflow is doing, and what holds it up."""

@@ -1,0 +1,1 @@
+"""The whole store: its names, queues, workers and schedules."""

@@ -1,0 +1,100 @@
+"""The queues of a store: their backlog, whether a worker serves them, and pausing."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from datetime import datetime
+
+from durable_console._service.reading import estimates, queries
+from durable_console._service.reading.concurrency import together
+from durable_console._service.reading.search import UNFINISHED, WorkflowFilter
+from durable_console._service.summaries.state_counts import read_counts
+from durable_console._service.summaries.workers import Fleet, read_fleet
+from durable_core import Store, keys
+from durable_core.contract import Queues, offers
+
+
+@dataclass(frozen=True, slots=True)
+class QueueReport:
+    """A queue as in `QueueSeen`, and whether a worker serves it."""
+
+    queue: str
+    paused: bool
+    due: int
+    oldest: datetime | None
+    asked: datetime | None
+    has_worker: bool
+    is_estimate: bool = False
+    is_full: bool = False
+
+    @property
+    def status(self) -> str:
+        """One of "paused", "no worker", "full" and "active"."""
+        if self.paused:
+            return "paused"
+        if self.is_full:
+            return "full"
+        return "active" if self.has_worker else "no worker"
+
+    @property
+    def is_stalled(self) -> bool:
+        """Whether workflows are due that no worker is there to take."""
+        return bool(self.due) and self.status == "no worker"
+
+
+async def reports(store: Store, *, exact: bool = False) -> list[QueueReport]:
+    """Returns all queues. Raises: `Misconfigured` for a store without `Queues`."""
+    _with_queues(store, "list queues")
+    return describe(*await together(read_backlogs(store, exact=exact), read_fleet(store)))
+
+
+async def read_backlogs(store: Store, *, exact: bool = False) -> estimates.Backlogs:
+    """Returns all queues, and none for a store that cannot list them."""
+    if not offers(store, Queues):
+        return estimates.Backlogs(())
+    if exact:
+        return estimates.Backlogs(await store.queues())
+    return await estimates.read_backlogs(store)
+
+
+def describe(backlogs: estimates.Backlogs, fleet: Fleet) -> list[QueueReport]:
+    """Returns the queues, each with whether a worker serves it."""
+    seen, is_estimate = backlogs
+    return [
+        QueueReport(
+            one.queue,
+            one.paused,
+            one.due,
+            one.oldest,
+            one.asked,
+            fleet.has_worker(one),
+            is_estimate,
+            fleet.is_full(one.queue),
+        )
+        for one in seen
+    ]
+
+
+async def set_paused(store: Store, queue: str, *, paused: bool) -> bool:
+    """Pauses or resumes a queue, and returns whether the store had listed it before."""
+    keys.check_queue(queue)
+    queues = _with_queues(store, "pause or resume a queue")
+    is_known = any(one.queue == queue for one in (await estimates.read_backlogs(queues)).queues)
+    await (queues.pause_queue(queue) if paused else queues.resume_queue(queue))
+    return is_known
+
+
+async def counts(store: Store, queue: str = "", *, exact: bool = False) -> estimates.Counts:
+    """Counts workflows by state. With the store's own `queue`, only the unfinished ones in it."""
+    if not queue:
+        return await read_counts(store, exact=exact)
+    found = estimates.Counts(dict.fromkeys(UNFINISHED, 0))
+    for one in await WorkflowFilter(queue=queue).all(store):
+        found[one.state] += 1
+    return found
+
+
+def _with_queues(store: Store, ability: str) -> Queues:
+    if not offers(store, Queues):
+        raise queries.unsupported(store, ability, Queues)
+    return store

@@ -1,0 +1,180 @@
+"""What the workers are doing: their queues, their slots, and the workflows that they run."""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Sequence
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+
+from durable_console._service.reading import other_queues, queries
+from durable_console._service.reading.concurrency import together
+from durable_core import Store, keys
+from durable_core.contract import Listed, QueueSeen, Roster, WorkerProfile, WorkerSeen
+from durable_flow._timeline.failure_handlers import HANDLER_SUFFIX
+
+_PAGE = 1_000
+_MOST_RUNNING = 5_000  # workflows that are read
+_LAST_POLL = timedelta(minutes=1)  # for so long after an announcement, a worker may have polled
+
+
+@dataclass(frozen=True, slots=True)
+class WorkerReport:
+    """A worker in one queue.
+
+    Attributes:
+        queue: Its queue, or `None` if it has no profile and runs nothing.
+        at: When the store last heard from it.
+        in_use: How many workflows it holds.
+        running: Those workflows, the longest-running first. A very large fleet may have more.
+        profile: What it has announced. A worker of 0.3 has none, nor does any without `Roster`.
+        takes_work: Whether it is alive, and does not shut down.
+    """
+
+    worker: str
+    queue: str | None
+    at: datetime
+    in_use: int
+    running: Sequence[Listed]
+    profile: WorkerProfile | None
+    takes_work: bool
+
+    @property
+    def concurrency(self) -> int | None:
+        """How many slots it has, if that is known."""
+        return None if self.profile is None else self.profile.concurrency
+
+    @property
+    def is_full(self) -> bool:
+        """Whether it is known to have no free slot."""
+        return self.concurrency is not None and self.in_use >= self.concurrency
+
+    @property
+    def status(self) -> str:
+        """One of "active", "full", "stopping" and "gone"."""
+        if self.takes_work:
+            return "full" if self.is_full else "active"
+        return "stopping" if self.in_use else "gone"
+
+    def may_know(self, workflow: str) -> bool:
+        """Returns whether it has the function of a workflow, or has not said which it has."""
+        names = None if self.profile is None else self.profile.names
+        if names is None or workflow.startswith(keys.OWN_WORKFLOWS):
+            return True
+        name = queries.body_of(workflow)
+        if name in names or name.removesuffix(HANDLER_SUFFIX) in names:
+            return True
+        return "" in names and "/" not in workflow
+
+
+@dataclass(frozen=True, slots=True)
+class Fleet:
+    """All workers at one moment. The one whose workflow has run longest comes first."""
+
+    workers: Sequence[WorkerReport]
+    now: datetime
+
+    @property
+    def running(self) -> list[Listed] | None:
+        """All running workflows by id, or `None` if there were too many to read."""
+        found = [work for one in self.workers for work in one.running]
+        return sorted(found, key=lambda one: one.workflow) if len(found) < _MOST_RUNNING else None
+
+    def serving(self, queue: str) -> list[WorkerReport]:
+        """Returns the workers that are known to take the workflows of a queue."""
+        return [one for one in self.workers if one.takes_work and one.queue == queue]
+
+    def is_full(self, queue: str) -> bool:
+        """Returns whether a queue has workers, and each is known to have no free slot."""
+        serving = self.serving(queue)
+        return bool(serving) and all(one.is_full for one in serving)
+
+    @property
+    def has_unplaced(self) -> bool:
+        """Whether a live worker may serve any queue, because nothing shows which one it has."""
+        return any(one.takes_work and one.queue is None for one in self.workers)
+
+    def has_worker(self, queue: QueueSeen) -> bool:
+        """Returns whether a worker serves a queue, or may do so."""
+        if self.serving(queue.queue):
+            return True
+        unlisted = [one for one in self.workers if one.queue is None and one.in_use]
+        if unlisted:  # a worker without a free slot does not poll
+            return True
+        if queue.asked is None or queue.asked < self.now - queries.SILENT:
+            return False
+        stopped = [one.profile for one in self.workers if one.queue == queue.queue and one.profile]
+        was_stopped_one = any(queue.asked <= profile.at + _LAST_POLL for profile in stopped)
+        return self.has_unplaced or not was_stopped_one
+
+
+async def read_fleet(store: Store) -> Fleet:
+    """Returns the workers, with as much as they and the store can tell."""
+    profiles, heard_of, running = await together(
+        _read_profiles(store), store.workers(), _read_running(store)
+    )
+    seen = {one.worker: one for one in heard_of}
+    now = await store.scheduler.now()
+
+    by_place: dict[tuple[str, str], WorkerProfile | None] = dict.fromkeys(running)
+    announced = Counter(profile.worker for profile in profiles)
+    for one in profiles:
+        # the heartbeats of a name cover all its queues
+        heartbeat = seen.get(one.worker) if announced[one.worker] == 1 else None
+        if not _is_replaced(one, heartbeat, running.get((one.worker, one.queue), ())):
+            by_place[one.worker, one.queue] = one
+    queues_of = defaultdict[str, list[str]](list)
+    for worker, queue in by_place:
+        queues_of[worker].append(queue)
+
+    found = [_report_unplaced(one, now) for one in seen.values() if one.worker not in queues_of]
+    for (worker, queue), profile in by_place.items():
+        work = sorted(running.get((worker, queue), ()), key=lambda one: one.moved or now)
+        heard = [one.at for one in (seen.get(worker), profile) if one is not None]
+        in_use = len(work)
+        if worker in seen and len(queues_of[worker]) == 1:  # `holds` covers all its queues
+            in_use = max(in_use, seen[worker].holds)
+        takes_work = profile is None or profile.is_active
+        at = max(heard, default=now)
+        found.append(WorkerReport(worker, queue, at, in_use, work, profile, takes_work))
+    return Fleet(sorted(found, key=lambda one: _rank(one, now)), now)
+
+
+def _is_replaced(profile: WorkerProfile, seen: WorkerSeen | None, work: Sequence[Listed]) -> bool:
+    """Returns whether a worker of 0.3 has taken over the name of one that has stopped."""
+    if profile.is_active:
+        return False
+    polls = [one.moved for one in work if one.moved is not None]
+    if seen is not None and not seen.holds:  # a worker that shuts down still renews its leases
+        polls.append(seen.at)
+    return any(at > profile.at + _LAST_POLL for at in polls)
+
+
+def _report_unplaced(seen: WorkerSeen, now: datetime) -> WorkerReport:
+    is_alive = bool(seen.holds) or seen.at >= now - queries.SILENT
+    return WorkerReport(seen.worker, None, seen.at, seen.holds, (), None, is_alive)
+
+
+def _rank(one: WorkerReport, now: datetime) -> tuple[bool, datetime, bool, str]:
+    since = (one.running[0].moved or now) if one.running else now
+    return not one.in_use, since, not one.takes_work, one.worker
+
+
+async def _read_profiles(store: Store) -> Sequence[WorkerProfile]:
+    # `offers` counts a `Roster` only in the class, and so not behind the console's own wrapper.
+    return await store.roster() if isinstance(store, Roster) else ()
+
+
+async def _read_running(store: Store) -> dict[tuple[str, str], list[Listed]]:
+    """Returns the running workflows by their worker and their queue."""
+    found = defaultdict[tuple[str, str], list[Listed]](list)
+    own_queue = other_queues.own_queue(store)
+    after: str | None = None
+    for _ in range(_MOST_RUNNING // _PAGE):
+        page = await store.workflows(state="running", after=after, limit=_PAGE)
+        for one in page:
+            found[one.worker, one.other_queue or own_queue].append(one)
+        if len(page) < _PAGE:
+            break
+        after = page[-1].workflow
+    return found

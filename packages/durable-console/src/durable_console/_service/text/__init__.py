@@ -1,0 +1,1 @@
+"""Words, numbers and times for the pages and the terminal."""

@@ -1,0 +1,73 @@
+"""Whether to speak of jobs or of workflows.
+
+A store does not mark jobs. A run that has begun shows what it is, and so what its name is.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from itertools import islice
+from typing import Literal, TypeAlias
+
+from durable_console._service.reading import encoded, queries
+from durable_console._service.reading.known_names import known_names
+from durable_console._service.status import attempts
+from durable_core import NotParsed, Store, keys
+from durable_core.contract import Listed
+from durable_core.history.reasons import JOB_STEP, split_reason
+from durable_flow._timeline.failure_handlers import HANDLER_SUFFIX
+from durable_flow._timeline.timeline import Timeline, build_timeline
+
+Noun: TypeAlias = Literal["job", "workflow"]
+
+_MOST_NAMES = 24
+_MOST_RUNS = 5  # of a name
+_MOST_RECORDS = 60  # of a history that is read
+
+
+async def noun_for(store: Store, workflows: Iterable[Listed]) -> Noun:
+    """Returns "job" if some runs are all known to be jobs, and else "workflow"."""
+    return await _noun_of_names(store, (queries.body_of(one.workflow) for one in workflows))
+
+
+async def noun_of_run(store: Store, one: Listed, timeline: Timeline) -> Noun:
+    """Is `noun_for` for one run, whose own records count first."""
+    if attempts.is_job(timeline) or timeline.handled:
+        return "job"
+    return "workflow" if attempts.has_steps(timeline) else await noun_for(store, [one])
+
+
+async def noun_of_store(store: Store) -> Noun:
+    """Returns "job" if the first names of a store are those of jobs, and else "workflow"."""
+    return await _noun_of_names(store, (await known_names(store, _MOST_NAMES)).names)
+
+
+async def _noun_of_names(store: Store, names: Iterable[str]) -> Noun:
+    own = (name for name in names if not name.startswith(keys.OWN_WORKFLOWS))
+    noun: Noun = "workflow"
+    for name in islice(dict.fromkeys(one.removesuffix(HANDLER_SUFFIX) for one in own), _MOST_NAMES):
+        shown = await _noun_of_name(store, name)
+        if shown == "workflow":
+            return shown
+        noun = shown or noun
+    return noun
+
+
+async def _noun_of_name(store: Store, name: str) -> Noun | None:
+    """Returns `None` if its first runs do not show it."""
+    for one in await store.workflows(prefix=f"{name}/", limit=_MOST_RUNS):
+        if step := split_reason(one.reason or "")[0]:
+            return "job" if step == JOB_STEP else "workflow"
+        if one.moved is None or one.records > _MOST_RECORDS:
+            continue
+        try:
+            history = await encoded.read_history(store, one.workflow)
+        except NotParsed:
+            return None
+        timeline = build_timeline(one, history, None, one.moved)
+        if attempts.is_job(timeline) or timeline.handlers:
+            return "job"
+        is_complete = one.state == "finished" and not timeline.was_cancelled
+        if is_complete or attempts.has_steps(timeline):
+            return "workflow"
+    return None
