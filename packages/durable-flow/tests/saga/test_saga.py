@@ -319,6 +319,9 @@ async def test_an_undo_needs_no_annotation_and_may_return_anything():
 async def refund() -> None: ...
 
 
+def restock(cursor, count: int) -> None: ...
+
+
 MISTAKES = {
     "twice": lambda saga: [saga.undo("refund", refund) for _ in range(2)],
     "a lambda": lambda saga: saga.undo("refund", lambda: None),
@@ -326,6 +329,7 @@ MISTAKES = {
     "must not be empty": lambda saga: saga.undo("", refund),
     "the limit is": lambda saga: saga.undo("r" * 999, refund),
     "with its arguments": lambda saga: saga.undo("refund", refund, 5),
+    "no cursor": lambda saga: saga.undo("refund", partial(restock, count=1)),
     "no option": lambda saga: saga.undo("refund", refund, cents=5),
     "failures=": lambda saga: saga.undo("refund", refund, failures=(KeyError,)),
     "at_most_once=": lambda saga: saga.undo("refund", refund, at_most_once=True),
@@ -429,3 +433,31 @@ async def test_a_workflow_is_refused_as_an_undo():
             saga.undo("refund", repayment)
 
     assert "is a workflow, but an undo is a step" in (await shop.run_order()).reason
+
+
+@pytest.mark.parametrize("form", ["method", "argument", "keyword", "closure", "twin"])
+@in_virtual_time
+async def test_an_undo_that_uses_the_run_is_refused(form):
+    shop = Shop(down={"charge"})
+
+    @shop.define
+    async def order(run):
+        async def closure() -> None:
+            await run.sleep("grace", seconds(5))
+
+        async def twin() -> None:
+            await shop.do(run.workflow)
+
+        forms = {
+            "method": (run.transact, "put", restock, int),
+            "argument": (shop.order, run),
+            "keyword": (partial(shop.order, run=run),),
+            "closure": (closure,),
+            "twin": (twin,),
+        }
+        async with Saga(run) as saga:
+            saga.undo("refund", *forms[form])
+            await shop.step(run, "charge")
+
+    assert ("uses the run" in (await shop.run_order()).reason) == (form != "twin")
+    assert list(shop.tried) == (["charge", ORDER] if form == "twin" else [])

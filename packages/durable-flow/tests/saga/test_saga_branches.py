@@ -8,7 +8,7 @@ from saga_shop import Shop, each_cache, is_undone
 from timed_family import ORDER
 from timed_world import in_virtual_time, seconds
 
-from durable_core import Finished, GiveUp, Retry, signal, start
+from durable_core import Finished, GiveUp, Retry, revive, signal, start
 from durable_flow import Limit, result_of
 from durable_flow._saga.saga import Undone
 
@@ -364,20 +364,53 @@ async def bug_after_a_while(run):
     raise KeyError("address")
 
 
+@pytest.mark.parametrize("place", ["member", "body", "inner group", "beside the body"])
+@pytest.mark.parametrize("is_cancelled", [False, True])
 @in_virtual_time
-async def test_a_group_undoes_the_saga_beside_a_bug_to_its_end_and_with_a_warning(caplog):
-    shop = Shop(lambda run: run.awaiting("packed", bool), down={"refund"})
+async def test_a_bug_in_a_group_around_the_saga_undoes_nothing(place, is_cancelled):
+    shop, has_bug = Shop(lambda run: run.awaiting("packed", bool), down={"refund"}), True
 
     @shop.define
     async def order(run):
-        await in_a_group(shop.order(run), bug_after_a_while(run))
+        async with asyncio.TaskGroup() as group:
+            saga = shop.order(run)
+            sibling = bug_after_a_while(run) if has_bug else run.sleep("a while", HOUR)
+            if place == "body":
+                group.create_task(sibling)
+                await saga
+            elif place == "beside the body":
+                group.create_task(saga)
+                await sibling
+            else:
+                group.create_task(sibling)
+                group.create_task(saga if place == "member" else in_a_group(saga))
 
     async with shop.worker():
-        assert await shop.start() is None
-        assert "KeyError" in (await shop.repair()).reason
-    assert shop.done == ["charge", "refund"]
-    assert "No retry completes that saga" in caplog.text
-    assert "swallowed" not in caplog.text
+        assert "KeyError" in (await shop.start()).reason
+        assert "refund" not in shop.tried
+        if is_cancelled:
+            await shop.cancel()
+            assert (await shop.repair()).cancelled
+        else:
+            has_bug = False
+            await signal(shop.store, ORDER, "packed", True)
+            await revive(shop.store, ORDER)
+            assert await shop.repair() == Finished(None)
+    assert shop.done == ["charge", *["refund"] * is_cancelled]
+
+
+@in_virtual_time
+async def test_no_retry_is_advised_after_a_timeout_around_the_block(caplog):
+    shop = Shop(lambda run: run.awaiting("packed", bool))
+
+    @shop.define
+    async def order(run):
+        async with asyncio.timeout(5):
+            await shop.order(run)
+
+    assert is_undone(await shop.run_order())
+    assert "a retry cannot help" in caplog.text
+    assert "durable retry" not in caplog.text
 
 
 @in_virtual_time
@@ -399,7 +432,7 @@ async def test_the_log_names_an_undo_that_a_bug_beside_the_saga_holds_up(caplog)
 @each_cache
 @pytest.mark.parametrize("shape", ["plain", "saga in a task", "step in a task"])
 @in_virtual_time
-async def test_a_cancel_undoes_a_saga_in_an_except_block(shape, cache):
+async def test_a_cancel_undoes_a_saga_in_an_except_block(shape, cache, caplog):
     shop = Shop(down={"ship"})
 
     async def fallback(run):
@@ -422,3 +455,4 @@ async def test_a_cancel_undoes_a_saga_in_an_except_block(shape, cache):
         await shop.start()
         assert (await shop.cancel()).cancelled
     assert shop.done == ["charge a", "refund a", "charge b", "close", "refund b"]
+    assert "landed in a cleanup" not in caplog.text

@@ -1,5 +1,6 @@
 """No deploy makes an undone block go on, and none drops an undo silently."""
 
+import asyncio
 from contextlib import suppress
 
 import pytest
@@ -7,7 +8,8 @@ from saga_shop import Shop, is_undone
 from timed_family import ORDER, send
 from timed_world import in_virtual_time
 
-from durable_core import Finished, GiveUp, signal, status
+from durable_core import Finished, GiveUp, cancel, revive, signal, status
+from durable_flow import workflow
 from durable_flow._saga.saga import Saga, Undone
 
 
@@ -63,14 +65,23 @@ async def test_the_block_stays_undone_when_its_reason_is_removed(rest):
     assert shop.done == ["charge", "refund", "unlock"]
 
 
-@pytest.mark.parametrize("undos", [["mail", "unlock", "refund"], ["refund"], ["repay"], []])
 @in_virtual_time
-async def test_the_decision_does_not_depend_on_the_undos(undos, caplog):
+async def test_an_added_undo_runs_for_a_block_that_is_being_undone():
     shop = await owing_a_refund()
-    deploy(shop, *(f"undo {undo}" for undo in undos), "charge")
+    deploy(shop, "undo mail", "undo unlock", "undo refund", "charge")
     assert is_undone(await repair(shop))
-    assert shop.done == ["charge", *reversed(undos)]
-    assert ("'undo: unlock', which its saga no longer" in caplog.text) == ("unlock" not in undos)
+    assert shop.done == ["charge", "refund", "unlock", "mail"]
+
+
+@in_virtual_time
+async def test_a_removed_undo_stays_owed_until_it_is_given_up():
+    shop = await owing_a_refund()
+    deploy(shop, "undo unlock", "charge")
+    assert await repair(shop) is None
+    assert "a change of the block" in (await status(shop.store, ORDER)).reason
+    await cancel(shop.store, ORDER, give_up="undo: refund")
+    assert (await repair(shop)).cancelled
+    assert shop.done == ["charge", "unlock"]
 
 
 @pytest.mark.parametrize(
@@ -190,6 +201,9 @@ async def test_a_step_that_a_deploy_moves_does_not_take_the_decision_along(targe
 
     await shop.run_order()
     place = target
+    assert "Nondeterministic" in (await repair(shop)).reason
+    place = "undone"
+    await revive(shop.store, ORDER)
     assert await repair(shop) == Finished(None)
     assert shop.done == ["charge", "charge b", "mail", "refund b"]
 
@@ -206,3 +220,107 @@ async def test_a_completed_and_an_undone_block_cannot_be_merged():
     deploy(shop, "undo refund a", "charge a", "undo refund", "charge", "ship")
     assert "of a completed and of an undone one" in (await repair(shop)).reason
     assert shop.done == ["charge a", "charge"]
+
+
+def deploy_shape(shop, shape):
+    """A list is a saga whose failure is caught, and a tuple has branches."""
+
+    async def follow(run, saga, part):
+        if isinstance(part, list):
+            with suppress(Exception):
+                async with Saga(run) as inner:
+                    for line in part:
+                        await follow(run, inner, line)
+        elif isinstance(part, tuple):
+            await asyncio.gather(*(follow(run, saga, branch) for branch in part))
+        elif callable(part):
+            await part(run)
+        elif part.startswith("undo "):
+            shop.undo(saga, part.removeprefix("undo "))
+        else:
+            await shop.step(run, part)
+
+    @shop.define
+    @workflow
+    async def order(run) -> None:
+        for part in shape:
+            await follow(run, None, part)
+
+
+async def wait(run):
+    await run.awaiting("go", bool)
+
+
+LOCK = ["undo unlock", "lock"]
+PAY = ["undo refund", "charge", "ship"]
+RESHAPED = {
+    "split": ([[*LOCK, *PAY], wait], [LOCK, PAY, wait]),
+    "split into branches": ([[*LOCK, *PAY], wait], [(PAY, [*LOCK, "send"]), wait]),
+    "inner added": ([[*LOCK, *PAY], wait], [[*LOCK, PAY], wait]),
+    "inner removed": ([[*LOCK, PAY, wait]], [[*LOCK, *PAY[1:], wait]]),
+    "undo to outer": ([[*LOCK, PAY, wait]], [[*LOCK, PAY[0], PAY[1:], wait]]),
+    "wrapped": ([PAY, wait], [[PAY], wait]),
+    "merged": ([[*LOCK, give_up], PAY, wait], [[*LOCK, *PAY], wait]),
+    "removed": ([PAY, wait], ["charge", "send"]),
+}
+
+
+@pytest.mark.parametrize("change", RESHAPED)
+@pytest.mark.parametrize("is_owed", [False, True])
+@in_virtual_time
+async def test_a_deploy_that_reshapes_an_undone_block_runs_nothing_until_it_is_restored(
+    change, is_owed
+):
+    old, new = RESHAPED[change]
+    shop = Shop(down={"ship", *["refund"] * is_owed})
+    deploy_shape(shop, old)
+    await shop.run_order()
+    before = shop.tried.copy()
+
+    deploy_shape(shop, new)
+    await signal(shop.store, ORDER, "go", True)
+    await repair(shop)
+    assert "behind `run.patched`" in (await status(shop.store, ORDER)).reason
+    assert shop.tried == before
+
+    deploy_shape(shop, old)
+    await revive(shop.store, ORDER)
+    assert await repair(shop) == Finished(None)
+    assert shop.done.count("refund") == 1
+    assert "ship" not in shop.done
+
+
+@pytest.mark.parametrize("guards", [[], [["undo mail", give_up]]])
+@pytest.mark.parametrize("following", [[*LOCK, wait, "send"], [[*LOCK, wait, "send"]]])
+@in_virtual_time
+async def test_a_decision_without_names_does_not_capture_the_next_block(guards, following):
+    shop = Shop()
+    deploy_shape(shop, [[give_up], following])
+    await shop.run_order()
+    deploy_shape(shop, [*guards, following])
+    await signal(shop.store, ORDER, "go", True)
+    assert await repair(shop) == Finished(None)
+    assert shop.done == ["lock", "send"]
+
+
+@pytest.mark.parametrize("shape", [[], [bug]])
+@in_virtual_time
+async def test_code_that_does_not_reach_the_saga_fails_and_names_what_is_owed(shape, caplog):
+    shop = await owing_a_refund()
+    deploy_shape(shop, shape)
+    assert ("KeyError" if shape else "Nondeterministic") in (await repair(shop)).reason
+    caplog.clear()
+    async with shop.worker():
+        await shop.cancel()
+    assert "still owes 'undo: refund', 'undo: unlock'" in caplog.text
+
+
+@in_virtual_time
+async def test_the_log_names_a_saga_that_an_undecorated_function_has_lost(caplog):
+    shop = await owing_a_refund()
+
+    @shop.define
+    async def order(run): ...
+
+    await repair(shop)
+    assert "its saga was undone: check" in caplog.text

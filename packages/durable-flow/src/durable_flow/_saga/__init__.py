@@ -14,7 +14,8 @@ A crash before stage 2 has undone nothing, so the block may still complete.
 | --- | --- |
 | `engine` | all that the other modules know of a pass |
 | `block` | the state of one block, and stage 1 |
-| `sagas` | the blocks of a pass: finds their decisions, refuses their calls, and waits for them |
+| `decisions` | finds the block of each recorded decision, or refuses the replay |
+| `sagas` | the blocks of a pass: refuses their calls, and waits for them |
 | `children` | stage 3 |
 | `undos` | checks the declaration of an undo |
 | `undoing` | takes a block through the stages |

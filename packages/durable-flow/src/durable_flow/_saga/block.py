@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Callable
 from contextvars import Context, ContextVar
+from dataclasses import dataclass
 from weakref import WeakSet
 
 from durable_core._flow.engine import Stopped, Task, tasks
 from durable_core.contract import Wait
 from durable_core.errors import Cancelled
 from durable_core.execution.limits import Call
+from durable_core.run import Options
 from durable_flow._saga.engine import SagaPass, is_gate
 from durable_flow._timeline.sagas import Decision
 
@@ -24,12 +27,21 @@ def stopped_at(workflow: str, key: str) -> Stopped:
     return Stopped(f"{key!r} of workflow {workflow!r} is stopped, because its saga is undone")
 
 
+@dataclass(frozen=True)
+class Undo:
+    """A declared compensation: the arguments for `run.step`."""
+
+    function: Callable[..., object]
+    args: tuple[object, ...]
+    options: Options
+
+
 class Block:
     """What has happened inside a block. It refers to no undo, whose arguments would look shared.
 
     Attributes:
         calls: The names of the calls inside, and whether a cleanup would protect each.
-        own_calls: The first of those that are in no inner block.
+        first_calls: As `Decision.calls`.
         adopted: The undos that it has taken over from inner blocks.
         decision: From an earlier pass or, once it is recorded, from this one.
         is_recognized: Whether a name shows that `decision` is this block's, and not only its place.
@@ -41,14 +53,14 @@ class Block:
         self.active = active
         self.place = place
         self.outer = outer
+        self.depth: int = outer[-1].depth + 1 if outer else 0
         self.line = active.line_of_caller()
         self.handlers = active.handlers_around_caller()
         self.calls: dict[str, bool] = {}
-        self.own_calls: list[str] = []
+        self.first_calls: dict[str, int] = {}
         self.adopted: list[str] = []
         self.decision: Decision | None = None
         self.is_recognized = False
-        self.is_known_by_undo = False
         self.is_stopping = False
         self.interrupted: dict[str, Stopped | Cancelled] = {}
         self.spared: set[str] = set()
@@ -59,6 +71,13 @@ class Block:
     def is_doomed(self) -> bool:
         """Whether the block has begun to stop, in this pass or an earlier one."""
         return self.is_stopping or self.decision is not None
+
+    @property
+    def added_calls(self) -> set[str]:
+        """The calls that this replay has refused, and that the decision does not know."""
+        if self.decision is None:
+            return set()
+        return self.interrupted.keys() - {*self.decision.stopped, *self.decision.cancelled}
 
     def tasks(self) -> list[Task]:
         """Returns the unfinished tasks inside the block, the oldest first."""

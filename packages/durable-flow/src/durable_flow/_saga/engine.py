@@ -1,21 +1,44 @@
 """`SagaPass`: all that a saga asks of the engine, apart from ordinary steps."""
 
 import asyncio
+from asyncio.tasks import sleep
 from collections.abc import Awaitable, Callable, Collection
+from contextlib import suppress
 from contextvars import Context
-from typing import Never
+from typing import Never, NoReturn
 
 from durable_core import Run, keys
 from durable_core._flow import engine as hooks
 from durable_core._flow.engine import Records, Task, cleanup_blocks
 from durable_core.contract import Recorded, Wait
-from durable_core.errors import Cancelled
+from durable_core.errors import Cancelled, Nondeterministic
 from durable_core.execution.limits import Call
 
 
 def is_gate(wait: Wait | None) -> bool:
     """Returns whether a call of a cancelled workflow waits for its `Cancelled`."""
     return wait is not None and wait == Wait("time", wait.key, None)
+
+
+def _tasks_below(top: Task) -> set[Task]:
+    """Returns a task, and all tasks that its cancellation reaches."""
+    found: set[Task] = set()
+    pending = [top]
+    while pending:
+        for task in hooks.tasks.tasks_awaited_by(pending.pop()) - found:
+            found.add(task)
+            pending += hooks.tasks.members_of_groups(task)
+    return found
+
+
+def _errors_of_group_body(task: Task) -> list[BaseException]:
+    """Returns the exception, if any, with which a task is leaving a group of asyncio or anyio."""
+    for frame in hooks.tasks.frames_of(task):
+        if frame.f_code.co_qualname == "TaskGroup.__aexit__":
+            error = frame.f_locals.get("exc", frame.f_locals.get("exc_val"))
+            if isinstance(error, (Exception, Cancelled)):
+                return [error]
+    return []
 
 
 class SagaPass:
@@ -48,6 +71,12 @@ class SagaPass:
     def raise_if_over(self) -> None:
         """Raises the suspension or the interruption of the pass, if any."""
         self._calls.state.raise_if_over()
+
+    def abort(self, error: Nondeterministic) -> NoReturn:
+        """Fails the pass. No branch begins anything more."""
+        self._replay.order.abort(error)
+        self.raise_if_over()
+        raise error
 
     def is_in_step(self, call: Call | None = None) -> bool:
         """Returns whether a step function has made a call, or else is the caller."""
@@ -104,7 +133,29 @@ class SagaPass:
                 found |= hooks.tasks.tasks_awaited_by(task)
         return found
 
+    async def errors_of_groups_around(self) -> list[BaseException]:
+        """Returns the exceptions for which task groups have cancelled the calling task."""
+        caller = self.current_task()
+        found: list[BaseException] = []
+
+        def search() -> None:
+            for task in {caller, self._calls.main_task or caller, *self._calls.lane.branches()}:
+                errors = [*hooks.tasks.errors_in_task_groups(task), *_errors_of_group_body(task)]
+                if errors and caller in _tasks_below(task):
+                    found.extend(errors)
+
+        # a task shows its own groups only while it is paused
+        asyncio.get_running_loop().call_soon(search)
+        with suppress(asyncio.CancelledError):  # the caller is passing one on already
+            await sleep(0)
+        return found
+
     # Calls
+
+    @property
+    def called(self) -> Collection[str]:
+        """The names of the calls so far."""
+        return self._replay.called
 
     def whole_call(self, key: str) -> str:
         """Returns the name of a call or, for one of its steps, the engine's name of an `each`."""

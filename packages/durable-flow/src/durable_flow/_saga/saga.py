@@ -19,10 +19,10 @@ from durable_core.errors import (
     with_details,
 )
 from durable_core.run import Options
-from durable_flow._saga.block import Block, entered, stopped_at
+from durable_flow._saga.block import Block, Undo, entered, stopped_at
 from durable_flow._saga.sagas import Sagas, Undone, has_any, has_only
 from durable_flow._saga.undoing import REASONS, Undoing
-from durable_flow._saga.undos import Undo, UndoOptions, checked_undo
+from durable_flow._saga.undos import UndoOptions, checked_undo
 from durable_flow._timeline.sagas import UNDO
 from durable_flow.workflows._blocking_run import BlockingRun
 
@@ -143,6 +143,7 @@ class Saga:
         """Returns the exception with which the block ends, if any."""
         block, sagas = self._block, self._sagas
         assert block is not None
+        bug = await _bug_behind(error, block)
         if block.active.is_over:
             # The block has swallowed a suspension, or a `TaskGroup` adds its failure to one.
             if has_any(error, StepFailed, GiveUp):
@@ -163,8 +164,8 @@ class Saga:
         if error is None and block.decision is None and not block.interrupted:
             return self._complete(block, None)
         is_doomed = any(one.is_doomed for one in (block, *block.outer))
-        if error is not None and not is_doomed and not has_any(error, *REASONS):
-            sagas.abandon(block, error, self._undo_block)
+        if bug is not None and not is_doomed:
+            sagas.abandon(block, bug, self._undo_block)
             sagas.offer_undos(block, self._undos)
             return error
         return await self._undo_block(error)
@@ -188,11 +189,23 @@ class Saga:
             raise
         sagas.leave(block)
 
-        if interruption := undoing.first(Cancelled) or undoing.first(asyncio.CancelledError):
+        if task_cancelled := undoing.first(asyncio.CancelledError):
+            sagas.interruptions[task_cancelled] = decision
+        if interruption := undoing.first(Cancelled) or task_cancelled:
             return interruption
         if sagas.is_ending or any(outer.is_stopping for outer in block.outer):
             return undoing.first(Stopped) or stopped_at(self._given.workflow, "Saga")
         return with_details(Undone(decision.message), undoing.first(StepFailed, GiveUp))
+
+
+async def _bug_behind(error: BaseException | None, block: Block) -> BaseException | None:
+    """Returns the bug that ends a block: its own, or one for which a `TaskGroup` cancels it."""
+    if isinstance(error, asyncio.CancelledError) and not (block.active.is_over or block.is_doomed):
+        beside = await block.active.errors_of_groups_around()
+        if beside:
+            error = beside[0] if len(beside) == 1 else BaseExceptionGroup("beside a saga", beside)
+    is_bug = error is not None and has_only(error, Exception) and not has_any(error, *REASONS)
+    return error if is_bug else None
 
 
 def _raise_instead(ending: BaseException | None, error: BaseException | None) -> None:

@@ -14,20 +14,19 @@ from durable_core._flow.engine import (
     branches,
     futures,
     leaves,
-    list_names,
     replay_of,
+    step_of,
 )
 from durable_core.contract import Wait
 from durable_core.errors import Cancelled, DuplicateStep, GiveUp, StepFailed
 from durable_core.events import log
 from durable_core.execution.limits import Call
-from durable_flow._saga.block import Block, entered, stopped_at
+from durable_flow._saga.block import Block, Undo, entered, stopped_at
+from durable_flow._saga.decisions import Decisions
 from durable_flow._saga.engine import SagaPass
-from durable_flow._saga.undos import Undo
-from durable_flow._timeline.sagas import COMPLETED, Decision, decisions_in
+from durable_flow._timeline.sagas import COMPLETED, Decision
 
 TASK_CANCELLED = "its task was cancelled"
-_KNOWN_BY = 20  # calls of a block that its decision names
 
 
 class Undone(GiveUp):
@@ -95,24 +94,20 @@ class Sagas:
 
     Attributes:
         is_ending: Whether the workflow function has ended, and only waits for its sagas.
+        interruptions: The `asyncio.CancelledError` that undone blocks have got.
     """
 
     def __init__(self, active: SagaPass) -> None:
         self.active = active
+        self.decisions = Decisions(active)
         self.is_ending = False
+        self.interruptions: dict[BaseException, Decision] = {}
         self._owners: dict[Block, Task] = {}  # of the blocks that have not ended
         self._abandoned: list[_Abandoned] = []
-        self._counts: Counter[str] = Counter()  # of blocks, by the path of their branch
+        self._counts: Counter[str] = Counter()  # of blocks, by their outer block and branch
         self._orphans: dict[Block, dict[str, Undo]] = {}  # see `adopt_undos`
         self._undos: dict[str, int] = {}  # numbered as they were declared
-        self._called: set[str] = set()
         self._unsaved: dict[str, None] = {}  # the markers of completed blocks
-
-        decisions = decisions_in(active.records)
-        self._numbers = {one.number for one in decisions}
-        self._by_place = {one.place: one for one in decisions}
-        self._by_name = {name: one for one in decisions for name in one.names}
-        self._holders: dict[int, Block] = {}  # by the number of the decision
 
     @classmethod
     def of(cls, run: Run[Never]) -> Sagas:
@@ -132,13 +127,13 @@ class Sagas:
         """Begins a block in the running task."""
         if self.is_ending:
             raise stopped_at(self.active.workflow, "Saga")
+        outer = self._around()
         path = branches.branch.get().path
+        if outer:
+            path = f"{outer[-1].place} {path}"
         self._counts[path] += 1
-        block = Block(self.active, f"{path}#{self._counts[path]}", self._around())
-        decision = self._by_place.get(block.place)
-        if decision is not None and decision.number not in self._holders:
-            block.decision = decision
-            block.is_recognized = not decision.names
+        block = Block(self.active, f"{path}#{self._counts[path]}", outer)
+        self.decisions.note_entry(block)
         self._owners[block] = self.active.current_task()
         entered.set((*block.outer, block))
         return block
@@ -152,56 +147,7 @@ class Sagas:
         if step in self._undos:
             raise DuplicateUndo(self.active.workflow, step)
         self._undos[step] = len(self._undos)
-        if block.is_known_by_undo:
-            return
-        if step in self._by_name:
-            self._recognize_by_undo(block, self._by_name[step])
-        elif self.has_completed([step]):
-            self._release(block)
-            block.is_recognized = True
-
-    def _recognize_by_undo(self, block: Block, decision: Decision) -> None:
-        """An undo outranks a call, which a deploy may have moved to another block.
-
-        Test: `test_a_step_that_a_deploy_moves_does_not_take_the_decision_along`.
-        """
-        if (holder := self._holders.get(decision.number, block)) is not block:
-            if holder.is_known_by_undo or holder.place == decision.place:
-                return
-            self._release(holder)
-        self._assign(block, decision)
-        block.is_known_by_undo = True
-
-    def _recognize_by_call(self, block: Block, key: str) -> None:
-        """Finds a block's decision by a name, since a deploy may have changed the block's place.
-
-        Test: `test_a_saga_that_a_deploy_puts_in_front_does_not_get_the_decision`.
-        """
-        if block.is_recognized:
-            return
-        decision = self._by_name.get(key)
-        if decision is not None and decision.number not in self._holders:
-            self._assign(block, decision)
-        elif self.active.records.result_of(key) is not None:
-            block.decision = None
-
-    def _assign(self, block: Block, decision: Decision) -> None:
-        self._release(block)
-        self._holders[decision.number] = block
-        block.decision, block.is_recognized = decision, True
-
-    def _release(self, block: Block) -> None:
-        if block.decision is not None and self._holders.get(block.decision.number) is block:
-            del self._holders[block.decision.number]
-        block.decision = None
-
-    def take_number(self) -> int:
-        """Returns the number for a new decision."""
-        number = 1
-        while number in self._numbers:
-            number += 1
-        self._numbers.add(number)
-        return number
+        self.decisions.note_undo(block, step)
 
     def has_completed(self, undos: Iterable[str]) -> bool:
         """Returns whether an earlier pass has completed the block with these undos.
@@ -223,6 +169,7 @@ class Sagas:
     def leave(self, block: Block) -> None:
         """Ends a block that is complete or undone."""
         del self._owners[block]
+        self.decisions.note_exit(block)
         block.interrupted.clear()
         for outer in block.outer:
             outer.sweep_soon()
@@ -270,19 +217,11 @@ class Sagas:
     def note_call(self, key: str, /, *, is_protectable: bool) -> None:
         """Implements `Fence.note_call`."""
         blocks = entered.get()
-        if not blocks or self.active.is_in_step():
+        if self.active.is_in_step():
             return
         for block in blocks:
             block.calls[key] = is_protectable
-        # A name that has become free again tells nothing about its second block.
-        # Test: `test_sagas_in_a_loop_may_share_a_name_that_is_free_again`.
-        if key in self._called:
-            return
-        self._called.add(key)
-        innermost = blocks[-1]
-        if len(innermost.own_calls) < _KNOWN_BY:
-            innermost.own_calls.append(key)
-        self._recognize_by_call(innermost, key)
+        self.decisions.note_call(blocks, key)
 
     def is_fallback(self, cleanups: Collection[object], /) -> bool:
         """Implements `Fence.is_fallback`."""
@@ -315,6 +254,8 @@ class Sagas:
         if not isinstance(error, (Stopped, Cancelled)):
             return False
         self.active.current_task().add_done_callback(_retrieve_stop)
+        if isinstance(error, Cancelled) and (around := self._around()) and around[-1].handlers:
+            vars(error)["_durable_fallbacks"] = around[-1].handlers
         for block in reversed(entered.get()):
             block.interrupted[key] = error
             # The outer block may catch the `Undone` of this one, and complete.
@@ -342,10 +283,11 @@ class Sagas:
         try:
             if error is None or has_any(error, Exception, Cancelled):
                 await self._end_blocks(error)
-                self._warn_of_decisions(error)
+                self._check_ending(error)
         finally:
             self._abandoned.clear()
             self._orphans.clear()
+            self.interruptions.clear()
 
     async def _end_blocks(self, error: BaseException | None) -> None:
         active = self.active
@@ -373,6 +315,10 @@ class Sagas:
             self._warn_of_abandoned()
         if owed or (misses_cancelled and has_open_blocks) or (is_cancelled and _is_undone(error)):
             raise active.cancellation()
+        # A replay of `owed` finds a decision, and the group adds `Cancelled` to its bug.
+        # Test: `test_a_bug_in_a_group_around_the_saga_undoes_nothing`.
+        if self.interruptions and error is not None and _is_cancelled_beside_bug(error):
+            raise active.cancellation()
 
     async def _stop_open_blocks(self) -> None:
         self.is_ending = True
@@ -387,22 +333,23 @@ class Sagas:
             if one.block in owners:
                 raise one.error
 
-    def _warn_of_decisions(self, error: BaseException | None) -> None:
+    def _check_ending(self, error: BaseException | None) -> None:
         if self.active.is_over:
             return
-        is_bug = error is not None and not has_only(error, StepFailed, GiveUp, Cancelled)
-        for decision in decisions_in(self.active.records):
-            if owed := decision.owed(self.active.records):
-                log.warning(
-                    "%s: its function has ended, but its saga still owes %s. That runs only if a "
-                    "retry or `cancel` reaches the saga's block",
-                    self.active.workflow,
-                    list_names(owed),
-                )
+        if error is None:
+            self.decisions.check_return()
+            return
+        self.decisions.warn_of_owed()
+        is_bug = not has_only(error, StepFailed, GiveUp, Cancelled)
+        for interruption, decision in self.interruptions.items():
+            if isinstance(error, TimeoutError) and error.__cause__ is interruption:
+                # so that the log and the console advise no retry, as for `Undone`
+                error.args = (decision.message,)
+                vars(error)["_durable_undone"] = True
             elif is_bug and decision.reason == TASK_CANCELLED:
                 log.warning(
-                    "%s: its saga is undone because its task was cancelled, as by a timeout or a "
-                    "TaskGroup around it. No retry completes that saga",
+                    "%s: its saga is undone because its task was cancelled, as by a timeout "
+                    "around it. No retry completes that saga",
                     self.active.workflow,
                 )
 
@@ -421,6 +368,13 @@ class Sagas:
 
 def _is_undone(error: BaseException | None) -> bool:
     return error is not None and has_any(error, Undone) and has_only(error, Undone, Cancelled)
+
+
+def _is_cancelled_beside_bug(error: BaseException) -> bool:
+    """The failure of a step does not count, since a cleanup may need a retry."""
+    others = [leaf for leaf in leaves(error) if not isinstance(leaf, Cancelled)]
+    has_failed_step = has_any(error, StepFailed) or any(map(step_of, others))
+    return has_any(error, Cancelled) and bool(others) and not has_failed_step
 
 
 def _retrieve_stop(task: Task) -> None:

@@ -18,12 +18,11 @@ from durable_core._flow.engine import (
     reason_of,
     step_of,
 )
-from durable_core.errors import Cancelled, GiveUp, Nondeterministic, StepFailed
+from durable_core.errors import Cancelled, GiveUp, StepFailed
 from durable_core.events import log
-from durable_flow._saga.block import Block, entered
+from durable_flow._saga.block import Block, Undo, entered
 from durable_flow._saga.children import ChildStopper, started_by
 from durable_flow._saga.sagas import TASK_CANCELLED, Sagas, end_of
-from durable_flow._saga.undos import Undo
 from durable_flow._timeline.sagas import UNDOING, UNDONE, Decision, read_decision
 
 REASONS = (StepFailed, GiveUp, Cancelled, Stopped, asyncio.CancelledError)
@@ -122,23 +121,28 @@ class Undoing:
 
     async def _decide(self) -> Decision:
         block = self._block
-        if block.decision is not None and not block.is_recognized:
-            self._check_unrecognized(block.decision)
-        if block.decision is not None and self._sagas.has_completed(self._undos):
-            why = "one saga now declares the undos of a completed and of an undone one"
-            raise Nondeterministic(self._active.workflow, f"{UNDOING}{block.decision.number}", why)
-        number = self._sagas.take_number() if block.decision is None else block.decision.number
+        if block.decision is None:
+            number = self._sagas.decisions.take_number()
+        else:
+            self._check_owner(block.decision)
+            number = block.decision.number
         key = f"{UNDOING}{number}"
         self._active.act_on_failures(block.calls)
         await self._insist(key, partial(self._active.record, key, partial(self._describe, number)))
         block.decision = read_decision(self._records[key])
         return block.decision
 
-    def _check_unrecognized(self, decision: Decision) -> None:
-        """Refuses to guess whether this is the undone block, or a new one in its place."""
+    def _check_owner(self, decision: Decision) -> None:
+        """Refuses to guess whether this is the undone block, or another one in its place."""
+        if self._sagas.has_completed(self._undos):
+            why = "one saga now has the names of a completed and of an undone one"
+            self._sagas.decisions.refuse(decision, why)
+        is_still_empty = not (decision.calls or decision.own_undos or self._block.first_calls)
+        if self._block.is_recognized or is_still_empty:
+            return
         if not decision.owed(self._records):  # otherwise `_plan` keeps the workflow waiting
             why = "the saga that was undone here has other calls and undos now"
-            raise Nondeterministic(self._active.workflow, f"{UNDOING}{decision.number}", why)
+            self._sagas.decisions.refuse(decision, why)
 
     async def _describe(self, number: int) -> dict[str, object]:
         block = self._block
@@ -151,7 +155,8 @@ class Undoing:
             number=number,
             reason=keys.storable(self._reason()),
             place=block.place,
-            calls=block.own_calls,
+            depth=block.depth,
+            calls=block.first_calls,
             undos=list(self._undos),
             adopted=block.adopted,
             stopped=sorted(stopped),
@@ -209,30 +214,22 @@ class Undoing:
                 key: undo for key, undo in self._undos.items() if key in records or key in waived
             }
         missing = [key for key in decision.owed(records) if key not in self._undos]
-        if missing and (obstacle := self._obstacle(decision)):
-            stand_in = Undo(_report_unreached, (obstacle,), {"retry": self._backoff})
-            return self._undos | dict.fromkeys(reversed(missing), stand_in)
-        if missing:
-            log.warning(
-                "%s: does not run %s, which its saga no longer declares",
-                self._active.workflow,
-                list_names(missing),
-            )
-        return self._undos
+        stand_in = Undo(_report_unreached, (self._obstacle(),), {"retry": self._backoff})
+        return self._undos | dict.fromkeys(reversed(missing), stand_in)
 
-    def _obstacle(self, decision: Decision) -> str:
-        """Returns what has kept the replay from the end of the block, or `""`.
+    def _obstacle(self) -> str:
+        """Returns what may have kept the replay from the declaration of an undo.
 
             await run.step("audit", audit)  # added, and is refused
             saga.undo("refund", refund)  # is owed
 
         Test: `test_an_added_step_neither_runs_nor_hides_an_undo`.
         """
-        if added := self._block.interrupted.keys() - {*decision.stopped, *decision.cancelled}:
+        if added := self._block.added_calls:
             return f"the new call {min(added)!r}"
         if bugs := self._bugs():
             return type(bugs[0]).__name__
-        return "" if self._block.is_recognized else "another saga"
+        return "a change of the block" if self._block.is_recognized else "another saga"
 
     async def _undo(self, key: str, undo: Undo) -> None:
         await self._run.step(

@@ -1,23 +1,30 @@
-"""`Undo`: a declared compensation. A mistake in it is refused before the work that it undoes."""
+"""Checks the declaration of an undo, so that a mistake is refused before any work."""
 
+import dis
 import inspect
 import sys
-from collections.abc import Callable
-from dataclasses import dataclass
+from collections.abc import Iterator
+from contextlib import suppress
 from datetime import timedelta
+from functools import partial
+from itertools import pairwise
 from typing import TypedDict, cast
 
-from durable_core import Retry, keys
+from durable_core import Retry, Run, keys
 from durable_core._flow.engine import Records, options, transactional
 from durable_core.contract import Host, offers
 from durable_core.errors import Misconfigured
 from durable_core.execution.limits import Limiting
 from durable_core.parsing import signature_of
 from durable_core.run import Options
+from durable_flow._saga.block import Undo
 from durable_flow.limit import Limit
 from durable_flow.limit._holds import refuse_if_held
 from durable_flow.limit._limit import needs_of
 from durable_flow.workflows import Workflow
+from durable_flow.workflows._blocking_run import BlockingRun
+
+_NO_CALLS = ("workflow", "idempotency_key")  # what a nested function may use of the run
 
 
 class UndoOptions(TypedDict, total=False):
@@ -36,15 +43,6 @@ class _Endless(Retry):
         return super().again_in(failures, error) or self.delay(failures)
 
 
-@dataclass(frozen=True)
-class Undo:
-    """The arguments for `run.step`."""
-
-    function: Callable[..., object]
-    args: tuple[object, ...]
-    options: Options
-
-
 def checked_undo(records: Records, step: str, given: Undo, backoff: Retry) -> Undo:
     """Returns an undo with unlimited attempts. Raises what its step would before it begins."""
     workflow = records.workflow
@@ -54,6 +52,8 @@ def checked_undo(records: Records, step: str, given: Undo, backoff: Retry) -> Un
             f"{step!r} of workflow {workflow!r} is a workflow, but an undo is a step: pass a "
             "function"
         )
+    if callable(given.function):
+        _refuse_run(workflow, step, given)
     options.parser_of(workflow, step, given.function, options.parse_undo)
     options.check_options(step, given.options)
     _check_arguments(workflow, step, given)
@@ -80,13 +80,38 @@ def checked_undo(records: Records, step: str, given: Undo, backoff: Retry) -> Un
 
 
 def _check_arguments(workflow: str, step: str, undo: Undo) -> None:
-    function = undo.function
+    call = partial(undo.function, *undo.args)  # which flattens a `partial`
+    function = call.func
     is_plain = inspect.isfunction(function) or inspect.ismethod(function)
     if not is_plain or hasattr(function, "__wrapped__"):  # a decorator may add arguments
         return
     try:
-        signature_of(function).bind(*undo.args)
+        signature_of(function).bind(*call.args, **call.keywords)
     except TypeError as refused:
         raise Misconfigured(
-            f"{step!r} of workflow {workflow!r} cannot be called with its arguments: {refused}"
+            f"{step!r} of workflow {workflow!r} cannot be called with its arguments: {refused}. "
+            "An undo gets only the arguments of its declaration, and no cursor"
         ) from None
+
+
+def _refuse_run(workflow: str, step: str, undo: Undo) -> None:
+    call = partial(undo.function, *undo.args)
+    for value in (call.func, *call.args, *call.keywords.values(), *_captured_by(call.func)):
+        owner = value.__self__ if inspect.ismethod(value) else value
+        if issubclass(type(owner), (Run, BlockingRun)):  # `isinstance` would load a lazy object
+            raise Misconfigured(
+                f"{step!r} of workflow {workflow!r} uses the run, but an undo is a single step: "
+                "pass a function that does the work itself, and the values that it needs"
+            )
+
+
+def _captured_by(function: object) -> Iterator[object]:
+    """Returns the outer variables of a nested function, unless it only reads `_NO_CALLS`."""
+    if not inspect.isfunction(function) or function.__closure__ is None:
+        return
+    pairs = pairwise(dis.get_instructions(function))
+    used = [load.argval for load, following in pairs if following.argval not in _NO_CALLS]
+    for name, cell in zip(function.__code__.co_freevars, function.__closure__, strict=True):
+        if name in used:
+            with suppress(ValueError):  # it is not assigned yet
+                yield cell.cell_contents

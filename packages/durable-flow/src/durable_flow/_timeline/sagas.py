@@ -31,8 +31,10 @@ class Decision:
     """The record that a block is undone, and all that a replay needs to undo it in the same way.
 
     Attributes:
-        place: The block's branch, and its number there.
-        calls: The block's first calls. A replay knows the block by any of these, or by any undo.
+        place: The branch and the number there, of the block and of each block around it.
+        depth: The number of blocks around it.
+        calls: The first calls inside, each with the depth of its innermost block. A replay knows
+            the block by any of these, or by any undo.
         undos: The names of the undos' steps, in the order of their declaration.
         adopted: Those of `undos` that inner blocks have declared, before a bug ended them.
         stopped: The calls that have raised `Stopped`.
@@ -45,7 +47,8 @@ class Decision:
     number: int
     reason: str
     place: str
-    calls: list[str]
+    depth: int
+    calls: dict[str, int]
     undos: list[str]
     adopted: list[str]
     stopped: list[str]
@@ -55,9 +58,9 @@ class Decision:
     at: str
 
     @property
-    def names(self) -> set[str]:
-        """The names by which a replay knows the block."""
-        return {*self.calls, *self.undos}.difference(self.adopted)
+    def own_undos(self) -> set[str]:
+        """The undos that the block itself has declared."""
+        return set(self.undos).difference(self.adopted)
 
     @property
     def message(self) -> str:
@@ -111,6 +114,12 @@ def decisions_in(records: History) -> list[Decision]:
 def _is_decision(record: object) -> bool:
     """A step may have such a name, and a client may lack the codec."""
     return isinstance(record, Mapping) and all(field.name in record for field in fields(Decision))
+
+
+def dropped_in(records: History) -> set[str]:
+    """Returns the undos that were given up."""
+    undos = {undo for one in decisions_in(records) for undo in one.undos if undo not in records}
+    return undos.intersection(given_up(records)) if undos else undos
 
 
 def bookkeeping_in(records: History) -> set[str]:

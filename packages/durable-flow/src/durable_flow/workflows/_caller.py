@@ -11,11 +11,13 @@ from typing import (
     cast,
 )
 
+from durable_core._flow.engine import records_of
 from durable_core.errors import Misconfigured, shortened
 from durable_core.parsing import (
     signature_of,
 )
 from durable_core.run import Run
+from durable_flow._timeline.sagas import UNDOING
 from durable_flow.limit._declared import (
     DeclaredLimits,
     check_declared,
@@ -73,6 +75,7 @@ class Caller:
         """Runs one pass, and returns what `as_result` makes of the function's result."""
         self.run_parameter.check()
         self._stray_signals.watch(run)
+        _guard_undone_sagas(run)
         args = (await self._signature.read_input(run),) if self._signature.has_input else ()
         if self._limit is not None:
             own_args = (self._signature.own_input(run),) if args and callable(self._limit) else ()
@@ -110,3 +113,11 @@ class Caller:
             raise Misconfigured(
                 f"the limit function of workflow {self._name} has to take {takes}"
             ) from None
+
+
+def _guard_undone_sagas(run: Run[Never]) -> None:
+    """Checks the replay from its first call, since a deploy may have removed the `Saga`."""
+    if f"{UNDOING}1" in records_of(run):
+        from durable_flow._saga.sagas import Sagas  # other workflows never load it
+
+        Sagas.of(run)

@@ -1,0 +1,125 @@
+"""`Decisions`: gives each recorded decision to its block, or refuses the replay.
+
+A decision belongs to the block that uses its names. All of them have to turn up in that one block,
+as deeply nested as they were. Until a name shows more, the block in the decision's place is held
+back, so that an added call does not run.
+
+Test: `test_a_deploy_that_reshapes_an_undone_block_runs_nothing_until_it_is_restored`.
+"""
+
+from collections import defaultdict
+from collections.abc import Sequence
+from typing import NoReturn
+
+from durable_core import keys
+from durable_core._flow.engine import list_names
+from durable_core.errors import Nondeterministic
+from durable_core.events import log
+from durable_flow._saga.block import Block
+from durable_flow._saga.engine import SagaPass
+from durable_flow._timeline.sagas import COMPLETED, UNDOING, Decision, decisions_in
+
+_KNOWN_BY = 20  # calls of a block that its decision names
+
+
+class NondeterministicSaga(Nondeterministic):
+    """The usual advice to fork or to cancel would ship, or drop an undo."""
+
+    _text = (
+        "workflow {workflow!r} cannot replay its undone saga at {key!r}: {reason}. Restore the "
+        "code that it ran with, or put the change behind `run.patched`, and then retry it"
+    )
+
+
+class Decisions:
+    """The decisions of earlier passes, and the blocks that have claimed them in this one."""
+
+    def __init__(self, active: SagaPass) -> None:
+        self._active = active
+        self._recorded = decisions_in(active.records)
+        self._numbers = {one.number for one in self._recorded}
+        self._by_place = {one.place: one for one in self._recorded}
+        self._by_undo = {undo: one for one in self._recorded for undo in one.own_undos}
+        self._by_call = defaultdict[str, list[Decision]](list)
+        for one in self._recorded:
+            for call in one.calls:
+                self._by_call[call].append(one)
+        self._holders: dict[int, Block] = {}  # by the number of the decision
+        self._called = set(active.called)
+
+    def take_number(self) -> int:
+        """Returns the number for a new decision."""
+        number = 1
+        while number in self._numbers:
+            number += 1
+        self._numbers.add(number)
+        return number
+
+    def note_entry(self, block: Block) -> None:
+        """Holds back a block that is in the place of an undone one."""
+        decision = self._by_place.get(block.place)
+        if decision is not None and decision.number not in self._holders:
+            block.decision = decision
+
+    def note_undo(self, block: Block, step: str) -> None:
+        """Identifies a block by an undo that it declares."""
+        if (decision := self._by_undo.get(step)) is not None:
+            self._claim(block, decision, step)
+        elif COMPLETED + step in self._active.records and not block.is_recognized:
+            block.decision = None
+
+    def note_call(self, blocks: Sequence[Block], key: str) -> None:
+        """Identifies the blocks around a call, of which there may be none."""
+        # A name that has become free again tells nothing about its second block.
+        # Test: `test_sagas_in_a_loop_may_share_a_name_that_is_free_again`.
+        if key in self._called or key.startswith(keys.PATCH):
+            return
+        self._called.add(key)
+        by_depth = {block.depth: block for block in blocks}
+        for decision in self._by_call.get(key, ()):
+            if decision.depth not in by_depth or decision.calls[key] != blocks[-1].depth:
+                self.refuse(decision, f"{key!r} has moved out of its block, or into another")
+            self._claim(by_depth[decision.depth], decision, key)
+        for block in blocks:
+            if len(block.first_calls) < _KNOWN_BY:
+                block.first_calls[key] = blocks[-1].depth
+            if not block.is_recognized and self._active.records.result_of(key) is not None:
+                block.decision = None
+
+    def note_exit(self, block: Block) -> None:
+        """Counts the calls as made that an added call has kept the replay from."""
+        if block.decision is not None and block.added_calls:
+            self._called.update(block.decision.calls)
+
+    def _claim(self, block: Block, decision: Decision, name: str) -> None:
+        holder = self._holders.setdefault(decision.number, block)
+        if holder is not block or block.depth != decision.depth:
+            self.refuse(decision, f"{name!r} is in another block now")
+        if block.is_recognized and block.decision != decision:
+            self.refuse(decision, f"{name!r} is in the block of another undone saga now")
+        block.decision = decision
+        block.is_recognized = True
+
+    def check_return(self) -> None:
+        """Refuses to finish a workflow that owes an undo."""
+        for decision in self._recorded:
+            if decision.owed(self._active.records):
+                self.refuse(decision, "the function returns without having run its undos")
+
+    def refuse(self, decision: Decision, why: str) -> NoReturn:
+        """Fails the pass, whatever the workflow catches."""
+        self._active.raise_if_over()
+        self.warn_of_owed()
+        key = f"{UNDOING}{decision.number}"
+        self._active.abort(NondeterministicSaga(self._active.workflow, key, why))
+
+    def warn_of_owed(self) -> None:
+        """Names the undos that a failing pass leaves behind."""
+        for decision in decisions_in(self._active.records):
+            if owed := decision.owed(self._active.records):
+                log.warning(
+                    "%s: its function has ended, but its saga still owes %s. That runs only if a "
+                    "retry or `cancel` reaches the saga's block",
+                    self._active.workflow,
+                    list_names(owed),
+                )
