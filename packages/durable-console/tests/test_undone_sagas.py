@@ -9,7 +9,7 @@ import pytest
 from conformance.scenarios.operators.desk import Desk
 from conformance.scenarios.operators.offers import forms_in, printed_in
 from durable_conformance.testing import ManualClock, MemoryDurable
-from durable_core import Retry, Worker, start
+from durable_core import Retry, Worker, signal, start
 from durable_flow._saga.saga import Saga, Undone
 
 ONCE = Retry(attempts=1)
@@ -72,6 +72,7 @@ def test_an_undo_that_keeps_failing_is_shown_and_can_be_given_up():
     assert shop.desk.run(str(printed)).is_accepted
     shop.work()
     assert shop.says("was undone, without 'undo: refund'")
+    assert "waits" not in shop.shown
     assert shop.done == ["charge", "unlock"]
 
 
@@ -82,6 +83,19 @@ def test_a_bug_after_the_undos_can_be_retried():
 
 def test_cancel_of_an_undone_run_does_not_doubt_its_refund():
     assert "refund" not in Shop("ship").desk.run("cancel order/1").text
+
+
+def test_cancel_names_the_undo_that_a_failed_run_owes():
+    async def broken(run):
+        raise KeyError("address")
+
+    shop = Shop("ship", "refund")
+    shop.order = broken
+    asyncio.run(signal(shop.store, "order/1", "wake", True))
+    shop.work()
+    said = shop.desk.run("cancel order/1 --dry-run").text
+    assert "still owes 'undo: refund'" in said
+    assert "may not run" not in said
 
 
 def test_fork_warns(caplog):

@@ -81,10 +81,17 @@ async def _of_member(families: Families, action: str, member: Member) -> AsyncIt
         yield _Note("undo", f"{workflow} has not completed {owed!r}, which will not run.")
     if action == "delete" or not member.is_failed or member.is_undone:
         return
-    if not cleanup and not await _gets_cancelled(families, member):
+    if owed := _owed_undo(member):
+        said = (
+            f"{workflow} still owes {owed!r}, which runs only if its code reaches that saga. If a "
+            "deploy has made it fail, restore the code first."
+        )
+        yield _Note("undo", said)
+    elif not cleanup and not await _gets_cancelled(families, member):
         said = (
             f"The cleanup of {workflow} may not run: it may fail again before any call raises "
-            "Cancelled, and then ends without further cleanup. Check whether a refund is still due."
+            "Cancelled, and then ends without further cleanup. Check whether a refund is still "
+            "due. If it has failed inside a saga, the undos do run."
         )
         yield _Note("cleanup", said)
     for caution in await find_cautions(families, member.listed):
