@@ -33,10 +33,9 @@ Finished(value=550)
   booking a flight
   booking a hotel
   booking a car
-  cancelling a car
   cancelling a hotel
   cancelling a flight
-undone: 'car' failed: SoldOut: there is no car
+no trip: there is no car
 """,
 }
 
