@@ -8,10 +8,11 @@
 The history has only the first end of a child. Without a look, the refund would precede the
 shipment. Tests: `test_cancelled_families.py`.
 
-[RUN-CANCEL-FAMILY] A parent gets `Cancelled` only when no child that has reported a failure, and no
-    descendant of one, is in a turn or is due in the parent's queue. The parent looks again at
-    intervals that double from a second up to a minute. It does not wait for a shielded call, or one
-    that is given up. The worker warns once after a minute, or if the store has no catalog to ask.
+[RUN-CANCEL-FAMILY] A cancelled parent waits while a child that has reported a failure, or a
+    descendant of one, is in a turn or is due in the parent's queue. It looks again at intervals
+    that double from a second up to a minute. It does not wait for a call that is shielded or given
+    up, nor for a child that stays failed up to the cancellation of the parent's only branch. The
+    worker warns once after a minute, or if the store has no catalog to ask.
 
 Reason for RUN-CANCEL-FAMILY: Another queue may have no worker, and a cleanup may wait for weeks. So
 a parent that waited for each end might never refund.
