@@ -14,7 +14,7 @@ import pytest
 import durable_core
 import durable_flow
 
-PAGE = Path(__file__).parents[3] / "docs/reference/flow.md"
+PAGE = Path(__file__).parents[3] / "docs/reference/api.md"
 
 
 def typed_names():
