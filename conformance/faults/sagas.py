@@ -34,7 +34,10 @@ class Purchase:
 
 
 class SagaWorkflows:
-    """The code of a purchase and its parcels. Odd releases declare one more undo."""
+    """The code of a purchase and its parcels. A deploy adds an undo.
+
+    None removes it, because an undo that is owed keeps failing until the code declares it again.
+    """
 
     def __init__(
         self, store: Durable[object], move: Move[object], bank: Bank, release: int
@@ -49,7 +52,7 @@ class SagaWorkflows:
         """Fails with `Undone`, so that the operator has something to retry."""
         purchase = Purchase(run.workflow)
         async with Saga(run) as saga:
-            if self._release % 2:
+            if self._release > 1:
                 saga.undo("unpack", self._pack, retry=SOON)
             saga.undo("refund", self._refund, purchase, retry=SOON)
             await run.step("charge", self._book, f"{run.workflow} charge", 1, retry=SOON)
