@@ -8,9 +8,7 @@ import sys
 from datetime import timedelta
 from uuid import uuid4
 
-from durable_flow import Cancelled, Finished, Retry, Run, StepFailed, serve, workflow
-
-FOREVER = Retry(attempts=sys.maxsize, most=timedelta(hours=1))  # a compensation must not give up
+from durable_flow import Finished, Run, Saga, Undone, serve, workflow
 
 seats = {"flight": 1, "hotel": 1, "car": 0}
 
@@ -33,28 +31,16 @@ async def cancel(what: str, key: str) -> None:
 
 @workflow
 async def trip(run: Run) -> str:
-    begun: list[str] = []
     try:
-        for what in ("flight", "hotel", "car"):
-            # Register it first: a worker may book, and crash before the result is recorded.
-            begun.append(what)
-            key = run.idempotency_key(what)  # the service deduplicates by this key
-            await run.step(what, book, what, key, failures=(SoldOut,))
-    except StepFailed as failed:
-        # `failures=` has recorded the SoldOut. Otherwise the pass after a crash
-        # might find a car, and keep a trip whose flight is already cancelled.
-        await undo(run, begun[:-1])  # a cancellation does not interrupt steps in `except`
-        return f"no trip: {failed.message}"
-    except Cancelled:
-        await undo(run, begun)
-        raise
+        async with Saga(run) as saga:
+            for what in ("flight", "hotel", "car"):
+                key = run.idempotency_key(what)  # the service deduplicates by this key
+                # Declare it first: a worker may book, and crash before the result is recorded.
+                saga.undo(f"cancel {what}", cancel, what, key)
+                await run.step(what, book, what, key, failures=(SoldOut,))
+    except Undone as undone:
+        return undone.reason
     return "booked"
-
-
-async def undo(run: Run, begun: list[str]) -> None:
-    """Compensate the bookings in reverse order."""
-    for what in reversed(begun):
-        await run.step(f"cancel {what}", cancel, what, run.idempotency_key(what), retry=FOREVER)
 
 
 async def main(url: str = "sqlite:///examples.db") -> None:

@@ -14,7 +14,7 @@ from typing import Final
 
 from conformance.faults.workload import FULL_CARD, NAP, Move
 from durable_core import Durable, GiveUp, Retry, Run
-from durable_flow._saga.saga import Saga
+from durable_flow.saga import Saga
 from examples.payments.bank import Bank
 
 SOON: Final = Retry(first=NAP, most=NAP, attempts=3)

@@ -17,9 +17,9 @@ Body = Callable[[Run], Awaitable[object]]
 class Page(dict[str, object]):
     """What the Python of a page defines. Its workflows use what is put here in place of it."""
 
-    def __init__(self, name: str) -> None:
+    def __init__(self, name: str, *more: str) -> None:
         super().__init__(__name__=name)
-        text = (GUIDE / f"{name}.md").read_text()
+        text = "\n".join((GUIDE / f"{page}.md").read_text() for page in (name, *more))
         for skipped, block in re.findall(
             r"(<!-- skip[^\n]*\n\s*)?^```python\n(.*?)^```", text, re.DOTALL | re.MULTILINE
         ):

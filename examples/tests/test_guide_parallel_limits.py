@@ -19,7 +19,7 @@ class Agency:
 
     def __init__(self, store, clock):
         self.store, self.clock = store, clock
-        self.page = Page("parallel")
+        self.page = Page("parallel", "../reference/sagas")
         self.down = {"flight"}
         self.done = []
 
@@ -129,7 +129,7 @@ async def test_the_saga_takes_such_a_branch(agency, branch, capsys):
 @pytest.mark.parametrize("error", [GiveUp, ConnectionError])
 @pytest.mark.parametrize("form", ["package", "large_package"])
 async def test_no_retry_confirms_an_item_while_the_saga_cannot_release(durable, clock, form, error):
-    page, done, down = Page("parallel"), [], {"confirm car", "release boat"}
+    page, done, down = Page("parallel", "../reference/sagas"), [], {"confirm car", "release boat"}
 
     async def confirm(item: str) -> str:
         if f"confirm {item}" in down:

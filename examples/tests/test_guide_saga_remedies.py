@@ -1,15 +1,16 @@
-"""The saga of the manual avoids the known limitations that name it as their remedy."""
+"""The sagas of the manual avoid the known limitations that name them as their remedy."""
 
 import pytest
 
 from durable_core import Finished, GiveUp, cancel, delete, revive
+from durable_flow import workflow
 from examples.tests.pages import Page, settled
 
 
 class Shop:
     def __init__(self, store, clock):
         self.store, self.clock = store, clock
-        self.page = Page("parallel")
+        self.page = Page("parallel", "../reference/sagas")
         self.page.update(arrange=self.arrange, release=self.release)
         self.package = self.page["large_package"]
         self.released = []
@@ -62,3 +63,49 @@ async def test_a_refund_with_unlimited_attempts_outlasts_an_outage_and_its_opera
     shop.is_down = False
     assert await shop.work(hours=2) == Finished(False)
     assert shop.released == ["car"]
+
+
+@pytest.mark.parametrize("end", ["sold out", "late", "cancel", cancel, delete])
+async def test_a_tour_is_undone_once_however_it_ends(durable, clock, capsys, end):
+    page = Page("cancellation")
+    tour, item = page["tour"], "car" if end == "sold out" else "boat"
+    workflows = [tour, page["booking"]]
+
+    async def hang_up(item: str, key: str) -> None:
+        raise ConnectionError("the agency is down")
+
+    if callable(end):
+        page["book"] = hang_up
+    await tour.start(durable, 1, item)
+    await settled(durable, clock, workflows)
+    if callable(end):
+        [child] = await durable.workflows(prefix="booking/")
+        await end(durable, child.workflow)
+    elif end == "late":
+        clock.advance(page["timedelta"](days=2))
+    for command in revive, cancel:
+        await settled(durable, clock, workflows)
+        await command(durable, tour.id(1))
+    await settled(durable, clock, workflows)
+    assert (await tour.result(durable, 1)).cancelled
+    said = [f"cancelled the {item}, if it was booked", "refunded, if it was charged"]
+    assert capsys.readouterr().out.splitlines() == said
+
+
+async def test_runs_in_flight_keep_their_own_refund(durable, clock):
+    page = Page("../reference/sagas")
+    purchase, refund = page["purchase"], page["refund"]
+
+    async def hang_up(key: str) -> None:
+        raise ConnectionError("the service is down")
+
+    page.update(ship=hang_up, refund=hang_up)
+    await purchase.start(durable, 1)
+    await settled(durable, clock, workflow(name="purchase")(page["purchase_by_hand"]))
+    page.update(refund=refund)
+    await purchase.start(durable, 2)
+    await settled(durable, clock, purchase)
+    for key, step in (1, "refund"), (2, "undo: refund"):
+        assert await purchase.result(durable, key) == Finished(False)
+        records = await durable.checkpointer.load(purchase.id(key))
+        assert records.keys() & {"refund", "undo: refund"} == {step}

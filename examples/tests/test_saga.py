@@ -99,4 +99,6 @@ async def test_who_cancels_a_trip_keeps_no_booking(monkeypatch: pytest.MonkeyPat
 
 
 async def test_a_trip_survives_every_crash_and_cancellation() -> None:
-    assert (await crash_everywhere(saga.trip)).value == "no trip: there is no car"
+    assert (
+        await crash_everywhere(saga.trip)
+    ).value == "undone: 'car' failed: SoldOut: there is no car"

@@ -33,9 +33,10 @@ Finished(value=550)
   booking a flight
   booking a hotel
   booking a car
+  cancelling a car
   cancelling a hotel
   cancelling a flight
-no trip: there is no car
+undone: 'car' failed: SoldOut: there is no car
 """,
 }
 

@@ -10,7 +10,7 @@ from conformance.scenarios.operators.desk import Desk
 from conformance.scenarios.operators.offers import forms_in, printed_in
 from durable_conformance.testing import ManualClock, MemoryDurable
 from durable_core import Retry, Worker, signal, start
-from durable_flow._saga.saga import Saga, Undone
+from durable_flow.saga import Saga, Undone
 
 ONCE = Retry(attempts=1)
 REASON = "'ship' failed: ConnectionError: <b>ship</b> is down"

@@ -14,7 +14,7 @@ from conformance.scenarios.operators.world import Attempt, kind_of
 from conformance.scenarios.stories.library.shared import ONCE
 from durable_core import Failed, GiveUp, Run, history, keys
 from durable_flow import BlockingRun, workflow
-from durable_flow._saga.saga import Saga, Undone
+from durable_flow.saga import Saga, Undone
 
 EVERY = {**FATES, "refund": DOWN | GIVES_UP | SLOW | DIES}
 FEW = {"ship": DOWN | GIVES_UP | SLOW | DIES, "refund": DOWN}

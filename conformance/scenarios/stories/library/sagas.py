@@ -15,7 +15,7 @@ from conformance.scenarios.stories.story import (
 from conformance.scenarios.stories.world import do, world
 from durable_core import Retry, Run, cancel, revive
 from durable_flow import BlockingRun, workflow
-from durable_flow._saga.saga import Saga
+from durable_flow.saga import Saga
 
 HOURLY = Retry(first=timedelta(hours=1), most=timedelta(hours=1))
 

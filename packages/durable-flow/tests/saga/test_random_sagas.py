@@ -11,7 +11,7 @@ from timed_family import ONCE, ORDER
 from timed_world import CACHES, in_virtual_time, seconds
 
 from durable_core import GiveUp, NotAsked, Retry, cancel, revive
-from durable_flow._saga.saga import Saga, Undone
+from durable_flow.saga import Saga, Undone
 
 SOON = Retry(first=seconds(3), most=seconds(3), attempts=3)
 LEAVES = ["step", "step", "step", "sleep", "child", "each", "give up"]

@@ -21,7 +21,7 @@ from durable_core import (
     status,
 )
 from durable_flow import BlockingRun, Limit, workflow
-from durable_flow._saga.saga import Saga, Undone
+from durable_flow.saga import Saga, Undone
 
 
 @in_virtual_time

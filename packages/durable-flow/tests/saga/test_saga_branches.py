@@ -10,7 +10,7 @@ from timed_world import in_virtual_time, seconds
 
 from durable_core import Finished, GiveUp, Retry, revive, signal, start
 from durable_flow import Limit, result_of
-from durable_flow._saga.saga import Undone
+from durable_flow.saga import Undone
 
 HOUR = seconds(3600)
 HOURLY = Retry(first=HOUR, most=HOUR)

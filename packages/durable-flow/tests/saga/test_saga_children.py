@@ -10,7 +10,7 @@ from timed_world import in_virtual_time, seconds
 
 from durable_core import Finished, GiveUp, NotParsed, revive
 from durable_core._flow.engine import branches
-from durable_flow._saga.saga import Undone
+from durable_flow.saga import Undone
 
 each_store = pytest.mark.parametrize("is_split", [False, True])
 

@@ -10,7 +10,7 @@ from timed_world import in_virtual_time
 
 from durable_core import Finished, GiveUp, cancel, revive, signal, status
 from durable_flow import workflow
-from durable_flow._saga.saga import Saga, Undone
+from durable_flow.saga import Saga, Undone
 
 
 def deploy(shop, *lines, before=None, waits=False):

@@ -9,8 +9,8 @@ from timed_world import in_virtual_time
 
 from durable_conformance.testing import crash_everywhere
 from durable_core import DurableError, Failed, Finished, GiveUp, Retry
-from durable_flow._saga.saga import Saga, Undone
 from durable_flow.fork import fork
+from durable_flow.saga import Saga, Undone
 
 
 async def work() -> None: ...

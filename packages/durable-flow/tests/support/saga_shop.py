@@ -9,7 +9,7 @@ from timed_family import ORDER, Family
 from timed_world import CACHES
 
 from durable_core import Failed, GiveUp, result, start
-from durable_flow._saga.saga import Saga
+from durable_flow.saga import Saga
 
 each_cache = pytest.mark.parametrize("cache", CACHES, ids=["replayed", "cached"])
 

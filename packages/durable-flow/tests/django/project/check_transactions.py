@@ -12,8 +12,8 @@ from durable_core import Finished, GiveUp, Retry, checkpoint, last_checkpoint
 from durable_core.errors import Misconfigured
 from durable_core.history.messages import replies_of
 from durable_flow import workflow
-from durable_flow._saga.saga import Saga
 from durable_flow.django import atomic, client, store_url
+from durable_flow.saga import Saga
 
 pytestmark = pytest.mark.django_db(transaction=True, databases="__all__")
 on_postgres = pytest.mark.skipif(connection.vendor != "postgresql", reason="needs Postgres")

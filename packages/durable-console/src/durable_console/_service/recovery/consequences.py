@@ -91,7 +91,7 @@ async def _of_member(families: Families, action: str, member: Member) -> AsyncIt
         said = (
             f"The cleanup of {workflow} may not run: it may fail again before any call raises "
             "Cancelled, and then ends without further cleanup. Check whether a refund is still "
-            "due."
+            "due. If it has failed inside a saga, the undos do run."
         )
         yield _Note("cleanup", said)
     for caution in await find_cautions(families, member.listed):

@@ -28,6 +28,8 @@ from durable_flow.workflows._blocking_run import BlockingRun
 
 __all__ = ["Saga", "Undone"]
 
+Undone.__module__ = __name__
+
 _Ts = TypeVarTuple("_Ts")
 _FOREVER = Retry(attempts=sys.maxsize, most=timedelta(minutes=10))
 
