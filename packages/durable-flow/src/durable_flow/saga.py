@@ -39,7 +39,7 @@ class Saga:
 
     `StepFailed`, `GiveUp`, a cancellation and the deadline undo the block: its calls and children
     stop, and then each undo runs until it succeeds, the last declared one first. From the first
-    undo on, no crash, retry or deploy makes the block's work go on.
+    undo on, no crash, retry or change of the block makes its work go on.
 
     Any other exception undoes nothing, so a retry can still complete the block. If that exception
     fails the workflow, `cancel` undoes the block.
@@ -154,6 +154,8 @@ class Saga:
         if error is not None and not has_only(error, Exception, *REASONS):
             return error
         entered.set(tuple(block.outer))
+        if error is not None and bug is None and block.decision is None:
+            sagas.decisions.note_failure(block)
 
         around = [outer.decision for outer in block.outer if outer.decision]
         if block.decision is None and around:

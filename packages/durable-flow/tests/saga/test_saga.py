@@ -435,7 +435,7 @@ async def test_a_workflow_is_refused_as_an_undo():
     assert "is a workflow, but an undo is a step" in (await shop.run_order()).reason
 
 
-@pytest.mark.parametrize("form", ["method", "argument", "keyword", "closure", "twin"])
+@pytest.mark.parametrize("form", ["method", "argument", "keyword", "closure", "nested", "twin"])
 @in_virtual_time
 async def test_an_undo_that_uses_the_run_is_refused(form):
     shop = Shop(down={"charge"})
@@ -445,7 +445,11 @@ async def test_an_undo_that_uses_the_run_is_refused(form):
         async def closure() -> None:
             await run.sleep("grace", seconds(5))
 
+        async def nested() -> None:
+            await asyncio.gather(*(run.sleep(name, seconds(5)) for name in "ab"))
+
         async def twin() -> None:
+            assert all(run.idempotency_key(name) != run.child_id("send", name) for name in "ab")
             await shop.do(run.workflow)
 
         forms = {
@@ -453,6 +457,7 @@ async def test_an_undo_that_uses_the_run_is_refused(form):
             "argument": (shop.order, run),
             "keyword": (partial(shop.order, run=run),),
             "closure": (closure,),
+            "nested": (nested,),
             "twin": (twin,),
         }
         async with Saga(run) as saga:

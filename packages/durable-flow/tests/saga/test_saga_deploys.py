@@ -6,10 +6,10 @@ from contextlib import suppress
 import pytest
 from saga_shop import Shop, is_undone
 from timed_family import ORDER, send
-from timed_world import in_virtual_time
+from timed_world import in_virtual_time, seconds
 
 from durable_core import Finished, GiveUp, cancel, revive, signal, status
-from durable_flow import workflow
+from durable_flow import Retry, current_step, workflow
 from durable_flow.saga import Saga, Undone
 
 
@@ -301,6 +301,62 @@ async def test_a_decision_without_names_does_not_capture_the_next_block(guards, 
     await signal(shop.store, ORDER, "go", True)
     assert await repair(shop) == Finished(None)
     assert shop.done == ["lock", "send"]
+
+
+@pytest.mark.parametrize(
+    ("old", "new"),
+    [([(PAY,)], [(LOCK, PAY)]), (["weigh", PAY], [["undo unlock", ("lock", "weigh")], PAY])],
+)
+@in_virtual_time
+async def test_a_saga_that_was_stopped_in_the_place_of_another_is_not_undone(old, new):
+    shop = Shop(down={"ship", "refund"})
+    deploy_shape(shop, old)
+    await shop.run_order()
+    deploy_shape(shop, new)
+    assert "another saga is in its place" in (await repair(shop)).reason
+
+    deploy_shape(shop, old)
+    await revive(shop.store, ORDER)
+    assert await repair(shop) == Finished(None)
+    assert shop.done[-2:] == ["charge", "refund"]
+
+
+async def insist(run):
+    await run.step("poll", fail_once, retry=Retry(first=seconds(100), most=seconds(100)))
+
+
+async def fail_once() -> None:
+    if current_step().attempt == 1:
+        raise ConnectionError("not yet")
+
+
+async def nap(run):
+    await run.sleep("nap", seconds(100))
+
+
+@pytest.mark.parametrize(
+    ("undone", "healthy"),
+    [([give_up], [wait]), (PAY, [nap]), (PAY, [insist]), (PAY, [wait]), (PAY, [(wait, "weigh")])],
+)
+@pytest.mark.parametrize("is_owed", [False, True])
+@in_virtual_time
+async def test_a_deploy_that_reorders_parallel_sagas_undoes_no_healthy_one(
+    undone, healthy, is_owed
+):
+    shop = Shop(down={"ship", *["refund"] * is_owed})
+    healthy = ["undo unlock", *healthy, "send"]
+    deploy_shape(shop, [(undone, healthy)])
+    await shop.run_order()
+
+    deploy_shape(shop, [(healthy, undone)])
+    await shop.store.scheduler.make_due(ORDER)
+    await repair(shop)
+    if await shop.state() == "waiting":
+        await signal(shop.store, ORDER, "go", True)
+    assert await repair(shop) == Finished(None)
+    assert "send" in shop.done
+    assert "unlock" not in shop.done
+    assert shop.done.count("refund") == (undone is PAY)
 
 
 @pytest.mark.parametrize("shape", [[], [bug]])

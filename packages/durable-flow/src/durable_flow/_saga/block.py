@@ -73,6 +73,12 @@ class Block:
         return self.is_stopping or self.decision is not None
 
     @property
+    def guess(self) -> Decision | None:
+        """The decision for which the block is held back, although only its place fits."""
+        is_guess = self.decision is not None and not (self.is_recognized or self.decision.is_empty)
+        return self.decision if is_guess else None
+
+    @property
     def added_calls(self) -> set[str]:
         """The calls that this replay has refused, and that the decision does not know."""
         if self.decision is None:

@@ -2,7 +2,8 @@
 
 A decision belongs to the block that uses its names. All of them have to turn up in that one block,
 as deeply nested as they were. Until a name shows more, the block in the decision's place is held
-back, so that an added call does not run.
+back, so that an added call does not run. If that was another block, it goes on, or the replay is
+refused: it is never undone for having been held back.
 
 Test: `test_a_deploy_that_reshapes_an_undone_block_runs_nothing_until_it_is_restored`.
 """
@@ -11,7 +12,7 @@ from collections import defaultdict
 from collections.abc import Sequence
 from typing import NoReturn
 
-from durable_core import keys
+from durable_core import history, keys
 from durable_core._flow.engine import list_names
 from durable_core.errors import Nondeterministic
 from durable_core.events import log
@@ -45,6 +46,7 @@ class Decisions:
             for call in one.calls:
                 self._by_call[call].append(one)
         self._holders: dict[int, Block] = {}  # by the number of the decision
+        self._held_back: dict[int, Block] = {}  # likewise, but known only by their place
         self._called = set(active.called)
 
     def take_number(self) -> int:
@@ -58,15 +60,26 @@ class Decisions:
     def note_entry(self, block: Block) -> None:
         """Holds back a block that is in the place of an undone one."""
         decision = self._by_place.get(block.place)
-        if decision is not None and decision.number not in self._holders:
+        if decision is not None and not decision.is_empty and decision.number not in self._holders:
+            block.decision = decision
+            self._held_back[decision.number] = block
+
+    def note_failure(self, block: Block) -> None:
+        """Identifies a block that fails before any call, as it did in an earlier pass.
+
+        It had nothing to undo, so its decision holds no block back.
+        Test: `test_a_deploy_that_reorders_parallel_sagas_undoes_no_healthy_one`.
+        """
+        decision = self._by_place.get(block.place)
+        if decision is not None and decision.is_empty and not block.first_calls:
             block.decision = decision
 
     def note_undo(self, block: Block, step: str) -> None:
         """Identifies a block by an undo that it declares."""
         if (decision := self._by_undo.get(step)) is not None:
             self._claim(block, decision, step)
-        elif COMPLETED + step in self._active.records and not block.is_recognized:
-            block.decision = None
+        elif COMPLETED + step in self._active.records:
+            self._release(block)
 
     def note_call(self, blocks: Sequence[Block], key: str) -> None:
         """Identifies the blocks around a call, of which there may be none."""
@@ -83,8 +96,27 @@ class Decisions:
         for block in blocks:
             if len(block.first_calls) < _KNOWN_BY:
                 block.first_calls[key] = blocks[-1].depth
-            if not block.is_recognized and self._active.records.result_of(key) is not None:
-                block.decision = None
+            if block.guess is not None and self._has_begun_elsewhere(key, block.guess):
+                self._release(block)
+
+    def _has_begun_elsewhere(self, key: str, decision: Decision) -> bool:
+        records = self._active.records
+        if key in decision.stopped or key in decision.cancelled:
+            return False
+        return (
+            records.result_of(key) is not None
+            or history.last_attempt(records, key) is not None
+            or any(prefix + key in records for prefix in (keys.CHILD, keys.SLEEP, keys.UNTIL))
+        )
+
+    def _release(self, block: Block) -> None:
+        """Lets a block go on that was held back for its place alone."""
+        if block.guess is None:
+            return
+        if block.added_calls or block.is_stopping:
+            self.refuse(block.guess, "another saga is in its place now")
+        del self._held_back[block.guess.number]
+        block.decision = None
 
     def note_exit(self, block: Block) -> None:
         """Counts the calls as made that an added call has kept the replay from."""
@@ -99,6 +131,7 @@ class Decisions:
             self.refuse(decision, f"{name!r} is in the block of another undone saga now")
         block.decision = decision
         block.is_recognized = True
+        self._release(self._held_back.get(decision.number, block))
 
     def check_return(self) -> None:
         """Refuses to finish a workflow that owes an undo."""

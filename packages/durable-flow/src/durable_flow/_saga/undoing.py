@@ -129,6 +129,7 @@ class Undoing:
         key = f"{UNDOING}{number}"
         self._active.act_on_failures(block.calls)
         await self._insist(key, partial(self._active.record, key, partial(self._describe, number)))
+        block.is_recognized |= block.decision is None
         block.decision = read_decision(self._records[key])
         return block.decision
 

@@ -8,6 +8,7 @@ from contextlib import suppress
 from datetime import timedelta
 from functools import partial
 from itertools import pairwise
+from types import CodeType
 from typing import TypedDict, cast
 
 from durable_core import Retry, Run, keys
@@ -24,7 +25,7 @@ from durable_flow.limit._limit import needs_of
 from durable_flow.workflows import Workflow
 from durable_flow.workflows._blocking_run import BlockingRun
 
-_NO_CALLS = ("workflow", "idempotency_key")  # what a nested function may use of the run
+_NO_CALLS = ("workflow", "idempotency_key", "child_id")  # what an undo may use of the run
 
 
 class UndoOptions(TypedDict, total=False):
@@ -109,9 +110,18 @@ def _captured_by(function: object) -> Iterator[object]:
     """Returns the outer variables of a nested function, unless it only reads `_NO_CALLS`."""
     if not inspect.isfunction(function) or function.__closure__ is None:
         return
-    pairs = pairwise(dis.get_instructions(function))
-    used = [load.argval for load, following in pairs if following.argval not in _NO_CALLS]
+    used = set(_variables_used_by(function.__code__))
     for name, cell in zip(function.__code__.co_freevars, function.__closure__, strict=True):
         if name in used:
             with suppress(ValueError):  # it is not assigned yet
                 yield cell.cell_contents
+
+
+def _variables_used_by(code: CodeType) -> Iterator[str]:
+    instructions = (one for one in dis.get_instructions(code) if one.opname != "EXTENDED_ARG")
+    for load, following in pairwise(instructions):
+        if load.opname == "LOAD_DEREF" and following.argval not in _NO_CALLS:
+            yield load.argval
+    for constant in code.co_consts:
+        if isinstance(constant, CodeType):  # such as a comprehension
+            yield from _variables_used_by(constant)

@@ -63,6 +63,11 @@ class Decision:
         return set(self.undos).difference(self.adopted)
 
     @property
+    def is_empty(self) -> bool:
+        """Whether the block has failed before any call or undo of its own."""
+        return not (self.calls or self.undos or self.stopped or self.cancelled or self.children)
+
+    @property
     def message(self) -> str:
         """The reason of the block's `Undone`."""
         return f"undone: {self.reason}"
