@@ -26,6 +26,7 @@ async def quote(item) -> str: return str(item)
 async def reserve() -> None: raise SoldOut
 async def ship() -> None: effects.append("ship")
 async def refund() -> None: effects.append("refund")
+async def unlock() -> None: effects.append("unlock")
 async def book(what) -> None: booked.append(str(what))
 async def confirm(what) -> None: effects.append("confirm" if str(what) in booked else "mismatch")
 
