@@ -7,13 +7,14 @@ from datetime import UTC, datetime, timedelta, timezone
 
 import psycopg
 import pytest
+from claiming import claimed
 from psycopg import AsyncConnection, AsyncCursor
 from psycopg.rows import TupleRow
 from psycopg_pool import AsyncConnectionPool
 
 from durable_conformance.passes import Completed, resume
 from durable_core.codec import JsonCodec
-from durable_core.contract import Entry, Pass, Recorded
+from durable_core.contract import Entry, Recorded
 from durable_core.errors import NotEncodable, NotParsed
 from durable_core.keys import MAX_BYTES, inbox_key
 from durable_core.run import Run
@@ -25,12 +26,6 @@ Pool = AsyncConnectionPool[AsyncConnection[TupleRow]]
 MakePool = Callable[..., AbstractAsyncContextManager[Pool]]
 NOW = timedelta(0)
 LONG = timedelta(hours=1)
-
-
-async def claimed(durable: PostgresDurable, workflow: str = "w") -> Pass:
-    holder = await durable.checkpointer.claim(workflow, LONG, LONG)
-    assert holder is not None
-    return holder
 
 
 def giving(value: object) -> SqlEffect:

@@ -11,6 +11,7 @@ from typing import TypeVar
 
 import psycopg
 import pytest
+from claiming import claimed
 from psycopg import AsyncConnection, AsyncCursor
 from psycopg.rows import TupleRow
 from psycopg_pool import AsyncConnectionPool, PoolTimeout
@@ -43,12 +44,6 @@ async def opened(url: str, size: int = 4, **options: object) -> AsyncGenerator[P
     )
     async with pool, PostgresDurable.on(pool, lease=timedelta(seconds=3)) as durable:
         yield durable
-
-
-async def claimed(durable: PostgresDurable, workflow: str = "w") -> Pass:
-    holder = await durable.checkpointer.claim(workflow, LONG, LONG)
-    assert holder is not None
-    return holder
 
 
 async def until(call: Callable[[], Awaitable[T]], seconds: float = 30) -> T:

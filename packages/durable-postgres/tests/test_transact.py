@@ -12,12 +12,12 @@ from datetime import timedelta
 
 import psycopg
 import pytest
+from claiming import claimed
 from psycopg import AsyncCursor
 from psycopg.rows import TupleRow
 from psycopg_pool import AsyncConnectionPool
 
 import durable_postgres
-from durable_core.contract import Pass
 from durable_core.errors import Fenced, Misconfigured
 from durable_postgres import PostgresDurable
 
@@ -35,12 +35,6 @@ def stock(operator: psycopg.Connection[TupleRow], sku: str = "piano") -> int:
     row = operator.execute("SELECT n FROM stock WHERE sku = %s", (sku,)).fetchone()
     assert row is not None
     return int(row[0])
-
-
-async def claimed(durable: PostgresDurable, workflow: str = "w") -> Pass:
-    holder = await durable.checkpointer.claim(workflow, LONG, LONG)
-    assert holder is not None
-    return holder
 
 
 ADD = "UPDATE stock SET n = n + 1 WHERE sku = 'piano'"

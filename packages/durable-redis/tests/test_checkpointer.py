@@ -6,6 +6,7 @@ import asyncio
 from datetime import timedelta
 
 import pytest
+from claiming import claimed
 from redis.asyncio import Redis
 
 from durable_core.contract import Pass
@@ -14,12 +15,6 @@ from durable_redis import RedisCheckpointer, RedisDurable
 
 HOUR = timedelta(hours=1)
 SECOND = timedelta(seconds=1)
-
-
-async def _claimed(durable: RedisDurable, workflow: str = "w") -> Pass:
-    holder = await durable.checkpointer.claim(workflow, HOUR, HOUR)
-    assert holder is not None
-    return holder
 
 
 def _keys(durable: RedisDurable, workflow: str = "w") -> tuple[bytes, bytes, bytes]:
@@ -60,7 +55,7 @@ async def test_tokens_rise_when_the_claim_is_lost(
 
     Clauses: [CKP-CLAIM-RISING]
     """
-    holder = await _claimed(durable)
+    holder = await claimed(durable)
     if loss == "del":
         await client.delete(_keys(durable)[2])
     elif loss == "expire":
@@ -70,19 +65,19 @@ async def test_tokens_rise_when_the_claim_is_lost(
         await client.delete(*_keys(durable))
     with pytest.raises(Fenced):
         await durable.checkpointer.record(holder, "k", 1)
-    assert (await _claimed(durable)).token > holder.token
+    assert (await claimed(durable)).token > holder.token
 
 
 async def test_tokens_are_not_behind_the_clock_and_keep_every_digit(
     durable: RedisDurable, client: Redis
 ) -> None:
     """max(last + 1, the clock): a last token above the clock counts up, one by one, past 2^53."""
-    holder = await _claimed(durable)
+    holder = await claimed(durable)
     assert abs(holder.token / 1e6 - holder.at.timestamp()) < 1
     last = 2**53 - 2
     await client.hset(_keys(durable)[2], mapping={"t": str(last), "l": "0"})
     for number in range(1, 5):
-        again = await _claimed(durable)
+        again = await claimed(durable)
         assert again.token == last + number
         assert (await durable.checkpointer.record(again, f"k{number}", number)).first
         await durable.checkpointer.release(again)
@@ -96,11 +91,11 @@ async def test_a_claim_ends_every_time_to_live(client: Redis, namespace: str) ->
         await durable.finish(turn, "done")
         places, records, claim = _keys(durable)
         assert all([await client.pttl(key) > 0 for key in (places, records, claim)])
-        await _claimed(durable)
+        await claimed(durable)
         assert [await client.pttl(key) for key in (places, records, claim)] == [-1, -1, -1]
         await durable.checkpointer.discard("w")
         assert await client.pttl(claim) > 0
-        await _claimed(durable)
+        await claimed(durable)
         assert await client.pttl(claim) == -1
 
 
@@ -165,10 +160,10 @@ async def test_places_leave_nothing_behind(
 
     Clauses: [PLC-END]
     """
-    dead, key = await _claimed(durable), f"{{{namespace}}}:e:name"
+    dead, key = await claimed(durable), f"{{{namespace}}}:e:name"
     await durable.checkpointer.enter(dead, "name", "s", most=9)
     await client.delete(_keys(durable)[2])
-    next_pass = await _claimed(durable)
+    next_pass = await claimed(durable)
     await durable.checkpointer.enter(next_pass, "name", "s", most=9)
     assert await client.zcard(key) == 1
     await durable.checkpointer.leave(dead, "name", "s")

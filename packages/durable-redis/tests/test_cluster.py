@@ -10,6 +10,7 @@ from contextlib import suppress
 from datetime import timedelta
 
 import pytest
+from claiming import claimed
 from redis.asyncio.cluster import RedisCluster
 from redis.cluster import LoadBalancingStrategy
 from redis.crc import key_slot
@@ -296,12 +297,6 @@ async def _until(is_true: Callable[[], object]) -> None:
             await asyncio.sleep(0.005)
 
 
-async def _claimed(durable: RedisDurable, workflow: str = "w") -> Pass:
-    holder = await durable.checkpointer.claim(workflow, HOUR, HOUR)
-    assert holder is not None
-    return holder
-
-
 async def _count(durable: RedisDurable, holder: Pass, key: str) -> object:
     """Applies an effect, and returns how many effects the workflow has had."""
     source = "redis.call('INCR', KEYS[1]) return redis.call('GET', KEYS[1])"
@@ -335,7 +330,7 @@ async def test_a_planned_failover_loses_nothing(
     It keeps its claim, and each effect is applied once. [CKP-TRANSACT-ONCE]
     """
     async with _opened(patient_cluster, namespace, replicas) as durable:
-        holder, (master, replica) = await _claimed(durable), _shard(durable, patient_cluster)
+        holder, (master, replica) = await claimed(durable), _shard(durable, patient_cluster)
         counts = [await _count(durable, holder, "before")]
         replica.call("CLUSTER", "FAILOVER")
         while master.info("replication")["role"] == "master":
@@ -354,7 +349,7 @@ async def test_with_replicas_a_killed_master_loses_nothing_that_was_acknowledged
     Clauses: [CKP-RECORD-DURABLE]
     """
     async with _opened(patient_cluster, namespace, replicas=1) as durable:
-        holder, (master, replica) = await _claimed(durable), _shard(durable, patient_cluster)
+        holder, (master, replica) = await claimed(durable), _shard(durable, patient_cluster)
         await _count(durable, holder, "acknowledged")
         _disconnect(replica)
         with pytest.raises(RedisError, match="0 of 1 replicas"):
@@ -376,7 +371,7 @@ async def test_a_write_that_waits_for_a_replica_follows_a_failover(
 ) -> None:
     """The old master ends the wait with an error, and the store asks the new one. [ANY-REPEAT]"""
     async with _opened(patient_cluster, namespace, replicas=1) as durable:
-        holder, (master, replica) = await _claimed(durable), _shard(durable, patient_cluster)
+        holder, (master, replica) = await claimed(durable), _shard(durable, patient_cluster)
         await _count(durable, holder, "before")
         _disconnect(replica)
         writing = asyncio.create_task(_count(durable, holder, "during"))
@@ -393,7 +388,7 @@ async def test_every_node_forgets_its_scripts(
     durable: RedisDurable, own_redis_cluster: Cluster
 ) -> None:
     """The store sends them again to each node, and the caller sees no error."""
-    holders = [await _claimed(durable, workflow) for workflow in _names()]
+    holders = [await claimed(durable, workflow) for workflow in _names()]
     for count in (1, 2):
         assert {await _count(durable, holder, f"k{count}") for holder in holders} == {count}
         for node in own_redis_cluster.nodes:
@@ -412,7 +407,7 @@ async def test_calls_wait_while_their_slot_is_half_moved(
 
     None takes a key that has moved for a missing one. [ANY-REPEAT]
     """
-    holder, (source, _) = await _claimed(durable), _shard(durable, own_redis_cluster)
+    holder, (source, _) = await claimed(durable), _shard(durable, own_redis_cluster)
     target = next(server for server in own_redis_cluster.masters if server is not source)
     await _count(durable, holder, "before")
     writes, reads = list[asyncio.Task[object]](), list[asyncio.Task[dict[str, object]]]()
@@ -455,7 +450,7 @@ async def test_an_effect_cannot_use_an_undeclared_key_of_another_slot(
 
     Clauses: [CKP-TRANSACT-TORN]
     """
-    holder, store = await _claimed(durable), durable.checkpointer
+    holder, store = await claimed(durable), durable.checkpointer
     foreign = {
         own_redis_cluster.owner(key): key
         for key in _names()

@@ -4,6 +4,7 @@ import asyncio
 from datetime import UTC, datetime, timedelta
 
 import pytest
+from claiming import claim_when_free
 
 from durable_core.contract import Pass
 from durable_core.errors import Fenced
@@ -16,19 +17,6 @@ LONG = timedelta(hours=1)
 @pytest.fixture
 def checkpointer(durable: SqliteDurable) -> SqliteCheckpointer:
     return durable.checkpointer
-
-
-async def claimed(
-    checkpointer: SqliteCheckpointer,
-    workflow: str = "w",
-    budget: timedelta = LONG,
-    alive: timedelta = LONG,
-) -> Pass:
-    """Claim, as soon as that is possible."""
-    async with asyncio.timeout(30):
-        while (holder := await checkpointer.claim(workflow, budget, alive)) is None:  # noqa: ASYNC110 - until it lapses
-            await asyncio.sleep(0.001)
-    return holder
 
 
 # --------------------------------------------------------------------------------------------- load
@@ -72,7 +60,7 @@ async def test_discard_unknown_creates_nothing(checkpointer: SqliteCheckpointer)
     is fenced.
     """
     assert await checkpointer.discard("nobody") == 0
-    holder = await claimed(checkpointer)
+    holder = await claim_when_free(checkpointer)
     assert await checkpointer.discard("w") == 0
     with pytest.raises(Fenced):
         await checkpointer.record(holder, "a", 1)

@@ -1,10 +1,10 @@
 """Which writes of a pass renew its claim, and how often the claim is written."""
 
-import asyncio
 from collections.abc import Awaitable, Callable
 from datetime import timedelta
 
 import pytest
+from claiming import claim_when_free
 
 from durable_core.contract import Pass
 from durable_sqlite import SqliteCheckpointer, SqliteDurable, _transaction
@@ -15,19 +15,6 @@ LONG = timedelta(hours=1)
 @pytest.fixture
 def checkpointer(durable: SqliteDurable) -> SqliteCheckpointer:
     return durable.checkpointer
-
-
-async def claimed(
-    checkpointer: SqliteCheckpointer,
-    workflow: str = "w",
-    budget: timedelta = LONG,
-    alive: timedelta = LONG,
-) -> Pass:
-    """Claim, as soon as that is possible."""
-    async with asyncio.timeout(30):
-        while (holder := await checkpointer.claim(workflow, budget, alive)) is None:  # noqa: ASYNC110 - until it lapses
-            await asyncio.sleep(0.001)
-    return holder
 
 
 # ------------------------------------------------------------------------------------ signs of life
@@ -66,7 +53,7 @@ async def test_record_live_keeps_the_claim(
     checkpointer: SqliteCheckpointer, clock: Clock, write: str
 ) -> None:
     """[CKP-TRANSACT-LIVE] A repeated transact and an extension count; a supply does not."""
-    holder = await claimed(checkpointer, alive=LONG / 10)
+    holder = await claim_when_free(checkpointer, alive=LONG / 10)
     for number in range(9):
         clock.advance(LONG / 15)
         assert await checkpointer.claim("w", LONG, LONG) is None
@@ -83,7 +70,7 @@ async def test_record_live_counts_from_a_third_of_the_window(
     """[CKP-RECORD-LIVE] It is left out while the last one is younger than a third of the window,
     and not afterwards.
     """
-    holder = await claimed(checkpointer, budget=LONG * 10, alive=LONG)
+    holder = await claim_when_free(checkpointer, budget=LONG * 10, alive=LONG)
     signs: list[timedelta] = []
     for number in range(30):
         clock.advance(LONG / 10)
@@ -102,7 +89,7 @@ async def test_record_live_revives_a_lapsed_claim_and_no_released_one(
     """[CKP-RECORD-LAPSED] [CKP-RELEASE-FINAL] Writing after the lapse takes it back; writing after
     the release does not.
     """
-    holder = await claimed(checkpointer, alive=LONG / 10)
+    holder = await claim_when_free(checkpointer, alive=LONG / 10)
     clock.advance(LONG / 5)
     assert (await checkpointer.record(holder, "k", 1)).first
     assert await checkpointer.claim("w", LONG, LONG) is None
@@ -117,7 +104,7 @@ async def test_record_live_is_left_out_while_the_last_sign_is_young(
     """[CKP-RECORD-LIVE] A plain step is one insert beside one select; the claim is written once a
     third of the window.
     """
-    holder = await claimed(durable.checkpointer)
+    holder = await claim_when_free(durable.checkpointer)
     await durable.checkpointer.record(holder, "first", 1)
     del statements[:]
     await durable.checkpointer.record(holder, "k", 1)

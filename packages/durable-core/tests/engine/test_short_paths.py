@@ -11,6 +11,7 @@ from collections import Counter
 from functools import partial
 
 import pytest
+from counting import is_in_heartbeat
 
 import durable_core
 from durable_conformance.clock import ManualClock
@@ -35,13 +36,6 @@ async def fetch() -> int:
 
 def compute() -> int:
     return 1
-
-
-def is_in_heartbeat(frame):
-    """The heartbeat ticks by real time."""
-    while frame is not None and frame.f_code.co_name != "_send_heartbeats":
-        frame = frame.f_back
-    return frame is not None
 
 
 async def calls_of(steps, effect=fetch, **options):

@@ -10,7 +10,7 @@ import durable_core
 CORE = os.path.dirname(durable_core.__file__) + os.sep
 
 
-def _is_in_heartbeat(frame):
+def is_in_heartbeat(frame):
     """The heartbeat ticks by real time."""
     while frame is not None and frame.f_code.co_name != "_send_heartbeats":
         frame = frame.f_back
@@ -24,7 +24,7 @@ def counting_calls():
 
     def note(frame, event, _):
         code = frame.f_code
-        if event == "call" and code.co_filename.startswith(CORE) and not _is_in_heartbeat(frame):
+        if event == "call" and code.co_filename.startswith(CORE) and not is_in_heartbeat(frame):
             calls[code.co_qualname] += 1
 
     profile = sys.getprofile()

@@ -60,3 +60,11 @@ async def cancel_and_work(shop, order):
     await start(shop.store, ORDER)
     await cancel(shop.store, ORDER, "enough")
     return await shop.work(order)
+
+
+async def cancelled(shop, body):
+    """Runs an order until it waits, cancels it, and returns how it ends."""
+    await start(shop.store, ORDER)
+    assert await shop.work(body, hours=1) is None
+    await cancel(shop.store, ORDER, "enough")
+    return await shop.work(body)

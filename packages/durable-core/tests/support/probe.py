@@ -310,3 +310,10 @@ async def probing() -> AsyncGenerator[Probe]:
     gc.collect(1)
     assert not left, f"tasks are left: {left}"
     assert not complaints, complaints
+
+
+async def passes(
+    probe: Probe, body: Callable[[Run[MemoryEffect]], Awaitable[object]], count: int = 3
+) -> list[object]:
+    """Give the outcomes of as many passes."""
+    return [await probe.advance(body) for _ in range(count)]

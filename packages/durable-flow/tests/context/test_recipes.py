@@ -13,8 +13,8 @@ import sentry_sdk
 import structlog
 from job_bench import Bench
 from sentry_sdk.integrations.logging import LoggingIntegration
-from sentry_sdk.transport import Transport
 from sqlalchemy import create_engine, select
+from tracking import InMemory
 
 from durable_core import Finished, Retry, Run
 from durable_core.execution import step_context
@@ -74,19 +74,9 @@ def test_the_failure_is_logged_with_its_request_id(page, caplog, monkeypatch, fu
     assert all("KeyError: 'iban'" in line["exception"] for line in lines)
 
 
-class SendsNothing(Transport):
-    def __init__(self):
-        super().__init__()
-        self.events = []
-
-    def capture_envelope(self, envelope):
-        if (event := envelope.get_event()) is not None:
-            self.events.append(event)
-
-
 @pytest.mark.parametrize("function", [charge, async_charge])
 def test_sentry_gets_one_event_with_the_user_and_the_trace(page, function):
-    transport = SendsNothing()
+    transport = InMemory()
     integrations = [LoggingIntegration(event_level=logging.WARNING)]
     sentry = sentry_sdk.Client(
         transport=transport, default_integrations=False, integrations=integrations

@@ -1,15 +1,15 @@
 """A client gets `None`, because it lacks a run's number or the codec."""
 
-import base64
 import pickle
 from unittest import mock
 from uuid import uuid4
 
 import pytest
+from hiding_codecs import Hiding
 from limitation_bench import shop as shop
 
 import durable_core
-from durable_core import Failed, GiveUp, JsonCodec, Worker
+from durable_core import Failed, GiveUp, Worker
 from durable_flow import workflow
 from durable_flow.workflows._counter import Counter
 
@@ -55,14 +55,6 @@ async def test_a_loop_that_polls_an_open_run_looks_for_a_counter_once(shop):
         for _ in range(20):
             assert await deploy.result(shop.store, key) is None
     assert read.call_count == 1
-
-
-class Hiding:
-    def encode(self, value):
-        return base64.b64encode(JsonCodec().encode(value).encode()).decode()
-
-    def decode(self, encoded):
-        return JsonCodec().decode(base64.b64decode(encoded).decode())
 
 
 @workflow

@@ -1,18 +1,10 @@
 """A store cannot search encoded outcomes, so a list of cancelled runs reads them."""
 
-import base64
+from hiding_codecs import Hiding
 
 import durable_core
-from durable_core import JsonCodec, Run, Worker
+from durable_core import Run, Worker
 from durable_flow import workflow
-
-
-class Hiding:
-    def encode(self, value):
-        return base64.b64encode(JsonCodec().encode(value).encode()).decode()
-
-    def decode(self, encoded):
-        return JsonCodec().decode(base64.b64decode(encoded).decode())
 
 
 @workflow

@@ -17,6 +17,7 @@ from zoneinfo import ZoneInfo
 
 import msgspec
 import pytest
+from hiding_codecs import Reversing
 from pydantic import BaseModel
 
 import durable_core
@@ -129,18 +130,8 @@ class Pickle:
         return pickle.loads(encoded)
 
 
-class Reversed:
-    """Wraps `JsonCodec`, as a codec that encrypts does."""
-
-    def encode(self, value):
-        return JsonCodec().encode(value)[::-1]
-
-    def decode(self, encoded):
-        return JsonCodec().decode(encoded[::-1])
-
-
 @each_case
-@pytest.mark.parametrize("codec", [None, Reversed()], ids=["json", "wrapped"])
+@pytest.mark.parametrize("codec", [None, Reversing()], ids=["json", "wrapped"])
 async def test_input_step_child_again_and_result_keep_the_value(kind, value, codec, caplog):
     """RUN-VALUE-DECLARED: each of them, on the first pass and on a replay."""
     echo, seen = echo_of(kind), []

@@ -1,7 +1,6 @@
 """A failure's details reach the workflow, the parent, the client and `on_failure`."""
 
 import asyncio
-import base64
 import pickle
 from contextlib import suppress
 from dataclasses import dataclass, fields
@@ -11,6 +10,7 @@ from typing import Any
 from zoneinfo import ZoneInfo
 
 import pytest
+from hiding_codecs import Hiding
 
 from durable_conformance.testing import ManualClock, MemoryDurable, crash_everywhere
 from durable_core import (
@@ -19,7 +19,6 @@ from durable_core import (
     Fenced,
     Finished,
     GiveUp,
-    JsonCodec,
     NotEncodable,
     NotParsed,
     Retry,
@@ -306,14 +305,6 @@ async def test_crash_everywhere_takes_them_and_shows_them_to_a_check():
             flow, ends, check=lambda ended: read.append(ended.result.details_as(list[Rows]))
         )
     assert read[0] == [rows, rows]
-
-
-class Hiding:
-    def encode(self, value):
-        return base64.b64encode(JsonCodec().encode(value).encode()).decode()
-
-    def decode(self, encoded):
-        return JsonCodec().decode(base64.b64decode(encoded).decode())
 
 
 @pytest.mark.parametrize("reason", ["no", "", "a\0\ud800\n" * 9000], ids=["plain", "empty", "odd"])

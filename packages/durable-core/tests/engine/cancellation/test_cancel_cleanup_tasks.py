@@ -9,7 +9,7 @@ from datetime import timedelta
 from unittest import mock
 
 import pytest
-from orders import HOUR, ORDER, Orders, cancel_and_work
+from orders import HOUR, ORDER, Orders, cancel_and_work, cancelled
 
 from durable_core import (
     Cancelled,
@@ -20,7 +20,6 @@ from durable_core import (
     cancel,
     history,
     revive,
-    start,
 )
 from durable_core._engine.cancellation.cancellation import Cancellation
 
@@ -31,14 +30,6 @@ SLOWLY = Retry(attempts=3, first=2 * HOUR, most=2 * HOUR)
 @pytest.fixture
 def shop(policy):
     return Orders(policy)
-
-
-async def cancelled(shop, body):
-    """Runs an order until it waits, cancels it, and returns how it ends."""
-    await start(shop.store, ORDER)
-    assert await shop.work(body, hours=1) is None
-    await cancel(shop.store, ORDER, "enough")
-    return await shop.work(body)
 
 
 async def warnings(shop):

@@ -5,7 +5,7 @@ import inspect
 from contextlib import ExitStack, suppress
 
 import pytest
-from orders import HOUR, ORDER, Orders, cancel_and_work
+from orders import HOUR, ORDER, Orders, cancel_and_work, cancelled
 
 from durable_core import (
     Cancelled,
@@ -26,14 +26,6 @@ FIRST = {"return_when": asyncio.FIRST_COMPLETED}
 @pytest.fixture
 def shop(policy):
     return Orders(policy)
-
-
-async def cancelled(shop, body):
-    """Runs an order until it waits, cancels it, and returns how it ends."""
-    await start(shop.store, ORDER)
-    assert await shop.work(body, hours=1) is None
-    await cancel(shop.store, ORDER, "enough")
-    return await shop.work(body)
 
 
 def racers(run):

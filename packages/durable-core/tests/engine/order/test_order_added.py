@@ -5,9 +5,10 @@ from datetime import timedelta
 from functools import partial
 
 import pytest
+from recorded_order import in_parallel, recorded
 
 from durable_conformance.passes import Completed
-from durable_core import Retry, keys
+from durable_core import Retry
 from probe import Effect, Held
 
 HOUR = timedelta(hours=1)
@@ -105,25 +106,6 @@ async def test_a_replay_that_needs_an_added_step_sooner_runs_it_and_skips_nothin
         outcome = await probe.advance(partial(body, version=version))
     assert outcome.key == "end"
     assert "skip" not in str(await probe.inner.load("w"))
-
-
-async def recorded(probe, *markers, **results):
-    for key, value in results.items():
-        await probe.supply_now(key, value)
-    for number, marker in enumerate(markers, 1):
-        await probe.supply_now(f"{keys.ORDER}{number}", marker)
-
-
-async def in_parallel(run, *names):
-    """Returns the names of some steps, in the order in which they return."""
-    returned = []
-
-    async def step(name):
-        await run.step(name, Effect(1), returns=int)
-        returned.append(name)
-
-    await asyncio.gather(*map(step, names))
-    return returned
 
 
 async def test_an_added_call_that_is_cancelled_ends_before_the_recorded_calls_behind_it(probe):

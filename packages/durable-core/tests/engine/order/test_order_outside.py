@@ -3,8 +3,9 @@
 import asyncio
 from datetime import timedelta
 
+from recorded_order import recorded
+
 from durable_conformance.passes import Completed
-from durable_core import keys
 from durable_core.keys import ORDER
 from probe import Effect
 
@@ -71,13 +72,6 @@ async def test_a_step_that_is_cancelled_just_after_its_release_stays_cancelled(p
 
     assert await probe.advance(lambda run: body(run, until_released)) == Completed(True)
     assert await probe.advance(lambda run: body(run, equally_long)) == Completed(True)
-
-
-async def recorded(probe, *markers, **results):
-    for key, value in results.items():
-        await probe.supply_now(key, value)
-    for number, marker in enumerate(markers, 1):
-        await probe.supply_now(f"{keys.ORDER}{number}", marker)
 
 
 async def test_a_call_that_something_outside_has_begun_is_begun_by_it_again(probe):

@@ -6,6 +6,7 @@ from datetime import timedelta
 from functools import partial
 
 import pytest
+from recorded_order import in_parallel, recorded
 
 from durable_conformance.passes import Completed
 from durable_core import Cancelled, Retry, keys
@@ -86,25 +87,6 @@ async def test_an_early_step_begins_while_another_added_step_runs(probe):
         outcome = await probe.advance(partial(body, version=version))
     assert outcome.key == "end"
     assert flaky.runs == 2
-
-
-async def recorded(probe, *markers, **results):
-    for key, value in results.items():
-        await probe.supply_now(key, value)
-    for number, marker in enumerate(markers, 1):
-        await probe.supply_now(f"{keys.ORDER}{number}", marker)
-
-
-async def in_parallel(run, *names):
-    """Returns the names of some steps, in the order in which they return."""
-    returned = []
-
-    async def step(name):
-        await run.step(name, Effect(1), returns=int)
-        returned.append(name)
-
-    await asyncio.gather(*map(step, names))
-    return returned
 
 
 async def test_a_result_without_a_position_returns_before_those_that_were_stored_later(probe):

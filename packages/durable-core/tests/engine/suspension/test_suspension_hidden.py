@@ -6,18 +6,10 @@ from contextlib import suppress
 
 import pytest
 
-from durable_conformance.memory import MemoryEffect
 from durable_conformance.passes import Completed, Waiting
 from durable_core.errors import Fenced
 from durable_core.run import Run
-from probe import Effect, Held, Probe
-
-
-async def passes(
-    probe: Probe, body: Callable[[Run[MemoryEffect]], Awaitable[object]], count: int = 3
-) -> list[object]:
-    """Give the outcomes of as many passes."""
-    return [await probe.advance(body) for _ in range(count)]
+from probe import Effect, Held, Probe, passes
 
 
 async def gathered(run: Run) -> str:

@@ -9,22 +9,14 @@ from datetime import timedelta
 
 import pytest
 
-from durable_conformance.memory import MemoryEffect
 from durable_conformance.passes import Completed, Waiting
 from durable_core.errors import Fenced
 from durable_core.run import Run
-from probe import Effect, Probe
+from probe import Effect, Probe, passes
 
 HOUR = timedelta(hours=1)
 
 Branch = Callable[[], Awaitable[object]]
-
-
-async def passes(
-    probe: Probe, body: Callable[[Run[MemoryEffect]], Awaitable[object]], count: int = 3
-) -> list[object]:
-    """Give the outcomes of as many passes."""
-    return [await probe.advance(body) for _ in range(count)]
 
 
 async def nested(depth: int, leaf: Branch) -> None:
