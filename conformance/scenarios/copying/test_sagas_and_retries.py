@@ -1,0 +1,96 @@
+"""A saga that is being undone, and a retried parent, continue in the copy."""
+
+import asyncio
+from functools import partial
+
+import pytest
+from polling import until
+
+import durable_core
+from conformance.scenarios.copying.support import MINUTE, NOW, copy, from_each_store
+from durable_core import Finished, GiveUp, Worker, result, revive, signal, start, status
+from durable_flow.saga import Saga, Undone
+
+pytestmark = pytest.mark.slow
+
+
+async def is_suspended(store, workflow):
+    return (await status(store, workflow)).state in ("waiting", "sleeping")
+
+
+@from_each_store
+async def test_a_half_undone_saga_runs_only_its_remaining_undo(old, new):
+    done, refunding = [], asyncio.Event()
+
+    async def do(what: str) -> None:
+        if not refunding.is_set():  # in the copy all would succeed, also the shipment
+            if what == "ship":
+                raise GiveUp("no stock")
+            if what == "refund":
+                refunding.set()
+                await asyncio.Future()
+        done.append(what)
+
+    async def order(run):
+        async with Saga(run) as completed:
+            completed.undo("unregister", do, "unregister")
+            await run.step("register", do, "register")
+        try:
+            async with Saga(run) as saga:
+                for step, undo in ("charge", "refund"), ("reserve", "release"):
+                    saga.undo(undo, do, undo)
+                    await run.step(step, do, step)
+                await run.step("ship", do, "ship")
+        except Undone:
+            return "undone"
+
+    async with durable_core.open(old) as store:
+        await start(store, "order/1")
+        async with Worker(store, grace=NOW).running(order):
+            await refunding.wait()
+        records = await store.checkpointer.load("order/1")
+    assert {"life:saga:undo: unregister", "durable:undoing 1", "undo: release"} <= set(records)
+    await copy(old, new)
+    async with durable_core.open(new) as store:
+        copied = await store.checkpointer.load("order/1")
+        async with Worker(store).running(order):
+            assert await result(store, "order/1", wait=MINUTE) == Finished("undone")
+    assert done == ["register", "charge", "reserve", "release", "refund"]
+    assert copied == records
+
+
+@from_each_store
+async def test_the_unused_retry_of_a_parent_serves_the_next_failure_of_its_child(old, new):
+    tried = []
+
+    async def fail_once(what: str) -> None:
+        tried.append(what)
+        if tried.count(what) == 1:
+            raise GiveUp(f"cannot {what}")
+
+    async def parcel(run):
+        await run.step("pack", fail_once, "pack")
+        await run.awaiting("paid", bool)
+        await run.step("ship", fail_once, "ship")
+        return "shipped"
+
+    async def order(run):
+        return await run.child("deliver", "parcel/1", returns=str)
+
+    functions = {"order": order, "parcel": parcel}
+    async with durable_core.open(old) as store, Worker(store).running(functions):
+        await start(store, "order/1")
+        assert "cannot pack" in (await result(store, "order/1", wait=MINUTE)).reason
+        for workflow in "parcel/1", "order/1":
+            await revive(store, workflow)
+            await until(partial(is_suspended, store, workflow))
+        records = await store.checkpointer.load("order/1")
+    assert any(key.startswith("life:revives:") for key in records)
+    await copy(old, new)
+    async with durable_core.open(new) as store:
+        copied = await store.checkpointer.load("order/1")
+        await signal(store, "parcel/1", "paid", True)
+        async with Worker(store).running(functions):
+            assert await result(store, "order/1", wait=MINUTE) == Finished("shipped")
+    assert tried == ["pack", "pack", "ship", "ship"]
+    assert copied == records
