@@ -70,6 +70,18 @@ async def test_a_lost_attempt_before_an_unlock_is_forked_only_without_an_effect(
     assert await outage.state("locked/1-2") == "finished"
 
 
+async def test_work_by_hand_is_advised_only_if_nothing_has_compensated(outage):
+    """The console cannot tell an unlock from a refund, after which the order must not ship."""
+    await outage.fail("locked/1", cut_off=["pay"])
+    said = await outage.cli("supply --safe locked/1 pay --text paid", 1)
+    assert "If it took effect and nothing has compensated, do the rest of the work by hand" in said
+
+
+async def test_twin_work_by_hand_is_not_advised_if_no_call_has_followed_the_failure(outage):
+    await outage.fail("shipment/1")
+    assert "by hand" not in await outage.cli("supply --safe shipment/1 ship --text sent", 1)
+
+
 async def test_twin_without_the_flag_an_unknown_outcome_takes_any_value_and_resumes(outage):
     await outage.fail("unknown_refunding/1", cut_off=["pay"])
     assert "resumes" in await outage.cli("supply unknown_refunding/1 pay 4711")
