@@ -42,6 +42,25 @@ async def test_the_undo_follows_each_grandchild_and_none_can_be_retried(body, is
     assert shop.done == ["charge", "ship b", "refund"]
 
 
+@each_cache
+@in_virtual_time
+async def test_a_failure_that_cancels_a_cancellable_child_is_undone_once(cache):
+    async def body(run):
+        async with asyncio.TaskGroup() as group:
+            for item in "ab":
+                group.create_task(send(run, item, cancellable=True))
+
+    shop = Shop(body, down={"ship a"})
+    shop.functions["parcel"] = shop.ship
+    shop.durations["ship b"] = 10
+    async with shop.worker(cache=cache):
+        assert is_undone(await shop.start())
+        await revive(shop.store, ORDER)
+        assert is_undone(await shop.repair())
+        assert (await shop.cancel()).cancelled
+    assert shop.done == ["charge", "ship b", "refund"]
+
+
 @in_virtual_time
 async def test_a_child_with_a_saga_is_undone_first_and_the_wait_is_no_failure(caplog):
     shop = Shop(lambda run: give_up_beside(run, send(run, "a")))
