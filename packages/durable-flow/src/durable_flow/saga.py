@@ -154,7 +154,7 @@ class Saga:
         if error is not None and not has_only(error, Exception, *REASONS):
             return error
         entered.set(tuple(block.outer))
-        if error is not None and bug is None and block.decision is None:
+        if error is not None and bug is None and block.decision is None and not self._undos:
             sagas.decisions.note_failure(block)
 
         around = [outer.decision for outer in block.outer if outer.decision]

@@ -261,6 +261,7 @@ RESHAPED = {
     "undo to outer": ([[*LOCK, PAY, wait]], [[*LOCK, PAY[0], PAY[1:], wait]]),
     "wrapped": ([PAY, wait], [[PAY], wait]),
     "merged": ([[*LOCK, give_up], PAY, wait], [[*LOCK, *PAY], wait]),
+    "widened": (["quote", PAY, wait], [["quote", *LOCK, *PAY], wait]),
     "removed": ([PAY, wait], ["charge", "send"]),
 }
 
@@ -300,7 +301,7 @@ async def test_a_decision_without_names_does_not_capture_the_next_block(guards, 
     deploy_shape(shop, [*guards, following])
     await signal(shop.store, ORDER, "go", True)
     assert await repair(shop) == Finished(None)
-    assert shop.done == ["lock", "send"]
+    assert shop.done == (["lock", "mail", "send"] if guards else ["lock", "send"])
 
 
 @pytest.mark.parametrize(
@@ -319,6 +320,17 @@ async def test_a_saga_that_was_stopped_in_the_place_of_another_is_not_undone(old
     await revive(shop.store, ORDER)
     assert await repair(shop) == Finished(None)
     assert shop.done[-2:] == ["charge", "refund"]
+
+
+@in_virtual_time
+async def test_cancel_undoes_an_open_saga_in_the_place_of_a_removed_one():
+    shop = Shop(down={"ship"})
+    deploy_shape(shop, [PAY, [*LOCK, wait]])
+    await shop.run_order()
+    deploy_shape(shop, [[*LOCK, wait]])
+    async with shop.worker():
+        assert (await shop.cancel()).cancelled
+    assert shop.done == ["charge", "refund", "lock", "unlock"]
 
 
 async def insist(run):

@@ -47,6 +47,7 @@ class Decisions:
                 self._by_call[call].append(one)
         self._holders: dict[int, Block] = {}  # by the number of the decision
         self._held_back: dict[int, Block] = {}  # likewise, but known only by their place
+        self._doubted: dict[Block, Decision] = {}  # see `check_new_call`
         self._called = set(active.called)
 
     def take_number(self) -> int:
@@ -65,7 +66,7 @@ class Decisions:
             self._held_back[decision.number] = block
 
     def note_failure(self, block: Block) -> None:
-        """Identifies a block that fails before any call, as it did in an earlier pass.
+        """Identifies a block that fails before any call or undo, as it did in an earlier pass.
 
         It had nothing to undo, so its decision holds no block back.
         Test: `test_a_deploy_that_reorders_parallel_sagas_undoes_no_healthy_one`.
@@ -80,6 +81,7 @@ class Decisions:
             self._claim(block, decision, step)
         elif COMPLETED + step in self._active.records:
             self._release(block)
+            self._doubted.pop(block, None)
 
     def note_call(self, blocks: Sequence[Block], key: str) -> None:
         """Identifies the blocks around a call, of which there may be none."""
@@ -97,7 +99,25 @@ class Decisions:
             if len(block.first_calls) < _KNOWN_BY:
                 block.first_calls[key] = blocks[-1].depth
             if block.guess is not None and self._has_begun_elsewhere(key, block.guess):
+                self._doubted[block] = block.guess
                 self._release(block)
+
+    def check_new_call(self, blocks: Sequence[Block], key: str) -> None:
+        """Refuses new work in the place of an undone block that has not turned up elsewhere.
+
+            async with Saga(run) as saga:
+                await run.step("quote", quote)  # moved in, so this looks like another block
+                await run.step("reserve", reserve)  # added
+                saga.undo("refund", refund)  # shows that it is the undone one
+
+        Test: `test_a_deploy_that_reshapes_an_undone_block_runs_nothing_until_it_is_restored`.
+        """
+        for block in blocks:
+            decision = self._doubted.get(block)
+            if decision is None or block.is_recognized or decision.number in self._holders:
+                continue
+            if not self._has_begun_elsewhere(key, decision):
+                self.refuse(decision, f"{key!r} would run in its place")
 
     def _has_begun_elsewhere(self, key: str, decision: Decision) -> bool:
         records = self._active.records

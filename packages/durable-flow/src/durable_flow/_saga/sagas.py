@@ -23,7 +23,7 @@ from durable_core.events import log
 from durable_core.execution.limits import Call
 from durable_flow._saga.block import Block, Undo, entered, stopped_at
 from durable_flow._saga.decisions import Decisions
-from durable_flow._saga.engine import SagaPass
+from durable_flow._saga.engine import SagaPass, is_gate
 from durable_flow._timeline.sagas import COMPLETED, Decision
 
 TASK_CANCELLED = "its task was cancelled"
@@ -229,14 +229,16 @@ class Sagas:
 
     def admit(self, call: Call, wait: Wait | None = None, /) -> None:
         """Implements `Fence.admit`. This is the one place that refuses new work."""
-        doomed = [block for block in entered.get() if block.is_doomed]
-        if not doomed or self.active.is_over or self.active.is_in_step(call):
+        blocks = entered.get()
+        if not blocks or self.active.is_over or self.active.is_in_step(call):
             return
         is_patch = call.key.startswith(keys.PATCH)
         if is_patch or history.is_outcome_unknown(self.active.records, call.key):
             return  # neither has an effect
-        if any(block.refuses(call, wait) for block in doomed):
+        if any(block.refuses(call, wait) for block in blocks):
             raise stopped_at(self.active.workflow, call.key)
+        if not is_gate(wait):
+            self.decisions.check_new_call(blocks, call.key)
 
     def repeated_stop(self, key: str, /) -> Coroutine[object, object, NoReturn] | None:
         """Implements `Fence.repeated_stop`. A loop may first catch an exception of the call."""
