@@ -59,3 +59,4 @@ mutant("CKP-HAVING", "every workflow has the key", Checkpointer, having=all_aske
 mutant("CKP-HAVING", "only one workflow is searched", Checkpointer, having=only_the_first)
 mutant("CKP-MENTIONING", "every record has the text", Checkpointer, mentioning=any_value)
 mutant("CKP-MENTIONING", "the search ends at a match", Checkpointer, mentioning=first_mention)
+mutant("CKP-MENTIONING", "every encoding is taken for JSON", Coding, spellings=as_json)
