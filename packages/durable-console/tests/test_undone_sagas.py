@@ -3,13 +3,14 @@
 import asyncio
 import html
 from contextlib import suppress
+from datetime import timedelta
 
 import pytest
 
 from conformance.scenarios.operators.desk import Desk
 from conformance.scenarios.operators.offers import forms_in, printed_in
 from durable_conformance.testing import ManualClock, MemoryDurable
-from durable_core import Retry, Worker, signal, start
+from durable_core import GiveUp, Retry, Worker, signal, start
 from durable_flow.saga import Saga, Undone
 
 ONCE = Retry(attempts=1)
@@ -74,6 +75,31 @@ def test_an_undo_that_keeps_failing_is_shown_and_can_be_given_up():
     assert shop.says("was undone, without 'undo: refund'")
     assert "waits" not in shop.shown
     assert shop.done == ["charge", "unlock"]
+
+
+def test_the_wait_for_a_failed_child_is_not_shown_as_a_crash():
+    store = MemoryDurable(clock=ManualClock())
+
+    async def parcel(run):
+        raise GiveUp("no courier")
+
+    async def order(run):
+        async with Saga(run):
+            await run.child("send", "parcel/1", returns=object, queue="post")
+
+    async def work():
+        await start(store, "order/1")
+        for _ in range(4):
+            await Worker(store).settle({"order": order})
+            await Worker(MemoryDurable(memory=store.memory, queue="post")).settle(
+                {"parcel": parcel}
+            )
+            store.memory.clock.advance(timedelta(seconds=30))
+
+    asyncio.run(work())
+    shown = Desk(store.memory).run("show order/1").text
+    assert "Its saga was undone" in shown
+    assert "interrupted" not in shown
 
 
 def test_a_bug_after_the_undos_can_be_retried():
