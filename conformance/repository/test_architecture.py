@@ -1,9 +1,9 @@
-"""The Architecture page shows the tree that is on disk."""
+"""The Architecture page and core's docstring show the tree that is on disk."""
 
 import re
 from pathlib import Path
 
-import pytest
+import durable_core
 
 ROOT = Path(__file__).parents[2]
 PAGE = (ROOT / "docs/explanation/architecture.md").read_text("utf-8")
@@ -15,13 +15,23 @@ def files_in(folder):
     return [path for path in folder.rglob("*") if path.suffix in (".py", ".sql", ".lua")]
 
 
-@pytest.mark.parametrize("package", ["durable_core", "durable_flow"])
-def test_the_tree_has_the_entries_of_the_package(package):
-    lines = re.search(rf"^{package}/\n((?:  .*\n)+)", PAGE, re.MULTILINE)[1].splitlines()
-    shown = [name.rstrip("/") for line in lines for name in line.split("  ")[1].split()]
+def entries_of(package):
     (folder,) = ROOT.glob(f"packages/*/src/{package}")
     entries = {path.relative_to(folder).parts[0] for path in files_in(folder)}
-    assert sorted(shown) == sorted(entries - {"__init__.py"})
+    return sorted(entries - {"__init__.py"})
+
+
+def test_the_docstring_has_the_entries_of_core():
+    cells = re.findall(r"^(?:\| )?(`[^|\n]+)", durable_core.__doc__, re.MULTILINE)
+    names = re.findall(r"`(.+?)`", " ".join(cells))
+    shown = [name[:-1] if name.endswith("/") else f"{name}.py" for name in names]
+    assert sorted(shown) == entries_of("durable_core")
+
+
+def test_the_tree_has_the_entries_of_flow():
+    lines = re.search(r"^durable_flow/\n((?:  .*\n)+)", PAGE, re.MULTILINE)[1].splitlines()
+    shown = [name.rstrip("/") for line in lines for name in line.split("  ")[1].split()]
+    assert sorted(shown) == entries_of("durable_flow")
 
 
 def test_every_path_that_the_page_names_exists():

@@ -1,4 +1,4 @@
-"""The guides to transactions, synchronous code, jobs, FastAPI and migration do what they say."""
+"""The guides to transactions, synchronous code, jobs, frameworks, encryption and migration."""
 
 import asyncio
 import re
@@ -6,6 +6,7 @@ import sqlite3
 import sys
 from contextlib import closing
 from datetime import timedelta
+from importlib import import_module
 from types import ModuleType
 
 import pytest
@@ -14,7 +15,8 @@ from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 
 from durable_conformance.memory import MemoryDurable
 from durable_conformance.servers._server import wait_until
-from durable_core import Finished, Worker, serve
+from durable_core import Failed, Finished, GiveUp, Run, Worker, serve
+from durable_flow import workflow
 from examples.tests.pages import GUIDE, Page
 
 MINUTE = timedelta(minutes=1)
@@ -42,9 +44,41 @@ def test_the_blocking_client_starts_and_signals_a_plain_workflow():
     page = Page("synchronous")
     with page["client"] as client:
         page["register"](42, "ada@example.com")
-        client.signal(page["signup"], 42, "confirmed", True)  # `confirm` repeats it
+        client.signal(page["signup"], 42, "confirmed", True)
         client.call(lambda store: Worker(store).settle(page["signup"]))
-        assert page["confirm"](42) == Finished("receipt for ada@example.com")
+        client.signal(page["signup"], 42, "confirmed", True)  # a repeat is accepted
+        assert client.result(page["signup"], 42, wait=MINUTE) == Finished(
+            "receipt for ada@example.com"
+        )
+
+
+async def test_the_codec_hides_an_input_and_a_reason(tmp_path):
+    @workflow
+    async def payout(run: Run, account: str) -> None:
+        raise GiveUp(f"account {account} is closed")
+
+    async with serve("sqlite:///bank.db", payout, codec=Page("encryption")["codec"]) as store:
+        await payout.start(store, 1, "DE-7031")
+        assert await payout.result(store, 1, wait=MINUTE) == Failed("account DE-7031 is closed")
+    assert b"DE-7031" not in (tmp_path / "bank.db").read_bytes()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("module", "name", "value", "said"),
+    [
+        ("openai_agents", "desk", "My tea was lost.", "You have your money back."),
+        ("langgraph", "refunds", 42, "paid back"),
+    ],
+)
+async def test_an_agent_pays_back_after_an_approval(module, name, value, said):
+    questions = import_module(f"durable_ai.{module}").questions
+    agent = (await asyncio.to_thread(Page, "agents"))[name]
+    async with serve("sqlite:///agents.db", agent) as store:
+        await agent.start(store, 1, value)
+        (question,) = await questions(store, agent.id(1), wait=MINUTE)
+        await agent.signal(store, 1, question.key, True)
+        assert await agent.result(store, 1, wait=MINUTE) == Finished(said)
 
 
 def jobs_without_django():

@@ -17,6 +17,10 @@ from examples.tests.pages import Flaky, Page, settled
 MINUTE = timedelta(minutes=1)
 
 
+async def thank(customer: str) -> str:
+    return f"thanked {customer}"
+
+
 @pytest.fixture
 def charged():
     return Flaky(0)
@@ -38,7 +42,12 @@ async def versions(durable, clock, charged):
 
 
 async def test_the_next_version_resumes_where_the_old_one_was(versions, durable, clock, charged):
-    order = versions["order_with_thanks"]
+    @workflow
+    async def order(run, customer: str) -> list[str]:
+        receipt = await run.step("charge", versions["charge"], customer)
+        await run.sleep("pack", timedelta(hours=1))
+        return [receipt, await run.step("thank", thank, customer)]
+
     assert await replay(durable, order.id(42), order)
     await settled(durable, clock, order, hours=2)
     assert await order.result(durable, 42) is None
@@ -60,7 +69,7 @@ async def test_a_patch_applies_only_to_new_orders(versions, durable, clock):
 async def test_an_unpatched_step_is_reported_and_runs(versions, durable, clock, charged):
     @workflow
     async def order(run, customer: str) -> list[str]:
-        thanks = await run.step("thank", versions["thank"], customer)
+        thanks = await run.step("thank", thank, customer)
         receipt = await run.step("charge", versions["charge"], customer)
         await run.sleep("pack", timedelta(days=1))
         return [receipt, thanks]

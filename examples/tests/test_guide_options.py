@@ -6,39 +6,78 @@ import pytest
 
 from durable_conformance.memory import Memory
 from durable_conformance.testing import ManualClock, MemoryDurable, crash_everywhere
-from durable_core import Finished, Worker, revive
-from durable_flow.schedule import trigger
+from durable_core import Finished, Run, StepFailed, Store, Worker, revive, workflows
+from durable_flow import workflow
+from durable_flow.schedule import schedule, trigger
 from examples.tests.pages import Flaky, Page, settled
 
 
+@workflow
+async def statement(run: Run, customer: str) -> str:
+    return f"the statement of {customer}"
+
+
+async def bill_monthly(store: Store, customer: str) -> None:
+    await schedule(
+        store,
+        statement,
+        "@monthly",
+        key=customer,
+        input=customer,
+        queue="billing",
+        tags={"customer": customer},
+        deadline=timedelta(hours=1),
+    )
+
+
 async def test_a_statement_needs_only_the_workers_of_its_queue():
-    page, memory = Page("starting"), Memory(ManualClock())
-    store, statement = MemoryDurable(memory=memory), page["statement"]
-    await page["bill_monthly"](store, "acme")
+    memory = Memory(ManualClock())
+    store = MemoryDurable(memory=memory)
+    await bill_monthly(store, "acme")
     await trigger(store, statement, key="acme")
     await Worker(MemoryDurable(memory=memory, queue="billing")).settle(statement)
     (run,) = await statement.runs(store, tags={"customer": "acme"})
     assert run.status == "succeeded"
 
 
+def gift_of(checkout):
+    @workflow
+    async def gift(run: Run, customer: int) -> str:
+        key = run.idempotency_key("buy")
+        try:
+            return await run.child(
+                "buy",
+                checkout,
+                key,
+                "piano",
+                deadline=timedelta(days=1),
+                tags={"customer": customer},
+            )
+        except StepFailed as failed:
+            return f"no gift: {failed.message}"
+
+    return gift
+
+
 async def test_a_gift_is_released_at_the_deadline_of_its_checkout(capsys):
     page, store = Page("starting"), MemoryDurable(clock=(clock := ManualClock()))
-    await page["gift"].start(store, 1, 7)
-    await settled(store, clock, [page["gift"], page["checkout"]], hours=25)
-    assert await page["gift"].result(store, 1) == Finished("no gift: its deadline has passed")
+    gift = gift_of(page["checkout"])
+    await gift.start(store, 1, 7)
+    await settled(store, clock, [gift, page["checkout"]], hours=25)
+    assert await gift.result(store, 1) == Finished("no gift: its deadline has passed")
     assert capsys.readouterr().out == "the piano is in stock again\n"
-    assert len(await page["orders_of"](store, 7)) == 1
+    assert len(await workflows(store, tags={"customer": 7})) == 1
 
 
 async def test_a_gift_survives_crashes():
-    await crash_everywhere(Page("starting")["gift"], {"buy": "invoiced"}, value=7)
+    await crash_everywhere(gift_of(Page("starting")["checkout"]), {"buy": "invoiced"}, value=7)
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("exists", [True, False])
 async def test_a_scan_outlasts_an_outage_and_does_not_retry_a_missing_page(exists):
     page, store = Page("retries"), MemoryDurable(clock=(clock := ManualClock()))
-    scan, service = page["patient_scan"], Flaky(70)
+    service = Flaky(70)
 
     async def read_page(number: int) -> str:
         service.called(number)
@@ -46,7 +85,10 @@ async def test_a_scan_outlasts_an_outage_and_does_not_retry_a_missing_page(exist
             raise page["NoSuchPage"]
         return "text"
 
-    page["read_page"] = read_page
+    @workflow
+    async def scan(run: Run) -> str:
+        return await run.step("read", read_page, 1, retry=page["FOREVER"])
+
     await scan.start(store, 1)
     await settled(store, clock, scan, hours=13)
     end = await scan.result(store, 1)

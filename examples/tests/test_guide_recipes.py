@@ -82,9 +82,16 @@ async def dag(bench):
 
 
 async def other_queue(bench):
-    page = bench.page("parallel")
-    page["process"] = bench.do
-    await bench.start(page["podcast"], "monday", page["mix"])
+    @workflow
+    async def mix(run: Run, recording: str) -> None:
+        await run.step("mix", bench.do, "mix", recording, retry=ONCE)
+
+    @workflow
+    async def podcast(run: Run, recording: str) -> None:
+        await run.child("mix", mix, run.idempotency_key("mix"), recording, queue="gpu")
+        await run.step("publish", bench.do, "publish", recording, retry=ONCE)
+
+    await bench.start(podcast, "monday", mix)
 
 
 async def job_on_other_queue(bench):

@@ -2,10 +2,12 @@
 
 import asyncio
 import re
+from datetime import timedelta
 
 import pytest
 
 from durable_conformance.testing import crash_everywhere
+from durable_flow import Run, workflow
 from examples.tests.pages import GUIDE, Page
 
 
@@ -16,7 +18,25 @@ def folder(at_root, tmp_path, monkeypatch):
 
 @pytest.mark.parametrize(("answers", "said"), [({"paid": True}, "shipped"), ({}, "released")])
 async def test_a_race_survives_a_crash(answers, said):
-    order = Page("../reference/replay")["order"]
+    async def ship() -> str:
+        return "shipped"
+
+    async def release_stock() -> str:
+        return "released"
+
+    @workflow
+    async def order(run: Run) -> str:
+        paid = asyncio.create_task(run.awaiting("paid", bool))
+        expired = asyncio.create_task(run.sleep("expired", timedelta(days=3)))
+        done, pending = await asyncio.wait([paid, expired], return_when=asyncio.FIRST_COMPLETED)
+        for task in pending:
+            task.cancel()
+        winner = paid if paid in done else expired
+        winner.result()
+        if winner is paid:
+            return await run.step("ship", ship)
+        return await run.step("release", release_stock)
+
     assert (await crash_everywhere(order, answers, explore=True)).value == said
 
 
