@@ -26,7 +26,9 @@ def column_of(title):
     table = PAGE.read_text().partition("## What each store can do")[2]
     header, _, *rows = (row.split(" | ") for row in re.findall(r"(?m)^\| (.*) \|$", table))
     column = header.index(title)
-    return {re.match(r"\[(.*?)]", row[0])[1]: row[column].startswith("yes") for row in rows}
+    cells = {re.match(r"\[(.*?)]", row[0])[1]: row[column].startswith("yes") for row in rows}
+    common = re.search(r"Every store runs [^.]*", table)[0]
+    return cells | {name: name.lower() in common for name in ("Limits", "Streams", "Lists of runs")}
 
 
 async def accepts(call):
