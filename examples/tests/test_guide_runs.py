@@ -7,6 +7,7 @@ import httpx
 
 from durable_conformance.testing import ManualClock, MemoryDurable
 from durable_core import Worker
+from durable_flow import open as open_store
 from examples.tests.pages import Page
 
 
@@ -15,7 +16,7 @@ async def test_the_route_lists_a_customers_orders_with_their_progress(tmp_path, 
     page = await asyncio.to_thread(Page, "runs")
     app, order = page["app"], page["order"]
     browser = httpx.AsyncClient(transport=httpx.ASGITransport(app), base_url="http://shop")
-    async with page["lifespan"](app), browser:
+    async with open_store("sqlite:///shop.db") as app.state.store, browser:
         store = app.state.store
         for number in range(32):
             customer = 7 if number == 5 else 42
