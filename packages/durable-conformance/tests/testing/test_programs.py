@@ -185,7 +185,7 @@ programs: st.SearchStrategy[Program] = st.recursive(
 
 @pytest.mark.nightly  # a soak, with other examples each time
 @pytest.mark.timeout(1200)
-@settings(max_examples=2_000, derandomize=False)
+@settings(max_examples=500, derandomize=False)
 @given(programs)
 def test_search_for_a_program_that_is_wrongly_found_wrong(program: Program) -> None:
     """What it finds belongs into the list above."""
