@@ -67,7 +67,10 @@ class Shop:
 @pytest.fixture
 def shop(tmp_path):
     with ExitStack() as stack:
-        database = sqlite3.connect(":memory:", check_same_thread=False)
+        # Parallel steps share it, and would race for an implicit transaction or a cached statement.
+        database = sqlite3.connect(
+            ":memory:", check_same_thread=False, isolation_level=None, cached_statements=0
+        )
         stack.enter_context(closing(database)).execute("CREATE TABLE orders (id)")
         peer, _ = map(stack.enter_context, socket.socketpair())
         metrics = stack.enter_context(socket.socket(type=socket.SOCK_DGRAM))
