@@ -10,6 +10,7 @@ import pytest
 from durable_conformance.memory import MemoryDurable
 from durable_core import Again, Cancelled, Failed, Finished, Retry, Worker, WorkflowCache
 from durable_core._engine.lane.lane import Lane
+from durable_core._engine.suspension import outside
 from durable_core._engine.suspension.outside import Waiters
 from durable_core.errors import Misconfigured
 from durable_core.events import PassEnded
@@ -288,3 +289,31 @@ async def test_a_stalled_loop_does_not_make_an_unwinding_thread_look_hung(
         await bench.do("start")
     assert len(looks) >= 2
     assert caplog.messages == []
+
+
+async def test_the_wait_for_an_unwinding_thread_walks_no_objects(monkeypatch):
+    """Such a walk reaches the store, and all workflows of a memory store."""
+    deliver, look, walk = WorkflowThread._deliver, Waiters.outside, outside.shared_among
+    held, walks = [], []
+
+    def hold_the_end(thread, message):
+        if getattr(message, "error", None) is None:
+            deliver(thread, message)
+        else:
+            held.append((thread, message))
+
+    def look_and_deliver(*args, **options):
+        if held:
+            deliver(*held.pop())
+        return look(*args, **options)
+
+    def count_walk(candidates, *args, **options):
+        walks.append(candidates)
+        return walk(candidates, *args, **options)
+
+    monkeypatch.setattr(WorkflowThread, "_deliver", hold_the_end)
+    monkeypatch.setattr(Waiters, "outside", look_and_deliver)
+    monkeypatch.setattr(outside, "shared_among", count_walk)
+    async with Bench(add, cached=False).running() as bench:
+        await bench.do("start")
+    assert walks == []
