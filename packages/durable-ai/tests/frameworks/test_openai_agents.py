@@ -617,7 +617,7 @@ async def test_a_tool_that_was_killed_before_its_record_is_all_that_another_proc
         process = await asyncio.create_subprocess_exec(
             sys.executable, str(program), url, str(ledger), *die
         )
-        async with asyncio.timeout(60):
+        async with asyncio.timeout(180):  # with the imports, on a busy machine
             return await process.wait()
 
     async with durable_sqlite.open(url) as durable:
