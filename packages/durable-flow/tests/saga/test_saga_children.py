@@ -8,7 +8,7 @@ from saga_shop import Shop, each_cache, is_undone
 from timed_family import ORDER, fanned_out, gathered, grouped, one_parcel, send
 from timed_world import in_virtual_time, seconds
 
-from durable_core import Finished, GiveUp, NotParsed, revive
+from durable_core import Finished, GiveUp, NotParsed, keys, revive
 from durable_core._flow.engine import branches
 from durable_flow.saga import Undone
 
@@ -189,3 +189,18 @@ async def test_twin_a_child_outside_the_block_goes_on():
 
     assert await shop.run_order() == Finished(None)
     assert shop.done == ["charge", "refund", "ship b"]
+
+
+@in_virtual_time
+async def test_a_child_is_woken_whose_cancellation_a_crash_has_only_recorded():
+    shop = Shop(lambda run: give_up_beside(run, send(run, "a")), is_split=True)
+
+    @shop.define
+    async def parcel(run):
+        await run.awaiting("packed", bool)
+
+    async with shop.worker():
+        await shop.start(wait=3)
+        await shop.store.checkpointer.supply("parcel/a", keys.CANCEL, "undone")
+        assert is_undone(await shop.after(30))
+    assert shop.done == ["charge", "refund"]

@@ -7,6 +7,7 @@ Tests: `test_saga_children.py`.
 
 import hashlib
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import cast
@@ -107,12 +108,16 @@ class ChildStopper:
             return not await cancel_if_started(self._store, child, link, _REASON)
         if keys.CANCEL not in records:
             await self._cancel(child)
-        elif await self._state_of(child) == "failed":
+        elif (state := await self._state_of(child)) == "failed":
             if keys.CANCELLED in records:  # a retry would only run its cleanup
                 return True
             # A crash has interrupted the first request, or the child ends only at the second.
             request = "second" if keys.FAILED_SINCE_CANCEL in records else "first"
             await self._cancel_once(child, request)
+        elif state == "open" and keys.CANCELLED not in records:
+            # On a split store, a crash may have come between the request and its wakeup.
+            with suppress(NotAsked):  # it has just finished
+                await self._store.arrive(child, keys.CANCEL, _REASON, asked=True)
         return False
 
     async def _cancel(self, child: str) -> None:
