@@ -156,6 +156,9 @@ async def is_sent_once_more(stage: Stage, payment: str) -> None:
 async def supply_and_revive(stage: Stage, payment: str) -> None:
     await stage.store.checkpointer.supply(payment, "send", "by hand")
     await revive(stage.store, payment)
+    await stage.all_end()
+    if stage.has_crashed:  # which may have spent the revival, as Known limitations says
+        await revive(stage.store, payment)
     await stage.ends(payment, "by hand")
     stage.happened_at_most("send", 1)
 
