@@ -8,7 +8,7 @@ from saga_shop import Shop, each_cache, is_undone
 from timed_family import ORDER
 from timed_world import in_virtual_time, seconds
 
-from durable_core import Finished, GiveUp, Retry, revive, signal, start
+from durable_core import Finished, GiveUp, Retry, StepFailed, revive, signal, start
 from durable_flow import Limit, result_of
 from durable_flow.saga import Undone
 
@@ -397,6 +397,46 @@ async def test_a_bug_in_a_group_around_the_saga_undoes_nothing(place, is_cancell
             await revive(shop.store, ORDER)
             assert await shop.repair() == Finished(None)
     assert shop.done == ["charge", *["refund"] * is_cancelled]
+
+
+@each_cache
+@pytest.mark.parametrize("place", ["member", "body"])
+@pytest.mark.parametrize(
+    ("failing", "handler"), [("saga", "apologize"), ("step", "report"), ("veto", "report")]
+)
+@in_virtual_time
+async def test_a_group_raises_undone_only_if_the_saga_itself_fails(failing, handler, place, cache):
+    async def sibling(run):
+        await run.sleep("a while", HOUR if failing == "saga" else seconds(1))
+        if failing == "veto":
+            raise GiveUp("not approved")
+        await shop.step(run, "approve")
+
+    async def body(run):
+        await (ship_later(shop, run) if failing == "saga" else run.awaiting("packed", bool))
+
+    shop = Shop(body, down={"ship", "approve", "refund"})
+
+    @shop.define
+    async def order(run):
+        try:
+            async with asyncio.TaskGroup() as group:
+                group.create_task(sibling(run))
+                if place == "member":
+                    group.create_task(shop.order(run))
+                else:
+                    await shop.order(run)
+        except* Undone:
+            await shop.step(run, "apologize")
+        except* (StepFailed, GiveUp):
+            await shop.step(run, "report")
+        await run.sleep("until a replay", seconds(10))
+
+    async with shop.worker(cache=cache):
+        assert await shop.start() is None
+        assert shop.done == ["charge"]
+        assert await shop.repair() == Finished(None)
+    assert shop.done == ["charge", "refund", handler]
 
 
 @in_virtual_time
