@@ -8,7 +8,7 @@ from saga_shop import Shop, each_cache, is_undone
 from timed_family import ORDER, fanned_out, gathered, grouped, one_parcel, send
 from timed_world import in_virtual_time, seconds
 
-from durable_core import Finished, GiveUp, NotParsed, keys, revive
+from durable_core import Finished, GiveUp, NotParsed, Retry, Worker, keys, revive
 from durable_core._flow.engine import branches
 from durable_flow.saga import Undone
 
@@ -204,3 +204,19 @@ async def test_a_child_is_woken_whose_cancellation_a_crash_has_only_recorded():
         await shop.store.checkpointer.supply("parcel/a", keys.CANCEL, "undone")
         assert is_undone(await shop.after(30))
     assert shop.done == ["charge", "refund"]
+
+
+@pytest.mark.parametrize("is_split", [False, True])
+@in_virtual_time
+async def test_twin_waiting_for_a_child_spends_none_of_its_attempts(is_split):
+    shop = Shop(lambda run: give_up_beside(run, send(run, "a")), down={"credit"}, is_split=is_split)
+
+    @shop.define
+    async def parcel(run):
+        await asyncio.shield(shop.step(run, "credit", retry=None))
+
+    backoff = Retry(attempts=3, first=seconds(100), most=seconds(100))
+    async with Worker(shop.store, retry=backoff).running(shop.functions):
+        assert await shop.start(wait=40) is None
+        assert is_undone(await shop.repair())
+    assert shop.done == ["charge", "credit", "refund"]

@@ -106,18 +106,22 @@ class ChildStopper:
         if keys.INPUT not in records:
             link = cast("list[object]", records[keys.PARENT])  # as `parent_of` has found
             return not await cancel_if_started(self._store, child, link, _REASON)
+        woken = _marker(f"woken {child}")  # each wakeup spends an attempt of a child in a backoff
         if keys.CANCEL not in records:
             await self._cancel(child)
+            if not offers(self._store, Catalog):
+                await self._records.note(woken, None)
         elif (state := await self._state_of(child)) == "failed":
             if keys.CANCELLED in records:  # a retry would only run its cleanup
                 return True
             # A crash has interrupted the first request, or the child ends only at the second.
             request = "second" if keys.FAILED_SINCE_CANCEL in records else "first"
             await self._cancel_once(child, request)
-        elif state == "open" and keys.CANCELLED not in records:
+        elif state == "open" and keys.CANCELLED not in records and woken not in self._records:
             # On a split store, a crash may have come between the request and its wakeup.
             with suppress(NotAsked):  # it has just finished
                 await self._store.arrive(child, keys.CANCEL, _REASON, asked=True)
+            await self._records.note(woken, None)
         return False
 
     async def _cancel(self, child: str) -> None:
