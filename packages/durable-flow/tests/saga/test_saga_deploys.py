@@ -8,8 +8,9 @@ from saga_shop import Shop, is_undone
 from timed_family import ORDER, send
 from timed_world import in_virtual_time, seconds
 
-from durable_core import Finished, GiveUp, cancel, revive, signal, status
+from durable_core import Finished, GiveUp, cancel, result, revive, signal, status
 from durable_flow import Retry, current_step, workflow
+from durable_flow.fork import fork
 from durable_flow.saga import Saga, Undone
 
 
@@ -289,6 +290,32 @@ async def test_a_deploy_that_reshapes_an_undone_block_runs_nothing_until_it_is_r
     assert await repair(shop) == Finished(None)
     assert shop.done.count("refund") == 1
     assert "ship" not in shop.done
+
+
+@pytest.mark.parametrize("added", [[], LOCK])
+@in_virtual_time
+async def test_the_log_names_a_call_that_runs_before_a_moved_block_is_known(added, caplog):
+    shop = Shop(down={"ship"})
+    deploy_shape(shop, ["quote", PAY, wait])
+    await shop.run_order()
+    deploy_shape(shop, [["quote"], [*added, *PAY], wait])
+    await signal(shop.store, ORDER, "go", True)
+    assert await repair(shop) == Finished(None)
+    assert "ship" not in shop.done
+    assert caplog.text.count("has run in the undone saga") == shop.tried["lock"] == bool(added)
+
+
+@pytest.mark.parametrize(("before", "is_complete"), [("ship", False), ("mail", True)])
+@in_virtual_time
+async def test_a_fork_knows_whether_a_block_had_completed(before, is_complete):
+    shop = Shop(down={"audit"})
+    deploy_shape(shop, [PAY, "mail"])
+    await shop.run_order()
+    await fork(shop.store, ORDER, "order/2", before=before)
+    deploy_shape(shop, [[*PAY, "audit"], "mail"])
+    async with shop.worker():
+        assert await result(shop.store, "order/2", wait=seconds(30)) == Finished(None)
+    assert ("refund" in shop.done) != is_complete
 
 
 @pytest.mark.parametrize("guards", [[], [["undo mail", give_up]]])

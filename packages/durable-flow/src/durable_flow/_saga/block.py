@@ -42,6 +42,7 @@ class Block:
     Attributes:
         calls: The names of the calls inside, and whether a cleanup would protect each.
         first_calls: As `Decision.calls`.
+        last_new_call: The latest call inside that this pass has let run, if any.
         adopted: The undos that it has taken over from inner blocks.
         decision: From an earlier pass or, once it is recorded, from this one.
         is_recognized: Whether a name shows that `decision` is this block's, and not only its place.
@@ -58,6 +59,7 @@ class Block:
         self.handlers = active.handlers_around_caller()
         self.calls: dict[str, bool] = {}
         self.first_calls: dict[str, int] = {}
+        self.last_new_call: str | None = None
         self.adopted: list[str] = []
         self.decision: Decision | None = None
         self.is_recognized = False

@@ -113,6 +113,7 @@ class Decisions:
         Test: `test_a_deploy_that_reshapes_an_undone_block_runs_nothing_until_it_is_restored`.
         """
         for block in blocks:
+            block.last_new_call = key
             decision = self._doubted.get(block)
             if decision is None or block.is_recognized or decision.number in self._holders:
                 continue
@@ -149,6 +150,14 @@ class Decisions:
             self.refuse(decision, f"{name!r} is in another block now")
         if block.is_recognized and block.decision != decision:
             self.refuse(decision, f"{name!r} is in the block of another undone saga now")
+        if block.last_new_call is not None and not block.is_recognized:
+            log.warning(
+                "%s: %r has run in the undone saga in %s, because a change without `run.patched` "
+                "has moved that block. Check whether its new calls need an undo by hand",
+                self._active.workflow,
+                block.last_new_call,
+                block.line,
+            )
         block.decision = decision
         block.is_recognized = True
         self._release(self._held_back.get(decision.number, block))
