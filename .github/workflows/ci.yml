@@ -92,7 +92,7 @@ jobs:
       # As root, because the faults `power` and `disk` mount a disk. sudo would reset the PATH.
       # With paths, it leaves the tests without a marker to the job `tests`, which skips those of the next step.
       - run: sudo --preserve-env env "PATH=$PATH" .ci/slow --turn="$(git rev-list --count HEAD)" packages conformance examples docs
-      - run: sudo --preserve-env env "PATH=$PATH" uv run pytest packages/durable-sqlite/tests/test_hosting.py packages/durable-conformance/tests/servers/test_disk.py
+      - run: sudo --preserve-env env "PATH=$PATH" uv run pytest packages/durable-sqlite/tests/test_hosting.py packages/durable-conformance/tests/servers/test_disk.py packages/durable-postgres/tests/test_disk.py
 
   readme: # the two commands, on a machine that has Python and pip and no uv
     runs-on: ubuntu-latest
