@@ -69,11 +69,15 @@ def _retried(move: Move) -> list[Attempt]:
 
 
 def _is_idle(move: Move) -> bool:
-    """Returns whether the command's workflow has failed as before, and nothing has run."""
+    """Returns whether the command's workflow has failed as before, and nothing has run.
+
+    A `gather` at any level may move on to its next failed child: see `docs/how-to/parallel.md`.
+    """
     member, before, after = move.command.workflow, move.before, move.after
     if move.attempts or member not in after.failed or before.look != after.look:
         return False
-    return before.members[member].reason == after.members[member].reason
+    family = member, *set(before.descendants(member)).intersection(before.failed, after.failed)
+    return all(before.members[one].reason == after.members[one].reason for one in family)
 
 
 _BY_VERB = {"retry": retries_as_said, "cancel": cancels_as_said, "fork": forks_as_said}
