@@ -6,7 +6,7 @@ import pytest
 
 from durable_conformance.memory import Memory
 from durable_conformance.testing import ManualClock, MemoryDurable, crash_everywhere
-from durable_core import Finished, Run, StepFailed, Store, Worker, revive, workflows
+from durable_core import Finished, Run, Store, Worker, revive, workflows
 from durable_flow import workflow
 from durable_flow.schedule import schedule, trigger
 from examples.tests.pages import Flaky, Page, settled
@@ -40,28 +40,9 @@ async def test_a_statement_needs_only_the_workers_of_its_queue():
     assert run.status == "succeeded"
 
 
-def gift_of(checkout):
-    @workflow
-    async def gift(run: Run, customer: int) -> str:
-        key = run.idempotency_key("buy")
-        try:
-            return await run.child(
-                "buy",
-                checkout,
-                key,
-                "piano",
-                deadline=timedelta(days=1),
-                tags={"customer": customer},
-            )
-        except StepFailed as failed:
-            return f"no gift: {failed.message}"
-
-    return gift
-
-
 async def test_a_gift_is_released_at_the_deadline_of_its_checkout(capsys):
     page, store = Page("starting"), MemoryDurable(clock=(clock := ManualClock()))
-    gift = gift_of(page["checkout"])
+    gift = page["gift"]
     await gift.start(store, 1, 7)
     await settled(store, clock, [gift, page["checkout"]], hours=25)
     assert await gift.result(store, 1) == Finished("no gift: its deadline has passed")
@@ -70,7 +51,7 @@ async def test_a_gift_is_released_at_the_deadline_of_its_checkout(capsys):
 
 
 async def test_a_gift_survives_crashes():
-    await crash_everywhere(gift_of(Page("starting")["checkout"]), {"buy": "invoiced"}, value=7)
+    await crash_everywhere(Page("starting")["gift"], {"buy": "invoiced"}, value=7)
 
 
 @pytest.mark.slow

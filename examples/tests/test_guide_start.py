@@ -8,6 +8,7 @@ import pytest
 
 from durable_conformance.testing import crash_everywhere
 from durable_flow import Run, workflow
+from durable_flow.graph import Node, compute
 from examples.tests.pages import GUIDE, Page
 
 
@@ -46,8 +47,17 @@ def test_the_low_level_programs_print_their_results(capsys):
 
 
 async def test_the_graph_survives_a_crash():
-    page = await asyncio.to_thread(Page, "../reference/low-level-api")
-    assert (await crash_everywhere(page["inventory"])).value == "24 sold"
+    async def sales(shop: str) -> int:
+        return 12
+
+    async def report(north: int, south: int) -> str:
+        return f"{north + south} sold"
+
+    async def inventory(run: Run) -> str:
+        north, south = Node("north", sales, "Milan"), Node("south", sales, "Bari")
+        return await compute(run, Node("report", report, north, south))
+
+    assert (await crash_everywhere(inventory)).value == "24 sold"
 
 
 async def test_the_check_for_signals_during_steps_accepts_the_campaign():
