@@ -8,7 +8,7 @@ from timed_family import ONCE, ORDER
 from timed_world import in_virtual_time
 
 from durable_conformance.testing import crash_everywhere
-from durable_core import DurableError, Failed, Finished, GiveUp, Retry
+from durable_core import DurableError, Failed, Finished, GiveUp, Retry, signal
 from durable_flow.fork import fork
 from durable_flow.saga import Saga, Undone
 
@@ -75,3 +75,29 @@ async def test_a_fork_warns_unless_it_begins_after_the_undos(before, caplog):
     await shop.run_order()
     await fork(shop.store, ORDER, "order/2", before=before)
     assert ("may ship a refunded order" in caplog.text) == (before != "apologize")
+
+
+@in_virtual_time
+async def test_a_fork_before_a_wait_in_a_completed_block_can_undo_that_block():
+    shop = Shop()
+    shop.durations["report"] = 10  # precedes the wait, and is recorded after the block
+
+    async def purchase(run):
+        async with shop.paid(run):
+            await run.awaiting("packed", bool)
+            await shop.step(run, "ship")
+        await shop.step(run, "mail")
+
+    @shop.define
+    async def order(run):
+        await asyncio.gather(shop.step(run, "report"), purchase(run))
+
+    async with shop.worker():
+        await shop.start(wait=1)
+        await shop.store.arrive(ORDER, "packed", True)
+        assert await shop.after(30) == Finished(None)
+        shop.down.add("ship")
+        await fork(shop.store, ORDER, "order/2", before="packed")
+        await signal(shop.store, "order/2", "packed", True)
+        await shop.after(30)
+    assert shop.done == ["charge", "ship", "mail", "report", "refund"]
