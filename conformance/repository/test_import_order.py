@@ -24,7 +24,7 @@ def package_of(module):
 def imports_of(module):
     """The modules that a module asks for while it loads, in order."""
     found = []
-    for line in ast.parse(FILES[module].read_text()).body if module in FILES else ():
+    for line in ast.parse(FILES[module].read_bytes()).body if module in FILES else ():
         if isinstance(line, ast.ImportFrom):
             found += [line.module, *(f"{line.module}.{alias.name}" for alias in line.names)]
     return [name for name in found if name in FILES and not f"{module}.".startswith(f"{name}.")]
