@@ -87,11 +87,11 @@ def _seconds(node: Node) -> float:
 async def _act_on_timeout(play: Play, node: Node, limited: Awaitable[object]):
     try:
         await limited
-    except TimeoutError:
-        return await _act(play, node, "late")
+    except TimeoutError:  # as in any `except`, the step is protected from a cancellation
+        return await _act(play, node, "late", is_cleanup=True)
     return await _act(play, node, "in time")
 
 
-async def _act(play: Play, node: Node, outcome: object):
+async def _act(play: Play, node: Node, outcome: object, *, is_cleanup: bool = False):
     play.note(f"{node.name} is {outcome}")
-    return await play.step(f"after {node.name}")
+    return await play.step(f"after {node.name}", is_cleanup=is_cleanup)
