@@ -214,6 +214,7 @@ async def test_claim_back_a_dead_worker_after_the_clock_was_set_back(
             await asyncio.sleep(0.05)
 
 
+@pytest.mark.filterwarnings("ignore:.*multi-threaded:DeprecationWarning")
 async def test_home_another_thread_and_a_fork(durable: PostgresDurable) -> None:
     """[ANY-HOME] From another event loop, thread or process every call is refused at once, and the
     store goes on here.
