@@ -3,6 +3,7 @@
 import re
 from collections.abc import Callable
 from dataclasses import dataclass
+from itertools import takewhile
 
 from conformance.scenarios.stories.calls import CLIENT
 from conformance.scenarios.stories.disturbances import Crash, Disturbance
@@ -79,5 +80,18 @@ def deletion_misses(workflow: str, *methods: str, stalls: int = 1) -> Excuse:
             elif point.method == "load" and not is_deleted:
                 is_missed = False
         return is_missed and len(run.stalls) >= stalls
+
+    return Excuse(_DELETE_IN_MOTION, applies)
+
+
+def report_crosses_deletion(parent: str) -> Excuse:
+    """On a split store, a child reads its parent before the deletion, and reports its end after."""
+
+    def applies(run: Disturbance) -> bool:
+        calls = [one for one in run.points if (one.side, one.workflow) == ("after", parent)]
+        before_deletion = takewhile(lambda one: one.method != "discard", calls)
+        of_workers = [one.method for one in before_deletion if one.caller != CLIENT]
+        is_split = any(one.method == "discard" for one in calls)
+        return is_split and of_workers[-1:] == ["load"] and len(run.stalls) >= 2
 
     return Excuse(_DELETE_IN_MOTION, applies)

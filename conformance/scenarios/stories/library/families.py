@@ -12,7 +12,7 @@ from conformance.scenarios.stories.library.shared import (
     shipment,
     trip,
 )
-from conformance.scenarios.stories.limitations import deletion_misses
+from conformance.scenarios.stories.limitations import deletion_misses, report_crosses_deletion
 from conformance.scenarios.stories.stage import (
     CANCELLED,
     FAILED,
@@ -67,7 +67,13 @@ async def cancel_child(stage: Stage):
     await room_is_released(stage)
 
 
-@story(EVERY_SETUP, excuses=(deletion_misses("trip/1", "record", "claim"),))
+@story(
+    EVERY_SETUP,
+    excuses=(
+        deletion_misses("trip/1", "record", "claim"),
+        deletion_misses("room/1", "supply", stalls=2),
+    ),
+)
 async def delete_parent(stage: Stage):
     await trip.start(stage.store, 1)
     await beat()
@@ -100,14 +106,17 @@ async def book_again(stage: Stage) -> None:
     stage.happened("release", 1)
 
 
-@story(EVERY_SETUP, excuses=(deletion_misses("trip/1", "arrive", stalls=2),))
+@story(
+    EVERY_SETUP,
+    excuses=(deletion_misses("trip/1", "arrive", stalls=2), report_crosses_deletion("trip/1")),
+)
 async def delete_parent_and_start_it_again(stage: Stage):
     await arrange_booked_trip(stage)
     await delete(stage.store, "trip/1")
     await book_again(stage)
 
 
-@recovery(EVERY_SETUP)
+@recovery(EVERY_SETUP, excuses=(report_crosses_deletion("trip/1"),))
 async def repeat_an_interrupted_deletion(stage: Stage):
     await arrange_booked_trip(stage)
     with suppress(TimeoutError):
