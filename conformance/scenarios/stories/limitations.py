@@ -3,11 +3,10 @@
 import re
 from collections.abc import Callable
 from dataclasses import dataclass
-from itertools import takewhile
 
-from conformance.scenarios.stories.calls import CLIENT
+from conformance.scenarios.stories.calls import CLIENT, Point
 from conformance.scenarios.stories.disturbances import Crash, Disturbance
-from durable_core import history
+from durable_core import history, keys
 
 _REVIVALS = "revive", "make_due"  # the second on a split store
 _DELETE_IN_MOTION = "You delete a workflow that has not ended"
@@ -88,10 +87,33 @@ def report_crosses_deletion(parent: str) -> Excuse:
     """On a split store, a child reads its parent before the deletion, and reports its end after."""
 
     def applies(run: Disturbance) -> bool:
-        calls = [one for one in run.points if (one.side, one.workflow) == ("after", parent)]
-        before_deletion = takewhile(lambda one: one.method != "discard", calls)
-        of_workers = [one.method for one in before_deletion if one.caller != CLIENT]
-        is_split = any(one.method == "discard" for one in calls)
-        return is_split and of_workers[-1:] == ["load"] and len(run.stalls) >= 2
+        before, after = _calls_around_discard(run, parent)
+        of_workers = [one.method for one in before if one.caller != CLIENT]
+        is_reported = any(one.key.startswith(keys.ENDED) for one in after)
+        return of_workers[-1:] == ["load"] and is_reported and len(run.stalls) >= 2
 
     return Excuse(_DELETE_IN_MOTION, applies)
+
+
+def start_crosses_deletion(child: str) -> Excuse:
+    """On a split store, a child gets its input after `delete` has read it, and is then deleted."""
+
+    def applies(run: Disturbance) -> bool:
+        before, _ = _calls_around_discard(run, child)
+        for point in reversed(before):
+            if (point.caller, point.method) == (CLIENT, "load"):
+                return False
+            if point.key == keys.INPUT:
+                return len(run.stalls) >= 2
+        return False
+
+    return Excuse(_DELETE_IN_MOTION, applies)
+
+
+def _calls_around_discard(run: Disturbance, workflow: str) -> tuple[list[Point], list[Point]]:
+    """Returns the calls before and after a split store's deletion, or none without one."""
+    calls = [one for one in run.points if (one.side, one.workflow) == ("after", workflow)]
+    for position, call in enumerate(calls):
+        if call.method == "discard":
+            return calls[:position], calls[position + 1 :]
+    return [], []

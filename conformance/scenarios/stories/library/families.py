@@ -12,7 +12,11 @@ from conformance.scenarios.stories.library.shared import (
     shipment,
     trip,
 )
-from conformance.scenarios.stories.limitations import deletion_misses, report_crosses_deletion
+from conformance.scenarios.stories.limitations import (
+    deletion_misses,
+    report_crosses_deletion,
+    start_crosses_deletion,
+)
 from conformance.scenarios.stories.stage import (
     CANCELLED,
     FAILED,
@@ -69,10 +73,7 @@ async def cancel_child(stage: Stage):
 
 @story(
     EVERY_SETUP,
-    excuses=(
-        deletion_misses("trip/1", "record", "claim"),
-        deletion_misses("room/1", "supply", stalls=2),
-    ),
+    excuses=(deletion_misses("trip/1", "record", "claim"), start_crosses_deletion("room/1")),
 )
 async def delete_parent(stage: Stage):
     await trip.start(stage.store, 1)
