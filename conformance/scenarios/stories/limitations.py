@@ -9,6 +9,7 @@ from conformance.scenarios.stories.disturbances import Crash, Disturbance
 from durable_core import history, keys
 
 _REVIVALS = "revive", "make_due"  # the second on a split store
+_DELETIONS = "delete", "discard"  # the second on a split store
 _DELETE_IN_MOTION = "You delete a workflow that has not ended"
 
 
@@ -74,7 +75,7 @@ def deletion_misses(workflow: str, *methods: str, stalls: int = 1) -> Excuse:
                 continue
             if point.caller != CLIENT:
                 is_missed = is_missed or point.method in methods
-            elif point.method in ("delete", "discard"):
+            elif point.method in _DELETIONS:
                 is_deleted = True
             elif point.method == "load" and not is_deleted:
                 is_missed = False
@@ -87,7 +88,7 @@ def report_crosses_deletion(parent: str) -> Excuse:
     """On a split store, a child reads its parent before the deletion, and reports its end after."""
 
     def applies(run: Disturbance) -> bool:
-        before, after = _calls_around_discard(run, parent)
+        before, after = _calls_around(run, parent, "discard")
         of_workers = [one.method for one in before if one.caller != CLIENT]
         is_reported = any(one.key.startswith(keys.ENDED) for one in after)
         return of_workers[-1:] == ["load"] and is_reported and len(run.stalls) >= 2
@@ -95,25 +96,39 @@ def report_crosses_deletion(parent: str) -> Excuse:
     return Excuse(_DELETE_IN_MOTION, applies)
 
 
-def start_crosses_deletion(child: str) -> Excuse:
-    """On a split store, a child gets its input after `delete` has read it, and is then deleted."""
+def wakeup_crosses_deletion(parent: str) -> Excuse:
+    """On a split store, a child's end wakes its parent, which is claimed after its deletion."""
 
     def applies(run: Disturbance) -> bool:
-        before, _ = _calls_around_discard(run, child)
+        before, after = _calls_around(run, parent, "discard")
+        is_reported = any(one.key.startswith(keys.ENDED) for one in before + after)
+        is_claimed = any(one.method == "claim" for one in after)
+        return is_reported and is_claimed and len(run.stalls) >= 2
+
+    return Excuse(_DELETE_IN_MOTION, applies)
+
+
+def start_crosses_deletion(child: str) -> Excuse:
+    """A child begins to run after `delete` has read it, and is then deleted."""
+
+    def applies(run: Disturbance) -> bool:
+        before, _ = _calls_around(run, child, *_DELETIONS)
         for point in reversed(before):
             if (point.caller, point.method) == (CLIENT, "load"):
                 return False
-            if point.key == keys.INPUT:
+            if point.method in ("begin", "claim"):
                 return len(run.stalls) >= 2
         return False
 
     return Excuse(_DELETE_IN_MOTION, applies)
 
 
-def _calls_around_discard(run: Disturbance, workflow: str) -> tuple[list[Point], list[Point]]:
-    """Returns the calls before and after a split store's deletion, or none without one."""
+def _calls_around(
+    run: Disturbance, workflow: str, *methods: str
+) -> tuple[list[Point], list[Point]]:
+    """Splits a workflow's calls at the first of these methods. Without one, both are empty."""
     calls = [one for one in run.points if (one.side, one.workflow) == ("after", workflow)]
     for position, call in enumerate(calls):
-        if call.method == "discard":
+        if call.method in methods:
             return calls[:position], calls[position + 1 :]
     return [], []

@@ -16,6 +16,7 @@ from conformance.scenarios.stories.limitations import (
     deletion_misses,
     report_crosses_deletion,
     start_crosses_deletion,
+    wakeup_crosses_deletion,
 )
 from conformance.scenarios.stories.stage import (
     CANCELLED,
@@ -84,6 +85,18 @@ async def delete_parent(stage: Stage):
 
 
 @story(EVERY_SETUP)
+async def cancel_then_delete_a_starting_family(stage: Stage):
+    await trip.start(stage.store, 1)
+    await beat()
+    await cancel(stage.store, "trip/1")
+    await stage.ends("trip/1", CANCELLED)
+    await delete(stage.store, "trip/1")
+    await delete(stage.store, "room/1")
+    await beat(10)
+    await room_is_released(stage)
+
+
+@story(EVERY_SETUP)
 async def delete_child(stage: Stage):
     await trip.start(stage.store, 1)
     await stage.happens("book")
@@ -117,7 +130,7 @@ async def delete_parent_and_start_it_again(stage: Stage):
     await book_again(stage)
 
 
-@recovery(EVERY_SETUP, excuses=(report_crosses_deletion("trip/1"),))
+@recovery(EVERY_SETUP, excuses=(wakeup_crosses_deletion("trip/1"),))
 async def repeat_an_interrupted_deletion(stage: Stage):
     await arrange_booked_trip(stage)
     with suppress(TimeoutError):
