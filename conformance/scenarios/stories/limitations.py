@@ -97,7 +97,7 @@ def report_crosses_deletion(parent: str) -> Excuse:
 
 
 def wakeup_crosses_deletion(parent: str) -> Excuse:
-    """On a split store, a child's end wakes its parent, which is claimed after its deletion."""
+    """On a split store, a child reports its end, and a worker claims the deleted parent."""
 
     def applies(run: Disturbance) -> bool:
         before, after = _calls_around(run, parent, "discard")

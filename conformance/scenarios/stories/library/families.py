@@ -84,12 +84,12 @@ async def delete_parent(stage: Stage):
     await room_is_released(stage)
 
 
-@story(EVERY_SETUP)
+@recovery(EVERY_SETUP)
 async def cancel_then_delete_a_starting_family(stage: Stage):
     await trip.start(stage.store, 1)
     await beat()
     await cancel(stage.store, "trip/1")
-    await stage.ends("trip/1", CANCELLED)
+    await stage.all_end()
     await delete(stage.store, "trip/1")
     await delete(stage.store, "room/1")
     await beat(10)
