@@ -11,7 +11,9 @@ from probe import Effect, Held
 
 
 @pytest.fixture
-async def stream(probe):
+async def stream(probe, monkeypatch):
+    # Entries stay behind, so the stream's timer could start a task while the loop closes.
+    monkeypatch.setattr(streams, "_EVERY", 3600)
     return streams.Stream(probe.inner, await probe.take())
 
 

@@ -106,10 +106,11 @@ async def test_entries_say_which_attempt_told_them() -> None:
     assert await read(durable) == [("answer", 1, "word"), ("answer, attempt 2", 1, "word")]
 
 
-async def test_many_words_are_few_writes() -> None:
+async def test_many_words_are_few_writes(monkeypatch: pytest.MonkeyPatch) -> None:
     """RUN-TELL: fifty words at once are one write, from a thread as well, and each is as it was
     when it was told.
     """
+    monkeypatch.setattr("durable_core._engine.streams._EVERY", 3600)  # however slow the machine is
     durable = MemoryDurable()
     writes: list[int] = []
     publish = durable.checkpointer.publish
@@ -134,7 +135,7 @@ async def test_many_words_are_few_writes() -> None:
     assert [value for _, _, value in await read(durable)] == [
         list(range(number + 1)) for number in range(50)
     ]
-    assert len(writes) <= 2
+    assert len(writes) == 1
 
 
 async def test_what_cannot_be_told_is_refused_at_its_line(probe: Probe) -> None:

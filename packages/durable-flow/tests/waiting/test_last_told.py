@@ -137,6 +137,8 @@ async def test_progress_goes_back_when_a_step_runs_again(shop):
 @pytest.mark.parametrize("outage", ["ends", "outlasts the worker"])
 async def test_an_outage_loses_no_entry_whose_step_is_recorded(outage, monkeypatch):
     """RUN-TELL-KEPT: the store is back for the record, and the worker then dies."""
+    # The timer of the dead worker's stream could start a task while the loop closes.
+    monkeypatch.setattr("durable_core._engine.streams._EVERY", 3600)
     shop = Shop()
     publish, failures = shop.store.checkpointer.publish, 0
 
