@@ -1,6 +1,7 @@
 """Workflows whose blocks look like cleanups and are none, and cleanups that keep failing."""
 
 from contextlib import asynccontextmanager, contextmanager
+from datetime import timedelta
 
 from conformance.scenarios.applications.application import (
     DAY,
@@ -171,6 +172,14 @@ async def first_supplier(run):
 def bought_once(story: Story) -> None:
     orders = sum(map(story.did, ["order_online", "order_by_fax", "order_elsewhere"]))
     assert orders == 1 if story.returned("bought") else orders <= 1
+
+
+def plan_b_was_due(story: Story) -> None:
+    """RUN-CANCEL-CHILD: plan B follows a cancellation only if the child had already failed."""
+    bought_once(story)
+    if story.did("order_elsewhere") and story.began("order_elsewhere") > story.came("cancel"):
+        last_fax = max(at for at, effect in story.attempts if effect == "order_by_fax")
+        assert story.came("cancel") > last_fax + timedelta(seconds=1)  # the steps are brief
 
 
 @application(

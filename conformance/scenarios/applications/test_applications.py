@@ -168,7 +168,8 @@ def test_an_agent_keeps_its_rule_under_all_pairs_of_faults(name):
 def test_it_keeps_its_rule_under_all_pairs_of_faults(application):
     if application.function is fallbacks.purchase_with_a_plan_b:
         # The first fault can delay its step in `except`, which is protected from a later `cancel`.
-        application = replace(application, cleanups=[*application.cleanups, "order_elsewhere"])
+        cleanups = [*application.cleanups, "order_elsewhere"]
+        application = replace(application, cleanups=cleanups, rule=fallbacks.plan_b_was_due)
     check(application, None)
 
 
