@@ -23,6 +23,21 @@ async def test_a_failed_cleanup_is_recovered_before_the_family_is_deleted(stored
     assert not await stored.store.workflows()
 
 
+async def test_a_child_that_failed_before_the_cancellation_needs_no_recovery(outage):
+    outage.down = {"ship", "refund"}
+    await outage.fail("cancellable_order/1", "shipment/1")
+    await outage.do("cancel cancellable_order/1 --yes")
+    shown = await outage.cli("show cancellable_order/1")
+    assert "its cancellation waits for the cleanup step 'refund'" in shown
+
+    outage.down.clear()
+    await outage.follow(shown, "retry")
+    tree = await outage.cli("tree cancellable_order/1")
+    assert "cancelled  cancellable_order/1" in tree
+    assert "descendants: 1 cancelled" in tree
+    assert outage.done == ["refund"]
+
+
 async def test_a_child_from_before_again_is_not_in_the_tree_and_keeps_its_cleanup(outage):
     async def subscription(run):
         if await run.input(str) == "paused":
