@@ -10,7 +10,7 @@ from durable_core import history, keys
 
 _REVIVALS = "revive", "make_due"  # the second on a split store
 _DELETIONS = "delete", "discard"  # the second on a split store
-_DELETE_IN_MOTION = "You delete a workflow that has not ended"
+_DELETE_IN_MOTION = "You delete an unfinished workflow"
 
 
 @dataclass(frozen=True)
