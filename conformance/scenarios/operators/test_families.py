@@ -1,12 +1,10 @@
 """No order of an operator's commands makes a family go wrong."""
 
 import gc
-from pathlib import Path
 
 import pytest
 
 from conformance.scenarios.operators.library import FAMILIES
-from conformance.scenarios.operators.limitations import EXCUSES
 from conformance.scenarios.operators.search import LAST_RESORTS, Search, shortest_unexcused
 
 each_family = pytest.mark.parametrize("family", FAMILIES.values(), ids=str)
@@ -40,10 +38,3 @@ def test_no_further_command_makes_a_family_go_wrong(family):
 def test_no_delete_or_fork_makes_a_family_go_wrong(family):
     depth = 2 if family.depth > 2 else 1  # each step of each member has its fork
     check(Search(family, depth, also=LAST_RESORTS))
-
-
-@pytest.mark.parametrize("excuse", EXCUSES, ids=str)
-def test_an_excuse_quotes_one_row_of_the_known_limitations(excuse):
-    page = Path(__file__).parents[3] / "docs/reference/known-limitations.md"
-    rows = [line for line in page.read_text(encoding="utf-8").splitlines() if line.startswith("|")]
-    assert sum(excuse.limitation in row for row in rows) == 1

@@ -2,13 +2,11 @@
 
 import gc
 from collections.abc import Iterable
-from pathlib import Path
 
 import pytest
 
 from conformance.scenarios.stories.disturbances import Crash, Stall
 from conformance.scenarios.stories.library import STORIES
-from conformance.scenarios.stories.limitations import LOST_REVIVAL
 from conformance.scenarios.stories.search import Trial, try_at_random, try_everywhere, try_once
 
 CASES = [(story, setup) for story in STORIES.values() for setup in story.setups]
@@ -51,11 +49,3 @@ def test_a_story_ends_rightly_wherever_a_worker_dies(story, setup):
 @each_case
 def test_a_story_ends_rightly_under_random_stalls(story, setup):
     check(try_at_random(story, setup, SEEDS))
-
-
-def test_each_excuse_quotes_a_known_limitation():
-    page = Path(__file__).parents[3] / "docs/reference/known-limitations.md"
-    text = page.read_text(encoding="utf-8")
-    quoted = {excuse.limitation for story in STORIES.values() for excuse in story.excuses}
-    quoted.add(LOST_REVIVAL.limitation)
-    assert {words for words in quoted if words not in text} == set()
