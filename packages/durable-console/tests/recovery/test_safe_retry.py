@@ -66,28 +66,6 @@ async def test_twin_a_family_that_has_only_failed_is_retried(outage, root, value
     assert not await outage.store.workflows(state="failed")
 
 
-@pytest.mark.parametrize("is_retried", [False, True])
-async def test_the_child_of_a_cancelling_parent_ships_only_if_it_is_retried(outage, is_retried):
-    async def notifying_order(run):
-        try:
-            await run.child("deliver", "shipment/1", returns=object)
-        except durable_core.StepFailed:
-            await run.step("notify", outage.call, "notify")
-        await outage.functions["payment"](run)
-
-    outage.functions["notifying_order"] = notifying_order
-    await outage.fail("notifying_order/1")
-    outage.down.clear()
-    await outage.cli("cancel notifying_order/1 --yes")
-    assert "cancelling" in await outage.cli("tree notifying_order/1")
-    assert "not undo 'notify'" in await outage.cli("retry --safe shipment/1", 1)
-    if is_retried:
-        await outage.cli("retry shipment/1 --yes")
-    await outage.work()
-    assert outage.done.count("refund") == 1
-    assert ("ship" in outage.done) == is_retried
-
-
 async def test_without_the_flag_it_counts_the_cautions_and_retries_all(outage):
     await outage.fail("refunding_order/1", "shipment/1")
     outage.down.clear()

@@ -146,6 +146,18 @@ class Shapes:
         await self.waits(run)
         await self._step(run, "refund")
 
+    async def notifying_order(self, run):
+        try:
+            await self.order(run)
+        except StepFailed:
+            await self._step(run, "notify")
+            raise
+
+    async def open_order(self, run):
+        with suppress(StepFailed):
+            await self.notifying_order(run)
+        await self.payment(run)
+
     async def split_order(self, run):
         parcels = (run.child(f"send {n}", f"shipment/{n}", returns=object) for n in (1, 2))
         await self._or_refund(run, asyncio.gather(*parcels))

@@ -192,6 +192,7 @@ def _conditions(
         "its code has changed": is_futile,
         "the lost attempt had no effect": bool(kinds & {"lost attempt", "unknown outcome"}),
         "nothing compensates for the failure": is_anew or bool(kinds & {"later call", "relative"}),
+        "its work is wanted in spite of the cancellation": "cancellation" in kinds,
         "you have checked its family": "unread" in kinds,
     }
     return " and ".join(text for text, applies in conditions.items() if applies)

@@ -1,11 +1,12 @@
 """What a person has to know before a retry. `--safe` retries only a workflow without any of it.
 
-Nothing shows whether a call after a failure is a refund or is harmless, so each one is a caution.
+Nothing shows whether a call after a failure is a refund or is harmless, so each one is a caution,
+and the search goes on after it.
 """
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
+from collections.abc import AsyncIterator, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import islice
 from typing import Literal, TypeAlias
@@ -22,7 +23,13 @@ from durable_core.contract import Listed
 from durable_flow._timeline.failure_handlers import handlers_in
 
 Kind: TypeAlias = Literal[
-    "lost attempt", "unknown outcome", "torn step", "later call", "relative", "unread"
+    "lost attempt",
+    "unknown outcome",
+    "torn step",
+    "later call",
+    "relative",
+    "cancellation",
+    "unread",
 ]
 
 CHECK_EFFECT = "which may have had its effect. Check that before you retry, or it may happen twice."
@@ -85,8 +92,8 @@ async def _search(families: Families, top: Member) -> AsyncIterator[Caution]:
                 "run it once more: wait for its end."
             )
             yield Caution("relative", member.workflow, said)
-    if above := await _of_ancestors(families, top):
-        yield above
+    async for caution in _of_ancestors(families, top):
+        yield caution
 
 
 def _of_step(workflow: str, cut_off: CutOff) -> Caution:
@@ -127,7 +134,7 @@ async def _of_member(families: Families, member: Member) -> AsyncIterator[Cautio
         yield _of_step(member.workflow, step)
     if caution := await _after_failures(families, member, steps, final):
         yield caution
-    if caution := await _of_kept_children(families, member):
+    async for caution in _of_kept_children(families, member):
         yield caution
     if final:  # a fork may repeat what its children have lost
         async for below in families.descend(member, lambda one: one.failed_children):
@@ -156,8 +163,8 @@ async def _after_failures(
     return _of_later_calls(member, (call for call in later if call not in unsettled))
 
 
-async def _of_kept_children(families: Families, top: Member) -> Caution | None:
-    """Finds a descendant that was retried alone, and whose work a retry of `top` may refund."""
+async def _of_kept_children(families: Families, top: Member) -> AsyncIterator[Caution]:
+    """Finds descendants that were retried alone, and whose work a retry of `top` may refund."""
 
     def children_of(member: Member) -> list[str]:
         return member.kept_children if member is top else member.failed_children
@@ -168,29 +175,30 @@ async def _of_kept_children(families: Families, top: Member) -> Caution | None:
                 f"{below.workflow} has gone on since its failure, which a retry does not undo. "
                 f"{top.workflow} does not take its result, and may refund what it has done."
             )
-            return Caution("relative", below.workflow, said)
-    return None if top.is_cancelled else await _of_cancelled_children(families, top)
+            yield Caution("relative", below.workflow, said)
+    if not top.is_cancelled:
+        async for caution in _of_cancelled_children(families, top):
+            yield caution
 
 
-async def _of_cancelled_children(families: Families, top: Member) -> Caution | None:
+async def _of_cancelled_children(families: Families, top: Member) -> AsyncIterator[Caution]:
     """A failure in a `TaskGroup` cancels the other children, which may refund."""
     for child in (*top.dropped_children, *top.kept_children):
         below = await families.read(child)
         if below is None or not below.is_cancelled:
             continue
         if caution := _of_later_calls(below, below.calls_after(keys.CANCEL, "")):
-            return caution
+            yield caution
         if below.children or below.listed.state != "finished":
             said = f"{child} was cancelled, and may clean up. A retry does not undo that."
-            return Caution("relative", child, said)
-    return None
+            yield Caution("relative", child, said)
 
 
 # The parents, which have got the failure
 
 
-async def _of_ancestors(families: Families, child: Member) -> Caution | None:
-    seen = {child.workflow}
+async def _of_ancestors(families: Families, top: Member) -> AsyncIterator[Caution]:
+    child, seen = top, {top.workflow}
     # a retry of a cancelled workflow runs only its cleanup
     while child.parent and child.parent not in seen and not child.is_cancelled:
         seen.add(child.parent)
@@ -200,30 +208,46 @@ async def _of_ancestors(families: Families, child: Member) -> Caution | None:
                 f"{child.parent} was deleted or has begun again, so nothing shows what it did "
                 f"about {child.workflow}. A retry does not undo that."
             )
-            return Caution("relative", child.parent, said)
-        if caution := _of_parent(parent, child) or await _of_kept_children(families, parent):
-            return caution
-        if await families.is_overdue(parent):
-            return _of_deadline(parent, child)
+            yield Caution("relative", child.parent, said)
+            return
+        is_rerun = parent.is_rerun(parent.call_by_child[child.workflow])
+        if parent.is_cancelled and not is_rerun:
+            said = (
+                f"{parent.workflow} was cancelled, and its cleanup may refund what a retry of "
+                f"{top.workflow} does."
+            )
+            yield Caution("cancellation", parent.workflow, said)
+        for caution in _of_parent(parent, child):
+            yield caution
+        if parent.is_failed and is_rerun:  # or each kept child would search all the others
+            async for caution in _of_kept_children(families, parent):
+                yield caution
+        if parent.listed.state != "finished" and await families.is_overdue(parent):
+            yield _of_deadline(parent, child)
         child = parent
-    return None
 
 
-def _of_parent(parent: Member, child: Member) -> Caution | None:
+def _of_parent(parent: Member, child: Member) -> Iterator[Caution]:
     call = parent.call_by_child[child.workflow]
     failure = parent.first_failure(call)
+    if failure is None and not child.is_failed:  # the failure was handled further down
+        return
     has_finished = parent.listed.state == "finished"
     if parent.is_rerun(call) and call not in parent.records and not has_finished:
         if not parent.is_failed:
             said = f"{parent.workflow} runs again already, and decides on {child.workflow}."
-            return Caution("relative", parent.workflow, f"{said} Wait for its end.")
-        return _of_later_calls(parent, parent.reactions)
-    if caution := _of_later_calls(parent, parent.calls_after(failure, call)):
-        return caution
+            yield Caution("relative", parent.workflow, f"{said} Wait for its end.")
+        elif reaction := _of_later_calls(parent, parent.reactions):
+            yield reaction
+        return
+    if reaction := _of_later_calls(parent, parent.calls_after(failure, call)):
+        yield reaction
+        if has_finished:
+            return
     said = (
         f"{parent.workflow} keeps the first end of its child {child.workflow}, and may compensate "
         "for it or have done so. A retry of the child does not undo that."
     )
-    if parent.is_failed and parent.reruns:
+    if parent.is_failed and parent.reruns and not reaction:
         said += f" Retry {parent.workflow} first."
-    return Caution("relative", parent.workflow, said)
+    yield Caution("relative", parent.workflow, said)

@@ -97,8 +97,9 @@ async def _of_member(families: Families, action: str, member: Member) -> AsyncIt
     for caution in await find_cautions(families, member.listed):
         if caution.kind == "later call" and caution.workflow != workflow:
             said = (
-                f"{caution.workflow} has run {caution.call!r} since the failure. If the cleanup "
-                f"of {workflow} would do the same again, delete it instead, which runs no cleanup."
+                f"{caution.workflow} has run {caution.call!r} since the failure, and "
+                f"`durable show` names any further calls. If the cleanup of {workflow} would "
+                "compensate a second time, delete it instead, which runs no cleanup."
             )
             yield _Note("twice", said)
             break

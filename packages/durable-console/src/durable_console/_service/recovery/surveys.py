@@ -17,12 +17,14 @@ from durable_console._service.text.formatting import count
 from durable_core import keys
 from durable_core.contract import Listed
 
+_MOST_KEPT = 3  # cautions of one kind for a workflow
 _WHAT_THEY_HAVE: Mapping[Kind, str] = {
     "lost attempt": f"a lost attempt, {CHECK_EFFECT}",
     "unknown outcome": "an unknown outcome, which needs `durable supply --safe`.",
     "torn step": "a torn step, which needs `durable supply --safe`.",
     "later call": "a call after the failure, such as a refund, which a retry does not undo.",
     "relative": "a parent or a child that may act on the failure, which a retry does not undo.",
+    "cancellation": "a cancelled parent, whose cleanup may refund what a retry does.",
     "unread": "not been checked: `durable retry --all --dry-run` does, given the right codec.",
 }
 
@@ -32,7 +34,8 @@ class Survey:
     """What was found about some workflows. Each mapping is by id, and has no empty values.
 
     Attributes:
-        cautions: The first caution of each kind.
+        cautions: The first cautions of each kind.
+        omitted: The number of further cautions.
         futile: Why a retry cannot help, and what can.
         parents: The parent of each child, which is never a group of `run.children`.
         retrying_parents: The failed ancestors whose retry reaches a child, the nearest first.
@@ -40,10 +43,21 @@ class Survey:
     """
 
     cautions: dict[str, list[Caution]] = field(default_factory=dict[str, list[Caution]])
+    omitted: Counter[str] = field(default_factory=Counter[str])
     futile: dict[str, str] = field(default_factory=dict[str, str])
     parents: dict[str, str] = field(default_factory=dict[str, str])
     retrying_parents: dict[str, list[str]] = field(default_factory=dict[str, list[str]])
     related: set[str] = field(default_factory=set[str])
+
+    def note(self, workflow: str, cautions: Sequence[Caution]) -> None:
+        """Keeps the first cautions of a workflow, and counts the rest."""
+        seen = Counter[Kind]()
+        for caution in cautions:
+            seen[caution.kind] += 1
+            if seen[caution.kind] <= _MOST_KEPT:
+                self.cautions.setdefault(workflow, []).append(caution)
+            else:
+                self.omitted[workflow] += 1
 
     def safe(self, workflows: Sequence[Listed]) -> list[Listed]:
         """Returns those without a caution."""
@@ -68,7 +82,10 @@ class Survey:
 
     def reason(self, workflow: str) -> str:
         """Returns why a workflow is not safe to retry."""
-        return " ".join(caution.said for caution in self.cautions[workflow])
+        sentences = [caution.said for caution in self.cautions[workflow]]
+        if omitted := self.omitted[workflow]:
+            sentences.append(f"`durable show` has {count(omitted, 'more caution')}.")
+        return " ".join(sentences)
 
     def kinship(self, workflows: Sequence[Listed]) -> str:
         """Says whose children some of the workflows are, or returns ""."""
@@ -89,16 +106,12 @@ async def survey_of(
     """Reads failed and retrying workflows, and their families."""
     survey = Survey()
     async for one in families.each(workflows, on_progress):
-        by_kind: dict[Kind, Caution] = {}
-        for caution in await find_cautions(families, one):
-            by_kind.setdefault(caution.kind, caution)
-        if by_kind:
-            survey.cautions[one.workflow] = list(by_kind.values())
+        cautions = await find_cautions(families, one)
+        survey.note(one.workflow, cautions)
         with suppress(Unreadable):  # a caution says so
             if member := await families.read(one.workflow, one):
                 await _note_family(survey, families, member)
                 if futility := await find_futility(families, member):
-                    cautions = list(by_kind.values())
                     remedy = await run_anew(families, futility, cautions) if futility.call else ""
                     survey.futile[one.workflow] = f"{futility.said} {remedy}".rstrip()
     return survey
