@@ -2,22 +2,25 @@
 
 import asyncio
 from datetime import timedelta
+from html import unescape
 
 import pytest
 from desk import Desk
 from outage import Outage
 
-from durable_core import Cancelled, start
+from asking import ask
+from durable_core import Cancelled, StepFailed, start
 
 
 async def test_the_refund_of_a_grandparent_is_named(outage):
     await outage.fail("refunding_order/1", "notifying_order/1")
     outage.down.clear()
     shown = await outage.cli("show shipment/1")
-    for said in (shown, await outage.cli("retry --safe shipment/1", 1)):
+    refused = await ask(outage.site, "/revive", {"workflow": "shipment/1", "safe": "yes"})
+    for said in (shown, await outage.cli("retry --safe shipment/1", 1), unescape(refused.text)):
         assert "'notify' of notifying_order/1" in said
         assert "'refund' of refunding_order/1" in said
-    assert "`durable show` names any further calls" in await outage.do("cancel shipment/1 --yes")
+    assert "may have run more" in await outage.do("cancel shipment/1 --yes")
     assert outage.done == ["notify", "refund"]
 
 
@@ -73,8 +76,44 @@ async def test_twin_the_child_of_a_cleanup_is_retried(outage):
     assert outage.done == ["ship"]
 
 
-@pytest.mark.parametrize("locks", [1, 8])
-async def test_the_cleanup_of_each_cancelled_child_is_named_or_counted(outage, locks):
+async def test_twin_no_child_of_a_cleanup_counts_as_cancelled_work(outage):
+    async def returns(run):
+        try:
+            await run.awaiting("paid", bool)
+        except Cancelled:
+            await outage.functions["three_parcels"](run)
+            raise
+
+    outage.functions["returns"] = returns
+    await outage.fail("returns/1")
+    await outage.do("cancel returns/1 --yes")
+    for parcel in "abc":
+        assert "was cancelled, and its cleanup" not in await outage.cli(f"show shipment/{parcel}")
+
+
+async def test_no_parent_is_to_be_retried_below_a_cancelled_order(outage):
+    await outage.fail("cancellable_order/1", "order/1")
+    assert "until you retry it" in await outage.cli("show shipment/1")
+    await outage.cli("cancel cancellable_order/1 --yes")
+    assert "until you retry it" not in await outage.cli("show shipment/1")
+
+
+async def test_a_refund_after_a_handled_failure_is_named(outage):
+    async def checkout(run):
+        await run.child("order", "tolerant_order/1", "shipment/1", returns=object)
+        for name in ("log", "notify", "unlock", "voucher"):
+            await run.step(name, outage.call, name)
+
+    outage.functions["checkout"] = checkout
+    await outage.fail("checkout/1")
+    assert "`durable show checkout/1` lists the other calls" in await outage.cli("show shipment/1")
+    assert "voucher" in await outage.cli("show checkout/1")
+
+
+@pytest.mark.parametrize("names", [1, 6])
+async def test_the_refund_of_one_cancelled_sibling_among_many_is_named_or_counted(outage, names):
+    locks = [f"lock{number % names}/{number}" for number in range(12)]
+
     async def lock(run):
         try:
             await run.awaiting("opened", bool)
@@ -83,12 +122,17 @@ async def test_the_cleanup_of_each_cancelled_child_is_named_or_counted(outage, l
             raise
 
     async def checkout(run):
-        async with asyncio.TaskGroup() as group:
-            for child in (*(f"lock/{n}" for n in range(locks)), "payment/1", "shipment/1"):
-                group.create_task(run.child(child, child, returns=object, cancellable=True))
+        try:
+            async with asyncio.TaskGroup() as group:
+                for child in (*locks, "payment/1", "shipment/1"):
+                    group.create_task(run.child(child, child, returns=object, cancellable=True))
+        except* StepFailed:
+            await run.step("notify", outage.call, "notify")
+            raise
 
-    outage.functions.update(lock=lock, checkout=checkout)
+    outage.functions.update({f"lock{number}": lock for number in range(names)}, checkout=checkout)
     await outage.fail("checkout/1")
-    assert "'refund' of payment/1" in await outage.cli("show checkout/1")
-    refusal = await outage.cli("retry --safe --all --dry-run")
-    assert ("'refund' of payment/1" if locks == 1 else "has 6 more cautions") in refusal
+    for workflow in ("checkout/1", "shipment/1"):
+        assert "'refund' of payment/1" in await outage.cli(f"show {workflow}")
+    listed = await outage.cli("retry --safe --all --dry-run")
+    assert ("'refund' of payment/1" if names == 1 else "has 5 more cautions") in listed

@@ -9,10 +9,10 @@ from datetime import datetime, timedelta, tzinfo
 import durable_core
 from durable_console._service.reading import other_queues, queries
 from durable_console._service.reading.encoded import check_codec
-from durable_console._service.recovery.cautions import find_cautions
 from durable_console._service.recovery.families import Families
 from durable_console._service.recovery.hold_ups import open_hold_up
 from durable_console._service.recovery.members import revivable_calls
+from durable_console._service.recovery.surveys import survey_of
 from durable_core import NotParsed, Store, history, keys
 from durable_core._flow import has_failed_child, tried_since_revival
 from durable_core.contract import Listed, Recorded
@@ -46,8 +46,10 @@ class WorkflowHandle:
         """Runs the workflow now, if it exists. With `is_safe`, it refuses one with a caution."""
         if self.listed is None:
             return
-        if is_safe and (cautions := await find_cautions(Families(self.store), self.listed)):
-            raise ValueError(f"{self.workflow} was not retried. {cautions[0].said}")
+        if is_safe:
+            survey = await survey_of(Families(self.store), [self.listed])
+            if survey.cautions:
+                raise ValueError(f"{self.workflow} was not retried. {survey.reason(self.workflow)}")
         await retry(self.store, self.listed)
 
     async def fork(self, new: str, before: str) -> None:

@@ -45,7 +45,9 @@ class Action:
         is_safe: Whether the command has `--safe`.
     """
 
-    kind: Literal["supply", "retry", "give up", "stop waiting", "cancel", "delete", "fork", "start"]
+    kind: Literal[
+        "supply", "retry", "give up", "stop waiting", "cancel", "delete", "fork", "start", "by hand"
+    ]
     workflow: str
     said: str
     command: str = ""
@@ -97,7 +99,8 @@ async def advise(families: Families, one: Listed) -> Recovery:
             of_sagas += _ways_past_undos(member)
             futility = await find_futility(families, member)
             runs = [] if futility else await _calls_to_run(families, member)
-            if parents := await families.retrying_parents(member):
+            is_unwanted = any(caution.kind == "cancellation" for caution in recovery.cautions)
+            if not is_unwanted and (parents := await families.retrying_parents(member)):
                 recovery.parent_to_retry = parents[-1].workflow
             recovery.actions += _ways_past_families(member)
     recovery.actions += _supplies(families, recovery.cautions)
@@ -256,6 +259,16 @@ def _ways_past_undos(member: Member) -> Iterator[Action]:
 
 async def run_anew(families: Families, futility: Futility, cautions: Sequence[Caution]) -> Action:
     """Returns how to run the call whose failure a retry would only replay."""
+    workflow = futility.member.workflow
+    if futility.gone_on:
+        said = (
+            f"A new run would repeat the work of {futility.gone_on}. Once that has finished, do "
+            f"what is still due by hand, and delete {workflow}"
+        )
+        return Action("by hand", workflow, said)
+    if futility.member.is_cancelled:  # a new run would do the cancelled work
+        said = f"If {futility.call!r} is still due, do its work by hand before you end {workflow}"
+        return Action("by hand", workflow, said)
     action = await _fork_or_start(families, futility)
     needed = _conditions(cautions, is_anew=True)  # a numbered reversal may be no caution
     return replace(action, said=f"{action.said}, but only if {needed}")
@@ -271,7 +284,10 @@ async def _fork_or_start(families: Families, futility: Futility) -> Action:
         return Action("start", workflow, "Start a new run, because a fork would keep undone steps")
     child = member.children.get(call)
     if child and workflow not in child and not _DIGEST.search(child):  # a fork would name it too
-        said = "Start it again under a new id, with new ids for its children, and delete this one"
+        said = (
+            "A new run repeats every step, even a payment. Start it under a new id, with new ids "
+            "for its children, and delete this one"
+        )
         return Action("start", workflow, said)
     before = call if child is None else keys.CHILD + call
     queue = ["--queue", member.listed.other_queue] if member.listed.other_queue else []

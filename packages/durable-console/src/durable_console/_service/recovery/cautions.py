@@ -10,15 +10,16 @@ from collections.abc import AsyncIterator, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import islice
 from typing import Literal, TypeAlias
+from weakref import WeakKeyDictionary
 
-from durable_console._service.reading.queries import FAILING
+from durable_console._service.reading.queries import FAILING, body_of
 from durable_console._service.recovery.cut_off import CutOff, cut_off_steps, has_failed_with
 from durable_console._service.recovery.families import Families, Unreadable
 from durable_console._service.recovery.futility import final_failure
 from durable_console._service.recovery.members import Member
 from durable_console._service.text.formatting import of_step
 from durable_core import EffectTorn, NotParsed, keys
-from durable_core._flow import NEEDS_REVIVE, is_lost_attempt
+from durable_core._flow import NEEDS_REVIVE, command_line, is_lost_attempt
 from durable_core.contract import Listed
 from durable_flow._timeline.failure_handlers import handlers_in
 
@@ -61,6 +62,10 @@ class Caution:
     takes_result: bool = False
 
 
+# Each failed child asks for the same cautions of its siblings.
+_OF_CANCELLED_CHILDREN = WeakKeyDictionary[Member, list[Caution]]()
+
+
 async def find_cautions(families: Families, one: Listed) -> list[Caution]:
     """Returns the cautions for a retry of a workflow, from its whole family."""
     found: list[Caution] = []
@@ -83,6 +88,9 @@ async def _search(families: Families, top: Member) -> AsyncIterator[Caution]:
     async for member in families.reached_by_retry(top):
         if member.is_failed:
             async for caution in _of_member(families, member):
+                yield caution
+        elif member.has_ended_as_cancelled and (cleanups := await _of_cleanups(families, member)):
+            for caution in cleanups:
                 yield caution
         elif await families.is_overdue(top):
             yield _of_deadline(top, member)
@@ -119,6 +127,8 @@ def _of_later_calls(member: Member, calls: Iterable[str]) -> Caution | None:
         f"A retry does not undo {names}{more} of {member.workflow}, which came after the failure. "
         "Check whether that has compensated."
     )
+    if more:
+        said += f" `{command_line('show', member.workflow)}` lists the other calls."
     return Caution("later call", member.workflow, said, named[0])
 
 
@@ -134,7 +144,9 @@ async def _of_member(families: Families, member: Member) -> AsyncIterator[Cautio
         yield _of_step(member.workflow, step)
     if caution := await _after_failures(families, member, steps, final):
         yield caution
-    async for caution in _of_kept_children(families, member):
+    if caution := await _of_kept_children(families, member):
+        yield caution
+    for caution in await _of_cancelled_children(families, member):
         yield caution
     if final:  # a fork may repeat what its children have lost
         async for below in families.descend(member, lambda one: one.failed_children):
@@ -163,35 +175,57 @@ async def _after_failures(
     return _of_later_calls(member, (call for call in later if call not in unsettled))
 
 
-async def _of_kept_children(families: Families, top: Member) -> AsyncIterator[Caution]:
-    """Finds descendants that were retried alone, and whose work a retry of `top` may refund."""
+async def _of_kept_children(families: Families, top: Member) -> Caution | None:
+    """Finds a descendant that was retried alone, and whose work a retry of `top` may refund."""
 
     def children_of(member: Member) -> list[str]:
         return member.kept_children if member is top else member.failed_children
 
     async for below in families.descend(top, children_of):
-        if not below.is_failed and not below.has_ended_as_cancelled:
+        if below.has_gone_on:
             said = (
                 f"{below.workflow} has gone on since its failure, which a retry does not undo. "
                 f"{top.workflow} does not take its result, and may refund what it has done."
             )
-            yield Caution("relative", below.workflow, said)
-    if not top.is_cancelled:
-        async for caution in _of_cancelled_children(families, top):
-            yield caution
+            return Caution("relative", below.workflow, said)
+    return None
 
 
-async def _of_cancelled_children(families: Families, top: Member) -> AsyncIterator[Caution]:
-    """A failure in a `TaskGroup` cancels the other children, which may refund."""
+async def _of_cancelled_children(families: Families, top: Member) -> list[Caution]:
+    """A failure in a `TaskGroup` cancels the other children, which may refund.
+
+    Children with the same name and cleanup get one caution, so that a lone refund stands out.
+    """
+    if top.is_cancelled:
+        return []
+    if top in _OF_CANCELLED_CHILDREN:
+        return _OF_CANCELLED_CHILDREN[top]
+    found: dict[tuple[str, ...], Caution] = {}
     for child in (*top.dropped_children, *top.kept_children):
         below = await families.read(child)
         if below is None or not below.is_cancelled:
             continue
-        if caution := _of_later_calls(below, below.calls_after(keys.CANCEL, "")):
-            yield caution
+        if caution := _of_later_calls(below, below.calls_since_cancel):
+            found.setdefault((body_of(child), *below.calls_since_cancel), caution)
         if below.children or below.listed.state != "finished":
             said = f"{child} was cancelled, and may clean up. A retry does not undo that."
-            yield Caution("relative", child, said)
+            found.setdefault((body_of(child),), Caution("relative", child, said))
+    return _OF_CANCELLED_CHILDREN.setdefault(top, list(found.values()))
+
+
+async def _of_cleanups(families: Families, top: Member) -> list[Caution]:
+    """A failed child that was then cancelled may have refunded, as may its descendants."""
+
+    def children_of(member: Member) -> list[str]:
+        return [*member.failed_children, *member.dropped_children]
+
+    found: list[Caution] = []
+    async for below in families.descend(top, children_of, below_all=True):
+        failures = {call: below.first_failure(call) for call in below.calls}
+        later = dict.fromkeys([*below.kept_after(failures), *below.calls_since_cancel])
+        if caution := _of_later_calls(below, later):
+            found.append(caution)
+    return found
 
 
 # The parents, which have got the failure
@@ -210,8 +244,9 @@ async def _of_ancestors(families: Families, top: Member) -> AsyncIterator[Cautio
             )
             yield Caution("relative", child.parent, said)
             return
-        is_rerun = parent.is_rerun(parent.call_by_child[child.workflow])
-        if parent.is_cancelled and not is_rerun:
+        call = parent.call_by_child[child.workflow]
+        is_rerun = parent.is_rerun(call)
+        if parent.is_cancelled and not is_rerun and call not in parent.calls_since_cancel:
             said = (
                 f"{parent.workflow} was cancelled, and its cleanup may refund what a retry of "
                 f"{top.workflow} does."
@@ -219,18 +254,23 @@ async def _of_ancestors(families: Families, top: Member) -> AsyncIterator[Cautio
             yield Caution("cancellation", parent.workflow, said)
         for caution in _of_parent(parent, child):
             yield caution
-        if parent.is_failed and is_rerun:  # or each kept child would search all the others
-            async for caution in _of_kept_children(families, parent):
-                yield caution
         if parent.listed.state != "finished" and await families.is_overdue(parent):
             yield _of_deadline(parent, child)
+        if parent.is_failed and is_rerun and (kept := await _of_kept_children(families, parent)):
+            yield kept
+        for caution in await _of_cancelled_children(families, parent):
+            yield caution
         child = parent
 
 
 def _of_parent(parent: Member, child: Member) -> Iterator[Caution]:
     call = parent.call_by_child[child.workflow]
     failure = parent.first_failure(call)
-    if failure is None and not child.is_failed:  # the failure was handled further down
+    if failure is None and not child.is_failed:  # it has handled the failure below it
+        end = keys.ENDED + child.workflow
+        later = parent.calls_after(end, call) if end in parent.records else ()
+        if reaction := _of_later_calls(parent, later):
+            yield reaction
         return
     has_finished = parent.listed.state == "finished"
     if parent.is_rerun(call) and call not in parent.records and not has_finished:
@@ -249,5 +289,5 @@ def _of_parent(parent: Member, child: Member) -> Iterator[Caution]:
         "for it or have done so. A retry of the child does not undo that."
     )
     if parent.is_failed and parent.reruns and not reaction:
-        said += f" Retry {parent.workflow} first."
+        said += f" Retry {parent.workflow} first, with `--safe`."
     yield Caution("relative", parent.workflow, said)

@@ -97,20 +97,33 @@ async def _of_member(families: Families, action: str, member: Member) -> AsyncIt
     for caution in await find_cautions(families, member.listed):
         if caution.kind == "later call" and caution.workflow != workflow:
             said = (
-                f"{caution.workflow} has run {caution.call!r} since the failure, and "
-                f"`durable show` names any further calls. If the cleanup of {workflow} would "
-                "compensate a second time, delete it instead, which runs no cleanup."
+                f"{caution.workflow} has run {caution.call!r} since the failure, and the family "
+                f"may have run more. If the cleanup of {workflow} would compensate a second time, "
+                "delete it instead, which runs no cleanup."
             )
             yield _Note("twice", said)
             break
-    async for below in families.reached_by_retry(member):
-        if below.listed.state == "finished" and not below.has_ended_as_cancelled:
-            said = (
-                f"{below.workflow} has finished since it failed {workflow}, whose cleanup may "
-                f"refund what it has done. To take its result, retry {workflow} instead."
-            )
-            yield _Note("finished", said)
-            break
+    if said := await _finished_since(families, member):
+        yield _Note("finished", said)
+
+
+async def _finished_since(families: Families, member: Member) -> str:
+    """Names a descendant that was retried alone and has succeeded, or returns ""."""
+    workflow = member.workflow
+    async for below in families.descend(member, lambda one: one.failed_children):
+        if below.listed.state != "finished" or below.has_ended_as_cancelled:
+            continue
+        parents = await families.retrying_parents(below)
+        overdue = [parent for parent in parents if await families.is_overdue(parent)]
+        if member in parents and not overdue:
+            remedy = f"To take its result, retry {workflow} instead."
+        else:
+            remedy = f"To keep that work, do the rest by hand, and delete {workflow} instead."
+        return (
+            f"{below.workflow} has finished since it failed {workflow}, whose cleanup may refund "
+            f"what it has done. {remedy}"
+        )
+    return ""
 
 
 def _owed_undo(member: Member) -> str:

@@ -78,9 +78,13 @@ class Families:
                 on_progress(len(batch))
 
     async def descend(
-        self, top: Member, children_of: Callable[[Member], Sequence[str]]
+        self,
+        top: Member,
+        children_of: Callable[[Member], Sequence[str]],
+        *,
+        below_all: bool = False,
     ) -> AsyncIterator[Member]:
-        """Yields a member and some children, and so on below each failed one."""
+        """Yields a member and some children, and so on below each failed one, or `below_all`."""
         yield top
         seen = {top.workflow}
         pending = list(children_of(top))
@@ -92,7 +96,7 @@ class Families:
             for child in batch:
                 if member := await self.read(child):
                     yield member
-                    pending += children_of(member) if member.is_failed else ()
+                    pending += children_of(member) if below_all or member.is_failed else ()
 
     def reached_by_retry(self, top: Member) -> AsyncIterator[Member]:
         """Yields a member, and the descendants that its retry reaches."""

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from dataclasses import dataclass
 
-from durable_console._service.recovery.families import Families
+from durable_console._service.recovery.families import Families, Unreadable
 from durable_console._service.recovery.members import Member
 from durable_core import history, keys
 
@@ -19,11 +20,13 @@ class Futility:
         member: The workflow itself, or a descendant that its retry reaches.
         call: The call of that member whose failure stays. Without one, neither new code nor a fork
             is offered.
+        gone_on: A descendant of that member which was retried alone, or "".
     """
 
     said: str
     member: Member
     call: str = ""
+    gone_on: str = ""
 
 
 async def find_futility(families: Families, top: Member) -> Futility | None:
@@ -47,8 +50,17 @@ async def find_futility(families: Families, top: Member) -> Futility | None:
                 return Futility(f"A retry cannot help {top.workflow}: {said}", top)
         if call := await final_failure(families, member):
             said = f"A retry cannot help {member.workflow} unless its code has changed"
-            return Futility(f"{said}: {_explain(member, call)}.", member, call)
+            gone_on = await _find_gone_on(families, member)
+            return Futility(f"{said}: {_explain(member, call)}.", member, call, gone_on)
     return None
+
+
+async def _find_gone_on(families: Families, top: Member) -> str:
+    with suppress(Unreadable):  # a caution says so
+        async for below in families.descend(top, lambda one: one.failed_children):
+            if below.has_gone_on:
+                return below.workflow
+    return ""
 
 
 async def final_failure(families: Families, member: Member) -> str:

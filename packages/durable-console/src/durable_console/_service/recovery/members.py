@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from bisect import bisect_right
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from datetime import datetime
 from functools import cached_property
 from typing import cast
@@ -153,6 +153,11 @@ class Member:
         """Whether its outcome is a cancellation."""
         return isinstance(history.read_outcome(self.records.get(keys.OUTCOME)), Failed)
 
+    @property
+    def has_gone_on(self) -> bool:
+        """Whether a child that has failed once has been retried, and runs or has succeeded."""
+        return not self.is_failed and not self.has_ended_as_cancelled
+
     def child_end(self, call: str) -> str:
         """Returns "Failed", "Cancelled" or "Deleted" if that was the first end of a child."""
         key = history.child_end_key(self.records, call)
@@ -219,6 +224,11 @@ class Member:
         key, call = min(recorded, key=lambda failure: self._positions[failure[0]])
         later = self.calls_after(key, call)
         return [one for one in later if one in self.records or not self.is_rerun(one)]
+
+    @cached_property
+    def calls_since_cancel(self) -> Collection[str]:
+        """The calls that have begun since the request to cancel it, in their order."""
+        return dict.fromkeys(self.calls_after(keys.CANCEL, "") if self.is_cancelled else ())
 
     @cached_property
     def reactions(self) -> list[str]:

@@ -1,0 +1,78 @@
+"""The advice stays right after an operator has cancelled or retried one member of a family."""
+
+from datetime import timedelta
+
+import pytest
+from desk import Desk
+from outage import Outage
+
+from durable_core import Cancelled, start
+
+
+@pytest.mark.parametrize("child", ["refunding/1", "refunding_order/1", "grouped/1"])
+async def test_the_refund_of_a_child_is_still_named_after_its_cancellation(outage, child):
+    await outage.fail("cancellable_order/1", child)
+    await outage.do(f"cancel {child} --yes")
+    shown = await outage.cli("show cancellable_order/1")
+    assert "not undo 'refund'" in shown
+    assert "a second time, delete it, which runs none: durable delete cancellable_order/1" in shown
+    await outage.do("delete cancellable_order/1 --yes")
+    assert outage.done == ["refund"]
+
+
+async def test_twin_a_cancelled_child_without_a_cleanup_leaves_the_refund_to_its_parent(outage):
+    await outage.fail("cancellable_order/1", "shipment/1")
+    await outage.do("cancel shipment/1 --yes")
+    assert "durable delete" not in await outage.cli("show cancellable_order/1")
+    await outage.do("cancel cancellable_order/1 --yes")
+    assert outage.done == ["refund"]
+
+
+async def test_an_order_whose_child_has_shipped_alone_is_not_started_again(outage):
+    await outage.fail("cancellable_order/1", "notifying_order/1")
+    assert "A new run repeats every step" in await outage.cli("show notifying_order/1")
+    outage.down.clear()
+    await outage.do("retry shipment/1 --yes")
+    shown = await outage.cli("show notifying_order/1")
+    assert "new id" not in shown
+    assert "by hand, and delete notifying_order/1" in shown
+    assert "delete cancellable_order/1 instead" in await outage.cli("cancel cancellable_order/1", 1)
+    await outage.do("delete cancellable_order/1 --yes")
+    await outage.do("delete notifying_order/1 --yes")
+    assert outage.done == ["notify", "ship"]
+
+
+async def test_an_overdue_order_whose_child_has_shipped_is_deleted(monkeypatch):
+    desk = Desk(monkeypatch)
+    outage = Outage(desk.store, "--app", "desk_store:opened")
+    order = "cancellable_order/1"
+    await start(desk.store, order, "shipment/1", deadline=timedelta(hours=1))
+    await outage.work()
+    outage.down.clear()
+    await outage.do("retry --safe shipment/1")
+    assert f"retry {order} instead" in await outage.cli(f"cancel {order}", 1)
+    desk.clock.advance(timedelta(hours=2))
+    assert f"delete {order} instead" in await outage.cli(f"cancel {order}", 1)
+    await outage.do(f"delete {order} --yes")
+    assert outage.done == ["ship"]
+
+
+async def test_a_cancelled_order_whose_cleanup_has_failed_is_not_started_again(outage):
+    async def returns(run):
+        try:
+            await run.awaiting("paid", bool)
+        except Cancelled:
+            await outage.functions["notifying_order"](run)
+            raise
+
+    outage.functions["returns"] = returns
+    await outage.fail("returns/1", "shipment/1")
+    await outage.do("cancel returns/1 --yes")
+    outage.down.clear()
+    shown = await outage.cli("show returns/1")
+    assert "new id" not in shown
+    assert "If 'deliver' is still due, do its work by hand before you end returns/1" in shown
+    await outage.call("ship")
+    await outage.do("cancel returns/1 --give-up deliver --yes")
+    await outage.do("retry --safe --all --yes")
+    assert (await outage.state("returns/1"), outage.done) == ("finished", ["notify", "ship"])
