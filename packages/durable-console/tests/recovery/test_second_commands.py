@@ -1,12 +1,13 @@
 """The advice stays right after an operator has cancelled or retried one member of a family."""
 
+from contextlib import suppress
 from datetime import timedelta
 
 import pytest
 from desk import Desk
-from outage import Outage
+from outage import ONCE, Outage
 
-from durable_core import Cancelled, start
+from durable_core import Cancelled, StepFailed, start
 
 
 @pytest.mark.parametrize("child", ["refunding/1", "refunding_order/1", "grouped/1"])
@@ -35,14 +36,32 @@ async def test_an_order_whose_child_has_shipped_alone_is_not_started_again(outag
     await outage.do("retry shipment/1 --yes")
     shown = await outage.cli("show notifying_order/1")
     assert "new id" not in shown
-    assert "by hand, and delete notifying_order/1" in shown
-    assert "delete cancellable_order/1 instead" in await outage.cli("cancel cancellable_order/1", 1)
-    await outage.do("delete cancellable_order/1 --yes")
-    await outage.do("delete notifying_order/1 --yes")
+    assert "by hand, and leave notifying_order/1 failed" in shown
+    assert "leave cancellable_order/1 failed" in await outage.cli("cancel cancellable_order/1", 1)
+    assert "left out cancellable_order/1" in await outage.do("retry --safe --all --yes")
     assert outage.done == ["notify", "ship"]
 
 
-async def test_an_overdue_order_whose_child_has_shipped_is_deleted(monkeypatch):
+async def test_twin_a_fork_after_the_child_that_has_shipped_alone_is_offered(outage):
+    async def billing(run):
+        with suppress(StepFailed):
+            await outage.functions["order"](run)
+        try:
+            await run.step("bill", outage.call, "bill", retry=ONCE)
+        except StepFailed:
+            await run.step("notify", outage.call, "notify")
+            raise
+
+    outage.functions["billing"] = billing
+    outage.down.add("bill")
+    await outage.fail("billing/1", "shipment/1")
+    outage.down.clear()
+    await outage.do("retry shipment/1 --yes")
+    await outage.follow(await outage.cli("show billing/1"), "fork")
+    assert outage.done == ["notify", "ship", "bill"]
+
+
+async def test_an_overdue_order_whose_child_has_shipped_is_left_failed(monkeypatch):
     desk = Desk(monkeypatch)
     outage = Outage(desk.store, "--app", "desk_store:opened")
     order = "cancellable_order/1"
@@ -52,12 +71,13 @@ async def test_an_overdue_order_whose_child_has_shipped_is_deleted(monkeypatch):
     await outage.do("retry --safe shipment/1")
     assert f"retry {order} instead" in await outage.cli(f"cancel {order}", 1)
     desk.clock.advance(timedelta(hours=2))
-    assert f"delete {order} instead" in await outage.cli(f"cancel {order}", 1)
-    await outage.do(f"delete {order} --yes")
+    assert f"leave {order} failed" in await outage.cli(f"cancel {order}", 1)
+    assert f"left out {order}" in await outage.do("retry --safe --all --yes")
     assert outage.done == ["ship"]
 
 
-async def test_a_cancelled_order_whose_cleanup_has_failed_is_not_started_again(outage):
+@pytest.mark.parametrize("is_by_hand", [True, False])
+async def test_a_cancelled_order_whose_cleanup_has_failed_is_not_started_again(outage, is_by_hand):
     async def returns(run):
         try:
             await run.awaiting("paid", bool)
@@ -72,7 +92,12 @@ async def test_a_cancelled_order_whose_cleanup_has_failed_is_not_started_again(o
     shown = await outage.cli("show returns/1")
     assert "new id" not in shown
     assert "If 'deliver' is still due, do its work by hand before you end returns/1" in shown
-    await outage.call("ship")
+    if is_by_hand:
+        await outage.call("ship")
+    else:
+        await outage.do("retry shipment/1 --yes")
+        shown = await outage.cli("show returns/1")
+        assert "Once shipment/1 has finished, give up 'deliver' of returns/1" in shown
     await outage.do("cancel returns/1 --give-up deliver --yes")
     await outage.do("retry --safe --all --yes")
     assert (await outage.state("returns/1"), outage.done) == ("finished", ["notify", "ship"])

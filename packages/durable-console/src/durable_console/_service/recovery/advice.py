@@ -259,19 +259,26 @@ def _ways_past_undos(member: Member) -> Iterator[Action]:
 
 async def run_anew(families: Families, futility: Futility, cautions: Sequence[Caution]) -> Action:
     """Returns how to run the call whose failure a retry would only replay."""
-    workflow = futility.member.workflow
-    if futility.gone_on:
-        said = (
-            f"A new run would repeat the work of {futility.gone_on}. Once that has finished, do "
-            f"what is still due by hand, and delete {workflow}"
-        )
-        return Action("by hand", workflow, said)
-    if futility.member.is_cancelled:  # a new run would do the cancelled work
-        said = f"If {futility.call!r} is still due, do its work by hand before you end {workflow}"
-        return Action("by hand", workflow, said)
+    if said := _by_hand(futility):
+        return Action("by hand", futility.member.workflow, said)
     action = await _fork_or_start(families, futility)
     needed = _conditions(cautions, is_anew=True)  # a numbered reversal may be no caution
     return replace(action, said=f"{action.said}, but only if {needed}")
+
+
+def _by_hand(futility: Futility) -> str:
+    """Returns what to do if a new run would repeat work, or do cancelled work. Otherwise ""."""
+    workflow, call, gone_on = futility.member.workflow, futility.call, futility.gone_on
+    if futility.member.is_cancelled:
+        if gone_on:
+            return f"Once {gone_on} has finished, give up {call!r} of {workflow}"
+        return f"If {call!r} is still due, do its work by hand before you end {workflow}"
+    if gone_on:
+        return (
+            f"A new run would repeat the work of {gone_on}. To keep that work, do the rest by "
+            f"hand, and leave {workflow} failed: even deleting it may make a relative refund"
+        )
+    return ""
 
 
 async def _fork_or_start(families: Families, futility: Futility) -> Action:

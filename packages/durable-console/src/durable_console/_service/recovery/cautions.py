@@ -222,7 +222,8 @@ async def _of_cleanups(families: Families, top: Member) -> list[Caution]:
     found: list[Caution] = []
     async for below in families.descend(top, children_of, below_all=True):
         failures = {call: below.first_failure(call) for call in below.calls}
-        later = dict.fromkeys([*below.kept_after(failures), *below.calls_since_cancel])
+        done = (call for call in below.kept_after(failures) if call in below.records)
+        later = dict.fromkeys([*done, *below.calls_since_cancel])
         if caution := _of_later_calls(below, later):
             found.append(caution)
     return found

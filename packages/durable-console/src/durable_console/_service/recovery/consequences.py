@@ -118,7 +118,7 @@ async def _finished_since(families: Families, member: Member) -> str:
         if member in parents and not overdue:
             remedy = f"To take its result, retry {workflow} instead."
         else:
-            remedy = f"To keep that work, do the rest by hand, and delete {workflow} instead."
+            remedy = f"To keep that work, do the rest by hand, and leave {workflow} failed."
         return (
             f"{below.workflow} has finished since it failed {workflow}, whose cleanup may refund "
             f"what it has done. {remedy}"
