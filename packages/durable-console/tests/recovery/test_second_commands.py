@@ -42,23 +42,25 @@ async def test_an_order_whose_child_has_shipped_alone_is_not_started_again(outag
     assert outage.done == ["notify", "ship"]
 
 
-async def test_twin_a_fork_after_the_child_that_has_shipped_alone_is_offered(outage):
+async def test_no_fork_refunds_what_a_child_has_shipped_alone(outage):
     async def billing(run):
         with suppress(StepFailed):
             await outage.functions["order"](run)
         try:
-            await run.step("bill", outage.call, "bill", retry=ONCE)
+            await run.step("refund", outage.call, "refund", retry=ONCE)
         except StepFailed:
             await run.step("notify", outage.call, "notify")
             raise
 
     outage.functions["billing"] = billing
-    outage.down.add("bill")
+    outage.down.add("refund")
     await outage.fail("billing/1", "shipment/1")
     outage.down.clear()
+    assert "durable fork" in await outage.cli("show billing/1")
     await outage.do("retry shipment/1 --yes")
-    await outage.follow(await outage.cli("show billing/1"), "fork")
-    assert outage.done == ["notify", "ship", "bill"]
+    assert "durable fork" not in await outage.cli("show billing/1")
+    await outage.do("retry --safe --all --yes")
+    assert outage.done == ["notify", "ship"]
 
 
 async def test_an_overdue_order_whose_child_has_shipped_is_left_failed(monkeypatch):
@@ -76,13 +78,14 @@ async def test_an_overdue_order_whose_child_has_shipped_is_left_failed(monkeypat
     assert outage.done == ["ship"]
 
 
-@pytest.mark.parametrize("is_by_hand", [True, False])
-async def test_a_cancelled_order_whose_cleanup_has_failed_is_not_started_again(outage, is_by_hand):
+@pytest.mark.parametrize("is_retried", [False, True])
+async def test_a_cancelled_order_whose_cleanup_has_failed_is_not_started_again(outage, is_retried):
     async def returns(run):
         try:
             await run.awaiting("paid", bool)
         except Cancelled:
             await outage.functions["notifying_order"](run)
+            await run.step("refund", outage.call, "refund")
             raise
 
     outage.functions["returns"] = returns
@@ -91,13 +94,13 @@ async def test_a_cancelled_order_whose_cleanup_has_failed_is_not_started_again(o
     outage.down.clear()
     shown = await outage.cli("show returns/1")
     assert "new id" not in shown
-    assert "If 'deliver' is still due, do its work by hand before you end returns/1" in shown
-    if is_by_hand:
-        await outage.call("ship")
-    else:
+    assert "End returns/1. That may skip 'deliver' and the rest of its cleanup" in shown
+    if is_retried:
         await outage.do("retry shipment/1 --yes")
-        shown = await outage.cli("show returns/1")
-        assert "Once shipment/1 has finished, give up 'deliver' of returns/1" in shown
+        assert "End returns/1 once shipment/1 has finished" in await outage.cli("show returns/1")
     await outage.do("cancel returns/1 --give-up deliver --yes")
+    assert await outage.state("returns/1") == "finished"
+    for by_hand in ["refund"] if is_retried else ["ship", "refund"]:
+        await outage.call(by_hand)
     await outage.do("retry --safe --all --yes")
-    assert (await outage.state("returns/1"), outage.done) == ("finished", ["notify", "ship"])
+    assert outage.done == ["notify", "ship", "refund"]

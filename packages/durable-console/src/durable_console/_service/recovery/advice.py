@@ -270,12 +270,14 @@ def _by_hand(futility: Futility) -> str:
     """Returns what to do if a new run would repeat work, or do cancelled work. Otherwise ""."""
     workflow, call, gone_on = futility.member.workflow, futility.call, futility.gone_on
     if futility.member.is_cancelled:
-        if gone_on:
-            return f"Once {gone_on} has finished, give up {call!r} of {workflow}"
-        return f"If {call!r} is still due, do its work by hand before you end {workflow}"
+        when = f" once {gone_on} has finished" if gone_on else ""
+        return (
+            f"End {workflow}{when}. That may skip {call!r} and the rest of its cleanup, so "
+            "afterwards do by hand what is due and has not run, also in its children"
+        )
     if gone_on:
         return (
-            f"A new run would repeat the work of {gone_on}. To keep that work, do the rest by "
+            f"A new run may repeat or refund the work of {gone_on}. To keep it, do the rest by "
             f"hand, and leave {workflow} failed: even deleting it may make a relative refund"
         )
     return ""

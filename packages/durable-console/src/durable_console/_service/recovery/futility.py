@@ -20,7 +20,7 @@ class Futility:
         member: The workflow itself, or a descendant that its retry reaches.
         call: The call of that member whose failure stays. Without one, neither new code nor a fork
             is offered.
-        gone_on: A descendant that was retried alone, and that a fork would repeat, or "".
+        gone_on: A descendant that was retried alone, or "".
     """
 
     said: str
@@ -50,17 +50,14 @@ async def find_futility(families: Families, top: Member) -> Futility | None:
                 return Futility(f"A retry cannot help {top.workflow}: {said}", top)
         if call := await final_failure(families, member):
             said = f"A retry cannot help {member.workflow} unless its code has changed"
-            gone_on = await _find_gone_on(families, member, call)
+            gone_on = await _find_gone_on(families, member)
             return Futility(f"{said}: {_explain(member, call)}.", member, call, gone_on)
     return None
 
 
-async def _find_gone_on(families: Families, top: Member, call: str) -> str:
-    def children_of(member: Member) -> list[str]:
-        return [one for one in member.failed_children if not top.has_ended_before(one, call)]
-
+async def _find_gone_on(families: Families, top: Member) -> str:
     with suppress(Unreadable):  # a caution says so
-        async for below in families.descend(top, children_of):
+        async for below in families.descend(top, lambda one: one.failed_children):
             if below.has_gone_on and (not below.is_cancelled or below.listed.state == "finished"):
                 return below.workflow
     return ""

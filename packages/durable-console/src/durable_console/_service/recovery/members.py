@@ -187,11 +187,6 @@ class Member:
         """The steps and children that have a record, in the order of their first ones."""
         return list(self._first_positions)
 
-    def has_ended_before(self, child: str, call: str) -> bool:
-        """Returns whether the end of a child is older than the first record of a call."""
-        end = self._positions.get(keys.ENDED + child)
-        return end is not None and end < self._first_positions.get(call, 0)
-
     def first_failure(self, call: str) -> str | None:
         """Returns the key of the first failure of a call that the workflow's code could see."""
         records = self.records
