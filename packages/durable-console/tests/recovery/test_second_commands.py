@@ -80,15 +80,6 @@ async def test_an_overdue_order_whose_child_has_shipped_is_left_failed(monkeypat
 
 @pytest.mark.parametrize("is_retried", [False, True])
 async def test_a_cancelled_order_whose_cleanup_has_failed_is_not_started_again(outage, is_retried):
-    async def returns(run):
-        try:
-            await run.awaiting("paid", bool)
-        except Cancelled:
-            await outage.functions["notifying_order"](run)
-            await run.step("refund", outage.call, "refund")
-            raise
-
-    outage.functions["returns"] = returns
     await outage.fail("returns/1", "shipment/1")
     await outage.do("cancel returns/1 --yes")
     outage.down.clear()
@@ -104,3 +95,24 @@ async def test_a_cancelled_order_whose_cleanup_has_failed_is_not_started_again(o
         await outage.call(by_hand)
     await outage.do("retry --safe --all --yes")
     assert outage.done == ["notify", "ship", "refund"]
+
+
+async def test_work_by_hand_waits_for_a_child_that_still_cleans_up(outage):
+    async def slow_refund(run):
+        try:
+            await outage.functions["order"](run)
+        except Cancelled:
+            await run.awaiting("approved", bool)
+            await run.step("refund", outage.call, "refund")
+            raise
+
+    outage.functions["slow_refund"] = slow_refund
+    await outage.fail("returns/1", "slow_refund/1")
+    await outage.do("cancel returns/1 --yes")
+    assert "every workflow below it have ended or failed" in await outage.cli("show returns/1")
+    await outage.do("cancel returns/1 --give-up deliver --yes")
+    assert "cancelling" in await outage.cli("tree returns/1")
+    assert outage.done == ["notify"]
+    await outage.do("answer slow_refund/1 approved true")
+    assert "cancelling" not in await outage.cli("tree returns/1")
+    assert outage.done == ["notify", "refund"]

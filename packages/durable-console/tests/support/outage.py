@@ -169,6 +169,14 @@ class Shapes:
             await self.order(run)
             raise
 
+    async def returns(self, run):
+        try:
+            await self.waits(run)
+        except Cancelled:
+            await self.notifying_order(run)
+            await self._step(run, "refund")
+            raise
+
     async def batch(self, run):
         await run.children("send", "shipment", range(await run.input(int)), returns=object)
 

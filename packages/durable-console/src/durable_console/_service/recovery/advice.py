@@ -271,9 +271,11 @@ def _by_hand(futility: Futility) -> str:
     workflow, call, gone_on = futility.member.workflow, futility.call, futility.gone_on
     if futility.member.is_cancelled:
         when = f" once {gone_on} has finished" if gone_on else ""
+        undo = f", or undo the work of {gone_on}" if gone_on else ""
         return (
-            f"End {workflow}{when}. That may skip {call!r} and the rest of its cleanup, so "
-            "afterwards do by hand what is due and has not run, also in its children"
+            f"End {workflow}{when}. That may skip {call!r} and the rest of its cleanup{undo}. "
+            "Wait until it and every workflow below it have ended or failed, and only then do by "
+            "hand what is due and has not run in any of them"
         )
     if gone_on:
         return (
