@@ -9,7 +9,9 @@ from desk import Desk
 from outage import Outage
 
 from asking import ask
-from durable_core import Cancelled, StepFailed, start
+from durable_console._service.recovery.cautions import find_cautions
+from durable_console._service.recovery.families import Families
+from durable_core import Cancelled, StepFailed, start, status
 
 
 async def test_the_refund_of_a_grandparent_is_named(outage):
@@ -136,3 +138,8 @@ async def test_the_refund_of_one_cancelled_sibling_among_many_is_named_or_counte
         assert "'refund' of payment/1" in await outage.cli(f"show {workflow}")
     listed = await outage.cli("retry --safe --all --dry-run")
     assert ("'refund' of payment/1" if names == 1 else "has 5 more cautions") in listed
+
+    few = Families(outage.store, most=5)  # as on a page, which keeps what it has found
+    found = await find_cautions(few, await status(outage.store, "checkout/1"))
+    assert "unlock" in {caution.call for caution in found}
+    assert found[-1].kind == "unread"

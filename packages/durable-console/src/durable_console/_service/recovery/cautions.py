@@ -146,7 +146,7 @@ async def _of_member(families: Families, member: Member) -> AsyncIterator[Cautio
         yield caution
     if caution := await _of_kept_children(families, member):
         yield caution
-    for caution in await _of_cancelled_children(families, member):
+    async for caution in _of_cancelled_children(families, member):
         yield caution
     if final:  # a fork may repeat what its children have lost
         async for below in families.descend(member, lambda one: one.failed_children):
@@ -191,26 +191,28 @@ async def _of_kept_children(families: Families, top: Member) -> Caution | None:
     return None
 
 
-async def _of_cancelled_children(families: Families, top: Member) -> list[Caution]:
+async def _of_cancelled_children(families: Families, top: Member) -> AsyncIterator[Caution]:
     """A failure in a `TaskGroup` cancels the other children, which may refund.
 
-    Children with the same name and cleanup get one caution, so that a lone refund stands out.
+    Children with the same name and cleanup share one caution, so that a lone refund stands out.
     """
     if top.is_cancelled:
-        return []
+        return
     if top in _OF_CANCELLED_CHILDREN:
-        return _OF_CANCELLED_CHILDREN[top]
+        for known in _OF_CANCELLED_CHILDREN[top]:
+            yield known
+        return
     found: dict[tuple[str, ...], Caution] = {}
     for child in (*top.dropped_children, *top.kept_children):
         below = await families.read(child)
         if below is None or not below.is_cancelled:
             continue
         if caution := _of_later_calls(below, below.calls_since_cancel):
-            found.setdefault((body_of(child), *below.calls_since_cancel), caution)
+            yield found.setdefault((body_of(child), *below.calls_since_cancel), caution)
         if below.children or below.listed.state != "finished":
             said = f"{child} was cancelled, and may clean up. A retry does not undo that."
-            found.setdefault((body_of(child),), Caution("relative", child, said))
-    return _OF_CANCELLED_CHILDREN.setdefault(top, list(found.values()))
+            yield found.setdefault((body_of(child),), Caution("relative", child, said))
+    _OF_CANCELLED_CHILDREN[top] = list(found.values())
 
 
 async def _of_cleanups(families: Families, top: Member) -> list[Caution]:
@@ -259,7 +261,7 @@ async def _of_ancestors(families: Families, top: Member) -> AsyncIterator[Cautio
             yield _of_deadline(parent, child)
         if parent.is_failed and is_rerun and (kept := await _of_kept_children(families, parent)):
             yield kept
-        for caution in await _of_cancelled_children(families, parent):
+        async for caution in _of_cancelled_children(families, parent):
             yield caution
         child = parent
 
