@@ -1,5 +1,6 @@
 """The advice stays right after an operator has cancelled or retried one member of a family."""
 
+import asyncio
 from contextlib import suppress
 from datetime import timedelta
 
@@ -116,3 +117,22 @@ async def test_work_by_hand_waits_for_a_child_that_still_cleans_up(outage):
     await outage.do("answer slow_refund/1 approved true")
     assert "cancelling" not in await outage.cli("tree returns/1")
     assert outage.done == ["notify", "refund"]
+
+
+async def test_a_child_that_has_failed_after_its_parent_is_retried_through_it(outage):
+    async def late(run):
+        await run.awaiting("packed", bool)
+        await outage.functions["shipment"](run)
+
+    async def parcels(run):
+        children = ("shipment/1", "late/1")
+        await asyncio.gather(*(run.child(child, child, returns=object) for child in children))
+
+    outage.functions.update(late=late, parcels=parcels)
+    await outage.fail("parcels/1")
+    await outage.do("answer late/1 packed true")
+    outage.down.clear()
+    assert "Retry parcels/1 first, with `--safe`." in await outage.cli("show late/1")
+    for _ in range(2):  # each retry reaches only the next child
+        await outage.do("retry --safe parcels/1")
+    assert (await outage.state("parcels/1"), outage.done) == ("finished", ["ship"] * 2)
