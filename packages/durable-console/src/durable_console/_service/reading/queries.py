@@ -11,8 +11,8 @@ from datetime import datetime, timedelta, tzinfo
 from typing import NamedTuple
 
 from durable_console._service.reading import encoded, estimates
-from durable_console._service.status.awaited_ends import is_for_end
-from durable_console._service.status.kept_slots import kept_for
+from durable_console._service.reading.awaited_ends import is_for_end
+from durable_console._service.reading.kept_slots import kept_for
 from durable_console._service.text import formatting
 from durable_console._service.text.causes import causes, describes, with_shared_parts, without_key
 from durable_core import NotParsed, Retry, Store, result, status

@@ -12,8 +12,8 @@ from itertools import cycle
 from typing import TypeAlias, cast
 
 from durable_console._service.reading import other_queues, queries
+from durable_console._service.reading.cancellations import find_outliving
 from durable_console._service.reading.catalogs import has_changed_its_list, name_catalog
-from durable_console._service.status.cancellations import find_outliving
 from durable_console._service.text import causes
 from durable_console._service.text.formatting import STATES, headline, spelled
 from durable_core import Failed, Store, keys, result

@@ -1,1 +1,1 @@
-"""What a workflow is doing, and what holds it up."""
+"""What a workflow is, what it is doing, and what holds it up."""

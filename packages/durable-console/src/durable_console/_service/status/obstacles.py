@@ -12,11 +12,11 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Literal, TypeAlias
 
+from durable_console._service.fleet import queues
+from durable_console._service.fleet.workers import Fleet, WorkerReport, read_fleet
 from durable_console._service.reading import other_queues, queries
 from durable_console._service.reading.concurrency import together
 from durable_console._service.status import activity
-from durable_console._service.summaries import queues
-from durable_console._service.summaries.workers import Fleet, WorkerReport, read_fleet
 from durable_console._service.text.formatting import count, grouped
 from durable_core import Store
 from durable_core.contract import LimitSeen, Listed, WaitList, offers

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence, Set
 from dataclasses import dataclass, field
 
-from durable_console._service.status.cancellations import find_cancelling, find_outliving
+from durable_console._service.reading.cancellations import find_cancelling, find_outliving
 from durable_console._service.status.obstacles import Conditions, Obstacle, may_be_kept
 from durable_core import Store
 from durable_core.contract import Listed

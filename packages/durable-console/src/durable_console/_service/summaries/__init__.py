@@ -1,1 +1,1 @@
-"""The whole store: its names, queues, workers and schedules."""
+"""The whole store: its overview, names and schedules."""

@@ -6,13 +6,13 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import datetime
 
+from durable_console._service.fleet.state_counts import correct_counts
 from durable_console._service.reading import estimates, queries
 from durable_console._service.reading.concurrency import together
 from durable_console._service.reading.known_names import KnownNames, known_names
 from durable_console._service.reading.search import Hung, WorkflowFilter
 from durable_console._service.status.obstacles import Conditions
 from durable_console._service.summaries import names, schedules
-from durable_console._service.summaries.state_counts import correct_counts
 from durable_core import Store
 from durable_core.contract import Listed, Minute, State
 

@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING
 from durable_console._service.reading import other_queues, queries
 from durable_console._service.reading.concurrency import together
 from durable_console._service.reading.encoded import check_codec
-from durable_console._service.run_history.schedule_runs import last_runs
 from durable_console._service.status.obstacles import Conditions, Obstacle
+from durable_console._service.summaries.schedule_runs import last_runs
 from durable_console._service.text.formatting import count
 from durable_core import Store, keys, status
 from durable_core._flow import command_line

@@ -5,11 +5,11 @@ from __future__ import annotations
 from dataclasses import dataclass
 from datetime import datetime
 
+from durable_console._service.fleet.state_counts import read_counts
+from durable_console._service.fleet.workers import Fleet, read_fleet
 from durable_console._service.reading import estimates, queries
 from durable_console._service.reading.concurrency import together
 from durable_console._service.reading.search import UNFINISHED, WorkflowFilter
-from durable_console._service.summaries.state_counts import read_counts
-from durable_console._service.summaries.workers import Fleet, read_fleet
 from durable_core import Store, keys
 from durable_core.contract import Queues, offers
 

@@ -1,0 +1,1 @@
+"""The workers of a store, the queues that they serve, and the backlog of those."""
