@@ -1,0 +1,52 @@
+"""Asks the store to bring a cached workflow back to this worker.
+
+[RUN-CACHE-STAYS] A worker that caches a workflow asks a store with `Affinity` for the workflow's
+    next wakeup, unless the worker takes no more work.
+[RUN-CACHE-SPREADS] A worker whose passes compete for its CPU leaves some cached workflows to any
+    worker. The longer their histories are, the fewer it leaves.
+
+Reason for RUN-CACHE-SPREADS: Workflows that one worker took in a burst would otherwise share one
+core for ever. But each move costs a replay, and unbounded moves would overload a busy fleet.
+"""
+
+import math
+import time
+from datetime import timedelta
+
+from durable_core.contract import Affinity, Turn, offers
+from durable_core.worker._settings import WorkerSettings
+
+_BUSY = 0.7  # the share of one core from which the process counts as busy
+_SAMPLE = 0.1  # seconds over which that share is measured, at least
+_MOVED_RECORDS = 100  # a second: what other workers may have to replay for a busy one
+_BURST = 3.0  # seconds for which that allowance adds up
+
+
+class Preferences:
+    """Decides for which cached workflows one run of a worker asks."""
+
+    def __init__(self, settings: WorkerSettings) -> None:
+        self._store = settings.durable
+        self._monotonic = settings.monotonic
+        self._sampled_at = self._monotonic()
+        self._sampled_cpu = time.process_time()
+        self._is_busy = False
+        self._next_move = -math.inf
+
+    def ask(self, turn: Turn, period: timedelta, *, records: int, is_alone: bool) -> None:
+        """Asks for the wakeup that follows a turn. `is_alone`: the worker has no other turn."""
+        if not offers(self._store, Affinity):
+            return
+        now = self._monotonic()
+        self._sample(now)
+        if self._is_busy and not is_alone and now >= self._next_move:
+            self._next_move = max(self._next_move, now - _BURST) + records / _MOVED_RECORDS
+        else:
+            self._store.prefer(turn, period)
+
+    def _sample(self, now: float) -> None:
+        elapsed = now - self._sampled_at
+        if elapsed >= _SAMPLE:
+            cpu = time.process_time()
+            self._is_busy = cpu - self._sampled_cpu > _BUSY * elapsed
+            self._sampled_at, self._sampled_cpu = now, cpu
