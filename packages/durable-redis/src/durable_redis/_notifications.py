@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import secrets
 import time
 from asyncio.tasks import sleep
 from collections.abc import Awaitable, Callable, Sequence
@@ -34,7 +35,8 @@ _ERRORS = (RedisError, RedisClusterException, OSError)
 class Listener:
     """Listens while somebody waits, on one connection for each partition.
 
-    `notifications` counts those received from each.
+    `notifications` counts those received from each. `name` is that of a second list, by which
+    others wake this listener alone. [AFF-FIRST]
 
     Whoever makes a workflow due puts the token into the list. A worker may die while it has the
     token, or while only it knows the next due time. So the others poll again after `block` seconds
@@ -44,6 +46,7 @@ class Listener:
     def __init__(self, server: Server, layout: Layout, lease: timedelta) -> None:
         self._server, self._layout, self._keys = server, layout, layout.bells()
         self.block: float = max(min(_LONGEST, lease.total_seconds() / 4), _SHORTEST)
+        self.name: str = secrets.token_hex(8)
         self.notifications: list[int] = [0] * len(self._keys)
         self._waiting: set[asyncio.Future[None]] = set()
         self._is_wanted = asyncio.Event()  # set while somebody waits
@@ -76,15 +79,14 @@ class Listener:
 
     async def _listen(self, partition: int) -> None:
         key, pause = self._keys[partition], _FIRST_PAUSE
+        pop = packed("BLPOP", key + b":" + self.name.encode(), key, str(self.block))
         while True:
             try:
                 connection = await self._server.own_connection(key, self.block)
                 try:
                     while True:
                         await self._is_wanted.wait()
-                        has_token = (
-                            await connection.send(packed("BLPOP", key, str(self.block))) is not None
-                        )
+                        has_token = await connection.send(pop) is not None
                         pause = _FIRST_PAUSE
                         if has_token and not self._waiting:
                             await self._give_back(partition)

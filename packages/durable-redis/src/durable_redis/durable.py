@@ -67,6 +67,7 @@ from durable_redis._connection import Argument, Reply
 from durable_redis._deprecated import accepts_declared
 from durable_redis._describe import describe, prepare
 from durable_redis._diagnosis import Finding, diagnose
+from durable_redis._keeper import Keeper
 from durable_redis._listed import check_asked, encode_report, listed
 from durable_redis._queues import RedisQueues
 from durable_redis._roster import RedisRoster
@@ -148,6 +149,7 @@ class RedisDurable(Opened, RedisCatalog, RedisQueues, RedisRoster, RedisWaitList
         self._coding, self._evictions = RedisCoding(codec), evictions
         self._checkpointer = RedisCheckpointer.within(self._server, self._layout, self._coding)
         self._scheduler = scheduler.within(self._server, self._layout, lease)
+        self._keeper = Keeper(self._server, self._layout, self._scheduler.bell.name)
         self._owned = list[Closable]()
         self._watchers = [
             Watchers(self._server, self._layout, partition, self._read_result)
@@ -341,24 +343,27 @@ class RedisDurable(Opened, RedisCatalog, RedisQueues, RedisRoster, RedisWaitList
 
         async def poll(partition: int) -> tuple[list[Turn] | None, float | None]:
             self._forget_expired()
-            return await self._server.granted(
-                self._begin(partition, storable(worker), *arguments), self._requeue
+            taking = self._begin(
+                partition, storable(worker), *arguments, room=limit, waits=bool(seconds)
             )
+            return await self._server.granted(taking, self._requeue)
 
-        return await self._scheduler.partitions.first(poll, seconds, list[Turn]())
+        search = self._scheduler.partitions.first(poll, seconds, list[Turn]())
+        return await (self._keeper.wait_for(search, limit) if seconds else search)
 
     async def _begin(
-        self, partition: int, worker: str, *arguments: Argument
+        self, partition: int, worker: str, *arguments: Argument, room: int, waits: bool
     ) -> tuple[list[Turn] | None, float | None]:
         keys, now, is_heartbeat = self._layout.of_partition(partition), time.monotonic(), ""
         if worker and (
             self._last_heartbeat[0] != worker or now - self._last_heartbeat[1] > _HEARTBEAT_INTERVAL
         ):
             self._last_heartbeat, is_heartbeat = (worker, now), "1"
+        taker = self._keeper.name if waits else ""
+        full_at = room if waits and partition in self._keeper.partitions else ""
+        arguments = *arguments, worker, is_heartbeat, taker, full_at
         while True:
-            again, more, *turns = parts(
-                await self._server.run("begin", keys, nonce(), *arguments, worker, is_heartbeat)
-            )
+            again, more, *turns = parts(await self._server.run("begin", keys, nonce(), *arguments))
             if turns:
                 return [self._turn(parts(turn), worker) for turn in turns], None
             # otherwise the first wakeups could not run and were moved away, so poll again
@@ -418,6 +423,11 @@ class RedisDurable(Opened, RedisCatalog, RedisQueues, RedisRoster, RedisWaitList
         _check_turn(turn)
         await self._checkpointer.begin_anew(turn.holder, value, after, receipt_of(turn.delivery))
 
+    def prefer(self, turn: Turn, period: timedelta, /) -> None:
+        """Asks for the next wakeup of a cached workflow. [AFF-FIRST]"""
+        check_duration(period, "period")
+        self._keeper.prefer(turn.holder, period)
+
     async def pause(
         self,
         turn: Turn,
@@ -430,7 +440,8 @@ class RedisDurable(Opened, RedisCatalog, RedisQueues, RedisRoster, RedisWaitList
     ) -> None:
         """Ends the pass while the workflow waits. [DUR-PAUSE] [DUR-PAUSE-SAID] [DUR-TURN-FENCED]"""
         at = "" if due is None else micros_at(check_moment(due, "due"))
-        await self._end("pause", turn, at, encode_report(reason, waiting), storable(trace))
+        hint = self._keeper.hint(turn.holder)
+        await self._end("pause", turn, at, encode_report(reason, waiting), storable(trace), *hint)
 
     async def fail(
         self,

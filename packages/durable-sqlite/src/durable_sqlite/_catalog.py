@@ -10,7 +10,7 @@ from itertools import islice
 from typing import get_args
 
 from durable_core.contract import Failure, Listed, Minute, QueueSeen, State, Wait, WorkerSeen
-from durable_sqlite import _claims, _records, _schema, _sql
+from durable_sqlite import _claims, _keepers, _records, _schema, _sql
 from durable_sqlite._transaction import Tx, moment, moment_or_none
 
 _PART = 200  # workflows that are discarded in one commit
@@ -160,6 +160,7 @@ def asked(tx: Tx, worker: str, queue: str) -> None:
     if _schema.has_added_tables(tx):
         tx.execute(_sql.FORGET_QUEUES, (tx.now - LATELY,))
         tx.execute(_sql.QUEUE_ASKED, (queue, tx.now))
+    _keepers.expire(tx)
 
 
 def workers(tx: Tx) -> list[WorkerSeen]:

@@ -50,6 +50,10 @@ class IdleWorkers:
             self._channel(queue).notify_one()
         self._everybody.notify(skips_marked=True)
 
+    def notify_each(self, queue: str) -> None:
+        """Wakes all other workers of a queue. It is thread-safe. [AFF-FIRST]"""
+        self._channel(queue).notify()
+
     def notify_all(self) -> None:
         """Wakes the workers of all other stores."""
         self._everybody.notify()

@@ -13,7 +13,7 @@ from durable_core.errors import SchemaMismatch
 from durable_sqlite import _access, _sql
 from durable_sqlite._transaction import Tx
 
-VERSION = 3
+VERSION = 4
 USABLE = 1  # from this version on, a file that may not be migrated is used as it is
 # The tables, with their columns, that a file of version 1 lacks. It stays at that version where it
 # is read-only, or opened with `create=False`.
@@ -25,6 +25,8 @@ _ADDED_TABLES = {
     "workflow_tag": ("workflow", "name", "value"),
     "workflow_waiter": ("name", "ticket", "workflow", "queue", "since", "asks"),
 }
+VIEWS_ADDED_IN = 3  # later versions add only hints
+_KEEPERS_ADDED_IN = 4
 
 
 class Unmigrated(SchemaMismatch):
@@ -76,7 +78,7 @@ def _adapted(execute: Callable[..., sqlite3.Cursor]) -> Callable[..., sqlite3.Cu
 
 @cache
 def _for_version(statement: str, version: int) -> str:
-    if version >= VERSION:
+    if version >= VIEWS_ADDED_IN:
         return statement
     statement = _sql.BEFORE_VERSION_3.get(statement, statement)
     return statement if version >= _TABLES_ADDED_IN else _without_tables(statement)
@@ -97,6 +99,16 @@ def is_current(tx: Tx) -> bool:
 def has_added_tables(tx: Tx) -> bool:
     """Returns whether the file has the tables for tags, priorities, pauses and wait lists."""
     return _has_version(tx, _TABLES_ADDED_IN)
+
+
+def has_views(tx: Tx) -> bool:
+    """Returns whether the file has what keeps limits and views fast beside a backlog."""
+    return _has_version(tx, VIEWS_ADDED_IN)
+
+
+def has_keepers(tx: Tx) -> bool:
+    """Returns whether the file has the tables that keep a cached workflow with its worker."""
+    return _has_version(tx, _KEEPERS_ADDED_IN)
 
 
 def _has_version(tx: Tx, version: int) -> bool:

@@ -52,10 +52,11 @@ class Clock:
 class Changes:
     """What transactions did that somebody may be waiting for."""
 
-    __slots__ = ("due", "ended", "published")
+    __slots__ = ("due", "ended", "left_to_keepers", "published")
 
     def __init__(self) -> None:
         self.due: set[str] = set()  # the queues in which a wakeup may be due, or due earlier
+        self.left_to_keepers: set[str] = set()  # those in which one waits for a certain worker
         self.ended: set[str] = set()  # the workflows that finished or failed
         self.published: dict[str, int] = {}  # the last number of each stream that grew
 
@@ -65,6 +66,7 @@ class Changes:
     def add(self, later: Changes) -> None:
         """Adds those of a later transaction."""
         self.due |= later.due
+        self.left_to_keepers |= later.left_to_keepers
         self.ended |= later.ended
         self.published |= later.published
 

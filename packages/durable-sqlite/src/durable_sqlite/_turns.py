@@ -12,9 +12,10 @@ from durable_core.codec import Decoded
 from durable_core.contract import Pass, Turn
 from durable_core.errors import Fenced, NotAsked, Unread
 from durable_core.keys import OUTCOME, is_for_engine
-from durable_sqlite import _catalog, _claims, _records, _sql, _wait_lists, _wakeups
+from durable_sqlite import _catalog, _claims, _keepers, _records, _sql, _wait_lists, _wakeups
 from durable_sqlite._claims import PassReport
 from durable_sqlite._coding import SqliteCoding, Stored
+from durable_sqlite._keepers import Hint, Keeper
 from durable_sqlite._transaction import Tx, moment
 from durable_sqlite._wakeups import Due
 
@@ -37,6 +38,12 @@ class BeginRequest:
     limit: int
     worker: str
     coding: SqliteCoding
+    keeper: Keeper | None = None  # the caller, if it waits
+
+    @property
+    def taker(self) -> str | None:
+        """The name of a caller that leaves wakeups to other keepers. [AFF-ONLY]"""
+        return None if self.keeper is None else self.keeper.name
 
 
 def arrive(
@@ -112,7 +119,7 @@ def begin(tx: Tx, request: BeginRequest) -> list[Turn] | None:
     turns: list[Turn] = []
     rows = request.limit
     for _ in range(_ROUNDS):
-        free = _free(tx, request.queue, request.limit - len(turns), rows)
+        free = _free(tx, request, request.limit - len(turns), rows)
         if free:
             turns += [
                 _turn(tx, request, row, number)
@@ -123,15 +130,18 @@ def begin(tx: Tx, request: BeginRequest) -> list[Turn] | None:
         rows = max(request.limit, _ROWS)
     if len(turns) == request.limit:
         tx.changes.due.add(request.queue)  # another worker has to look for more
+    if request.keeper is not None and request.keeper.has_asked:
+        _keepers.answer(tx, request.keeper.name, is_full=len(turns) == request.limit)
     return turns or None
 
 
-def _free(tx: Tx, queue: str, limit: int, look_at: int) -> list[Due] | None:
+def _free(tx: Tx, request: BeginRequest, limit: int, look_at: int) -> list[Due] | None:
     """Returns wakeups whose workflows can run, or `None` when nothing is due.
 
-    Others that it finds are removed or postponed.
+    Others that it finds are removed, postponed, or left to their keepers.
     """
-    rows = _wakeups.in_order(tx, queue, look_at)
+    queue = request.queue
+    rows = _wakeups.in_order(tx, queue, look_at, request.taker)
     free: list[Due] = []
     for row in rows:
         if row.is_finished:
@@ -142,7 +152,7 @@ def _free(tx: Tx, queue: str, limit: int, look_at: int) -> list[Due] | None:
             and (held := _claims.live_until(tx, row.workflow)) is not None
         ):
             _wakeups.put_off(tx, row.workflow, queue, held)
-        else:
+        elif row.keeper is None or not _keepers.call(tx, queue, row.keeper):
             free.append(row)
             if len(free) == limit:
                 break
@@ -229,8 +239,11 @@ def pause(
     receipt: int,
     due: int | None,
     report: PassReport,
+    hint: Hint | None = None,
 ) -> None:
     """Releases and acknowledges, with the next wakeup when there is a due time. [DUR-PAUSE]"""
+    if hint is not None:
+        _keepers.add(tx, queue, holder.token, hint)
     _claims.release(
         tx,
         holder.workflow,

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from durable_core.contract import Delivery
-from durable_sqlite import _sql
+from durable_sqlite import _schema, _sql
 from durable_sqlite._transaction import Tx, moment
 
 
@@ -22,6 +22,7 @@ class Due(NamedTuple):
     held_until: int | None  # when the claim on its workflow expires, if one is held
     is_unsorted: int  # whether any wakeup of the queue has to be moved ahead first
     has_returning: int  # whether any has to get its position back first
+    keeper: str | None  # another worker that has the workflow in its cache, and room
 
 
 class Taken(NamedTuple):
@@ -63,9 +64,16 @@ def keep_position(tx: Tx, workflow: str, queue: str) -> None:
     tx.execute(_sql.KEEP_POSITION, (workflow, queue))
 
 
-def next_due(tx: Tx, queue: str) -> int | None:
-    """Returns when a worker of the queue should poll again. [SCH-NEXT-DEEP]"""
-    earliest: int | None = tx.execute(_sql.NEXT_DUE, (queue,)).fetchall()[0][0]
+def next_due(tx: Tx, queue: str, taker: str | None = None) -> int | None:
+    """Returns when a worker of the queue should poll again. [SCH-NEXT-DEEP]
+
+    With a `taker`, a wakeup that is left to another keeper counts from the end of the grace.
+    """
+    if taker is not None and _schema.has_keepers(tx):
+        found = tx.execute(_sql.NEXT_DUE_FOR, (queue, tx.now, taker))
+    else:
+        found = tx.execute(_sql.NEXT_DUE, (queue,))
+    earliest: int | None = found.fetchall()[0][0]
     return earliest
 
 
@@ -75,12 +83,14 @@ def due(tx: Tx, queue: str) -> Due | None:
     return candidates[0] if candidates else None
 
 
-def in_order(tx: Tx, queue: str, limit: int) -> list[Due]:
+def in_order(tx: Tx, queue: str, limit: int, taker: str | None = None) -> list[Due]:
     """Returns the first due wakeups, after moving ahead the urgent ones and the waiters of limits.
+
+    With a `taker`, it omits those that are left to another keeper.
 
     Clauses: [STA-AHEAD] [LIM-POSITION]
     """
-    rows = _first_due(tx, queue, limit)
+    rows = _first_due(tx, queue, limit, taker)
     if not rows or not (rows[0].is_unsorted or rows[0].has_returning):
         return rows
     if rows[0].is_unsorted:
@@ -88,11 +98,15 @@ def in_order(tx: Tx, queue: str, limit: int) -> list[Due]:
         tx.execute(_sql.MOVED_AHEAD, (queue, tx.now))
     if rows[0].has_returning:
         tx.execute(_sql.RESTORE_POSITIONS, (queue, tx.now))
-    return _first_due(tx, queue, limit)
+    return _first_due(tx, queue, limit, taker)
 
 
-def _first_due(tx: Tx, queue: str, limit: int) -> list[Due]:
-    return list(map(Due._make, tx.execute(_sql.NEXT_DELIVERY, (queue, tx.now, limit))))
+def _first_due(tx: Tx, queue: str, limit: int, taker: str | None) -> list[Due]:
+    if taker is not None and _schema.has_keepers(tx):
+        rows = tx.execute(_sql.NEXT_DELIVERY_FOR, (queue, tx.now, limit, taker))
+    else:
+        rows = tx.execute(_sql.NEXT_DELIVERY, (queue, tx.now, limit))
+    return list(map(Due._make, rows))
 
 
 def take(tx: Tx, queue: str, row: Due, receipt: int, lease: int) -> Delivery:

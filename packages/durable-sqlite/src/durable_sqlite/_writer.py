@@ -348,6 +348,8 @@ class Writer:
         )
         if changes.due:
             self.idle_workers.notify(changes.due)
+        for queue in changes.left_to_keepers:
+            self.idle_workers.notify_each(queue)
         if is_watched:
             self._watched.notify()
 

@@ -1,7 +1,8 @@
 #!lua
 -- begin: takes what is due, claims it and loads it.
 -- KEYS: all; the keys of records, list and claim have an empty id, and the script appends the id of each workflow
--- ARGV: nonce, lease, budget, how many turns at most, worker, '1' to record its heartbeat
+-- ARGV: nonce, lease, budget, how many turns at most, worker, '1' to record its heartbeat, the caller's name as a keeper or '' if it does not wait,
+--   with how many turns it is full or '' if it keeps nothing here
 -- returns: in how many microseconds to look again or '', 1 when more may be due, then for each turn: workflow, receipt, attempt, lapses,
 --   due time, token, when it was granted, and its records, or nil where there are more than a turn brings
 -- It picks the workflows itself, so their keys are not in KEYS, but they are in the same slot. It reads all of them before it writes, so that an
@@ -12,8 +13,11 @@
 --@include claims
 --@include wakeups
 --@include queues
+--@include keepers
+local taker, full_at = ARGV[7], tonumber(ARGV[8])
 local limit, room = tonumber(ARGV[4]), 2000000 -- bytes that one call brings at most: the server does nothing else meanwhile
 local MOST_RECORDS = 64 -- a worker may have a longer history in its cache, and then loads only what is new
+local MOST_SKIPPED = 200 -- wakeups that are left to their keepers [AFF-SAME]
 
 local function loaded(workflow, bytes)
   bytes = tonumber(bytes or '0')
@@ -52,26 +56,38 @@ end
 if is_paused then
   return {'', 0}
 end
-local due = due_now(limit + 32, ARGV[2])
+local window = limit + 32
+local due = due_now(window, ARGV[2])
 local finished, held, free = {}, {}, {}
-for place = 1, #due, 2 do
+local skipped, deadlines = 0, {}
+local place = 1
+while due[place] and #free < limit do
   local workflow, time = due[place], due[place + 1]
   local known = redis.call('HMGET', R .. workflow, OUTCOME, SIZE, AHEAD)
-  local claim = redis.call('HMGET', C .. workflow, 't', 'l', 'a', 'z', 'k')
+  local claim = redis.call('HMGET', C .. workflow, 't', 'l', 'a', 'z', 'k', 'h')
   local lapses = held_until(C .. workflow, claim[2], claim[3])
+  local keeper, deadline
+  if claim[6] and taker ~= '' and skipped < MOST_SKIPPED then
+    keeper, deadline = left_to(claim[6], claim[1], taker)
+  end
   if known[1] then
     table.insert(finished, workflow)
   elseif lapses then
     table.insert(held, {workflow = workflow, lapses = lapses, priority = known[3]})
+  elseif keeper then
+    if skipped == 0 then -- they stay in Z, so read past them
+      window = window + MOST_SKIPPED
+      due = redis.call('ZRANGEBYSCORE', Z, '-inf', clock, 'WITHSCORES', 'LIMIT', 0, window)
+    end
+    skipped = skipped + 1
+    deadlines[keeper] = deadline
   else
     table.insert(free, {
       workflow = workflow, time = time, last_token = claim[1], records = loaded(workflow, known[2]), is_empty = not known[2],
-      has_queue = (claim[4] or '') ~= '', priority = known[3], position = claim[5],
+      has_queue = (claim[4] or '') ~= '', priority = known[3], position = claim[5], hint = claim[6],
     })
   end
-  if #free == limit then
-    break
-  end
+  place = place + 2
 end
 
 for _, workflow in ipairs(finished) do
@@ -88,10 +104,22 @@ for place, found in ipairs(free) do
   local workflow, receipt = found.workflow, ARGV[1] .. '.' .. place
   local attempt, lapses, since = take(workflow, found.time, receipt, ARGV[2], found.priority, found.position)
   local token = grant(C .. workflow, workflow, found.last_token, receipt, ARGV[3], ARGV[2], ARGV[5], found.is_empty)
+  if found.hint then
+    redis.call('HDEL', C .. workflow, 'h')
+  end
   if not found.has_queue then
     redis.call('HSET', C .. workflow, 'z', Z)
   end
   table.insert(turns, {workflow, receipt, attempt, lapses, since, token, clock, found.records})
 end
-local more = #free < limit and #due == 2 * (limit + 32)
-return {next_time(#free == limit), more and 1 or 0, unpack(turns)}
+if full_at then
+  set_full(taker, #free == full_at)
+end
+local is_busy = #free == limit
+local again = next_time(is_busy, is_busy and 0 or skipped)
+for keeper, deadline in pairs(deadlines) do
+  call_keeper(keeper, deadline)
+  again = int(math.min(tonumber(again) or GRACE, deadline - now))
+end
+local more = not is_busy and #due == 2 * window
+return {again, more and 1 or 0, unpack(turns)}

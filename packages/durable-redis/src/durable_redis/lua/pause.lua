@@ -1,13 +1,17 @@
 #!lua flags=allow-oom
 -- pause: releases and acknowledges, with the next wakeup when there is a due time.
 -- KEYS: all
--- ARGV: workflow, token, receipt, due time or '', what the pass leaves, traceback
+-- ARGV: workflow, token, receipt, due time or '', what the pass leaves, traceback; for a cached workflow also its keeper, and for how long
 -- returns: 1
 -- [DUR-PAUSE] [DUR-PAUSE-SAID] [DUR-TURN-FENCED] [DUR-CO-COMMIT]
 --@include keys
 --@include clock
 --@include claims
 --@include wakeups
+--@include keepers
+if ARGV[7] and while_held(C, ARGV[2]) then
+  become_keeper(ARGV[7], ARGV[2], tonumber(ARGV[8]))
+end
 release(C, ARGV[1], ARGV[2], ARGV[5], ARGV[6])
 if ARGV[4] == '' then
   done(ARGV[1], ARGV[3])

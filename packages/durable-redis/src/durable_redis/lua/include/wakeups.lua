@@ -209,9 +209,9 @@ local function due_now(limit, lease)
 end
 
 -- In how many microseconds to look again, or ''. Another worker has to look when something due is left, and also when this one is busy now: it
--- was perhaps the only one that knew when the next is due.
-local function next_time(busy)
-  local first = redis.call('ZRANGE', Z, 0, 0, 'WITHSCORES')
+-- was perhaps the only one that knew when the next is due. The first `skipped` wakeups do not count.
+local function next_time(busy, skipped)
+  local first = redis.call('ZRANGE', Z, skipped or 0, skipped or 0, 'WITHSCORES')
   if not busy then
     redis.call('HSET', X, LOOKED, clock)
   end
