@@ -205,3 +205,14 @@ async def test_single_node_refuses_joined_calls_that_leave_the_node(shop):
         counts = Counter()
         await every_call(shop, store, "near", lambda kind: shop.counting(counts, kind))
     assert counts.total() == 0
+
+
+async def test_a_burst_for_a_limit_keeps_its_order_with_a_commit_for_each_call(shop):
+    slots = [Slot("burst", "call", 8, None)]
+    async with shop.open() as store:
+        await start_many(store, dict.fromkeys(f"w{number}" for number in range(12)))
+        turns = await store.begin(NOW, MINUTE, limit=12)
+        ends = await asyncio.gather(*(store.acquire(turn.holder, slots, MINUTE) for turn in turns))
+    assert [end and end.behind for end in ends] == [None] * 8 + [0, 1, 2, 3]
+    places = f"{shop.schema}.workflow_place WHERE name = 'burst'"
+    assert shop.query(f"SELECT count(DISTINCT xmin::text) FROM {places}") == [["8"]]

@@ -31,7 +31,7 @@ class Sender(Protocol):
 
 
 @dataclass(slots=True)
-class _Waiting:
+class QueuedCall:
     """A call and its caller. The first parameter is the workflow."""
 
     params: Call
@@ -48,7 +48,7 @@ class _Waiting:
 
 
 class Batcher:
-    """Sends the waiting calls of a statement of `_sql.GROUPED`, one group at a time.
+    """Sends the waiting calls of a statement of `_sql.BATCHED`, one group at a time.
 
     A call never waits for others to join it. If the server refuses a group, each of its calls is
     retried alone, so only the one that is at fault fails or waits.
@@ -58,14 +58,14 @@ class Batcher:
         self._sender = sender
         self._text = text
         self._own = own
-        self._waiting: deque[_Waiting] = deque()
+        self._waiting: deque[QueuedCall] = deque()
         self._sending: asyncio.Task[None] | None = None
         # the workflows with a call that goes by itself: their next calls would delay a group too
         self._apart: Counter[object] = Counter()
 
     def call(self, params: Call, patience: float) -> asyncio.Future[Rows]:
         """Makes a call, even if the future that gets its row is cancelled."""
-        call = _Waiting(params, patience, asyncio.get_running_loop().create_future())
+        call = QueuedCall(params, patience, asyncio.get_running_loop().create_future())
         if params[0] in self._apart:
             self._set_apart(call)
             return call.done
@@ -75,7 +75,7 @@ class Batcher:
         return call.done
 
     async def _send_all(self) -> None:
-        group: list[_Waiting] = []
+        group: list[QueuedCall] = []
         try:
             while self._waiting:
                 count = first_group(call.params for call in self._waiting)
@@ -89,12 +89,12 @@ class Batcher:
             self._waiting.clear()
             raise
 
-    async def _send(self, group: Sequence[_Waiting]) -> None:
+    async def _send(self, group: Sequence[QueuedCall]) -> None:
         try:
             text, params = together(self._text, [call.params for call in group])
             rows = await self._sender.once(text, params, own=self._own)
         except Exception as error:
-            may_succeed_apart = isinstance(error, HELD) or (len(group) > 1 and _is_refusal(error))
+            may_succeed_apart = isinstance(error, HELD) or (len(group) > 1 and is_refusal(error))
             for call in group:
                 if may_succeed_apart:
                     self._set_apart(call)
@@ -104,11 +104,11 @@ class Batcher:
             for call, row in zip(group, rows, strict=True):
                 call.succeed([row])
 
-    def _set_apart(self, call: _Waiting) -> None:
+    def _set_apart(self, call: QueuedCall) -> None:
         self._apart[call.params[0]] += 1
         _ = self._sender.spawn(self._send_apart(call))
 
-    async def _send_apart(self, call: _Waiting) -> None:
+    async def _send_apart(self, call: QueuedCall) -> None:
         try:
             rows = await self._sender.patiently(
                 self._text, call.params, own=self._own, patience=call.patience
@@ -124,7 +124,7 @@ class Batcher:
                 del self._apart[workflow]
 
 
-def _is_refusal(error: Exception) -> bool:
+def is_refusal(error: Exception) -> bool:
     """Returns whether the server rolled back a statement, perhaps because of one of its calls."""
     if not isinstance(error, psycopg.Error) or error.sqlstate is None:
         return False

@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-import asyncio
 import json
-from collections.abc import AsyncGenerator, Sequence
-from contextlib import asynccontextmanager, suppress
+from collections.abc import Sequence
 from datetime import datetime, timedelta
 from functools import cached_property
 from typing import cast
@@ -17,47 +15,9 @@ from durable_core.keys import MOST_SHOWN, check_limit, check_slots, check_withdr
 from durable_postgres import _sql
 from durable_postgres._coding import instant, number, span, text
 from durable_postgres._connection import READING, Connections
+from durable_postgres._limit_calls import LimitCalls
 from durable_postgres._notifications import Notifier
 from durable_postgres._ranks import Ranks
-
-_LONGEST_WAIT = 5.0  # seconds; in an outage the calls must not time out one after the other
-_MOST_SEEN = 10_000  # a burst may never end
-
-
-class _Burst:
-    """The concurrent calls for one limit, and the workflows that have had their turn."""
-
-    def __init__(self) -> None:
-        self.lock = asyncio.Lock()
-        self.seen: set[str] = set()
-
-
-class Arrivals:
-    """Lets the calls of one process reach a wait list in the order in which they were made.
-
-    The server takes one call of a limit at a time, and refuses the others after 50 ms. A burst
-    would join in the order of its retries, and keep all connections from steps that hold a slot.
-    """
-
-    def __init__(self) -> None:
-        self._bursts: WeakValueDictionary[str, _Burst] = WeakValueDictionary()
-
-    @asynccontextmanager
-    async def turn(self, name: str, workflow: str) -> AsyncGenerator[None]:
-        """Waits for earlier calls. A workflow that asks again does not: its slot may be free."""
-        burst = self._bursts.setdefault(name, _Burst())
-        has_lock = False
-        if workflow not in burst.seen:
-            with suppress(TimeoutError):
-                async with asyncio.timeout(_LONGEST_WAIT):
-                    has_lock = await burst.lock.acquire()
-            if len(burst.seen) < _MOST_SEEN:
-                burst.seen.add(workflow)
-        try:
-            yield
-        finally:
-            if has_lock:
-                burst.lock.release()
 
 
 class PostgresWaitLists:
@@ -69,8 +29,14 @@ class PostgresWaitLists:
     _ranks: Ranks
 
     @cached_property
-    def _arrivals(self) -> Arrivals:
-        return Arrivals()
+    def _limit_calls(self) -> WeakValueDictionary[str, LimitCalls]:
+        return WeakValueDictionary()  # limits for each customer have countless names
+
+    def _calls_for(self, name: str) -> LimitCalls:
+        calls = self._limit_calls.get(name)
+        if calls is None:
+            calls = self._limit_calls[name] = LimitCalls(self._connections)
+        return calls
 
     async def acquire(
         self, holder: Pass, slots: Sequence[Slot], patience: timedelta, /
@@ -78,8 +44,7 @@ class PostgresWaitLists:
         """Takes the slots, or joins the wait list. Raises: `Fenced`. [LIM-SLOTS] [LIM-ORDER]"""
         check_slots(holder.workflow, slots, patience)
         params = (holder.workflow, holder.token, self._queue, _as_json(slots), span(patience))
-        async with self._arrivals.turn(slots[0].name, holder.workflow):
-            (row,) = await self._connections.call(_sql.ACQUIRE, (*params, self._ranks.get(holder)))
+        row = await self._calls_for(slots[0].name).acquire((*params, self._ranks.get(holder)))
         fenced, has_woken, behind, waited, ask_in = row
         if fenced:
             raise Fenced(holder.workflow, holder.token, slots[0].step)
@@ -93,7 +58,7 @@ class PostgresWaitLists:
         """Gives the slots back, and wakes the next waiters. [LIM-WAKE]"""
         check_slots(holder.workflow, slots, patience)
         params = (holder.workflow, holder.token, _as_json(slots), span(patience))
-        ((has_woken,),) = await self._connections.call(_sql.VACATE, params)
+        ((has_woken,),) = await self._calls_for(slots[0].name).vacate(params)
         if has_woken:
             self._notifier.advanced(slots[0].name)
 

@@ -1,0 +1,190 @@
+"""The concurrent calls for one limit share a commit, and keep their order.
+
+The server takes one transaction of a limit at a time, and refuses the others after 50 ms. Sent side
+by side, a burst would join the wait list in the order of its retries, and keep all connections from
+the steps that hold a slot. Sent one by one, it would admit one workflow for each round trip.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from asyncio.tasks import sleep
+from collections import deque
+from collections.abc import Sequence
+
+from psycopg.errors import LockNotAvailable
+
+from durable_postgres import _sql
+from durable_postgres._batches import QueuedCall, is_refusal
+from durable_postgres._connection import PATIENCE, Connections
+from durable_postgres._driver import Rows
+from durable_postgres._statements import FIRST_PAUSE, LONGEST_PAUSE, Call, held, together
+
+_GROUP = 32  # calls in one commit at most: other processes wait for the limit's lock meanwhile
+_UNORDERED = 4  # statements in flight, of calls whose order does not matter
+_LONGEST_WAIT = 5.0  # seconds; in an outage the calls must not time out one after the other
+_MOST_WAITERS = 10_000  # a burst may never end
+
+
+class _Lane:
+    """Calls of one statement in their order, of which at most `width` groups are in flight."""
+
+    def __init__(self, text: str, *, width: int) -> None:
+        self.text = text
+        self.width = width
+        self.waiting: deque[QueuedCall] = deque()
+        self.senders: set[object] = set()  # a token for each task that sends groups
+
+    def is_wanted(self, call: QueuedCall) -> bool:
+        """A caller that has left may have given its slot back already, and would keep a new one."""
+        return self.text == _sql.VACATE or not call.done.cancelled()
+
+    def take(self, size: int) -> list[QueuedCall]:
+        """Removes and returns the next group."""
+        group: list[QueuedCall] = []
+        while self.waiting and len(group) < size:
+            call = self.waiting.popleft()
+            if self.is_wanted(call):
+                group.append(call)
+        return group
+
+
+class LimitCalls:
+    """The calls of one process for one limit. The first parameter of each is its workflow.
+
+    Only newcomers wait for each other. A slot would be idle while its release, or the call of the
+    waiter that gets it next, stood behind a burst.
+    """
+
+    def __init__(self, connections: Connections) -> None:
+        self._connections = connections
+        self._newcomers = _Lane(_sql.ACQUIRE, width=1)
+        self._returning = _Lane(_sql.ACQUIRE, width=_UNORDERED)
+        self._leaving = _Lane(_sql.VACATE, width=_UNORDERED)
+        self._waiters: set[object] = set()  # workflows that have their position in the list
+        # the groups in flight that may take slots, by the end of each
+        self._acquiring: dict[asyncio.Future[None], Sequence[QueuedCall]] = {}
+
+    async def acquire(self, params: Call) -> Call:
+        """Returns the row of `_sql.ACQUIRE`. Once it is cancelled, it is not sent any more."""
+        workflow = params[0]
+        lane = self._returning if workflow in self._waiters else self._newcomers
+        (row,) = await self._enqueue(lane, params)
+        _, _, behind, _, _ = row
+        if behind is None:
+            self._waiters.discard(workflow)
+        elif len(self._waiters) < _MOST_WAITERS:
+            self._waiters.add(workflow)
+        return row
+
+    async def vacate(self, params: Call) -> Rows:
+        """Runs `_sql.VACATE`, even if the caller is cancelled."""
+        return await self._enqueue(self._leaving, params)
+
+    def _enqueue(self, lane: _Lane, params: Call) -> asyncio.Future[Rows]:
+        call = QueuedCall(params, PATIENCE, self._connections.home.check().create_future())
+        lane.waiting.append(call)
+        if len(lane.senders) < lane.width:
+            sender = object()
+            lane.senders.add(sender)
+            _ = self._connections.spawn(self._send_all(lane, sender))
+        return call.done
+
+    @property
+    def _can_group(self) -> bool:
+        """In the Citus layout no commit is for two workflows. The first call reads the layout."""
+        layout = self._connections.layout
+        return layout is not None and not layout.is_distributed
+
+    async def _send_all(self, lane: _Lane, sender: object) -> None:
+        """Sends what waits. A refused group is halved, until the call at fault is alone."""
+        loop = asyncio.get_running_loop()
+        size = _GROUP
+        group: list[QueuedCall] = []
+        try:
+            while group := lane.take(size if self._can_group else 1):
+                timer = loop.call_later(_LONGEST_WAIT, self._bypass, lane, sender)
+                try:
+                    is_answered = await self._send(lane, group)
+                finally:
+                    timer.cancel()
+                if is_answered:
+                    size = min(size * 2, _GROUP)
+                else:
+                    lane.waiting.extendleft(reversed(group))
+                    size = len(group) // 2
+        except asyncio.CancelledError:  # with its event loop
+            for call in (*group, *lane.waiting):
+                call.done.cancel()
+            lane.waiting.clear()
+            raise
+        finally:
+            lane.senders.discard(sender)
+
+    def _bypass(self, lane: _Lane, sender: object) -> None:
+        """Lets no call wait any longer for a sender that is stuck."""
+        lane.senders.discard(sender)
+        while lane.waiting:
+            _ = self._connections.spawn(self._send_alone(lane, lane.waiting.popleft()))
+
+    async def _send(self, lane: _Lane, group: Sequence[QueuedCall]) -> bool:
+        """Returns whether each call has its row or its error. Otherwise nothing was written."""
+        if len(group) == 1:
+            await self._send_alone(lane, group[0])
+            return True
+        try:
+            rows = await self._attempt(lane, group)
+        except Exception as error:
+            if is_refusal(error):
+                return False
+            for call in group:
+                call.fail(error)
+        else:
+            for call, row in zip(group, rows, strict=True):
+                call.succeed([row])
+        return True
+
+    async def _send_alone(self, lane: _Lane, call: QueuedCall) -> None:
+        try:
+            await self._retry_while_locked(lane, call)
+        except Exception as error:
+            call.fail(error)
+        finally:
+            call.done.cancel()  # only if this task is cancelled
+
+    async def _retry_while_locked(self, lane: _Lane, call: QueuedCall) -> None:
+        until = time.monotonic() + call.patience
+        pause = FIRST_PAUSE
+        while lane.is_wanted(call):
+            try:
+                return call.succeed(await self._attempt(lane, [call]))
+            except LockNotAvailable as error:
+                if time.monotonic() + pause > until:
+                    raise held(lane.text, call.params, call.patience) from error.__cause__
+            await sleep(pause)
+            pause = min(pause * 2, LONGEST_PAUSE)
+
+    async def _attempt(self, lane: _Lane, group: Sequence[QueuedCall]) -> Rows:
+        """Sends a group once. Raises: `LockNotAvailable`, and the driver's other errors."""
+        statement, params = together(lane.text, [call.params for call in group])
+        ended: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        if lane is self._leaving:
+            await self._wait_for_cancelled({call.params[0] for call in group})
+        else:
+            self._acquiring[ended] = group
+        try:
+            return await self._connections.call(statement, params, patience=0, is_shielded=True)
+        finally:
+            self._acquiring.pop(ended, None)
+            ended.set_result(None)
+
+    async def _wait_for_cancelled(self, workflows: set[object]) -> None:
+        """Waits for calls that were cancelled in flight: a release must not overtake them."""
+        ends = [
+            ended
+            for ended, group in self._acquiring.items()
+            if any(call.done.cancelled() and call.params[0] in workflows for call in group)
+        ]
+        if ends:
+            await asyncio.wait(ends)
