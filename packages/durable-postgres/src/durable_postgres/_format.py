@@ -11,7 +11,7 @@ from typing import NamedTuple
 from durable_core.errors import SchemaMismatch
 from durable_postgres import _sql
 from durable_postgres._coding import number, text
-from durable_postgres._driver import Connection, fetched
+from durable_postgres._driver import Connection, Rows, fetched
 
 
 class OldSchema(NamedTuple):
@@ -24,7 +24,11 @@ class OldSchema(NamedTuple):
     @classmethod
     async def find(cls, connection: Connection, name: str) -> OldSchema | None:
         """Returns the schema of this name if it has data format 1."""
-        rows = await fetched(connection, _sql.FORMAT1.encode(), (name,))
+        return cls.of(await fetched(connection, _sql.FORMAT1.encode(), (name,)))
+
+    @classmethod
+    def of(cls, rows: Rows) -> OldSchema | None:
+        """Returns the schema that `_sql.FORMAT1` has found, if any."""
         if not rows:
             return None
         ((database, found, partitions),) = rows

@@ -84,7 +84,9 @@ class PostgresHost:
         """Makes the guest. Later, the transactions that need it may hold all of a pooler."""
         connections = self._checkpointer.connections
         notifier = self._checkpointer.bell
-        ((database,),) = await connections.call(_DATABASE)
+        database: object = connections.database
+        if database is None:
+            ((database,),) = await connections.call(_DATABASE)
         schema = await connections.located()
         transactions = JoinedTransactions(connections, notifier, await notifier.channel())
         if self._guest is None or self._guest.transactions.is_closed:

@@ -18,7 +18,7 @@ LayoutName: TypeAlias = Literal["plain", "citus"]
 Fetch: TypeAlias = Callable[[str, Sequence[object]], Awaitable[Rows]]
 
 _READ_ONLY = ("workflow_schema", "workflow_layout")
-_KIND = """
+KIND = """
 SELECT to_regclass('pg_catalog.pg_dist_partition') IS NOT NULL, EXISTS (
     SELECT FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
     WHERE n.nspname = %s AND c.relname = 'workflow_layout')
@@ -84,7 +84,13 @@ class Layout:
 
         Raises: `SchemaMismatch` on a worker node of Citus.
         """
-        ((has_citus, is_distributed),) = await fetch(_KIND, (schema,))
+        (kind,) = await fetch(KIND, (schema,))
+        return await cls.of_kind(fetch, schema, kind)
+
+    @classmethod
+    async def of_kind(cls, fetch: Fetch, schema: str, kind: Sequence[object]) -> Layout:
+        """Is `read` for a caller that has the row of `KIND`. Only Citus needs more."""
+        has_citus, is_distributed = kind
         if not has_citus or is_distributed:
             return cls(schema, bool(has_citus), bool(is_distributed), is_exposed=False)
         if await fetch(_IS_WORKER, ()) == [(True,)]:

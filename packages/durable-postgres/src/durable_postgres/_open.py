@@ -63,15 +63,21 @@ def make_pool(url: str, connections: int) -> WarmPool:
             "the database URL cannot be parsed: write postgresql://user:password@host/name, "
             "and pass options of the store, such as schema, separately"
         ) from None
-    return WarmPool(
+
+    async def note_connection(_: object) -> None:
+        pool.has_connected.set()
+
+    pool = WarmPool(
         url,
         connection_class=_Connection,
         min_size=1,
         max_size=connections,
         open=False,
         kwargs={"autocommit": True},
+        configure=note_connection,
         reconnect_timeout=2.0,
     )
+    return pool
 
 
 @asynccontextmanager
