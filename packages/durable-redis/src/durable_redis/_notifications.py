@@ -79,7 +79,7 @@ class Listener:
 
     async def _listen(self, partition: int) -> None:
         key, pause = self._keys[partition], _FIRST_PAUSE
-        pop = packed("BLPOP", key + b":" + self.name.encode(), key, str(self.block))
+        pop = packed("BLPOP", key + f":{self.name}:n".encode(), key, str(self.block))
         while True:
             try:
                 connection = await self._server.own_connection(key, self.block)

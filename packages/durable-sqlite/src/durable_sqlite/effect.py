@@ -25,10 +25,12 @@ _WRITES = codes(
 )
 _TABLES = (
     "asked",
+    "cached",
     "checkpoint",
     "claim",
     "counter",
     "irregular",
+    "keeper",
     "roster",
     "open",
     "paused",

@@ -1,10 +1,11 @@
 -- The worker that has a workflow in its cache is its keeper. The field h of the claim is keeper|token|until, and counts while that token is the last.
 -- A keeper has two keys beside N, which expire: a notification list of its own, and its state. The state is '' while nothing waits for the keeper,
 -- and else the time until which others leave wakeups to it. Each poll of the keeper sets it anew. A keeper without a state has stopped.
+-- Both names end as that of N does, so the `durable copy` of any release knows that it can leave them behind.
 local GRACE, FULL = 500000, '0'
 
 local function state_key(keeper)
-  return N .. ':keeper:' .. keeper
+  return N .. ':' .. keeper .. ':state:n'
 end
 
 -- Makes the holder of C the keeper. Its turn ends, so it has room. [AFF-FIRST]
@@ -38,7 +39,7 @@ end
 -- Wakes a keeper, and notes until when others wait for it. [AFF-FIRST]
 local function call_keeper(keeper, deadline)
   redis.call('SET', state_key(keeper), int(deadline), 'XX', 'KEEPTTL')
-  local list = N .. ':' .. keeper
+  local list = N .. ':' .. keeper .. ':n'
   if redis.call('LLEN', list) == 0 then
     redis.call('RPUSH', list, '1')
   end
