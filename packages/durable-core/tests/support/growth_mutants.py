@@ -72,6 +72,21 @@ async def _(real, checkpointer, workflow, *arguments, **options):
     return await checkpointer.load(workflow)
 
 
+@breaks("RUN-CACHE-STAYS", "durable_core.worker._cache:Cache.ask_for_next", "a worker never asks")
+def _(real, *arguments, **options):
+    return None
+
+
+@breaks("RUN-CACHE-SPREADS", "durable_core.worker._affinity:Preferences.ask", "nothing moves")
+def _(real, *arguments, records, is_alone):
+    real(*arguments, records=records, is_alone=True)
+
+
+@breaks("RUN-CACHE-SPREADS", "durable_core.worker._affinity:Preferences.ask", "everything moves")
+def _(real, *arguments, records, is_alone):
+    real(*arguments, records=0, is_alone=is_alone)
+
+
 @breaks("RUN-CACHE-PACED", "durable_core.worker._cache:Cache._trim", "all that is old goes at once")
 def _(real, cache):
     while cache._must_evict():
