@@ -14,6 +14,7 @@ from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable
 from durable_console import console
 from durable_console._cli import main
+from durable_console.doctor import examined
 
 _LEASE = timedelta(minutes=10)
 
@@ -38,6 +39,10 @@ class Desk:
         page = await ask(self.site, f"/{path}")
         assert page.status == 200, page.text
         return page.text.partition("<main")[2]
+
+    async def verdicts(self, text):
+        """Returns the doctor's verdict for each finding that has this text."""
+        return [one.verdict for one in await examined(self.store) if text in one.said]
 
     async def submit(self, page, action):
         """Posts the hidden fields of a form as a browser does, with CR LF for each line break."""

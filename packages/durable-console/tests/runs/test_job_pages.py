@@ -7,7 +7,7 @@ from datetime import datetime, timedelta
 
 import pytest
 from click.testing import CliRunner
-from desk import Desk, text_of
+from desk import text_of
 
 import durable_core
 from durable_console._cli import main
@@ -18,11 +18,6 @@ from durable_flow.blocking import BlockingClient
 from durable_flow.schedule import schedule
 
 SECOND = timedelta(seconds=1)
-
-
-@pytest.fixture
-def desk(monkeypatch):
-    return Desk(monkeypatch)
 
 
 @pytest.fixture

@@ -7,7 +7,7 @@ from datetime import timedelta
 from uuid import UUID
 
 import pytest
-from desk import Desk, text_of
+from desk import text_of
 
 import durable_core
 from asking import ask
@@ -21,11 +21,6 @@ from durable_flow.jobs._long_step import new_key
 from durable_flow.schedule import schedule
 
 SECOND, HOUR = timedelta(seconds=1), timedelta(hours=1)
-
-
-@pytest.fixture
-def desk(monkeypatch):
-    return Desk(monkeypatch)
 
 
 @pytest.fixture

@@ -17,7 +17,7 @@ from durable_console.telemetry import Telemetry
 from durable_core import GiveUp, Worker, start
 from durable_flow import Saga
 
-PAGE = Path(__file__).parents[3] / "docs" / "how-to" / "monitoring.md"
+PAGE = Path(__file__).parents[4] / "docs" / "how-to" / "monitoring.md"
 PROMTOOL = shutil.which("promtool")
 MINUTES = 120
 

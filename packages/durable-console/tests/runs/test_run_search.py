@@ -14,7 +14,7 @@ from uuid import UUID
 
 import pytest
 import vault
-from desk import Desk, text_of
+from desk import text_of
 from pydantic import BaseModel
 
 import durable_core
@@ -37,11 +37,6 @@ STORED = {
     "title": "\u0130zmir \u2013 O\u2019Brien\xa0 2026",
     "size": 1250.0,
 }
-
-
-@pytest.fixture
-def desk(monkeypatch):
-    return Desk(monkeypatch)
 
 
 @pytest.mark.parametrize(

@@ -3,7 +3,6 @@
 import json
 
 import pytest
-from desk import Desk
 
 from durable_core import GiveUp, Run, Worker, delete
 from durable_flow import workflow
@@ -18,11 +17,6 @@ async def build(version: str) -> None:
 async def deploy(run: Run, version: str) -> None:
     await run.step("build", build, version, failures=(OSError,))
     await run.awaiting("approved", bool)
-
-
-@pytest.fixture
-def desk(monkeypatch):
-    return Desk(monkeypatch)
 
 
 async def fail_runs(desk, number):

@@ -22,7 +22,7 @@ from durable_conformance.memory import MemoryDurable
 from durable_console.telemetry import Telemetry
 from durable_core import GiveUp, Worker, start
 
-PAGE = Path(__file__).parents[3] / "docs" / "how-to" / "monitoring.md"
+PAGE = Path(__file__).parents[4] / "docs" / "how-to" / "monitoring.md"
 PROMETHEUS = shutil.which("prometheus")
 
 pytestmark = [

@@ -1,0 +1,48 @@
+"""Who holds the slots of a limit, and since when."""
+
+from datetime import timedelta
+
+from desk import text_of
+
+from durable_core import Run, Worker, start
+from durable_flow.limit import Limit
+
+MINUTE = timedelta(minutes=1)
+HOUR = timedelta(hours=1)
+STOCK = Limit("warehouse", at_once=1)
+
+
+async def test_a_holder_names_its_limit_and_has_held_it_since_it_got_the_slot(desk):
+    async def stocktake(run: Run) -> None:
+        async with run.hold("lock", STOCK):
+            await run.sleep("settle", 3 * HOUR)
+
+    for key in 1, 2:
+        await start(desk.store, f"stocktake/{key}")
+        await Worker(desk.store).settle({"stocktake": stocktake})
+    waiter = await desk.cli("show", "stocktake/2")
+    assert "holds" not in waiter
+    assert waiter.startswith("stocktake/2 sleeping in step lock; the limit warehouse is taken\n")
+    for time in 3 * HOUR, MINUTE:
+        desk.clock.advance(time)
+        await Worker(desk.store).settle({"stocktake": stocktake})
+    assert "holds" not in await desk.cli("show", "stocktake/1")
+    assert "holds   the limit warehouse, for 1 min\n" in await desk.cli("show", "stocktake/2")
+    assert "holds  stocktake/2, in hold lock, for 1 min\n" in await desk.cli("limits")
+    assert "warehouse, at once: 1 of 1 taken" in await desk.cli("limits")
+    assert "warehouse for 60 s" in text_of(await desk.page("workflow?id=stocktake/2"))
+    limits = text_of(await desk.page("limits"))
+    assert "1 of 1 slot taken" in limits
+    assert "hold lock, for 60 s" in limits
+
+
+async def test_a_limit_that_was_raised_is_not_shown_as_exceeded(desk):
+    async def stocktake(run: Run) -> None:
+        async with run.hold("lock", Limit("warehouse", at_once=await run.input(int))):
+            await run.sleep("settle", HOUR)
+
+    for slots in 1, 2:
+        await start(desk.store, f"stocktake/{slots}", slots)
+        await Worker(desk.store).settle([stocktake])
+    assert "at once: 2 taken" in await desk.cli("limits")
+    assert "2 slots taken" in await desk.page("limits")
