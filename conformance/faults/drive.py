@@ -95,8 +95,11 @@ class Report:
         passes = (
             f"{self.said['PassBegan']} passes, of which {self.said['ClaimLost']} were taken over"
         )
+        cached = (
+            f"cached workflows stayed {self.said['Stayed']} and moved {self.said['Moved']} times"
+        )
         end = ": RED" if self.faults else ": NOT PROVED" if self.unproved else ""
-        return f"{head} in {passes}; {struck or 'no faults'}; {self.verdict}{end}"
+        return f"{head} in {passes}; {cached}; {struck or 'no faults'}; {self.verdict}{end}"
 
 
 class Diary:

@@ -24,6 +24,7 @@ from conformance.faults.fleet import LONGEST, Fleet
 from conformance.faults.places import (
     CitusPlace,
     Place,
+    RedisClusterPlace,
     RedisPlace,
     ReplicatedPlace,
     ServerPlace,
@@ -305,7 +306,7 @@ async def lock(scene: Scene, chance: Random) -> bool:
     return True
 
 
-# ------------------------------------------------------------------------------------ Citus's nodes
+# -------------------------------------------------------------------------------- a cluster's nodes
 
 
 def _cluster(scene: Scene) -> CitusCluster:
@@ -313,16 +314,22 @@ def _cluster(scene: Scene) -> CitusCluster:
     return scene.place.cluster
 
 
+def _data_nodes(scene: Scene) -> Sequence[Server]:
+    if isinstance(scene.place, RedisClusterPlace):
+        return scene.place.cluster.nodes
+    return _cluster(scene).workers
+
+
 async def node_crash(scene: Scene, chance: Random) -> bool:
-    """Kill a worker node. The coordinator and the other node go on."""
-    await asyncio.to_thread(chance.choice(_cluster(scene).workers).kill)
+    """Kill one of the nodes that hold the data."""
+    await asyncio.to_thread(chance.choice(_data_nodes(scene)).kill)
     await asyncio.sleep(chance.uniform(0, 2.5) * LEASE.total_seconds())
     return True
 
 
 async def node_hang(scene: Scene, chance: Random) -> bool:
-    """Stop a worker node for a while: it accepts connections and answers nobody."""
-    chance.choice(_cluster(scene).workers).pause()
+    """Stop such a node for a while: it accepts connections and answers nobody."""
+    chance.choice(_data_nodes(scene)).pause()
     await asyncio.sleep(chance.uniform(0.5, 2.5) * LEASE.total_seconds())
     return True
 
@@ -391,12 +398,8 @@ SERVERS: Final[Mapping[str, Fault]] = {
     "reply": reply,
     "hour": hour,
 }
-NODES: Final[Mapping[str, Fault]] = {
-    "node-crash": node_crash,
-    "node-hang": node_hang,
-    "move": move,
-    "move-online": partial(move, blocking=False),
-}
+NODES: Final[Mapping[str, Fault]] = {"node-crash": node_crash, "node-hang": node_hang}
+SHARDS: Final[Mapping[str, Fault]] = {"move": move, "move-online": partial(move, blocking=False)}
 DISKS: Final[Mapping[str, Fault]] = {"disk": disk, "power": power}
 
 
@@ -410,9 +413,11 @@ def faults_of(
     """
     if store == "sqlite":  # its clock is the machine's, which all its clients share
         return WORKERS, {**DISKS, "lock": lock}
+    if store == "redis-cluster":  # clients learn the nodes' addresses, and would bypass a proxy
+        return {**WORKERS, "clock": clock}, NODES
     own: dict[str, Mapping[str, Fault]] = {
         "postgres": {"promote": promote},
-        "citus": NODES,
+        "citus": {**NODES, **SHARDS},
         "redis": {"promote": promote, "memory": memory},
     }
     on_request: dict[str, Fault] = {"takeover": takeover} if "takeover" in named else {}

@@ -51,7 +51,8 @@ class Member:
 class Fleet:
     """So many workers.
 
-    `said` counts the words of all, `unasked` names those that ended by themselves.
+    `said` counts the words of all, `unasked` names those that ended by themselves. `said` also
+    counts whether the next pass of a cached workflow has "Stayed" with its worker, or "Moved".
 
     `order` gives a worker's order for a release of the code, and `env` more variables for those
     that start from now on.
@@ -64,6 +65,7 @@ class Fleet:
         self.release = 0
         self.env: Mapping[str, str] = {}
         self._size, self._order, self._log = size, order, log
+        self._keepers = dict[str, Member]()
         self._changed = asyncio.Condition()
         self._power = asyncio.Event()
         self._power.set()
@@ -101,9 +103,10 @@ class Fleet:
     async def _listen(self, member: Member) -> None:
         assert member.process.stdout is not None
         async for line in member.process.stdout:
-            word = line.decode().strip()
+            word, _, workflow = line.decode().strip().partition(" ")
             member.said[word] += 1
             self.said[word] += 1
+            self._follow_hint(member, word, workflow)
             await self._tell()
         code = await member.process.wait()
         # one that has only just started knows no signals yet
@@ -112,6 +115,13 @@ class Fleet:
             self.unasked.append(f"a worker ended by itself, with {code}: see {self._log}")
             if len(self.unasked) > MOST_UNASKED:
                 raise RuntimeError(self.unasked[-1])
+
+    def _follow_hint(self, member: Member, word: str, workflow: str) -> None:
+        if word == "Preferred":
+            self._keepers[workflow] = member
+        elif word == "PassBegan" and workflow in self._keepers:
+            keeper = self._keepers.pop(workflow)
+            self.said["Stayed" if keeper is member else "Moved"] += 1
 
     async def _tell(self) -> None:
         async with self._changed:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import sqlite3
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import ExitStack, closing
 from importlib.util import find_spec
 from pathlib import Path
@@ -25,6 +25,7 @@ from durable_conformance.servers import (
     postgres,
     postgres_standby,
     redis,
+    redis_cluster,
 )
 
 TABLE: Final = "CREATE TABLE ledger (id {} PRIMARY KEY, name text, account text, cents integer)"
@@ -110,11 +111,15 @@ class ServerPlace(Place):
         super().put_right()
         self.proxy.delay()
         self.proxy.thaw()
-        for server in self.servers:
-            if server.running:
-                server.resume()
-            else:
-                server.start()
+        _bring_back(self.servers)
+
+
+def _bring_back(servers: Iterable[Server]) -> None:
+    for server in servers:
+        if server.running:
+            server.resume()
+        else:
+            server.start()
 
 
 class ReplicatedPlace(ServerPlace):
@@ -241,12 +246,7 @@ class RedisPlace(ReplicatedPlace):
             raise TimeoutError("the replica has not written everything to its file")
 
     def lines(self) -> list[Line]:
-        found = self.server.call("KEYS", "*ledger")
-        read = self.server.call("LRANGE", "".join(map(_text, _items(found))), 0, -1)
-        return [
-            (name, account, int(cents))
-            for name, account, cents in map(json.loads, map(_text, _items(read)))
-        ]
+        return list(_lines_on(self.server))
 
     def promote(self) -> None:
         assert self.replica is not None
@@ -260,6 +260,31 @@ class RedisPlace(ReplicatedPlace):
         super().put_right()
         self.server.call("CONFIG", "SET", "maxmemory", "0")
         self._have_replica()
+
+
+class RedisClusterPlace(Place):
+    """Three masters that flush each write before they answer. They have no replicas."""
+
+    def __init__(self, exits: ExitStack, room: Path, disk: Disk | None) -> None:
+        super().__init__(exits, room, disk)
+        self.cluster = exits.enter_context(redis_cluster(replicas=0))
+        nodes = ",".join(f"127.0.0.1:{node.port}" for node in self.cluster.nodes)
+        self.url = f"redis+cluster://{nodes}"
+
+    def lines(self) -> list[Line]:
+        return [line for node in self.cluster.nodes for line in _lines_on(node)]
+
+    def put_right(self) -> None:
+        super().put_right()
+        _bring_back(self.cluster.nodes)
+        self.cluster.wait_until_whole()
+
+
+def _lines_on(server: RedisServer) -> Iterator[Line]:
+    for ledger in _items(server.call("KEYS", "*ledger")):
+        for line in _items(server.call("LRANGE", _text(ledger), 0, -1)):
+            name, account, cents = json.loads(_text(line))
+            yield name, account, int(cents)
 
 
 def _items(reply: Reply) -> list[Reply]:
@@ -277,4 +302,5 @@ PLACES: Final[Mapping[str, Callable[[ExitStack, Path, Disk | None], Place]]] = {
     "postgres": PostgresPlace,
     "citus": CitusPlace,
     "redis": RedisPlace,
+    "redis-cluster": RedisClusterPlace,
 }

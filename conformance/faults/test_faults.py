@@ -43,6 +43,7 @@ async def test_transfers_outlive_their_workers(tmp_path: Path) -> None:
     assert not report.faults
     assert report.transfers
     assert report.sagas
+    assert report.said["Stayed"]
 
 
 def test_the_count_finds_nothing_where_nothing_is_wrong() -> None:
@@ -194,7 +195,10 @@ def skip_without_citus() -> None:
 @pytest.mark.parametrize(
     ("store", "seconds"),
     [
-        *(pytest.param(store, 20, marks=pytest.mark.slow) for store in PLACES if store != "citus"),
+        *(
+            pytest.param(store, 20, marks=pytest.mark.slow)
+            for store in ("sqlite", "postgres", "redis")
+        ),
         *(pytest.param(store, 120, marks=pytest.mark.nightly) for store in PLACES),  # soaks
     ],
 )

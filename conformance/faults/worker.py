@@ -27,6 +27,7 @@ from conformance.faults.payouts import PayoutWorkflows
 from conformance.faults.sagas import SagaWorkflows
 from conformance.faults.workload import Bodies, Move
 from durable_core import Durable, Run, WorkflowCache
+from durable_core.contract import Affinity, Turn, offers
 from durable_core.events import Event
 from durable_core.worker import Retry, Worker
 from examples.payments.bank import Bank
@@ -55,6 +56,7 @@ CACHE: Final = WorkflowCache(min_records=0, defer_cleanup=True)
 """Keeps every transfer, although its history is short and it waits inside a `finally`."""
 
 AT_ONCE: Final = 8
+PARTITIONS: Final = 7  # on a Redis Cluster
 SQL: Final = "INSERT INTO ledger (name, account, cents) VALUES ({0}, {0}, {0})"
 LUA: Final = "redis.call('RPUSH', KEYS[1], ARGV[1]) redis.call('RPUSH', KEYS[1], ARGV[2])"
 
@@ -86,8 +88,8 @@ def opened(
     if broken == "flushes late":
         options["synchronous"] = "NORMAL"
     if store.startswith("redis"):
-        # one ledger for all workflows, so one slot
-        options |= {"partitions": 1, "replicas": replicas}
+        partitions = PARTITIONS if store.startswith("redis+cluster") else 1
+        options |= {"partitions": partitions, "replicas": replicas}
     return cast("AbstractAsyncContextManager[Durable[object]]", durable_core.open(store, **options))
 
 
@@ -102,8 +104,8 @@ def move_in(durable: Durable[object]) -> Move[object]:
         case "PostgresDurable":
             return _postgres
         case _:
-            hash_key: Callable[[str], str] = getattr(durable, "hash_key")  # noqa: B009 - of RedisDurable alone
-            return partial(_redis, hash_key("ledger"))
+            hash_key: Callable[[str, str], str] = getattr(durable, "hash_key")  # noqa: B009 - of RedisDurable alone
+            return partial(_redis, partial(hash_key, "ledger"))
 
 
 def _lines(name: str, source: str, target: str, cents: int) -> list[tuple[str, str, int]]:
@@ -141,15 +143,31 @@ def _citus(name: str, source: str, target: str, cents: int) -> SqlEffect:
     return effect
 
 
-def _redis(key: str, name: str, source: str, target: str, cents: int) -> LuaEffect:
+def _redis(
+    ledger_of: Callable[[str], str], name: str, source: str, target: str, cents: int
+) -> LuaEffect:
+    """Each partition has a ledger of its own."""
     from durable_redis import LuaEffect
 
+    workflow, _, _ = name.rpartition("#")
+    key = ledger_of(workflow)
     return LuaEffect(LUA, [key], [json.dumps(line) for line in _lines(name, source, target, cents)])
 
 
 def say(event: Event) -> None:
-    """Tell the driver what happened, in a word."""
-    print(type(event).__name__, flush=True)
+    """Tell the driver what happened, in a word, and to which workflow."""
+    print(type(event).__name__, getattr(event, "workflow", ""), flush=True)
+
+
+def report_hints(store: Affinity) -> None:
+    """Tell the driver whenever the worker asks for the next wakeup of a cached workflow."""
+    prefer = store.prefer
+
+    def reporting(turn: Turn, period: timedelta, /) -> None:
+        prefer(turn, period)
+        print("Preferred", turn.holder.workflow, flush=True)
+
+    store.prefer = reporting  # type: ignore[method-assign]
 
 
 def functions_of(order: Order, durable: Durable[object]) -> Functions:
@@ -169,6 +187,8 @@ async def work(order: Order) -> None:
             lambda: exits.enter_async_context(opened(order.store, order.replicas, order.broken)),
             300.0,
         )
+        if offers(durable, Affinity):
+            report_hints(durable)
         if order.broken in BROKEN:
             BROKEN[order.broken](durable)
         retry = Retry(*RETRY, attempts=1) if order.broken == "impatient" else Retry(*RETRY)
