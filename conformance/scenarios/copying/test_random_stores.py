@@ -63,6 +63,7 @@ READS = [
     "result",
     "roster",
     "tags_of",
+    "taken_workflows",
     "wait_for_guests",
     "workers",
     "workflows",

@@ -12,7 +12,15 @@ from durable_conformance._suite.catalog import listed
 from durable_conformance._support.case import shows
 from durable_conformance._support.context import EVENTUALLY, LONG, NOW, Bench
 from durable_conformance._support.expect import answers, holds, same
-from durable_core.contract import Durable, Listed, QueueCatalog, Queues, QueueSeen, Turn
+from durable_core.contract import (
+    Durable,
+    Listed,
+    QueueCatalog,
+    Queues,
+    QueueSeen,
+    TakenCatalog,
+    Turn,
+)
 
 
 async def seen(bench: Bench) -> dict[str, QueueSeen]:
@@ -103,6 +111,20 @@ async def only_the_unfinished_of_its_own_queue(bench: Bench) -> None:
     same([one.workflow for one in found], order, "their order")
     with_prefix = {one.workflow for one in await catalog.queue_workflows(prefix="r")}
     same(with_prefix, {"retrying/own", "running/own"}, "those with a prefix")
+
+
+@shows("CAT-TAKEN", of=TakenCatalog)
+async def only_those_that_are_taken(bench: Bench) -> None:
+    """Among workflows in every state, and no more than the limit."""
+    store = await bench.open(lease=LONG)
+    await one_in_each_state(bench, store, "own")
+    catalog = bench.as_a(TakenCatalog, store)
+    taken = await answers(catalog.taken_workflows(), "taken_workflows")
+    same(list(taken), list(await bench.catalog.workflows(state="running")), "the entries")
+    await answers(store.begin(EVENTUALLY, LONG), "begin")
+    ids = sorted(one.workflow for one in await catalog.taken_workflows())
+    same(ids, ["due/own", "running/own"], "the ids after another was taken")
+    same(len(await catalog.taken_workflows(limit=1)), 1, "the length of a page of one")
 
 
 @shows("QUE-PAUSE", "queues", of=Queues)

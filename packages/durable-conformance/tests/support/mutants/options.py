@@ -204,6 +204,7 @@ mutant(
     Durable,
     queue_workflows=then(lambda page, _: [one for one in page if one.state != "waiting"]),
 )
+mutant("CAT-TAKEN", "only one is listed", Durable, taken_workflows=then(lambda page, _: page[:1]))
 mutant("QUE-PAUSE", "workflows are given out", Queue, pop=ignores_the_pause)
 mutant("QUE-PAUSE", "begin polls", Durable, begin=polls)
 mutant("QUE-RESUME", "nobody is woken", Queue, wake_sleepers=lambda *_: None)
