@@ -1,5 +1,8 @@
 """What a process pays that only starts a workflow, and what opening learns of the schema."""
 
+import subprocess
+import sys
+
 import pytest
 
 import durable_postgres
@@ -24,6 +27,14 @@ async def test_round_trips_to_open_start_and_close(durable, url, create, monkeyp
             await start(store, "mail/1")
         assert proxy.round_trips <= 12
     assert await durable.is_listed("mail/1")
+
+
+@pytest.mark.slow
+def test_a_client_imports_no_engine_and_no_tool():
+    program = "import sys, durable_postgres; from durable_core import start; print(*sys.modules)"
+    loaded = subprocess.check_output([sys.executable, "-c", program], text=True).split()
+    tools = {f"durable_postgres.{name}" for name in ("_diagnosis", "_roles", "_copy", "_compat")}
+    assert {"durable_core._engine", *tools}.intersection(loaded) == set()
 
 
 async def test_opening_leaves_no_setting_on_a_connection(durable, make_pool):

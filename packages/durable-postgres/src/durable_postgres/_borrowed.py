@@ -12,8 +12,7 @@ import re
 import sys
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import closing
-from dataclasses import dataclass
-from typing import ClassVar, Protocol, cast
+from typing import ClassVar, NamedTuple, Protocol, cast
 
 import psycopg
 from psycopg.pq import TransactionStatus
@@ -101,11 +100,11 @@ def _adapt(connection: object) -> Borrowed:
     )
 
 
-@dataclass(frozen=True, slots=True)
 class _AsyncPsycopg:
-    driver: Connection
-
     is_async: ClassVar[bool] = True
+
+    def __init__(self, driver: Connection) -> None:
+        self.driver = driver
 
     @property
     def autocommits(self) -> bool:
@@ -123,11 +122,11 @@ class _AsyncPsycopg:
         close(self.driver)
 
 
-@dataclass(frozen=True, slots=True)
 class _Psycopg:
-    driver: psycopg.Connection[object]
-
     is_async: ClassVar[bool] = False
+
+    def __init__(self, driver: psycopg.Connection[object]) -> None:
+        self.driver = driver
 
     @property
     def autocommits(self) -> bool:
@@ -165,11 +164,11 @@ class _Psycopg2Connection(Protocol):
     def close(self) -> None: ...
 
 
-@dataclass(frozen=True, slots=True)
 class _Psycopg2:
-    driver: _Psycopg2Connection
-
     is_async: ClassVar[bool] = False
+
+    def __init__(self, driver: _Psycopg2Connection) -> None:
+        self.driver = driver
 
     @property
     def autocommits(self) -> bool:
@@ -218,20 +217,19 @@ class _AsyncpgConnection(Protocol):
     def terminate(self) -> None: ...
 
 
-@dataclass(frozen=True, slots=True)
-class _Translation:
+class _Translation(NamedTuple):
     """A statement as asyncpg takes it, and which of its columns are JSON."""
 
     text: str
     is_json: Sequence[bool]
 
 
-@dataclass(frozen=True, slots=True)
 class _Asyncpg:
-    driver: _AsyncpgConnection
-
     is_async: ClassVar[bool] = True
     _translations: ClassVar[dict[bytes, _Translation]] = {}
+
+    def __init__(self, driver: _AsyncpgConnection) -> None:
+        self.driver = driver
 
     @property
     def autocommits(self) -> bool:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import LiteralString, NamedTuple, cast
 
 from psycopg import AsyncClientCursor
@@ -27,8 +26,7 @@ class Installed(NamedTuple):
     exposed: Rows  # as of `_sql.EXPOSED`
 
 
-@dataclass(frozen=True, slots=True)
-class Survey:
+class Survey(NamedTuple):
     """What the catalogs say of a schema. To read it takes no privileges, and locks no table."""
 
     database: str
