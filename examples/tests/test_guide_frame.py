@@ -157,4 +157,4 @@ async def test_a_chord_of_jobs_calls_its_body_or_its_error_callback(capsys):
     await bundle.start(store, 2, ["a.pdf"])
     await Worker(store).settle([bundle, page["client"].job(lambda path: 1 / 0, name="scan")])
     assert "ZeroDivisionError" in (await bundle.result(store, 2)).reason
-    assert capsys.readouterr().out == "restored 1 originals\n"
+    assert capsys.readouterr().out == "discarded, if it was merged\n"

@@ -6,7 +6,17 @@ from datetime import timedelta
 import pytest
 
 from durable_conformance.testing import simulate, skip_time
-from durable_flow import Finished, NoReply, NotAsked, Run, Worker, workflow
+from durable_flow import (
+    BlockingClient,
+    Finished,
+    NoReply,
+    NotAsked,
+    Retry,
+    Run,
+    Worker,
+    serve,
+    workflow,
+)
 from examples.tests.effects import Effects
 from examples.tests.pages import Page
 
@@ -253,3 +263,96 @@ async def test_a_trial_is_counted_once():
         assert page["metrics"] == {"trials": 1}
 
     await simulate(scenario, [page["trial"]])
+
+
+@pytest.mark.parametrize(("once", "is_first"), [(None, False), ("event 1", True)])
+async def test_only_a_signal_without_once_learns_that_it_is_late(durable, once, is_first):
+    @workflow
+    async def order(run: Run) -> bool:
+        paid = await run.awaiting("paid", bool, timeout=HOUR, default=False)
+        await run.sleep("archive", DAY)
+        return paid
+
+    await order.start(durable, 1)
+    await skip_time(durable, [order], until=2 * HOUR)
+    assert (await order.signal(durable, 1, "paid", True, once=once)).first is is_first
+    assert await skip_time(durable, [order], until="order/1") == Finished(False)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_late", [False, True])
+async def test_a_gift_is_either_invoiced_or_released(is_late):
+    page = Page("starting")
+
+    async def scenario(sim):
+        effects = Effects(page, keyed=["release"])
+        await page["gift"].start(sim.store, 1, 7)
+        await sim.run(until=HOUR)
+        if not is_late and not sim.cancelled:
+            (child,) = await page["checkout"].runs(sim.store)
+            await page["checkout"].signal(sim.store, child.key, "invoice", 9)
+        is_invoiced = await sim.run(until="gift/1") == Finished("invoiced")
+        assert is_invoiced or is_late or sim.cancelled
+        assert effects.standing["release"] == (0 if is_invoiced else 1)
+
+    await simulate(scenario, [page["gift"], page["checkout"]])
+
+
+@pytest.mark.slow
+async def test_each_attempt_bills_the_tenant_that_its_caller_has_chosen():
+    page, billed = Page("context"), set()
+    client = BlockingClient(
+        "sqlite:///unused.db", carry=page["capture_tenant"], step_context=page["as_tenant"]
+    )
+
+    @client.job(name="bill", retry=Retry())
+    def bill(meant: str) -> None:
+        billed.add((meant, page["tenant"].get()))
+
+    @client.job(name="bill_both", retry=Retry())
+    def bill_both() -> None:
+        bill.delay("acme")
+        with page["using"]("globex"):
+            bill.delay("globex")
+
+    async def scenario(sim):
+        billed.clear()
+        with page["using"]("acme"):
+            await bill_both.adelay()
+        await sim.run(until=HOUR)
+        both = {("acme", "acme"), ("globex", "globex")}
+        assert billed == both or (sim.cancelled and billed < both)
+
+    await simulate(scenario, [bill, bill_both])
+
+
+@pytest.mark.slow
+async def test_the_closed_account_of_the_guide_to_encryption_is_refused():
+    verification = Page("encryption")["verification"]
+
+    async def scenario(sim):
+        await verification.start(sim.store, 1, "DE-7031")
+        ended = await sim.run(until=verification.id(1))
+        assert "account DE-7031 is closed" in ended.reason or sim.cancelled
+
+    await simulate(scenario, [verification])
+
+
+async def test_the_codec_hides_the_errors_of_an_outage(tmp_path):
+    """`simulate` has no codec, so this runs the same example on a file."""
+    page, calls = Page("encryption"), []
+
+    async def is_open(account: str) -> bool:
+        calls.append(account)
+        if len(calls) == 1:
+            raise ConnectionError(f"cannot look up {account}")
+        return False
+
+    page.update(is_open=is_open, Retry=lambda: Retry(first=timedelta(milliseconds=1)))
+    verification = page["verification"]
+    async with serve(f"sqlite:///{tmp_path}/bank.db", verification, codec=page["codec"]) as store:
+        await verification.start(store, 1, "DE-7031")
+        ended = await verification.result(store, 1, wait=timedelta(minutes=1))
+    assert "account DE-7031 is closed" in ended.reason
+    assert calls == ["DE-7031"] * 2
+    assert b"DE-7031" not in (tmp_path / "bank.db").read_bytes()

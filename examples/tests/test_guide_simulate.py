@@ -41,7 +41,7 @@ def test_an_undo_below_the_charge_gives_the_message_of_the_guide(tmp_path):
         assert line.removesuffix("...") in output
 
 
-def test_only_the_second_scenario_finds_a_refund_for_a_lost_mail(tmp_path):
+def test_only_the_second_scenario_finds_a_booking_that_fails_with_its_mail(tmp_path):
     output = run_pytest(tmp_path, PAGE.replace("suppress(StepFailed)", "suppress()"), "booking")
     assert "FAILED test_shop.py::test_a_booking_stands" in output
     assert " 1 passed" in output

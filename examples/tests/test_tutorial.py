@@ -9,6 +9,9 @@ from pathlib import Path
 
 import pytest
 
+from durable_conformance.testing import simulate
+from durable_flow import Finished
+from examples.tests.effects import Effects
 from examples.tests.terminal import output_until, pattern
 
 TEXT = (Path(__file__).parents[2] / "docs/tutorial/first-workflow.md").read_text()
@@ -62,3 +65,19 @@ def test_a_workflow_resumes_after_a_kill():
 def test_a_corrected_workflow_resumes():
     follow(BROKEN, JOB.replace("parcel for {customer}", "parcel for {custmer}") + WORKFLOW)
     follow(MENDED, JOB + WORKFLOW)
+
+
+async def test_the_workflow_charges_and_ships_once_under_faults():
+    shop = {"__name__": "shop"}
+    exec(JOB.replace("sleep(10)", "sleep(0)") + WORKFLOW, shop)
+
+    async def scenario(sim):
+        effects = Effects(shop, keyed=["charge", "ship"])
+        await shop["order"].start(sim.store, 1, "Ada")
+        if await sim.run(until="order/1") == Finished("a parcel for Ada"):
+            assert effects.standing == {"charge": 1, "ship": 1}
+        else:
+            assert sim.cancelled
+            assert effects.standing["ship"] <= effects.standing["charge"] <= 1
+
+    await simulate(scenario, [shop["order"]])
