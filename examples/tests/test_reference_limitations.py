@@ -1,5 +1,8 @@
 """The programs of Known limitations end as that page says, and so do their remedies."""
 
+import re
+from textwrap import indent
+
 import pytest
 
 from durable_conformance.testing import simulate
@@ -67,7 +70,7 @@ async def test_a_gathered_failure_drops_a_wait(shop):
 
 @pytest.mark.parametrize(("option", "sent"), [(", cancellable=True", []), ("", ["please pay"])])
 async def test_a_child_outlives_its_task(shop, option, sent):
-    shop.deploy(", cancellable=True", option)
+    shop.deploy("reminder, key", f"reminder, key{option}")
     await shop.start("invoice")
     await shop.signal("paid", True)
     assert await shop.outcome(hours=15 * 24) == ("finished", sent)
@@ -82,12 +85,41 @@ async def test_again_deletes_the_messages_of_a_cancelled_task(shop):
     assert await shop.outcome() == ("waiting", ["a"])
 
 
+async def test_a_new_run_keeps_the_old_start_options(shop):
+    await shop.page["relay"].send(shop.store, "ada", "hello", start=None, tags={"plan": "free"})
+    await shop.work(hours=0)
+    await shop.page["upgrade"](shop.store, "ada")
+    await shop.work(hours=0)
+    assert shop.done == ["hello", "welcome"]
+    assert await shop.store.tags_of("relay/ada") == {"plan": "free"}
+
+
 async def test_the_relay_forwards_each_message(shop):
     for texts in "abc", "de":
         for text in texts:
             await shop.page["post"](shop.store, "ada", text)
         await shop.work()
     assert shop.done == list("abcde")
+
+
+@pytest.mark.parametrize(("is_cancelled_first", "sent"), [(False, ["please pay"]), (True, [])])
+async def test_a_deletion_races_with_the_start_of_a_child(
+    shop, monkeypatch, is_cancelled_first, sent
+):
+    delete = type(shop.store).delete
+
+    async def delete_late(*arguments, **options):
+        await shop.work(hours=0)
+        return await delete(*arguments, **options)
+
+    monkeypatch.setattr(type(shop.store), "delete", delete_late)
+    await shop.page["invoice"].start(shop.store, 1)
+    if is_cancelled_first:
+        await shop.page["invoice"].cancel(shop.store, 1)
+        await shop.work()
+    await shop.page["withdraw"](shop.store, 1)
+    await shop.work(hours=25)
+    assert shop.done == sent
 
 
 async def test_a_subclass_loses_its_fields(shop):
@@ -113,6 +145,21 @@ async def test_an_added_call_hides_an_undo(shop, condition, state):
     assert await shop.outcome() == (state, ["charge"])
 
 
+@pytest.mark.parametrize(("is_inside", "sent"), [(False, []), (True, ["closed"])])
+async def test_an_added_call_ends_a_cleanup(shop, is_inside, sent):
+    added = re.search(r' +if await run.patched\("welcome.*\n.*\n', shop.code)[0]
+    shop.deploy(added, "")
+    await shop.start("rental")
+    await shop.cancel()
+    assert await shop.outcome() == ("waiting", [])
+    if is_inside:
+        shop.deploy(f"{added}    try:\n", f"    try:\n{indent(added, '    ')}")
+    else:
+        shop.deploy()
+    await shop.signal("keys returned", True)
+    assert await shop.outcome() == ("cancelled", sent)
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "function", "success"),
@@ -133,3 +180,26 @@ async def test_a_remedy_that_moves_money_is_all_or_nothing(name, function, succe
         assert is_shipped or sim.cancelled
 
     await simulate(scenario, [page[function]])
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", ["package", "large_package"])
+async def test_a_package_by_hand_keeps_all_items_or_none(name):
+    page = Page("parallel", "../reference/by-hand")
+
+    async def scenario(sim):
+        reserved = set()
+
+        async def reserve(item: str, key: str) -> None:
+            reserved.add(item)
+
+        async def release(item: str) -> None:
+            reserved.discard(item)
+
+        page.update(reserve=reserve, release=release)
+        await page[name].start(sim.store, 1, ["car", "boat"])
+        is_complete = await sim.run(until=f"{name}/1") == Finished(True)
+        assert reserved == ({"car", "boat"} if is_complete else set())
+        assert is_complete or sim.cancelled
+
+    await simulate(scenario, [page[name], page["part"]])
