@@ -12,7 +12,7 @@ from durable_core import Finished, cancel
 from durable_flow import Workflow
 from examples.tests.pages import GUIDE, Page
 
-SOURCE = (GUIDE / "sagas.md").read_text()
+SOURCE = (GUIDE / "sagas.md").read_text() + (GUIDE / "undos.md").read_text()
 HOUR = timedelta(hours=1)
 ACTIONS = ("reserve", "charge", "ship", "send_invoice", "print_label", "create_machine", "install")
 UNDOES = {
@@ -116,7 +116,7 @@ async def all_or_nothing(page, name, refused, sim):
 
 @pytest.fixture
 def page():
-    return Page("sagas")
+    return Page("sagas", "undos")
 
 
 def test_each_saga_of_the_page_is_simulated():

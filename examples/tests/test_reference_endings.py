@@ -1,7 +1,8 @@
-"""The programs of "Rules of cancelling" and "Failures and revival" end as those pages say."""
+"""The reference's programs on cancelling, failures and children end as their pages say."""
 
 import pytest
 
+from durable_core import Cancelled, Finished
 from examples.tests.reference_shop import ReferenceShop
 
 
@@ -138,3 +139,24 @@ async def test_one_caught_exception_fails_the_workflow(failing):
     assert await failing.outcome() == ("failed", ["alert"])
     await failing.retry()
     assert await failing.outcome() == ("finished", ["alert", "mail"])
+
+
+@pytest.mark.parametrize(("option", "state"), [("", "failed"), (", retry=Retry()", "finished")])
+async def test_each_message_uses_up_an_attempt_of_a_step_without_retry(failing, option, state):
+    failing.deploy(", retry=Retry()", option)
+    await failing.start("greeting", down={"hello"}, hours=0)
+    for number in range(19):
+        await failing.started.send(failing.store, 1, number)
+        await failing.work(down={"hello"}, hours=0)
+    assert (await failing.outcome())[0] == state
+
+
+@pytest.mark.parametrize(("is_caught", "result"), [(False, "no opinion"), (True, "late")])
+async def test_a_repeated_call_has_the_end_of_a_cancelled_child(durable, is_caught, result):
+    shop = ReferenceShop("children", durable)
+    if is_caught:
+        wait = 'return await run.awaiting("opinion", str)'
+        shop.deploy(wait, f"try: {wait}\n    except Cancelled: return 'late'")
+        shop.page["Cancelled"] = Cancelled
+    await shop.start("feedback", hours=25)
+    assert await shop.started.result(durable, 1) == Finished(result)
