@@ -16,7 +16,7 @@ _HEAD = """\
 -- and do not apply it: it has the marks of the migrations, such as @schema@, and records no
 -- version. `python -m durable_postgres schema` prints the SQL to apply.
 """
-_DEFINITION = re.compile(r"CREATE (?:OR REPLACE )?(TABLE|VIEW|FUNCTION) @schema@\.(\w+)")
+_DEFINITION = re.compile(r"CREATE (?:OR REPLACE |UNLOGGED )?(TABLE|VIEW|FUNCTION) @schema@\.(\w+)")
 _AMENDMENT = re.compile(
     r"(?:ALTER (?:TABLE|FUNCTION)|COMMENT ON \w+|CREATE (?:UNIQUE )?INDEX \w+ ON|INSERT INTO) "
     r"@schema@\.(\w+)"

@@ -113,7 +113,7 @@ async def fleet(durable, make_pool, monkeypatch):
     once = Connections.once
 
     async def counting(self, text, params, **options):
-        fleet.polls[self] += text == _sql.BEGIN
+        fleet.polls[self] += text == _sql.BEGIN_AS_TAKER
         return await once(self, text, params, **options)
 
     monkeypatch.setattr(Connections, "once", counting)

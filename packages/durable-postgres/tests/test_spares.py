@@ -37,10 +37,10 @@ def let_others_come_back_after(store, connection):
 
 
 async def test_a_statement_stays_on_the_connection_that_has_compiled_it(store):
-    (first,) = connections_of(store, _sql.BEGIN)
+    (first,) = connections_of(store, _sql.BEGIN_AS_TAKER)
     let_others_come_back_after(store, first)
     await begin(store)
-    assert connections_of(store, _sql.BEGIN) == [first]
+    assert connections_of(store, _sql.BEGIN_AS_TAKER) == [first]
 
 
 async def test_another_statement_leaves_that_connection_to_begin(store):
@@ -48,11 +48,13 @@ async def test_another_statement_leaves_that_connection_to_begin(store):
     await connections.once(_sql.NOTIFY, ("channel", ""), own=True)
     await begin(store)
     await connections.once(_sql.NOTIFY, ("channel", ""), own=False)
-    assert set(connections_of(store, _sql.NOTIFY)).isdisjoint(connections_of(store, _sql.BEGIN))
+    assert set(connections_of(store, _sql.NOTIFY)).isdisjoint(
+        connections_of(store, _sql.BEGIN_AS_TAKER)
+    )
 
 
 async def test_a_preferred_connection_that_is_broken_is_replaced(store, operator):
-    (first,) = connections_of(store, _sql.BEGIN)
+    (first,) = connections_of(store, _sql.BEGIN_AS_TAKER)
     let_others_come_back_after(store, first)
     operator.execute("SELECT pg_terminate_backend(%s, 60000)", [first.info.backend_pid])
     await begin(store)

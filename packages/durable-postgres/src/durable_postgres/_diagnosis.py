@@ -6,6 +6,7 @@ from durable_postgres import _schema, _sql
 from durable_postgres._citus_diagnosis import Finding, diagnose_citus
 from durable_postgres._connection import ANSWER, Connections
 from durable_postgres._driver import fetched
+from durable_postgres._keeper import KEEPERS_ADDED_IN
 from durable_postgres._layout import Layout, fetching
 from durable_postgres._notifications import POLL_WITHOUT_LISTEN, is_pooled
 from durable_postgres._roles import check_roles
@@ -33,7 +34,10 @@ async def diagnose(connections: Connections) -> list[Finding]:
             rows = await fetched(connection, _sql.STANDBYS.encode(), ())
             findings.append(_check_standbys([state for (state,) in rows]))
         fetch = fetching(connection)
-        findings += await diagnose_citus(fetch, await Layout.read(fetch, name))
+        layout = await Layout.read(fetch, name)
+        findings += await diagnose_citus(fetch, layout)
+    if 0 < connections.version < KEEPERS_ADDED_IN and not layout.is_distributed:
+        findings.append(_warn_of_missing_keepers(layout))
     if idle_timeout != "0":
         findings.append(_warn_of_idle_timeout(str(idle_timeout)))
     return findings
@@ -89,6 +93,13 @@ def _check_standbys(states: list[object]) -> Finding:
     return "bad", (
         "commits wait for a synchronous standby, and none is connected: start one, or clear "
         "synchronous_standby_names"
+    )
+
+
+def _warn_of_missing_keepers(layout: Layout) -> Finding:
+    return "warning", (
+        f"migration {KEEPERS_ADDED_IN} is missing, so several workers take turns at a cached "
+        f"workflow, and replay it: run {layout.command('--layout=plain')}, and restart the workers"
     )
 
 

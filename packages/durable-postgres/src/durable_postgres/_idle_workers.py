@@ -7,6 +7,8 @@ of the rotation, which it can because notifications reach all processes in the s
 Nothing depends on the first one: each further one polls `_PATIENCE` later, unless it was notified
 of a poll by then, and removes those ahead of it. A process that is not in its own copy of the
 rotation always polls. So copies that differ cost a poll or a delay, and never a wakeup.
+
+For the wakeup of a cached workflow, its keeper moves to the front. [AFF-FIRST]
 """
 
 from __future__ import annotations
@@ -27,6 +29,7 @@ _MOST_HINTS = 256  # with so many unanswered hints a process polls, wherever it 
 DUE = "due"  # a wakeup may be due, or due earlier
 IDLE = "idle"  # the sender has polled, with the last hint before that, and the next due time
 GONE = "gone"  # the process that is named leaves the rotation
+KEPT = "kept"  # a wakeup waits for the process that is named
 EVERY_QUEUE = "*"
 
 
@@ -53,6 +56,7 @@ class PollRotation:
         self._due = math.inf  # when the next wakeup is due, by `time.monotonic`
         self._answered = ""  # the last hint that this process has polled for
         self._owes_answer = False
+        self._is_called = False  # as a keeper
         self._has_joined = False
         self._has_met_others = False
 
@@ -61,6 +65,9 @@ class PollRotation:
 
     def next_poll(self) -> float:
         """Returns when this process has to poll, unless another one does first."""
+        return 0.0 if self._is_called else self._next_turn()
+
+    def _next_turn(self) -> float:
         if len(self._hints) == _MOST_HINTS:
             return 0.0
         since = min(self._hints[0].at, self._due) if self._hints else self._due
@@ -69,7 +76,7 @@ class PollRotation:
     @property
     def expects_work(self) -> bool:
         """Whether a hint is unanswered, or a wakeup has become due."""
-        return bool(self._hints) or self._due <= time.monotonic()
+        return self._is_called or bool(self._hints) or self._due <= time.monotonic()
 
     def _ahead(self) -> list[str]:
         if self._me not in self._order:
@@ -86,10 +93,11 @@ class PollRotation:
     def begin_poll(self) -> None:
         """Notes that a poll begins, which answers every hint so far."""
         now = time.monotonic()
-        if self._has_met_others and self.next_poll() <= now:
+        if self._has_met_others and self._next_turn() <= now:
             for process in self._ahead():
                 self._broadcast(f"{GONE}:{self._name}:{process}")
         self._owes_answer |= self.expects_work
+        self._is_called = False
         if self._hints:
             self._answered = self._hints[-1].notification
             self._hints.clear()
@@ -127,6 +135,11 @@ class PollRotation:
             (process,) = details
             self._order.pop(process, None)
             self._has_joined &= process != self._me
+        elif word == KEPT:
+            (process,) = details
+            self._is_called |= process == self._me and sender != self._me
+            if process in self._order:
+                self._order = {process: None, **self._order}
 
     def _receive_idle(self, sender: str, answered: str, due: str) -> None:
         self._order.pop(sender, None)

@@ -145,6 +145,10 @@ class Notifier:
         name = rotation_name(queue)
         return self._rotations.setdefault(name, PollRotation(name, self._me, self._send_later))
 
+    def address(self, queue: str) -> str:
+        """Returns the name by which a notification calls this process to a queue."""
+        return f"{rotation_name(queue)}:{self._me}"
+
     def ended(self, workflow: str) -> None:
         """Wakes watchers of a workflow, after a commit that may have ended it."""
         self._notify(topic_of(workflow))

@@ -4,7 +4,7 @@ While `pg_dump` or a long report runs, the queue's index keeps an entry for each
 search from its start passes them all. When the server reports that, a worker resumes each search
 where the last one began. That misses what is dated earlier, such as work with a priority, and
 expired leases. So the worker also searches from the start: each second, after a hundred workflows,
-and when it was notified of work and finds none. See `workflow_begin_v3`.
+and when it was notified of work and finds none. See `workflow_begin_v4`.
 """
 
 from __future__ import annotations

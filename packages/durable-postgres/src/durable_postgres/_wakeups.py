@@ -38,10 +38,11 @@ class Wakeups:
         waiting: Sequence[Wait] | None = None,
         reason: str | None = None,
         trace: str = "",
+        hint: tuple[object, ...] = (),
     ) -> None:
         """Acknowledges a delivery, releases a claim, or both in one commit.
 
-        It also stores `waiting` and `reason`, if given.
+        It also stores `waiting` and `reason`, if given, and the `hint` of a `Keeper`.
         """
         waits = None if waiting is None else waits_as_json(waiting)
         given_up, reason = (None if text is None else storable(text) for text in (given_up, reason))
@@ -59,8 +60,9 @@ class Wakeups:
             waits,
             reason,
             storable(trace),
+            *hint,
         )
-        ((again,),) = await self._connections.call(_sql.END, params)
+        ((again,),) = await self._connections.call(_sql.END_CACHED if hint else _sql.END, params)
         if again:
             self._notifier.woken((workflow,))
         if given_up is not None:

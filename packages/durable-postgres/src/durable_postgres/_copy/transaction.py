@@ -12,7 +12,7 @@ from durable_core.errors import Misconfigured, SchemaMismatch
 from durable_postgres._connection import Connections
 from durable_postgres._copy.tables import TABLES, Batch, Row, Table
 from durable_postgres._driver import Connection
-from durable_postgres._migrations import latest_version
+from durable_postgres._migrations import OLDEST_USABLE, latest_version
 from durable_postgres._statements import quoted
 
 _MOST_ROWS, _MOST_SIZE = 5_000, 4_000_000  # of a batch
@@ -114,7 +114,7 @@ async def begin(connections: Connections, *, is_snapshot: bool) -> AsyncGenerato
         await connection.execute(_SETTINGS, prepare=False)
         transaction = Transaction(connection, schema)
         (version,) = await transaction.execute(_VERSION)
-        if version != latest_version():
+        if version not in range(OLDEST_USABLE, latest_version() + 1):
             raise SchemaMismatch(
                 f"schema {schema!r} has version {version}, and this copy knows "
                 f"{latest_version()}: upgrade durable-postgres"
