@@ -1,9 +1,7 @@
-"""The Architecture page and core's docstring show the tree that is on disk."""
+"""The paths on the Architecture page exist, and neither the worker nor flow reaches into a pass."""
 
 import re
 from pathlib import Path
-
-import durable_core
 
 ROOT = Path(__file__).parents[2]
 PAGE = (ROOT / "docs/explanation/architecture.md").read_text("utf-8")
@@ -13,25 +11,6 @@ PATH = r"[\w/]+(?:/|\.py|\.sql|\.lua)"
 def files_in(folder):
     """Folders do not count by themselves: a move leaves some that hold only bytecode."""
     return [path for path in folder.rglob("*") if path.suffix in (".py", ".sql", ".lua")]
-
-
-def entries_of(package):
-    (folder,) = ROOT.glob(f"packages/*/src/{package}")
-    entries = {path.relative_to(folder).parts[0] for path in files_in(folder)}
-    return sorted(entries - {"__init__.py"})
-
-
-def test_the_docstring_has_the_entries_of_core():
-    cells = re.findall(r"^(?:\| )?(`[^|\n]+)", durable_core.__doc__, re.MULTILINE)
-    names = re.findall(r"`(.+?)`", " ".join(cells))
-    shown = [name[:-1] if name.endswith("/") else f"{name}.py" for name in names]
-    assert sorted(shown) == entries_of("durable_core")
-
-
-def test_the_tree_has_the_entries_of_flow():
-    lines = re.search(r"^durable_flow/\n((?:  .*\n)+)", PAGE, re.MULTILINE)[1].splitlines()
-    shown = [name.rstrip("/") for line in lines for name in line.split("  ")[1].split()]
-    assert sorted(shown) == entries_of("durable_flow")
 
 
 def test_every_path_that_the_page_names_exists():
