@@ -72,7 +72,7 @@ jobs:
         with:
           python-version: ${{ matrix.python }}
       - run: uv run --package durable-sqlite python -m examples.payments
-      - run: uv run --no-default-groups --group test pytest -n 4
+      - run: uv run --no-default-groups --group test pytest -n 4 --sample
 
   slow:
     runs-on: ubuntu-latest
@@ -90,8 +90,8 @@ jobs:
           python-version: ${{ matrix.python }}
       - run: sudo .ci/system_packages
       # As root, because the faults `power` and `disk` mount a disk. sudo would reset the PATH.
-      # With paths, it leaves the tests without a marker to the job `tests`, which skips those of the next step.
-      - run: sudo --preserve-env env "PATH=$PATH" .ci/slow --turn="$(git rev-list --count HEAD)" packages conformance examples docs
+      # The job `tests` is not root, and skips the tests of the second step.
+      - run: sudo --preserve-env env "PATH=$PATH" .ci/slow --turn="$(git rev-list --count HEAD)"
       - run: sudo --preserve-env env "PATH=$PATH" uv run pytest packages/durable-sqlite/tests/test_hosting.py packages/durable-conformance/tests/servers/test_disk.py packages/durable-postgres/tests/test_disk.py
 
   readme: # the two commands, on a machine that has Python and pip and no uv

@@ -1,6 +1,6 @@
 """What the stories and the operator explorer excuse is among the manual's known limitations.
 
-An edit of the manual alone can break that, so these tests are in the default run.
+An edit of the manual alone can break that, so these tests are not slow.
 """
 
 from conformance.repository import known_limitations

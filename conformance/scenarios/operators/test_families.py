@@ -18,7 +18,6 @@ def check(search: Search) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.in_turns
 @pytest.mark.timeout(1200)
 @each_family
 def test_no_command_makes_a_family_go_wrong(family):

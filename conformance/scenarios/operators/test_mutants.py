@@ -24,7 +24,6 @@ FAULTS = {
 MUTANTS = [one for one in revival_mutants.MUTANTS if one.clause in OPERATOR_CLAUSES]
 
 
-@pytest.mark.in_turns
 @pytest.mark.parametrize("mutant", MUTANTS, ids=str)
 def test_the_explorer_finds_a_mutant(mutant):
     family, complaint = FAULTS[mutant.text]

@@ -16,9 +16,9 @@ pytestmark = pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptio
 
 def marked(seeds):
     """The programs of odd seeds are racy."""
-    of_gate = [pytest.mark.slow, pytest.mark.in_turns]
     return [
-        pytest.param(seed, marks=pytest.mark.nightly if seed % 2 else of_gate) for seed in seeds
+        pytest.param(seed, marks=pytest.mark.nightly if seed % 2 else pytest.mark.slow)
+        for seed in seeds
     ]
 
 

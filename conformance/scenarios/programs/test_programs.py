@@ -52,7 +52,6 @@ def test_the_programs_use_every_call_of_run():
 
 
 @pytest.mark.slow
-@pytest.mark.in_turns
 class Many:
     first: int
 

@@ -26,7 +26,6 @@ SEARCHES = {
 MUTANTS = [one for one in revival_mutants.MUTANTS if one.clause not in OPERATOR_CLAUSES]
 
 
-@pytest.mark.in_turns
 @pytest.mark.parametrize("mutant", MUTANTS, ids=str)
 def test_the_stories_find_a_mutant(mutant):
     find_mutant(mutant, "stories", "--setup=plain", *SEARCHES.get(mutant.text, "").split())

@@ -11,11 +11,6 @@ from conformance.scenarios.stories.search import Trial, try_at_random, try_every
 
 CASES = [(story, setup) for story in STORIES.values() for setup in story.setups]
 SEEDS = range(50)
-SHARDS = 18
-CASES_IN_TURNS = [
-    pytest.param(*case, marks=pytest.mark.in_turns(number % SHARDS, of=SHARDS))
-    for number, case in enumerate(CASES)
-]
 
 each_case = pytest.mark.parametrize(("story", "setup"), CASES, ids=str)
 
@@ -33,7 +28,7 @@ def test_a_story_ends_rightly_when_nothing_disturbs_it(story):
 
 @pytest.mark.slow
 @pytest.mark.timeout(1200)
-@pytest.mark.parametrize(("story", "setup"), CASES_IN_TURNS, ids=str)
+@each_case
 def test_a_story_ends_rightly_whichever_call_stalls(story, setup):
     check(try_everywhere(story, setup, Stall))
 

@@ -17,7 +17,6 @@ pytestmark = pytest.mark.slow
 RECOVERIES = [story for story in STORIES.values() if story.is_recovery]
 
 
-@pytest.mark.in_turns
 @pytest.mark.parametrize("story", RECOVERIES, ids=str)
 async def test_a_recovery_works_on_real_workers(story, shared_place):
     async with AsyncExitStack() as exits:

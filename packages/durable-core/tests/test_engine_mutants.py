@@ -29,7 +29,6 @@ def tests(request: pytest.FixtureRequest) -> Mapping[str, Sequence[pytest.Item]]
 
 
 @pytest.mark.slow
-@pytest.mark.in_turns
 @pytest.mark.filterwarnings("ignore:.*fork.*:DeprecationWarning")
 @pytest.mark.parametrize("mutant", MUTANTS, ids=str)
 def test_a_test_of_its_clause_notices(

@@ -67,6 +67,7 @@ def refunded_unless_shipped(ended):
         assert ("ship" in ended.steps) != any("refund" in step for step in ended.steps)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("tells", [True, False])
 @pytest.mark.parametrize("retry", [None, Retry()])
 async def test_check_accepts_a_saga_that_follows(retry, tells):

@@ -25,6 +25,7 @@ async def double(number: int) -> int:
     return 2 * number
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("pause", PAUSES.values(), ids=PAUSES)
 async def test_branches_that_share_a_counter_and_a_list_survive(pause):
     async def body(run):

@@ -313,7 +313,7 @@ async def test_only_an_early_answer_costs_a_record(world, is_early):
     "seed",
     [
         *range(2),
-        *(pytest.param(n, marks=[pytest.mark.slow, pytest.mark.in_turns]) for n in range(2, 150)),
+        *(pytest.param(n, marks=pytest.mark.slow) for n in range(2, 150)),
     ],
 )
 async def test_signals_are_queues_whatever_the_body_reads(world, monkeypatch, seed):

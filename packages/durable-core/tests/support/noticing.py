@@ -24,7 +24,7 @@ PATIENCE = 100.0  # and for the right one, however busy the machine is
 
 
 def _is_quick(item: pytest.Item) -> bool:
-    names = {mark.name for mark in item.iter_markers() if not mark.kwargs.get("among_all")}
+    names = {mark.name for mark in item.iter_markers()}
     return names.isdisjoint({"slow", "nightly"})
 
 

@@ -160,7 +160,6 @@ async def test_a_value_that_would_change_is_refused_by_name():
 
 
 @pytest.mark.slow
-@pytest.mark.in_turns
 @pytest.mark.parametrize("first", range(100, 1100, 100))
 @pytest.mark.parametrize("hazards", [False, True])
 async def test_many_generated_values(first, hazards):
@@ -170,7 +169,6 @@ async def test_many_generated_values(first, hazards):
 
 
 @pytest.mark.slow
-@pytest.mark.in_turns
 @pytest.mark.parametrize("seed", range(2000, 2040))
 async def test_generated_values_in_a_file(seed, tmp_path):
     """RUN-VALUE"""
