@@ -160,3 +160,25 @@ async def test_a_repeated_call_has_the_end_of_a_cancelled_child(durable, is_caug
         shop.page["Cancelled"] = Cancelled
     await shop.start("feedback", hours=25)
     assert await shop.started.result(durable, 1) == Finished(result)
+
+
+@pytest.mark.parametrize("is_caught", [False, True])
+async def test_a_bug_beside_a_saga_undoes_nothing(durable, is_caught):
+    shop = ReferenceShop("sagas", durable)
+    shop.deploy('GiveUp("fraud")', "KeyError")
+    if is_caught:
+        shop.page["GiveUp"] = KeyError
+    await shop.start("screened_order")
+    await shop.signal("fraud", True)
+    assert await shop.outcome() == ("finished" if is_caught else "failed", ["charge"])
+
+
+async def test_a_refusal_leaves_a_group_as_undone(durable):
+    shop = ReferenceShop("sagas", durable)
+
+    async def refuse(key: str) -> None:
+        raise shop.page["Refused"]
+
+    shop.page["charge"] = refuse
+    await shop.start("screened_order")
+    assert await shop.started.result(durable, 1) == Finished("declined")
