@@ -4,13 +4,12 @@ import re
 from datetime import timedelta
 
 import pytest
+from workbench import Workbench
 
 from asking import ask
-from durable_conformance.clock import ManualClock
-from durable_conformance.memory import MemoryDurable
 from durable_console import console
 from durable_console._cli import workflow_text
-from durable_core import Retry, Run, Worker, start, status
+from durable_core import Retry, Run, start, status
 from durable_flow._timeline.timeline import build_timeline
 from durable_flow.blocking import BlockingClient
 from durable_flow.jobs import current_job
@@ -19,18 +18,13 @@ HOUR = timedelta(hours=1)
 LOST = "its worker crashed, was killed or stalled"
 
 
-class Desk:
-    def __init__(self):
-        self.clock = ManualClock()
-        self.store = MemoryDurable(clock=self.clock)
-
+class Desk(Workbench):
     async def lose_worker(self):
         assert await self.store.begin(timedelta(0), HOUR)
         self.clock.advance(2 * HOUR)
 
-    async def settle(self, function, **options):
-        await Worker(self.store, **options).settle({"ingest": function})
-        self.clock.advance(HOUR)
+    async def work(self, function, **options):
+        await self.settle_rounds({"ingest": function}, 1, HOUR, **options)
 
     async def shown(self):
         """Returns the rows of `durable show`, after comparing its lost ones with the page's."""
@@ -65,9 +59,9 @@ async def test_lost_attempts_stand_between_the_failed_ones_and_use_up_no_retry(d
     await desk.lose_worker()
     assert await desk.shown() == [("attempt 1", True)]  # before any worker has noted it
     await desk.lose_worker()
-    await desk.settle(ingest.workflow)
+    await desk.work(ingest.workflow)
     await desk.lose_worker()
-    await desk.settle(ingest.workflow)
+    await desk.work(ingest.workflow)
     is_lost = [True, True, False, True, False]
     assert await desk.shown() == [(f"attempt {n}", lost) for n, lost in enumerate(is_lost, 1)]
     assert numbers == [1, 2]
@@ -81,7 +75,7 @@ async def test_a_workflow_has_a_row_for_a_lost_worker(desk):
         await run.step("store", store)
 
     await desk.lose_worker()
-    await desk.settle(ingest)
+    await desk.work(ingest)
     assert await desk.shown() == [("lost worker", True), ("store", False)]
 
 

@@ -6,6 +6,7 @@ from datetime import datetime, timedelta
 from zoneinfo import ZoneInfo
 
 import pytest
+from workbench import Workbench
 
 from durable_conformance.testing import ManualClock, MemoryDurable
 from durable_core import (
@@ -21,7 +22,6 @@ from durable_core import (
     TooLarge,
     Worker,
     delete,
-    result,
     revive,
     send,
     set_limits,
@@ -30,27 +30,16 @@ from durable_core import (
     status,
 )
 from durable_core.history.signals import signals_in
-from durable_split import SplitDurable
 
 DAY = timedelta(days=1)
 
 
-class World:
-    """A store whose clock moves by hand, with one workflow: `w`."""
-
-    def __init__(self, is_split):
-        self.clock = ManualClock()
-        self.memory = self.store = MemoryDurable(clock=self.clock)
-        if is_split:
-            self.store = SplitDurable(
-                self.memory.checkpointer, self.memory.scheduler, monotonic=self.clock.monotonic
-            )
+class World(Workbench):
+    """It has one workflow: `w`."""
 
     async def work(self, body, days=0):
-        for _ in range(days + 1):
-            await Worker(self.store).settle(body)
-            self.clock.advance(DAY)
-        return await result(self.store, "w")
+        await self.settle_rounds(body, days + 1, DAY)
+        return await self.result("w")
 
     def before(self, monkeypatch, owner, method, interruption):
         """Lets something happen just before the next call of a method."""
@@ -66,7 +55,7 @@ class World:
 
 @pytest.fixture(params=["memory", "split"])
 def world(request):
-    return World(request.param == "split")
+    return World(is_split=request.param == "split")
 
 
 async def monthly(run: Run):
@@ -188,10 +177,10 @@ async def test_a_signal_starts_no_workflow(world):
     assert await world.work(order) == Finished(True)
     with pytest.raises(NotAsked, match="'shipped': its state is finished"):
         await signal(world.store, "w", "shipped", True)
-    assert await world.memory.sweep(world.clock.now()) == 1
+    assert await world.whole.sweep(world.clock.now()) == 1
     with pytest.raises(NotAsked, match="there is no workflow 'w'"):
         await signal(world.store, "w", "paid", True)
-    assert await world.memory.workflows() == []
+    assert await world.whole.workflows() == []
 
 
 @pytest.mark.parametrize("meanwhile", ["nothing", "revived", "deleted"])
@@ -217,7 +206,7 @@ async def test_a_failed_workflow_keeps_a_signal(world, monkeypatch, meanwhile):
     if meanwhile == "deleted":
         with pytest.raises(NotAsked, match="there is no workflow"):
             await signal(world.store, "w", "paid", True)
-        assert await world.memory.workflows() == []
+        assert await world.whole.workflows() == []
     else:
         await signal(world.store, "w", "paid", True)
         assert await revive(world.store, "w") is (meanwhile == "nothing")

@@ -4,9 +4,10 @@ import asyncio
 from datetime import timedelta
 
 import pytest
+from workbench import Workbench
 
-from durable_conformance.testing import ManualClock, MemoryDurable, crash_everywhere
-from durable_core import Failed, Finished, GiveUp, Retry, StepFailed, Worker, result, revive, start
+from durable_conformance.testing import crash_everywhere
+from durable_core import Failed, Finished, GiveUp, Retry, StepFailed, revive, start
 
 ON_OS = Retry(attempts=3, on=(OSError,))
 
@@ -28,19 +29,16 @@ class Failing:
         return self.plain()
 
 
-class Shop:
+class Shop(Workbench):
     def __init__(self, body, **options):
-        self.clock = ManualClock()
-        self.store = MemoryDurable(clock=self.clock)
+        super().__init__()
         self.body = body
         self.options = options
 
     async def finish(self):
         await start(self.store, "w/1")
-        for _ in range(5):
-            await Worker(self.store, **self.options).settle({"w": self.body})
-            self.clock.advance(timedelta(hours=1))
-        return await result(self.store, "w/1")
+        await self.settle_rounds({"w": self.body}, 5, timedelta(hours=1), **self.options)
+        return await self.result("w/1")
 
 
 def calling(function, **options):

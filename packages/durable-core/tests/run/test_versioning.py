@@ -5,24 +5,16 @@ from contextlib import suppress
 from datetime import timedelta
 
 import pytest
+from orders import Orders
 
-from durable_conformance.testing import ManualClock, MemoryDurable, replay
+from durable_conformance.testing import replay
 from durable_core import Again, Finished, OutcomeUnknown, Worker, cancel, keys, result, start
 
 DAY = timedelta(days=1)
 
 
-class Shop:
+class Shop(Orders):
     """One workflow in several versions, and what their effects have done."""
-
-    def __init__(self):
-        self.clock = ManualClock()
-        self.store = MemoryDurable(clock=self.clock)
-        self.done = []
-
-    async def do(self, what: str) -> str:
-        self.done.append(what)
-        return what
 
     def version(self, *, guard=None, charge="charge", returned="shipped"):
         async def order(run):
@@ -43,7 +35,7 @@ class Shop:
         await start(self.store, "order/1")
         for key in answers:
             await self.store.arrive("order/1", key, True)
-        await Worker(self.store).settle(function)
+        await self.settle(function)
 
 
 @pytest.fixture

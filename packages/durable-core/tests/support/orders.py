@@ -3,19 +3,19 @@
 from collections import Counter
 from datetime import timedelta
 
-from durable_conformance.testing import ManualClock, MemoryDurable
+from workbench import Workbench
+
 from durable_core import Retry, Worker, cancel, result, start
 
 HOUR = timedelta(hours=1)
 ORDER = "order/1"
 
 
-class Orders:
+class Orders(Workbench):
     """`done` are the effects that succeeded, and `tried` counts all calls."""
 
-    def __init__(self, cache=None):
-        self.clock = ManualClock()
-        self.store = MemoryDurable(clock=self.clock)
+    def __init__(self, cache=None, *, is_split=False):
+        super().__init__(is_split=is_split)
         self.cache = cache
         self.outages = Counter()
         self.tried = Counter()
@@ -34,6 +34,11 @@ class Orders:
 
     def step(self, run, what, **options):
         return run.step(what, self.do, what, **options)
+
+    async def interrupted(self) -> None:
+        """A step function during which the order is cancelled."""
+        await cancel(self.store, ORDER, "enough")
+        self.clock.advance(timedelta(seconds=10))  # so the next call looks for that
 
     async def run(self, body, attempts=3, **outages):
         """Starts an order, and returns how it ends."""

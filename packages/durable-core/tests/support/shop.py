@@ -1,33 +1,22 @@
-"""A store in memory with a manual clock and a worker, for tests of whole workflows."""
+"""A workbench with a log, for tests of whole workflows."""
 
 from datetime import timedelta
 
-from durable_conformance.memory import MemoryDurable
-from durable_conformance.testing import ManualClock
-from durable_core import Worker, result
+from workbench import Workbench
 
 HOUR = timedelta(hours=1)
 SECOND = timedelta(seconds=1)
 
 
-class Shop:
+class Shop(Workbench):
     """`log` has what `note` was called with."""
 
     def __init__(self):
-        self.clock = ManualClock()
-        self.store = MemoryDurable(clock=self.clock)
+        super().__init__()
         self.log = []
 
     async def note(self, what) -> None:
         self.log.append(what)
-
-    async def settle(self, bodies, after=timedelta(0), **options):
-        if after:
-            self.clock.advance(after)
-        await Worker(self.store, **options).settle(bodies)
-
-    async def result(self, workflow):
-        return await result(self.store, workflow)
 
 
 class Without:

@@ -5,11 +5,11 @@ from collections import Counter
 from contextlib import asynccontextmanager
 
 from timed_world import seconds
+from workbench import split
 
 from conformance.scenarios.programs.virtual_time import VirtualClock
 from durable_conformance.memory import Memory, MemoryDurable
 from durable_core import Cancelled, Retry, Worker, cancel, result, revive, start, status
-from durable_split import SplitDurable
 
 ORDER = "order/1"
 ONCE = Retry(attempts=1)
@@ -23,10 +23,8 @@ class Family:
 
     def __init__(self, body=None, *, levels=2, is_split=False):
         self.memory = Memory(VirtualClock())
-        self.store = store = MemoryDurable(memory=self.memory)
-        if is_split:
-            monotonic = self.memory.clock.monotonic
-            self.store = SplitDurable(store.checkpointer, store.scheduler, monotonic=monotonic)
+        whole = MemoryDurable(memory=self.memory)
+        self.store = split(whole) if is_split else whole
         self.body = body or one_parcel
         self.levels = levels
         self.down = {"ship a", "ship b"}

@@ -6,6 +6,7 @@ from contextlib import asynccontextmanager
 from datetime import timedelta
 
 import pytest
+from workbench import Workbench
 
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable
@@ -19,12 +20,11 @@ ZERO = timedelta(0)
 MINUTE = timedelta(minutes=1)
 
 
-class Crowd:
+class Crowd(Workbench):
     """Workflows whose lease has expired repeatedly, and that run until the test ends them."""
 
     def __init__(self):
-        self.clock = ManualClock()
-        self.store = MemoryDurable(clock=self.clock)
+        super().__init__()
         self.running = set()
         self.requeues = []
         self._waiting = set()

@@ -5,28 +5,18 @@ import random
 from datetime import timedelta
 
 import pytest
+from orders import Orders
 
-from durable_conformance.testing import ManualClock, MemoryDurable
-from durable_core import Finished, Run, Worker, result, revive, send, signal, start
+from durable_core import Finished, Run, result, revive, send, signal, start
 from durable_core._engine.waits.early_answers import EarlyAnswers
 from durable_flow.fork import copied_before, fork
 
 DAY = timedelta(days=1)
 
 
-class Shop:
-    def __init__(self):
-        self.clock, self.done = ManualClock(), []
-        self.store = MemoryDurable(clock=self.clock)
-
-    async def do(self, what: str) -> str:
-        self.done.append(what)
-        return what
-
+class Shop(Orders):
     async def work(self, body, days=0):
-        for _ in range(days + 1):
-            await Worker(self.store).settle(body)
-            self.clock.advance(DAY)
+        await self.settle_rounds(body, days + 1, DAY)
 
     async def order(self, run: Run):
         await run.input(str)

@@ -29,7 +29,7 @@ def enter(request, shop):
 
 async def join_from_other_queue(shop, enter, count):
     """Adds waiters whose queue then loses its worker."""
-    store = MemoryDurable(memory=shop.memory, queue="gone")
+    store = MemoryDurable(memory=shop.store.memory, queue="gone")
     for number in range(count):
         await start(store, f"absent/{number}")
         await Worker(store).settle({"absent": enter})

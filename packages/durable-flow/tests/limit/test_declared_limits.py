@@ -5,8 +5,6 @@ import asyncio
 import pytest
 from hold_bench import HOUR, LOCK, MINUTE, SECOND, Shop
 
-from durable_conformance.clock import ManualClock
-from durable_conformance.memory import MemoryDurable
 from durable_core import (
     Again,
     Cancelled,
@@ -24,7 +22,6 @@ from durable_core.run.caching import WorkflowCache
 from durable_flow import workflow
 from durable_flow.blocking import BlockingRun
 from durable_flow.limit import Limit
-from durable_split import SplitDurable
 
 
 def by_customer(customer: str) -> Limit | None:
@@ -203,10 +200,7 @@ def test_wrong_limits_of_a_job_are_refused(bench):
 @pytest.mark.parametrize("is_split", [False, True], ids=["in order", "polling"])
 async def test_all_rates_of_a_limit_apply(is_split):
     """RUN-STEP-LIMIT"""
-    clock = ManualClock()
-    store = MemoryDurable(clock=clock)
-    split = SplitDurable(store.checkpointer, store.scheduler, monotonic=clock.monotonic)
-    shop = Shop(split if is_split else store, clock)
+    shop = Shop(is_split=is_split)
 
     @shop.add
     async def call(run: Run) -> None:

@@ -6,7 +6,6 @@ from contextlib import suppress
 import pytest
 from hold_bench import HOUR, LOCK, MINUTE, SECOND, Shop
 
-from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable
 from durable_conformance.testing import crash_everywhere
 from durable_core import Failed, Finished, GiveUp, Retry, Run, StepFailed, cancel, revive
@@ -15,7 +14,6 @@ from durable_flow import workflow
 from durable_flow.blocking import BlockingRun
 from durable_flow.fork import fork
 from durable_flow.limit import Limit
-from durable_split import SplitDurable
 
 
 @pytest.fixture(params=["async", "def"])
@@ -484,10 +482,7 @@ async def test_a_store_without_the_protocol_refuses_a_hold():
 
 async def test_a_split_store_has_holds_by_polling():
     """RUN-HOLD"""
-    clock = ManualClock()
-    halves = MemoryDurable(clock=clock)
-    split = SplitDurable(halves.checkpointer, halves.scheduler, monotonic=clock.monotonic)
-    shop = Shop(split, clock)
+    shop = Shop(is_split=True)
     await shop.start("other/1", "other/2")
     await shop.settle(HOUR)
     assert shop.done == ["other/1 in"]

@@ -6,8 +6,6 @@ from contextlib import suppress
 import pytest
 from hold_bench import HOUR, LOCK, MINUTE, Shop
 
-from durable_conformance.clock import ManualClock
-from durable_conformance.memory import MemoryDurable
 from durable_core import (
     Again,
     Cancelled,
@@ -23,7 +21,6 @@ from durable_core import (
 from durable_core.worker import _turn
 from durable_flow import workflow
 from durable_flow.blocking import BlockingRun
-from durable_split import SplitDurable
 
 
 def add_region(shop):
@@ -116,10 +113,7 @@ async def test_a_bequest_that_is_cancelled_with_other_workflows_keeps_the_slot(s
 @each_end
 async def test_a_store_without_wait_lists_keeps_it_too(how, signal_):
     """RUN-HOLD-CHILDREN"""
-    clock = ManualClock()
-    halves = MemoryDurable(clock=clock)
-    split = SplitDurable(halves.checkpointer, halves.scheduler, monotonic=clock.monotonic)
-    shop = Shop(split, clock)
+    shop = Shop(is_split=True)
     add_deploy(shop)
     await shop.start("deploy/1", "other/1")
     await end_deploy(shop, how)
@@ -220,10 +214,7 @@ async def test_a_child_that_ends_while_its_parent_fails_frees_the_slot(shop, mon
 @pytest.mark.parametrize("is_split", [False, True], ids=["in order", "polling"])
 async def test_a_child_that_waits_for_the_limit_does_not_keep_it(how, where, is_split):
     """RUN-HOLD-CHILDREN"""
-    clock = ManualClock()
-    store = MemoryDurable(clock=clock)
-    split = SplitDurable(store.checkpointer, store.scheduler, monotonic=clock.monotonic)
-    shop = Shop(split if is_split else store, clock)
+    shop = Shop(is_split=is_split)
 
     @shop.add
     async def zone(run: Run) -> None:

@@ -3,15 +3,12 @@
 import pytest
 from hold_bench import HOUR, LOCK, MINUTE, SECOND, Shop
 
-from durable_conformance.clock import ManualClock
-from durable_conformance.memory import MemoryDurable
 from durable_core import Finished, Retry, Run, cancel, start_many
 from durable_core.execution.replay_check import replay
 from durable_flow.blocking import BlockingClient
 from durable_flow.jobs import current_job
 from durable_flow.limit import Limit
 from durable_flow.limit._declared import hold_until_end
-from durable_split import SplitDurable
 
 RATE = Limit("tenant", per_minute=2)
 API = Limit("api", per_minute=100)
@@ -64,11 +61,7 @@ async def test_jobs_that_have_waited_for_another_limit_keep_the_rate(shop, limit
 
 async def test_a_store_without_wait_lists_keeps_it_too():
     """RUN-JOB-LIMITS"""
-    clock = ManualClock()
-    halves = MemoryDurable(clock=clock)
-    shop = Shop(
-        SplitDurable(halves.checkpointer, halves.scheduler, monotonic=clock.monotonic), clock
-    )
+    shop = Shop(is_split=True)
     declare(shop, (RATE, LOCK))
     await shop.start("other/1", *ids(4))
     for _ in range(2):

@@ -4,10 +4,9 @@ import asyncio
 from datetime import timedelta
 
 import pytest
+from workbench import Workbench
 
-from durable_conformance.clock import ManualClock
-from durable_conformance.memory import Memory, MemoryDurable
-from durable_core import Run, Worker, result, signal, start
+from durable_core import Run, signal, start
 from durable_flow.limit import Limit
 
 SECOND = timedelta(seconds=1)
@@ -16,13 +15,12 @@ HOUR = timedelta(hours=1)
 LOCK = Limit("stock", at_once=1)
 
 
-class Shop:
+class Shop(Workbench):
     """Runs workflows, and notes their steps. `other` holds `LOCK` until it gets "go"."""
 
-    def __init__(self, store=None, clock=None):
-        self.clock = clock or ManualClock()
-        self.memory = Memory(self.clock)
-        self.store = store or MemoryDurable(memory=self.memory)
+    def __init__(self, store=None, *, is_split=False):
+        super().__init__(is_split=is_split)
+        self.store = store or self.store
         self.functions = {"other": self._other}
         self.options = {}
         self.done = []
@@ -46,10 +44,8 @@ class Shop:
         return function
 
     async def settle(self, after=None):
-        if after is not None:
-            self.clock.advance(after)
         async with asyncio.timeout(60):
-            await Worker(self.store, **self.options).settle(self.functions)
+            await super().settle(self.functions, after, **self.options)
 
     async def start(self, *workflows, value=None, **options):
         for workflow in workflows:
@@ -59,9 +55,6 @@ class Shop:
     async def go(self, workflow, key="go"):
         await signal(self.store, workflow, key, True)
         await self.settle()
-
-    async def result(self, workflow):
-        return await result(self.store, workflow)
 
     async def holders(self):
         return [holder for one in await self.store.limits() for holder, _ in one.holders]

@@ -5,9 +5,9 @@ from contextlib import suppress
 from datetime import timedelta
 
 import pytest
+from workbench import Workbench
 
-from durable_conformance.testing import ManualClock, MemoryDurable
-from durable_core import Cancelled, Run, Worker, start
+from durable_core import Cancelled, Run, start
 from durable_flow import workflow
 from durable_flow.inbox import BlockingInbox, Inbox
 from durable_flow.waiting import result_of
@@ -15,17 +15,14 @@ from durable_flow.waiting import result_of
 HOUR = timedelta(hours=1)
 
 
-class Story:
+class Story(Workbench):
     def __init__(self, function):
-        self.clock = ManualClock()
-        self.store = MemoryDurable(clock=self.clock)
+        super().__init__()
         self.flow = workflow(name="w")(function)
 
     async def calls_after(self, hours=0):
         await self.flow.start(self.store, 1)
-        if hours:
-            self.clock.advance(hours * HOUR)
-        await Worker(self.store).settle(self.flow)
+        await self.settle(self.flow, after=hours * HOUR)
         return await self.flow.calls(self.store, 1)
 
 

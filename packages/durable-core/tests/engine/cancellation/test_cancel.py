@@ -8,6 +8,7 @@ from datetime import timedelta
 
 import pytest
 from orders import ORDER, Orders, cancel_and_work
+from workbench import Workbench
 
 from durable_conformance.memory import MemoryDurable
 from durable_conformance.passes import Sleeping
@@ -31,12 +32,11 @@ DAY = timedelta(days=1)
 CANCELLED = Failed("enough", cancelled=True)
 
 
-class Shop:
+class Shop(Workbench):
     """Effects that leave a line, on a store whose clock moves by hand."""
 
     def __init__(self) -> None:
-        self.clock = ManualClock()
-        self.durable = MemoryDurable(clock=self.clock)
+        super().__init__()
         self.ran: list[str] = []
         self.body: Callable[[Run], Awaitable[object]] = self.order
 
@@ -58,24 +58,22 @@ class Shop:
 
     async def run(self, *days: object) -> None:
         """Work, and again a day later for each argument."""
-        worker = Worker(self.durable)
-        await worker.settle({"order": self.body})
+        await self.settle({"order": self.body})
         for _ in days:
-            self.clock.advance(DAY)
-            await worker.settle({"order": self.body})
+            await self.settle({"order": self.body}, after=DAY)
 
 
 async def test_cancel_lets_the_body_clean_up_and_end() -> None:
     """RUN-CANCEL: with steps and sleeps, over several passes; each runs once."""
     shop = Shop()
-    await start(shop.durable, "order/42")
+    await start(shop.store, "order/42")
     await shop.run()
-    await cancel(shop.durable, "order/42", "changed my mind")
+    await cancel(shop.store, "order/42", "changed my mind")
     await shop.run()
-    await shop.durable.arrive("order/42", "shipped", True)  # which comes too late
-    assert await result(shop.durable, "order/42", str) is None
+    await shop.store.arrive("order/42", "shipped", True)  # which comes too late
+    assert await result(shop.store, "order/42", str) is None
     await shop.run("tomorrow")
-    assert await result(shop.durable, "order/42", str) == Failed("changed my mind", cancelled=True)
+    assert await result(shop.store, "order/42", str) == Failed("changed my mind", cancelled=True)
     assert shop.ran == ["charge", "refund charge", "mail"]
 
 
@@ -87,15 +85,15 @@ async def test_cancel_reaches_a_body_that_cannot_read_its_answer(
     to undo.
     """
     shop = Shop()
-    await start(shop.durable, "order/42")
-    await shop.durable.arrive("order/42", "shipped", {"typed": "wrongly"})
+    await start(shop.store, "order/42")
+    await shop.store.arrive("order/42", "shipped", {"typed": "wrongly"})
     await shop.run()
     assert "An answer cannot be changed" in caplog.text
     if went_on:
-        await shop.durable.checkpointer.supply("order/42", "invoice", "sent")
-    await cancel(shop.durable, "order/42", "stuck")
+        await shop.store.checkpointer.supply("order/42", "invoice", "sent")
+    await cancel(shop.store, "order/42", "stuck")
     await shop.run("tomorrow", "the day after")
-    assert await result(shop.durable, "order/42", str) == (
+    assert await result(shop.store, "order/42", str) == (
         None if went_on else Failed("stuck", cancelled=True)
     )
     assert shop.ran == (["charge"] if went_on else ["charge", "refund charge", "mail"])
@@ -105,22 +103,22 @@ async def test_cancel_is_refused_where_nothing_is_left_to_cancel() -> None:
     """RUN-CANCEL: an unknown id does not become a workflow, and a finished one stays what it is."""
     shop = Shop()
     with pytest.raises(NotAsked, match="'order/1' cannot be cancelled: there is none"):
-        await cancel(shop.durable, "order/1")
-    await start(shop.durable, "order/1")
-    await shop.durable.arrive("order/1", "shipped", True)
+        await cancel(shop.store, "order/1")
+    await start(shop.store, "order/1")
+    await shop.store.arrive("order/1", "shipped", True)
     await shop.run()
     with pytest.raises(NotAsked, match="its state is finished"):
-        await cancel(shop.durable, "order/1")
-    assert await result(shop.durable, "order/1", str) == Finished("shipped")
+        await cancel(shop.store, "order/1")
+    assert await result(shop.store, "order/1", str) == Finished("shipped")
 
 
 async def test_cancel_before_the_first_pass_begins_nothing() -> None:
     """RUN-CANCEL: the body is told at its first call."""
     shop = Shop()
-    await start(shop.durable, "order/1")
-    await cancel(shop.durable, "order/1", "at once")
+    await start(shop.store, "order/1")
+    await cancel(shop.store, "order/1", "at once")
     await shop.run()
-    assert (await result(shop.durable, "order/1"), shop.ran) == (
+    assert (await result(shop.store, "order/1"), shop.ran) == (
         Failed("at once", cancelled=True),
         [],
     )
@@ -158,13 +156,13 @@ async def test_cancel_can_be_declined() -> None:
         return "approved"
 
     shop.body = stubborn
-    await start(shop.durable, "order/1")
+    await start(shop.store, "order/1")
     await shop.run()
-    await cancel(shop.durable, "order/1", "no")
+    await cancel(shop.store, "order/1", "no")
     await shop.run("later")
-    await shop.durable.arrive("order/1", "approved", True)
+    await shop.store.arrive("order/1", "approved", True)
     await shop.run()
-    assert await result(shop.durable, "order/1", str) == Finished("no, True")
+    assert await result(shop.store, "order/1", str) == Finished("no, True")
 
 
 async def test_cancel_tells_one_branch_and_the_others_begin_nothing() -> None:
@@ -194,15 +192,15 @@ async def test_cancel_tells_one_branch_and_the_others_begin_nothing() -> None:
         return "shipped"
 
     shop.body = order
-    await start(shop.durable, "order/1")
+    await start(shop.store, "order/1")
     worker = asyncio.create_task(shop.run())
     async with asyncio.timeout(30):
-        while not (await shop.durable.workflows())[0].worker:  # noqa: ASYNC110
+        while not (await shop.store.workflows())[0].worker:  # noqa: ASYNC110
             await asyncio.sleep(0)
-        await cancel(shop.durable, "order/1")
+        await cancel(shop.store, "order/1")
         release.set()
         await worker
-    assert await result(shop.durable, "order/1", str) == Failed("", cancelled=True)
+    assert await result(shop.store, "order/1", str) == Failed("", cancelled=True)
     assert shop.ran == ["slow", "undo slow"]
 
 
@@ -218,12 +216,12 @@ async def test_cancel_is_noticed_by_a_long_pass() -> None:
         shop.ran.append(str(number))
         shop.clock.advance(timedelta(seconds=2))
         if number == 1:
-            await cancel(shop.durable, "order/1", "enough")
+            await cancel(shop.store, "order/1", "enough")
 
     shop.body = order
-    await start(shop.durable, "order/1")
+    await start(shop.store, "order/1")
     await shop.run()
-    assert await result(shop.durable, "order/1") == Failed("enough", cancelled=True)
+    assert await result(shop.store, "order/1") == Failed("enough", cancelled=True)
     assert len(shop.ran) < 5
 
 
@@ -234,7 +232,7 @@ async def test_cancel_ends_all_steps_of_each_at_once() -> None:
     async def slow(name: str) -> str:
         shop.clock.advance(timedelta(seconds=5))
         if name == "b":
-            await cancel(shop.durable, "order/1", "enough")
+            await cancel(shop.store, "order/1", "enough")
         return await shop.act(name)
 
     async def order(run: Run) -> None:
@@ -245,9 +243,9 @@ async def test_cancel_ends_all_steps_of_each_at_once() -> None:
             raise
 
     shop.body = order
-    await start(shop.durable, "order/1")
+    await start(shop.store, "order/1")
     await shop.run()
-    assert await result(shop.durable, "order/1") == Failed("enough", cancelled=True)
+    assert await result(shop.store, "order/1") == Failed("enough", cancelled=True)
     assert shop.ran in (["a", "b", "swept"], ["a", "b", "c", "swept"])
 
 
@@ -359,12 +357,12 @@ async def test_cancel_reaches_a_step_inside_an_asyncio_timeout() -> None:
             raise
 
     shop.body = order
-    await start(shop.durable, "order/42")
+    await start(shop.store, "order/42")
     await shop.run()
     shop.clock.advance(DAY)
-    await cancel(shop.durable, "order/42")
+    await cancel(shop.store, "order/42")
     await shop.run()
-    assert await result(shop.durable, "order/42") == Failed("", cancelled=True)
+    assert await result(shop.store, "order/42") == Failed("", cancelled=True)
     assert shop.ran == ["charge", "refund"]
 
 
