@@ -21,6 +21,7 @@ from durable_conformance._suite import _edges as edges
 from durable_core import contract
 from mutants.harness import LabHarness, Transaction
 from mutants.hosting import LabGuest
+from mutants.keeping import Keeping, KeepingHarness
 from mutants.store import Checkpointer, Durable, Scheduler
 
 pytestmark = pytest.mark.slow
@@ -126,7 +127,7 @@ class Watch:
         monkeypatch.setattr(Durable, "is_listed", is_listed, raising=False)
         monkeypatch.setattr(Transaction, "last_records", last_records, raising=False)
         for protocol, name, method in METHODS:
-            for owner in (Checkpointer, Scheduler, Durable, LabGuest, Transaction):
+            for owner in (Checkpointer, Scheduler, Durable, Keeping, LabGuest, Transaction):
                 if contract.offers(
                     owner.__new__(owner) if protocol in contract._NOT_FORWARDED else owner, protocol
                 ):
@@ -176,9 +177,9 @@ async def last_records(self, workflow, count):
     return {one.key: json.loads(one.value) for one in records}
 
 
-def run(*clauses):
+def run(*clauses, harness=LabHarness):
     for clause in clauses:
-        for result in check(LabHarness, only=clause).results:
+        for result in check(harness, only=clause).results:
             assert result.verdict == "held", str(result)
 
 
@@ -192,6 +193,7 @@ def assert_explained(left, reasons):
 def test_every_parameter_has_a_row_or_a_reason(monkeypatch):
     seen = Watch(monkeypatch).values
     run("ANY-NAMES", "ANY-MANY", "ANY-RANGE")
+    run("a_long_period", harness=KeepingHarness)
     left = [
         place
         for place, kind in places().items()

@@ -13,6 +13,7 @@ from mutants.harness import (
     SplitHarness,
     TearingHarness,
 )
+from mutants.keeping import KeepingHarness
 from mutants.registry import Mutant
 from mutants.tables import MUTANTS
 
@@ -38,6 +39,7 @@ def test_a_case_of_its_clause_sees_the_mutant(mutant: Mutant) -> None:
     [
         (LabHarness, ""),
         (SplitHarness, ""),
+        (KeepingHarness, "AFF"),
         (NeverHarness, "TRANSACT DESCRIBE"),
         (TearingHarness, "TRANSACT DESCRIBE"),
         (FileHarness, "processes"),

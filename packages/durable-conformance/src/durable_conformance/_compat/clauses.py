@@ -23,4 +23,14 @@
     particular, no acknowledgement loses a wakeup that arrives during the call.
 [ANY-REFUSALS] A call that is refused or finds nothing MUST NOT keep a connection, a lock or an open
     transaction.
+[AFF-FIRST] Despite DUR-BEGIN-ALL, a `begin` of another store object that waits SHOULD leave
+    the wakeup to the keeper, whose own `begin` then wakes for it.
+[AFF-GRACE] The wakeup MUST be left for half a second at most. Then a `begin` that has left
+    it MUST wake by itself, and take it.
+[AFF-ABSENT] The wakeup MUST NOT be left to a keeper that is full or has stopped, also if
+    that happens within the half second.
+[AFF-ONLY] A `begin` that does not wait MUST leave nothing. No `begin` may leave a wakeup
+    whose workflow has no keeper, or that is in another queue than the keeper's.
+[AFF-SAME] A wakeup that is left MUST keep its position and its counts, and MUST NOT hide
+    those behind it. Priorities and paused queues apply to the keeper as to any other.
 """

@@ -194,6 +194,7 @@ class LabHarness(Harness[Effect]):
         }
     )
     patience = timedelta(seconds=6)
+    durable: ClassVar[type[Durable]] = Durable
     checkpointer: ClassVar[type[Checkpointer]] = Checkpointer
     scheduler: ClassVar[type[Scheduler]] = Scheduler
 
@@ -209,7 +210,7 @@ class LabHarness(Harness[Effect]):
 
     def built(self, at: Opening, link: Link | None = None) -> Durable:
         """Put an instance together."""
-        return Durable(
+        return self.durable(
             link or Link(self.store(at)),
             queue=at.queue,
             lease=at.lease,

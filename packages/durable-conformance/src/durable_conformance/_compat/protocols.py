@@ -1,0 +1,19 @@
+"""The protocols that the contract of durable-core 0.9 lacks, for a suite that runs beside it."""
+
+from datetime import timedelta
+from typing import TYPE_CHECKING, Protocol, runtime_checkable
+
+from durable_core import contract
+
+__all__ = ["Affinity"]
+
+if TYPE_CHECKING or hasattr(contract, "Affinity"):
+    from durable_core.contract import Affinity
+else:
+
+    @runtime_checkable
+    class Affinity(Protocol):
+        """A store that gives a cached workflow to the worker that has it in memory."""
+
+        def prefer(self, turn: contract.Turn, period: timedelta, /) -> None:
+            """Asks for the workflow's next wakeup, if that comes within `period`."""

@@ -1,0 +1,218 @@
+"""What a keeper must not affect: other wakeups, the order, the counts and a paused queue."""
+
+from __future__ import annotations
+
+from durable_conformance._suite._common import for_each, require
+from durable_conformance._suite._keepers import (
+    GRACE,
+    MOMENT,
+    Left,
+    Store,
+    Workers,
+    one_turn,
+    poll,
+    shows_in_rounds,
+)
+from durable_conformance._support.context import EVENTUALLY, LONG, NOW
+from durable_conformance._support.expect import NotApplicable, answers, holds, same
+from durable_core.contract import Queues
+
+_TOLERANCE = 256  # positions, as in SCH-NEXT-OLDEST
+_MANY = 280
+
+
+@shows_in_rounds("AFF-ONLY")
+async def a_begin_that_does_not_wait_leaves_nothing(workers: Workers) -> None:
+    """That holds before the grace, and during it."""
+    await workers.wake(await workers.cached())
+    await one_turn(workers.other.begin(NOW, LONG))
+    await workers.wake(await workers.cached())
+    if not await poll(workers.other):
+        await one_turn(workers.other.begin(NOW, LONG))
+
+
+@shows_in_rounds("AFF-ONLY")
+async def a_preference_is_for_one_turn(workers: Workers) -> None:
+    """It covers neither the keeper's other workflows, nor the workflow's next turn."""
+    preferred, plain = await workers.new_turn(), await workers.new_turn()
+    workers.prefer(preferred)
+    await workers.keeper.pause(plain, None)
+    await workers.keeper.pause(preferred, None)
+    await workers.wake(plain.holder.workflow)
+    await workers.expect_free("a workflow that was never preferred")
+    await workers.wake(preferred.holder.workflow)
+    turn = await workers.expect_free("the wakeup, as its keeper", by=workers.keeper)
+    await workers.keeper.pause(turn, None)
+    await workers.wake(preferred.holder.workflow)
+    await workers.expect_free("a workflow whose last turn was not preferred")
+
+
+@shows_in_rounds("AFF-ONLY")
+async def the_period_ends(workers: Workers) -> None:
+    """The longer period of another workflow does not prolong it."""
+    workflow = await workers.cached(MOMENT)
+    await workers.cached()
+    await workers.bench.elapse(MOMENT)
+    await workers.wake(workflow)
+    await workers.expect_free("a wakeup after the period")
+
+
+@shows_in_rounds("AFF-ONLY")
+async def any_claim_ends_the_preference(workers: Workers) -> None:
+    """A turn of another worker does, and so does a claim without a turn."""
+    workflow = await workers.cached()
+    await workers.wake(workflow)
+    await workers.other.pause(await one_turn(workers.other.begin(NOW, LONG)), None)
+    await workers.wake(workflow)
+    await workers.expect_free("a workflow that another worker has run since")
+    workflow = await workers.cached()
+    await workers.bench.checkpointer.release(await workers.bench.claim(workflow))
+    await workers.wake(workflow)
+    await workers.expect_free("a workflow that was claimed since")
+
+
+@shows_in_rounds("AFF-ONLY")
+async def only_a_pause_makes_a_keeper(workers: Workers) -> None:
+    """A preferred turn that ends in `fail`, `hand_back` or `restart` does not."""
+    await workers.cached()
+    for end in ("fail", "hand_back", "restart"):
+        turn = await workers.new_turn()
+        workers.prefer(turn)
+        if end == "fail":
+            await workers.keeper.fail(turn, "broken", MOMENT)
+        elif end == "hand_back":
+            await workers.keeper.hand_back(turn, NOW)
+        else:
+            await workers.keeper.restart(turn, 2)
+        await workers.bench.elapse(MOMENT)
+        await workers.expect_free(f"the wakeup after {end}")
+
+
+@shows_in_rounds("AFF-ONLY")
+async def a_superseded_pass_makes_no_keeper(workers: Workers) -> None:
+    """Its preferred pause comes after another pass has had the workflow."""
+    bench, stale = workers.bench, await workers.new_turn()
+    await bench.checkpointer.release(stale.holder)
+    await bench.checkpointer.release(await bench.claim(stale.holder.workflow))
+    await workers.wake(await workers.keep(stale))
+    await workers.expect_free("a workflow that a superseded pass has preferred")
+
+
+@shows_in_rounds("AFF-ONLY")
+async def a_deleted_workflow_has_no_keeper(workers: Workers) -> None:
+    """Its wakeup goes although it was left, and a new workflow of that id is free."""
+    workflow = await workers.cached()
+    await workers.wake(workflow)
+    await poll(workers.other)
+    await workers.bench.durable.delete(workflow)
+    await workers.bench.no_turn("the workflow was deleted")
+    await workers.bench.durable.arrive(workflow, "input", 2)
+    await workers.expect_free("a new workflow with the id of a deleted one")
+
+
+@shows_in_rounds("AFF-ONLY")
+async def another_queue_leaves_nothing(workers: Workers) -> None:
+    """The keeper would never see that wakeup."""
+    bench = workers.bench
+    require(bench, "queues")
+    workflow = await workers.cached()
+    async with bench.opened(queue=f"b-{bench.at.queue}") as elsewhere:
+        await elsewhere.scheduler.make_due(workflow)
+        try:
+            await workers.expect_free("a wakeup in another queue than the keeper's", by=elsewhere)
+        finally:
+            await elsewhere.delete(workflow)
+
+
+@shows_in_rounds("AFF-SAME")
+async def to_leave_a_wakeup_is_no_delivery(workers: Workers) -> None:
+    """Its attempt, its lapses and its due time stay."""
+    await workers.wake(await workers.cached())
+    woken = await workers.bench.scheduler.now()
+    await workers.bench.elapse(MOMENT)
+    await workers.expect_left()
+    delivery = (await workers.expect_free("the wakeup, as its keeper", by=workers.keeper)).delivery
+    same((delivery.attempt, delivery.lapses), (1, 0), "the attempt and the lapses")
+    holds(delivery.due <= woken + MOMENT, f"it has been due since {woken}", delivery.due)
+
+
+async def _start_many(workers: Workers) -> None:
+    await for_each(range(_MANY), lambda _: workers.start())
+
+
+async def _wake_many_cached(workers: Workers) -> None:
+    await _start_many(workers)
+    cached = list[str]()
+    while len(cached) < _MANY:
+        turns = await answers(workers.keeper.begin(EVENTUALLY, LONG, limit=100), "begin")
+        cached += await for_each(turns, workers.keep)
+    await for_each(cached, workers.wake)
+
+
+async def _position(store: Store, workflow: str) -> int:
+    """Takes turns up to that of a workflow, and returns how many came in earlier calls."""
+    ahead = 0
+    while turns := await poll(store):
+        if any(turn.holder.workflow == workflow for turn in turns):
+            return ahead
+        ahead += len(turns)
+    raise Left(f"begin takes {workflow!r}, which is due", f"no turn, after {ahead} others")
+
+
+async def _expect_in_front(workers: Workers, workflow: str, what: str) -> None:
+    """Lets the other worker poll, and checks that the keeper still has a wakeup in front."""
+    if all(turn.holder.workflow != workflow for turn in await poll(workers.other, limit=1)):
+        ahead = await _position(workers.keeper, workflow)
+        holds(ahead <= _TOLERANCE, f"{what} stays in front", f"{ahead} came before it")
+
+
+@shows_in_rounds("AFF-SAME")
+async def a_left_wakeup_keeps_its_position(workers: Workers) -> None:
+    """It stays in front of a backlog that came later."""
+    oldest = await workers.cached()
+    await workers.wake(oldest)
+    await _start_many(workers)
+    await _expect_in_front(workers, oldest, "the oldest wakeup")
+
+
+@shows_in_rounds("AFF-SAME")
+async def a_left_wakeup_keeps_its_priority(workers: Workers) -> None:
+    """An urgent one stays in front of a backlog that came earlier."""
+    urgent = await workers.cached()
+    await _start_many(workers)
+    await workers.bench.durable.arrive(urgent, "approval", True, ahead=LONG)
+    await _expect_in_front(workers, urgent, "an urgent wakeup")
+
+
+@shows_in_rounds("AFF-SAME")
+async def many_left_wakeups_hide_nothing(workers: Workers) -> None:
+    """No `begin` is empty while a workflow without a keeper is due behind them."""
+    await _wake_many_cached(workers)
+    await _position(workers.other, await workers.start())
+
+
+@shows_in_rounds("AFF-SAME")
+async def priorities_apply_to_the_keeper(workers: Workers) -> None:
+    """It takes an urgent workflow before the backlog of its own."""
+    await _wake_many_cached(workers)
+    urgent = workers.bench.workflow("urgent")
+    workers.workflows.append(urgent)
+    await workers.bench.durable.arrive(urgent, "input", 1, ahead=LONG)
+    ahead = await _position(workers.keeper, urgent)
+    holds(ahead <= _TOLERANCE, "the urgent workflow goes first", f"{ahead} came before it")
+
+
+@shows_in_rounds("AFF-SAME")
+async def a_paused_queue_holds_a_left_wakeup(workers: Workers) -> None:
+    """Neither the keeper nor the end of the grace gets it out, until the queue is resumed."""
+    client, queue = workers.bench.durable, workers.bench.at.queue
+    if not isinstance(client, Queues):
+        raise NotApplicable("the store is not a Queues")
+    await workers.wake(await workers.cached())
+    await workers.expect_left()
+    await client.pause_queue(queue)
+    same(list(await poll(workers.keeper)), [], "the keeper's turns in a paused queue")
+    turns = await answers(workers.other.begin(GRACE + MOMENT, LONG), "begin")
+    same(list(turns), [], "the other worker's turns in a paused queue")
+    await client.resume_queue(queue)
+    await one_turn(workers.keeper.begin(EVENTUALLY, LONG))
