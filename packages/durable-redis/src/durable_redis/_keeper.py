@@ -14,6 +14,7 @@ from durable_redis._schema import Layout
 from durable_redis._server import Server
 
 _STAYS_FULL = 0.01  # seconds without a `begin`, after which all partitions learn of a full keeper
+_GRACE = 0.5  # seconds, as in the script
 
 
 class Keeper:
@@ -24,6 +25,7 @@ class Keeper:
         self.partitions: set[int] = set()  # those in which it may have a state
         self._server, self._layout = server, layout
         self._periods: WeakKeyDictionary[Pass, timedelta] = WeakKeyDictionary()
+        self._soon_due: set[int] = set()  # the partitions in which a grace may be running
         self._telling: asyncio.TimerHandle | None = None
 
     def __repr__(self) -> str:
@@ -41,6 +43,13 @@ class Keeper:
         self.partitions.add(self._layout.partition_of(holder.workflow))
         return self.name, micros(period)
 
+    def note_next_poll(self, partition: int, seconds: float | None) -> None:
+        """Notes a poll that another worker has to make if this one stops. [AFF-GRACE]"""
+        if seconds is not None and seconds <= _GRACE:
+            self._soon_due.add(partition)
+        else:
+            self._soon_due.discard(partition)
+
     async def wait_for(self, search: Awaitable[list[Turn]], limit: int) -> list[Turn]:
         """Awaits a search, and steps aside if it is cancelled or fills the worker. [AFF-ABSENT]"""
         if self._telling is not None:
@@ -48,18 +57,18 @@ class Keeper:
         try:
             turns = await search
         except asyncio.CancelledError:
-            self._step_aside("stopped")
+            self._step_aside("stopped", self.partitions | self._soon_due)
             self.partitions.clear()
             self._periods.clear()
             raise
         # Only the partition that gave the turns knows.
         if len(turns) == limit and self.partitions and self._layout.partitions > 1:
             loop = asyncio.get_running_loop()
-            self._telling = loop.call_later(_STAYS_FULL, self._step_aside, "full")
+            self._telling = loop.call_later(_STAYS_FULL, self._step_aside, "full", self.partitions)
         return turns
 
-    def _step_aside(self, reason: Literal["full", "stopped"]) -> None:
-        for partition in self.partitions:
+    def _step_aside(self, reason: Literal["full", "stopped"], partitions: set[int]) -> None:
+        for partition in partitions:
             self._server.clean_up(self._tell(partition, reason))
 
     async def _tell(self, partition: int, reason: str) -> None:

@@ -364,6 +364,7 @@ class RedisDurable(Opened, RedisCatalog, RedisQueues, RedisRoster, RedisWaitList
         arguments = *arguments, worker, is_heartbeat, taker, full_at
         while True:
             again, more, *turns = parts(await self._server.run("begin", keys, nonce(), *arguments))
+            self._keeper.note_next_poll(partition, seconds_of(again))
             if turns:
                 return [self._turn(parts(turn), worker) for turn in turns], None
             # otherwise the first wakeups could not run and were moved away, so poll again

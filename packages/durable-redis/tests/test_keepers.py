@@ -1,0 +1,50 @@
+"""What the conformance suite cannot see of the hints for cached workflows."""
+
+import asyncio
+from datetime import timedelta
+
+import pytest
+from redis.asyncio import Redis
+
+from durable_redis import RedisDurable
+
+NOW, MOMENT, HOUR = timedelta(0), timedelta(microseconds=1), timedelta(hours=1)
+NOTIFICATIONS = "{ns}:q:default:n"
+
+
+@pytest.fixture
+async def client(own_redis):
+    async with Redis.from_url(own_redis.url) as client:
+        yield client
+
+
+@pytest.fixture
+async def other(client):
+    """A store that has left a wakeup to a keeper which does not poll."""
+    async with (
+        RedisDurable(client, namespace="ns") as keeper,
+        RedisDurable(client, namespace="ns") as other,
+    ):
+        await keeper.arrive("w", "input", 1)
+        (turn,) = await keeper.begin(NOW, HOUR)
+        keeper.prefer(turn, HOUR)
+        await keeper.pause(turn, None)
+        await other.deliver("w", 1)
+        assert await other.begin(MOMENT, HOUR) == []
+        yield other
+
+
+async def test_a_worker_that_stops_during_a_grace_wakes_another(client, other):
+    """[AFF-GRACE] Nobody else knows when the grace ends."""
+    await client.delete(NOTIFICATIONS)
+    with pytest.raises(TimeoutError):
+        async with asyncio.timeout(0):
+            await other.begin(HOUR, HOUR)
+    await other.aclose()
+    assert await client.llen(NOTIFICATIONS) == 1
+
+
+async def test_the_keys_of_a_keeper_expire(client, other):
+    keys = await client.keys(f"{NOTIFICATIONS}:*")
+    assert keys
+    assert -1 not in [await client.pttl(key) for key in keys]
