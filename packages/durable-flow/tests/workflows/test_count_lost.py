@@ -10,7 +10,7 @@ from killing import World
 import durable_core
 from durable_conformance.testing import crash_everywhere
 from durable_core import Cancelled, Failed, Finished, Retry, Run, Worker, revive
-from durable_core._flow import WAITING_PREFIX
+from durable_core.history._calls import WAITING_PREFIX
 from durable_flow import workflow
 from durable_flow.blocking import BlockingClient, BlockingRun
 from durable_flow.jobs import current_job, eager

@@ -4,7 +4,7 @@ from collections.abc import Collection
 from contextlib import suppress
 
 from durable_core import keys
-from durable_core._flow import command_line
+from durable_core._flow.history import command_line
 from durable_core.errors import DurableError
 from durable_flow._saga.engine import SagaPass
 from durable_flow._timeline.sagas import (

@@ -10,7 +10,7 @@ from datetime import datetime, timedelta
 from typing import Literal, cast
 
 from durable_core import keys
-from durable_core._flow import INTERRUPTED_SUFFIX, Cause, Interrupted, read_begun_key
+from durable_core._flow.history import INTERRUPTED_SUFFIX, Cause, Interrupted, read_begun_key
 from durable_core.contract import Listed, Written
 from durable_core.history import attempt_count, attempt_key, call_of, read_attempt
 from durable_flow._timeline import lost_workers

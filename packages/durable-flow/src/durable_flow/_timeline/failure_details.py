@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import cast
 
-from durable_core._flow import as_noted, details_in, details_of
+from durable_core._flow.history import as_noted, details_in, details_of
 from durable_core.contract import Failed, Listed, Written
 from durable_core.history import attempt_keys
 

@@ -9,7 +9,7 @@ from dataclasses import replace
 from typing import cast
 
 from durable_core import keys
-from durable_core._flow import FOR_ENGINE, ended_waits, untaken_signals
+from durable_core._flow.history import FOR_ENGINE, ended_waits, untaken_signals
 from durable_core.codec import is_same_value
 from durable_core.contract import Written
 from durable_core.history.messages import message_in

@@ -4,7 +4,7 @@ from collections import defaultdict
 from collections.abc import Mapping
 
 from durable_core import keys
-from durable_core._flow import LateSignal, signal_of, untaken_signals
+from durable_core._flow.history import LateSignal, signal_of, untaken_signals
 from durable_core.history.signals import Signal, carrier, is_signal, signals_in
 
 

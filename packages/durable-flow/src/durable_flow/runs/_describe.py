@@ -7,13 +7,8 @@ from functools import partial
 
 import durable_core
 from durable_core import Failed, Finished, Store, keys
-from durable_core._flow import (
-    OVERDUE,
-    agrees_with_load,
-    can_schedule,
-    load_at_least,
-    unparsed,
-)
+from durable_core._flow import agrees_with_load, can_schedule, load_at_least, unparsed
+from durable_core._flow.history import OVERDUE
 from durable_core.contract import Listed, Tags, ValueSearch, offers
 from durable_core.errors import Misconfigured
 from durable_core.history import parent_of

@@ -9,7 +9,7 @@ from ledger.models import Entry, Remark
 
 from durable_conformance.servers._server import wait_until
 from durable_core import Finished
-from durable_core._flow import WAITING_PREFIX
+from durable_core.history._calls import WAITING_PREFIX
 from durable_flow.django import atomic, job
 
 pytestmark = pytest.mark.django_db(transaction=True)

@@ -16,7 +16,7 @@ from durable_console._service.reading.kept_slots import kept_for
 from durable_console._service.text import formatting
 from durable_console._service.text.causes import causes, describes, with_shared_parts, without_key
 from durable_core import NotParsed, Retry, Store, result, status
-from durable_core._flow import signal_of
+from durable_core._flow.history import signal_of
 from durable_core.contract import (
     Failed,
     KeptSlots,

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import replace
 
 from durable_core import keys
-from durable_core._flow import HoldUp, given_up, last_hold_up
+from durable_core._flow.history import HoldUp, given_up, last_hold_up
 from durable_core.contract import Written
 
 

@@ -12,7 +12,7 @@ from durable_console._service.recovery.families import Families, Unreadable
 from durable_console._service.recovery.members import Member, is_group
 from durable_console._service.text.formatting import shortened
 from durable_core import keys
-from durable_core._flow import read_begun_key
+from durable_core._flow.history import read_begun_key
 from durable_core.client.answer_types import answer_type
 
 _LONGEST = 600  # characters of a description

@@ -14,7 +14,7 @@ from durable_console._service.status.obstacles import Conditions, Obstacle
 from durable_console._service.summaries.schedule_runs import last_runs
 from durable_console._service.text.formatting import count
 from durable_core import Store, keys, status
-from durable_core._flow import command_line
+from durable_core._flow.history import command_line
 from durable_core.contract import Listed
 from durable_flow._timeline.status import ended_at
 

@@ -1,0 +1,85 @@
+"""The private names of `durable_core.history` with which flow and the console read records."""
+
+from durable_core.history._calls import (
+    JOINED,
+    WAITING_PREFIX,
+    calls_in,
+    has_waiting_key,
+    last_cancelled,
+    waiting_calls,
+)
+from durable_core.history._cancellation import (
+    GIVE_UP,
+    LEFT_OUT,
+    PASSED_OVER,
+    STOPPING,
+    Cause,
+    HoldUp,
+    given_up,
+    last_hold_up,
+)
+from durable_core.history._cautions import CHECK_LOST, command_line, is_lost_attempt
+from durable_core.history._context import CONTEXT, context_of, is_deadline_lifted, with_context
+from durable_core.history._details import as_noted, attach_details, details_in, details_of
+from durable_core.history._interruptions import INTERRUPTED_SUFFIX, Interrupted
+from durable_core.history._later_waits import ended_waits, signal_of
+from durable_core.history._lost_attempts import (
+    HAS_WAITED,
+    NEEDS_REVIVE,
+    REVIVED,
+    counted_steps,
+    read_begun_key,
+    tried_since_revival,
+)
+from durable_core.history._order import StoredOrder
+from durable_core.history._records import FOR_ENGINE, OVERDUE, unnoted_losses
+from durable_core.history._revived_children import has_failed_child, is_following, is_reopened
+from durable_core.history.signals import _LateSignal as LateSignal  # pyright: ignore[reportPrivateUsage]
+from durable_core.history.signals import _untaken_signals as untaken_signals  # pyright: ignore[reportPrivateUsage]
+
+__all__ = [
+    "CHECK_LOST",
+    "CONTEXT",
+    "FOR_ENGINE",
+    "GIVE_UP",
+    "HAS_WAITED",
+    "INTERRUPTED_SUFFIX",
+    "JOINED",
+    "LEFT_OUT",
+    "NEEDS_REVIVE",
+    "OVERDUE",
+    "PASSED_OVER",
+    "REVIVED",
+    "STOPPING",
+    "WAITING_PREFIX",
+    "Cause",
+    "HoldUp",
+    "Interrupted",
+    "LateSignal",
+    "StoredOrder",
+    "as_noted",
+    "attach_details",
+    "calls_in",
+    "command_line",
+    "context_of",
+    "counted_steps",
+    "details_in",
+    "details_of",
+    "ended_waits",
+    "given_up",
+    "has_failed_child",
+    "has_waiting_key",
+    "is_deadline_lifted",
+    "is_following",
+    "is_lost_attempt",
+    "is_reopened",
+    "last_cancelled",
+    "last_hold_up",
+    "read_begun_key",
+    "signal_of",
+    "tried_since_revival",
+    "unnoted_losses",
+    "untaken_signals",
+    "waiting_calls",
+    "with_context",
+]
