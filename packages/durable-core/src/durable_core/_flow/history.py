@@ -33,6 +33,13 @@ from durable_core.history._lost_attempts import (
 )
 from durable_core.history._order import StoredOrder
 from durable_core.history._records import FOR_ENGINE, OVERDUE, unnoted_losses
+from durable_core.history._retries import (
+    attempt_position,
+    ends_with_reset,
+    is_lost,
+    is_reset,
+    read_caught,
+)
 from durable_core.history._revived_children import has_failed_child, is_following, is_reopened
 from durable_core.history.signals import _LateSignal as LateSignal  # pyright: ignore[reportPrivateUsage]
 from durable_core.history.signals import _untaken_signals as untaken_signals  # pyright: ignore[reportPrivateUsage]
@@ -59,6 +66,7 @@ __all__ = [
     "StoredOrder",
     "as_noted",
     "attach_details",
+    "attempt_position",
     "calls_in",
     "command_line",
     "context_of",
@@ -66,16 +74,20 @@ __all__ = [
     "details_in",
     "details_of",
     "ended_waits",
+    "ends_with_reset",
     "given_up",
     "has_failed_child",
     "has_waiting_key",
     "is_deadline_lifted",
     "is_following",
+    "is_lost",
     "is_lost_attempt",
     "is_reopened",
+    "is_reset",
     "last_cancelled",
     "last_hold_up",
     "read_begun_key",
+    "read_caught",
     "signal_of",
     "tried_since_revival",
     "unnoted_losses",

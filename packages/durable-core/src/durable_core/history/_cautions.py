@@ -10,7 +10,7 @@ from durable_core.errors import NotParsed
 from durable_core.history._children import child_end_key
 from durable_core.history._lost_attempts import begun_key, counted_steps
 from durable_core.history._records import History
-from durable_core.history._retries import attempt_key, attempt_keys, read_failure
+from durable_core.history._retries import attempt_key, attempt_keys, is_lost, read_failure
 
 LOST_CAUTION = "a lost attempt may have done its work, so check its effect before a retry"
 CHECK_LOST = f"{LOST_CAUTION.capitalize()}. "
@@ -51,7 +51,7 @@ def _has_lost_attempt(records: History, failed: Collection[str]) -> bool:
         if step not in failed and begun_key(records, step) in records:
             return True
         attempts = [records[key] for key in attempt_keys(records, step)]
-        if step in failed and any(isinstance(one, dict) and "lost" in one for one in attempts):
+        if step in failed and any(map(is_lost, attempts)):
             return True
     return any(is_lost_attempt(_reason_of_child(records, call)) for call in failed)
 

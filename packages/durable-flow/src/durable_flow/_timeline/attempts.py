@@ -10,7 +10,13 @@ from datetime import datetime, timedelta
 from typing import Literal, cast
 
 from durable_core import keys
-from durable_core._flow.history import INTERRUPTED_SUFFIX, Cause, Interrupted, read_begun_key
+from durable_core._flow.history import (
+    INTERRUPTED_SUFFIX,
+    Cause,
+    Interrupted,
+    is_lost,
+    read_begun_key,
+)
 from durable_core.contract import Listed, Written
 from durable_core.history import attempt_count, attempt_key, call_of, read_attempt
 from durable_flow._timeline import lost_workers
@@ -130,11 +136,9 @@ class Attempts:
             return None
         reason = in_words_of_jobs(error_line(failed.kind, failed.message))
         attempt = Attempt(began_of(written), written.at, reason, failed.due, written.worker)
-        match written.value:
-            case {"lost": True}:
-                return replace(attempt, end="lost", has_start=False, worker="")
-            case _:
-                return attempt
+        if is_lost(written.value):
+            return replace(attempt, end="lost", has_start=False, worker="")
+        return attempt
 
     def _has_result(self, step: str) -> bool:
         """Returns false also for a result that an operator has supplied."""

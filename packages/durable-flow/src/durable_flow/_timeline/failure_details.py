@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import cast
 
-from durable_core._flow.history import as_noted, details_in, details_of
+from durable_core._flow.history import as_noted, details_in, details_of, read_caught
 from durable_core.contract import Failed, Listed, Written
 from durable_core.history import attempt_keys
 
@@ -21,11 +21,8 @@ def of_call(name: str, end: Written | None, records: Mapping[str, object]) -> ob
         return _readable(details_in(end.value))
     attempts = list(attempt_keys(records, name))
     last = records[attempts[-1]] if attempts else None
-    match last:
-        case {"raised": object() as caught}:
-            return _readable(details_in(caught))
-        case other:
-            return _readable(details_in(other))
+    caught = read_caught(last)
+    return _readable(details_in(last if caught is None else caught.form))
 
 
 def without_details(record: object) -> object:
