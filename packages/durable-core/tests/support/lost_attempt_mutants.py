@@ -27,7 +27,7 @@ async def _(real, records, failed, _interrupted):
 
 @breaks(
     "RUN-STEP-LOST-REVIVE",
-    "durable_core.history._lost_attempts:tried_since_revival",
+    "durable_core.history._revivals:tried_since_revival",
     "a second cancel renews the attempts",
 )
 def _(_real, _records):

@@ -23,14 +23,7 @@ from durable_core.history._context import CONTEXT, context_of, is_deadline_lifte
 from durable_core.history._details import as_noted, attach_details, details_in, details_of
 from durable_core.history._interruptions import INTERRUPTED_SUFFIX, Interrupted
 from durable_core.history._later_waits import ended_waits, signal_of
-from durable_core.history._lost_attempts import (
-    HAS_WAITED,
-    NEEDS_REVIVE,
-    REVIVED,
-    counted_steps,
-    read_begun_key,
-    tried_since_revival,
-)
+from durable_core.history._lost_attempts import counted_steps, read_begun_key
 from durable_core.history._order import StoredOrder
 from durable_core.history._records import FOR_ENGINE, OVERDUE, unnoted_losses
 from durable_core.history._retries import (
@@ -39,6 +32,13 @@ from durable_core.history._retries import (
     is_lost,
     is_reset,
     read_caught,
+)
+from durable_core.history._revivals import (
+    HAS_WAITED,
+    NEEDS_REVIVE,
+    REVIVED,
+    noted_steps,
+    tried_since_revival,
 )
 from durable_core.history._revived_children import has_failed_child, is_following, is_reopened
 from durable_core.history.signals import _LateSignal as LateSignal  # pyright: ignore[reportPrivateUsage]
@@ -86,6 +86,7 @@ __all__ = [
     "is_reset",
     "last_cancelled",
     "last_hold_up",
+    "noted_steps",
     "read_begun_key",
     "read_caught",
     "signal_of",

@@ -8,16 +8,6 @@ from durable_core import keys
 from durable_core.history._records import History
 from durable_core.history._retries import attempt_count
 
-NEEDS_REVIVE = "life:needs-revive"
-"""The workflow has failed with a call that only `revive` may run again."""
-HAS_WAITED = "life:collected"
-"""A failure has waited for other branches."""
-REVIVED = f"{keys.ENDED}durable:revive/"  # every store accepts `ended:` [DUR-ARRIVE-ENGINE]
-"""Followed by the id of a request: somebody has revived such a workflow, or a parent."""
-
-PUT_OFF = f"{HAS_WAITED}:"
-"""Followed by the key of a reset: a failure has waited, so that reset waits for a person."""
-
 
 def begun_key(records: History, step: str) -> str:
     """Returns the key of the marker of a step's current attempt.
@@ -45,24 +35,3 @@ def unfinished_counted_steps(records: History) -> set[str]:
         for step in counted_steps(records)
         if step not in records and keys.FAILED + step not in records
     }
-
-
-def tried_since_revival(records: History) -> set[str]:
-    """Returns the steps with `count_lost`, and the children, that have run since `revive`.
-
-    A request is spent once the workflow has failed again, also for a call that it has not reached.
-    Test: `test_a_second_cancel_does_not_use_the_revival_of_another_step`.
-    """
-    tried: set[str] = set()
-    earlier: set[str] = set()
-    for key in records:
-        if key.startswith(REVIVED):
-            earlier |= tried
-            tried.clear()
-        elif key.startswith(keys.REVIVABLE) and records[key]:
-            tried |= earlier
-        elif key.startswith(keys.ATTEMPT):
-            tried.add(read_begun_key(key)[0])
-        elif key.startswith((keys.CHILD, keys.AGAIN)) and keys.CHILD + keys.call_of(key) in records:
-            tried.add(keys.call_of(key))
-    return tried
