@@ -23,7 +23,12 @@ from durable_core.history._context import CONTEXT, context_of, is_deadline_lifte
 from durable_core.history._details import as_noted, attach_details, details_in, details_of
 from durable_core.history._interruptions import INTERRUPTED_SUFFIX, Interrupted
 from durable_core.history._later_waits import ended_waits, signal_of
-from durable_core.history._lost_attempts import counted_steps, read_begun_key
+from durable_core.history._lost_attempts import (
+    counted_steps,
+    noted_result_type,
+    read_begun_key,
+    unsettled_starts,
+)
 from durable_core.history._order import StoredOrder
 from durable_core.history._records import FOR_ENGINE, OVERDUE, unnoted_losses
 from durable_core.history._retries import (
@@ -86,12 +91,14 @@ __all__ = [
     "is_reset",
     "last_cancelled",
     "last_hold_up",
+    "noted_result_type",
     "noted_steps",
     "read_begun_key",
     "read_caught",
     "signal_of",
     "tried_since_revival",
     "unnoted_losses",
+    "unsettled_starts",
     "untaken_signals",
     "waiting_calls",
     "with_context",

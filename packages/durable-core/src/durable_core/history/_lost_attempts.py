@@ -1,12 +1,15 @@
-"""How the attempts of a step with `count_lost` are stored, and the request for new ones.
+"""The markers that a step writes before it runs, if a lost attempt must not go unnoticed.
 
-`durable_core._engine.steps.attempt` writes the markers, and `durable_core._engine.records.revival`
-decides on a new round. [RUN-STEP-LOST] [RUN-STEP-LOST-REVIVE]
+An `at_most_once` step has `start:<step>`, which a fork copies with the step's end. A step with
+`count_lost` has `life:attempt:<n>:<step>` for each attempt, which no fork copies.
+`durable_core._engine.steps.attempt` writes both. [RUN-STEP-LOST]
 """
 
+from collections.abc import Mapping
+
 from durable_core import keys
-from durable_core.history._records import History
-from durable_core.history._retries import attempt_count
+from durable_core.history._records import History, format_1_keys
+from durable_core.history._retries import attempt_count, is_outcome_unknown
 
 
 def begun_key(records: History, step: str) -> str:
@@ -35,3 +38,34 @@ def unfinished_counted_steps(records: History) -> set[str]:
         for step in counted_steps(records)
         if step not in records and keys.FAILED + step not in records
     }
+
+
+def start_marker(token: int, result_type: str) -> dict[str, object]:
+    """Returns the value of `start:`. The token makes it differ from that of any other pass."""
+    return {"pass": token, "returns": result_type}
+
+
+def attempt_marker(result_type: str) -> dict[str, object]:
+    """Returns the value to record under `begun_key`."""
+    return {"returns": result_type}
+
+
+def noted_result_type(records: Mapping[str, object], step: str) -> str:
+    """Returns the type that a step's last marker names, as in `Wait.type`, or else ""."""
+    marker = records.get(keys.START + step)
+    for key in records:
+        if key.startswith(keys.ATTEMPT) and read_begun_key(key)[0] == step:
+            marker = records[key]
+    match marker:
+        case {"returns": str(result_type)}:
+            return result_type
+        case _:  # of a worker before 0.9
+            return ""
+
+
+def unsettled_starts(records: History) -> dict[str, str]:
+    """Returns the key of the marker of each `at_most_once` step whose outcome is unknown."""
+    plain_names = format_1_keys(records)
+    markers = (key for key in records if key.startswith(keys.START) and key not in plain_names)
+    by_step = {keys.call_of(key): key for key in markers}
+    return {step: key for step, key in by_step.items() if is_outcome_unknown(records, step)}

@@ -12,7 +12,7 @@ from durable_console._service.recovery.families import Families, Unreadable
 from durable_console._service.recovery.members import Member, is_group
 from durable_console._service.text.formatting import shortened
 from durable_core import keys
-from durable_core._flow.history import read_begun_key
+from durable_core._flow.history import noted_result_type
 from durable_core.client.answer_types import answer_type
 
 _LONGEST = 600  # characters of a description
@@ -73,15 +73,7 @@ class ResultType:
 
 def type_of_step(member: Member, step: str) -> ResultType:
     """Returns the type that a step had at its last attempt."""
-    marker = member.records.get(keys.START + step)
-    for key, value in member.records.items():
-        if key.startswith(keys.ATTEMPT) and read_begun_key(key)[0] == step:
-            marker = value
-    match marker:
-        case {"returns": str(returns)}:
-            return ResultType(returns)
-        case _:  # of a worker before 0.9
-            return ResultType()
+    return ResultType(noted_result_type(member.records, step))
 
 
 async def type_of_children(families: Families, caller: Member, name: str) -> ResultType:
