@@ -31,6 +31,14 @@ from durable_core.history._lost_attempts import (
 )
 from durable_core.history._order import StoredOrder
 from durable_core.history._records import FOR_ENGINE, OVERDUE, unnoted_losses
+from durable_core.history._results import (
+    RESULT_PREFIXES,
+    WAITING_PREFIXES,
+    call_at_work,
+    has_result,
+    progress_keys,
+    result_keys,
+)
 from durable_core.history._retries import (
     attempt_position,
     ends_with_reset,
@@ -61,9 +69,11 @@ __all__ = [
     "NEEDS_REVIVE",
     "OVERDUE",
     "PASSED_OVER",
+    "RESULT_PREFIXES",
     "REVIVED",
     "STOPPING",
     "WAITING_PREFIX",
+    "WAITING_PREFIXES",
     "Cause",
     "HoldUp",
     "Interrupted",
@@ -72,6 +82,7 @@ __all__ = [
     "as_noted",
     "attach_details",
     "attempt_position",
+    "call_at_work",
     "calls_in",
     "command_line",
     "context_of",
@@ -82,6 +93,7 @@ __all__ = [
     "ends_with_reset",
     "given_up",
     "has_failed_child",
+    "has_result",
     "has_waiting_key",
     "is_deadline_lifted",
     "is_following",
@@ -93,8 +105,10 @@ __all__ = [
     "last_hold_up",
     "noted_result_type",
     "noted_steps",
+    "progress_keys",
     "read_begun_key",
     "read_caught",
+    "result_keys",
     "signal_of",
     "tried_since_revival",
     "unnoted_losses",

@@ -14,6 +14,7 @@ from typing import NoReturn
 
 from durable_core import history, keys
 from durable_core._flow.engine import list_names
+from durable_core._flow.history import WAITING_PREFIXES
 from durable_core.errors import Nondeterministic
 from durable_core.events import log
 from durable_flow._saga.block import Block
@@ -127,7 +128,7 @@ class Decisions:
         return (
             records.result_of(key) is not None
             or history.last_attempt(records, key) is not None
-            or any(prefix + key in records for prefix in (keys.CHILD, keys.SLEEP, keys.UNTIL))
+            or any(prefix + key in records for prefix in WAITING_PREFIXES)
         )
 
     def _release(self, block: Block) -> None:
