@@ -54,6 +54,7 @@ from durable_core.history._revivals import (
     tried_since_revival,
 )
 from durable_core.history._revived_children import has_failed_child, is_following, is_reopened
+from durable_core.history._times import sleep_end, wait_deadline
 from durable_core.history.signals import _LateSignal as LateSignal  # pyright: ignore[reportPrivateUsage]
 from durable_core.history.signals import _untaken_signals as untaken_signals  # pyright: ignore[reportPrivateUsage]
 
@@ -110,10 +111,12 @@ __all__ = [
     "read_caught",
     "result_keys",
     "signal_of",
+    "sleep_end",
     "tried_since_revival",
     "unnoted_losses",
     "unsettled_starts",
     "untaken_signals",
+    "wait_deadline",
     "waiting_calls",
     "with_context",
 ]

@@ -16,10 +16,9 @@ workflow. See `test_background.py`.
 from dataclasses import replace
 from datetime import datetime
 
-from durable_core import keys
 from durable_core._engine.failure_report import reason_of, trace_of
 from durable_core._engine.passes import WorkerPass
-from durable_core.history._records import count_numbered
+from durable_core.history._times import background_due, background_key, background_retries
 from durable_core.worker._decisions import Pause, backoff_after
 from durable_core.worker._failure_log import FailureLog
 from durable_core.worker._settings import WorkerSettings
@@ -62,22 +61,18 @@ class BackgroundRetries:
         """Returns when a step is retried, or `None` if no attempt is left."""
         records = self._records
         now = records.claim.now()
-        retries = count_numbered(records, keys.BACKGROUND, f":{step}")
+        retries = background_retries(records, step)
         if retries:
-            due = datetime.fromisoformat(str(records[_marker(step, retries)]))
+            due = background_due(records, step, retries)
             if due > now:  # something else has woken the workflow, which costs no attempt
                 return due
         again_in = backoff_after(self._settings, retries + 1, error)
         if again_in is None:
             return None
-        await records.note(_marker(step, retries + 1), (now + again_in).isoformat())
+        await records.note(background_key(step, retries + 1), (now + again_in).isoformat())
         return now + again_in
 
     def _log(self, step: str, error: Exception, due: datetime | None, otherwise: str) -> None:
         again_in = None if due is None else due - self._records.claim.now()
         label = f"step {step!r} in a background task"
         self._failures.log_background(label, error, again_in, otherwise)
-
-
-def _marker(step: str, retry: int) -> str:
-    return f"{keys.BACKGROUND}{retry}:{step}"

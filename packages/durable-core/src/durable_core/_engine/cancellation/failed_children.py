@@ -41,6 +41,7 @@ from durable_core.history._revived_children import (
     is_reopened,
     waiting_since,
 )
+from durable_core.history._times import moment_at
 
 _SOONEST_LOOK = timedelta(seconds=1)
 _LATEST_LOOK = timedelta(minutes=1)
@@ -127,7 +128,7 @@ class FailedChildren:
         if AWAITED_SINCE not in self._records:
             await self._records.note(_FIRST_CHOICE, chosen)
             await self._records.note(AWAITED_SINCE, now.isoformat())
-        waited = now - datetime.fromisoformat(str(self._records[AWAITED_SINCE]))
+        waited = now - moment_at(self._records, AWAITED_SINCE)
         if waited >= _LATEST_LOOK and _HAS_WARNED not in self._records:
             log.warning(
                 "%s: is cancelled, and still waits for %s or a workflow below it. To clean up "
