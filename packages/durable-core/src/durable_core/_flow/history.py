@@ -19,6 +19,7 @@ from durable_core.history._cancellation import (
     last_hold_up,
 )
 from durable_core.history._cautions import CHECK_LOST, command_line, is_lost_attempt
+from durable_core.history._child_ids import batch_of, has_default_id, is_group, is_item
 from durable_core.history._context import CONTEXT, context_of, is_deadline_lifted, with_context
 from durable_core.history._details import as_noted, attach_details, details_in, details_of
 from durable_core.history._interruptions import INTERRUPTED_SUFFIX, Interrupted
@@ -83,6 +84,7 @@ __all__ = [
     "as_noted",
     "attach_details",
     "attempt_position",
+    "batch_of",
     "call_at_work",
     "calls_in",
     "command_line",
@@ -93,11 +95,14 @@ __all__ = [
     "ended_waits",
     "ends_with_reset",
     "given_up",
+    "has_default_id",
     "has_failed_child",
     "has_result",
     "has_waiting_key",
     "is_deadline_lifted",
     "is_following",
+    "is_group",
+    "is_item",
     "is_lost",
     "is_lost_attempt",
     "is_reopened",

@@ -8,7 +8,7 @@ from functools import partial
 import durable_core
 from durable_core import Failed, Finished, Store, keys
 from durable_core._flow import agrees_with_load, can_schedule, load_at_least, unparsed
-from durable_core._flow.history import OVERDUE
+from durable_core._flow.history import OVERDUE, is_group
 from durable_core.contract import Listed, Tags, ValueSearch, offers
 from durable_core.errors import Misconfigured
 from durable_core.history import parent_of
@@ -127,6 +127,6 @@ def _status_of(end: Finished[object] | Failed | None, records: Mapping[str, obje
 async def _find_parent(store: Store, records: Mapping[str, object]) -> str | None:
     """Skips the workflows into which `run.children` groups many children."""
     parent = parent_of(records)
-    while parent is not None and parent.startswith(f"{keys.GROUP}/"):
+    while parent is not None and is_group(parent):
         parent = parent_of(await load_at_least(store.checkpointer, parent, [keys.PARENT]))
     return parent

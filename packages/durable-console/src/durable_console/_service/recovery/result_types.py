@@ -9,10 +9,10 @@ from typing import cast
 
 from durable_console._service.reading.queries import body_of
 from durable_console._service.recovery.families import Families, Unreadable
-from durable_console._service.recovery.members import Member, is_group
+from durable_console._service.recovery.members import Member
 from durable_console._service.text.formatting import shortened
 from durable_core import keys
-from durable_core._flow.history import noted_result_type
+from durable_core._flow.history import is_group, noted_result_type
 from durable_core.client.answer_types import answer_type
 
 _LONGEST = 600  # characters of a description
