@@ -20,6 +20,7 @@ from durable_core.history._cancellation import (
 )
 from durable_core.history._cautions import CHECK_LOST, command_line, is_lost_attempt
 from durable_core.history._child_ids import batch_of, has_default_id, is_group, is_item
+from durable_core.history._children import child_of, end_key, read_child_result, started_by
 from durable_core.history._context import CONTEXT, context_of, is_deadline_lifted, with_context
 from durable_core.history._details import as_noted, attach_details, details_in, details_of
 from durable_core.history._interruptions import INTERRUPTED_SUFFIX, Interrupted
@@ -54,7 +55,12 @@ from durable_core.history._revivals import (
     noted_steps,
     tried_since_revival,
 )
-from durable_core.history._revived_children import has_failed_child, is_following, is_reopened
+from durable_core.history._revived_children import (
+    awaits_revived_child,
+    has_failed_child,
+    is_following,
+    is_reopened,
+)
 from durable_core.history._times import sleep_end, wait_deadline
 from durable_core.history.signals import _LateSignal as LateSignal  # pyright: ignore[reportPrivateUsage]
 from durable_core.history.signals import _untaken_signals as untaken_signals  # pyright: ignore[reportPrivateUsage]
@@ -84,14 +90,17 @@ __all__ = [
     "as_noted",
     "attach_details",
     "attempt_position",
+    "awaits_revived_child",
     "batch_of",
     "call_at_work",
     "calls_in",
+    "child_of",
     "command_line",
     "context_of",
     "counted_steps",
     "details_in",
     "details_of",
+    "end_key",
     "ended_waits",
     "ends_with_reset",
     "given_up",
@@ -114,9 +123,11 @@ __all__ = [
     "progress_keys",
     "read_begun_key",
     "read_caught",
+    "read_child_result",
     "result_keys",
     "signal_of",
     "sleep_end",
+    "started_by",
     "tried_since_revival",
     "unnoted_losses",
     "unsettled_starts",

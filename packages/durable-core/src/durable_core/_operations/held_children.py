@@ -22,6 +22,7 @@ from durable_core import history, keys
 from durable_core._operations.holds import Held, holds_above, noted_lists, open_holds, slots_of
 from durable_core.contract import Durable, Failed, KeptSlot
 from durable_core.errors import NotParsed
+from durable_core.history._children import noted_children
 
 _BEQUEST = f"{keys.GROUP}/bequest/"  # how its id begins, which is among `OWN_WORKFLOWS`
 _CHILDREN = "life:bequest"  # its record; reserved, so that a pass does not take it for a step
@@ -37,7 +38,7 @@ class _Child(Enum):
 
 def open_children(records: history.History) -> list[str]:
     """Returns the children that may still run, or may have left their own running."""
-    noted = (key.removeprefix(keys.STARTING) for key in records if key.startswith(keys.STARTING))
+    noted = noted_children(records)
     return [child for child in noted if not _has_ended_with_family(records, keys.ENDED + child)]
 
 

@@ -11,8 +11,7 @@ from durable_console._service.reading.queries import body_of
 from durable_console._service.recovery.families import Families, Unreadable
 from durable_console._service.recovery.members import Member
 from durable_console._service.text.formatting import shortened
-from durable_core import keys
-from durable_core._flow.history import is_group, noted_result_type
+from durable_core._flow.history import end_key, is_group, noted_result_type, read_child_result
 from durable_core.client.answer_types import answer_type
 
 _LONGEST = 600  # characters of a description
@@ -101,13 +100,12 @@ def _results(parent: Member, name: str) -> Iterator[object]:
     for call, child in parent.children.items():
         if body_of(child) != name:
             continue
-        match parent.records.get(keys.ENDED + child):
-            case {"value": object() as result}:
-                yield result
-            case _:
-                after_retry = parent.written.get(call)
-                if after_retry is not None and after_retry.token is not None:
-                    yield after_retry.value
+        first_end = read_child_result(parent.records.get(end_key(child)))
+        after_retry = parent.written.get(call)
+        if first_end is not None:
+            yield first_end.value
+        elif after_retry is not None and after_retry.token is not None:
+            yield after_retry.value
 
 
 def _kind_of(result: object) -> str:

@@ -8,14 +8,15 @@ from __future__ import annotations
 
 import shlex
 from collections import Counter, defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 from datetime import datetime, timedelta
 from typing import NamedTuple
 
 from durable_console._service.reading.queries import name_of
 from durable_console._service.reading.screening import may_have_record
-from durable_core import NotParsed, Store, history, keys, status
+from durable_core import NotParsed, Store, history, status
+from durable_core._flow.history import awaits_revived_child, child_of
 from durable_core.contract import Listed, State
 from durable_flow._timeline.status import ended_at
 
@@ -119,21 +120,15 @@ async def _screen(store: Store, parents: Sequence[Listed]) -> Sequence[Listed]:
 async def _check(store: Store, one: Listed) -> StuckParent | None:
     records = await store.checkpointer.load(one.workflow)
     for call in _child_calls(one):
-        if not _awaits_revived_child(records, call):
+        if not awaits_revived_child(records, call):
             continue
-        child = str(records[keys.CHILD + call])
+        child = child_of(records, call)
         now = await store.scheduler.now()
         if end := _describe_end(await status(store, child), now):
             # The parent is read after the child, whose end may have woken it meanwhile.
             is_stuck = await _stays_idle(store, one, now)
             return StuckParent(one.workflow, child, end) if is_stuck else None
     return None
-
-
-def _awaits_revived_child(records: Mapping[str, object], call: str) -> bool:
-    was_revived = keys.CHILD + call in records and history.attempt_count(records, call) > 0
-    knows_end = call in records or history.exhausted_key(records, call) is not None
-    return was_revived and not knows_end
 
 
 def _describe_end(child: Listed | None, now: datetime) -> str:

@@ -37,6 +37,8 @@ from durable_core.errors import NotParsed
 from durable_core.history._cancellation import give_up_command
 from durable_core.history._revived_children import (
     AWAITED_SINCE,
+    FIRST_CHOICE,
+    HAS_WARNED,
     has_failed_child,
     is_reopened,
     waiting_since,
@@ -45,8 +47,6 @@ from durable_core.history._times import moment_at
 
 _SOONEST_LOOK = timedelta(seconds=1)
 _LATEST_LOOK = timedelta(minutes=1)
-_FIRST_CHOICE = f"{AWAITED_SINCE}:chosen"
-_HAS_WARNED = f"{AWAITED_SINCE}:warned"
 
 
 class FailedChildren:
@@ -121,15 +121,15 @@ class FailedChildren:
         In a later pass the calls may reach the gate in another order.
         Test: `test_twin_the_wait_does_not_change_which_call_is_chosen`.
         """
-        return self._records.get(_FIRST_CHOICE) == call
+        return self._records.get(FIRST_CHOICE) == call
 
     async def next_look(self, now: datetime, chosen: str) -> datetime:
         """Returns when to look again, since a descendant that pauses wakes nobody."""
         if AWAITED_SINCE not in self._records:
-            await self._records.note(_FIRST_CHOICE, chosen)
+            await self._records.note(FIRST_CHOICE, chosen)
             await self._records.note(AWAITED_SINCE, now.isoformat())
         waited = now - moment_at(self._records, AWAITED_SINCE)
-        if waited >= _LATEST_LOOK and _HAS_WARNED not in self._records:
+        if waited >= _LATEST_LOOK and HAS_WARNED not in self._records:
             log.warning(
                 "%s: is cancelled, and still waits for %s or a workflow below it. To clean up "
                 "now, although that work may still take effect: %s",
@@ -137,7 +137,7 @@ class FailedChildren:
                 self._children[self.awaited],
                 give_up_command(self._records.workflow, self.awaited),
             )
-            await self._records.note(_HAS_WARNED, None)
+            await self._records.note(HAS_WARNED, None)
         return now + min(max(waited, _SOONEST_LOOK), _LATEST_LOOK)
 
     def warn(self, chosen: str) -> None:

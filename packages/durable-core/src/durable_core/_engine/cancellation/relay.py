@@ -29,6 +29,7 @@ from durable_core._operations.family import cancel_children_of
 from durable_core.contract import Durable
 from durable_core.errors import Fenced
 from durable_core.history._cancellation import give_up_command
+from durable_core.history._children import noted_children, starting_call
 
 _PAUSE = 0.25  # seconds; most passes have suspended by then, and cancel their children themselves
 _PATIENCE = 10.0  # seconds
@@ -134,7 +135,7 @@ class Relay:
         records = self._records
         shielded = {call.key for call in self._shields.protected_among(self._calls.all_waits())}
         children = records.children()
-        starts = {str(records[key]) for key in records if key.startswith(keys.STARTING)}
+        starts = {starting_call(records, child) for child in noted_children(records)}
         spared = shielded | self._shields.spared | self.cancelled | (starts - children.keys())
         reason = str(records[keys.CANCEL])
         names = children.keys() - spared

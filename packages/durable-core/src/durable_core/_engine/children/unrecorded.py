@@ -16,6 +16,7 @@ from functools import partial
 from durable_core import keys
 from durable_core._engine.records.records import Records
 from durable_core.backend._excerpts import load_at_least
+from durable_core.history._children import noted_children, starting_call
 
 
 async def record_ended_children(records: Records) -> None:
@@ -24,9 +25,8 @@ async def record_ended_children(records: Records) -> None:
         return
     # A call from before a delivered cancellation has to meet the cancellation as it did then.
     candidates = records.after(keys.CANCELLED) if keys.CANCELLED in records else records
-    for note in sorted(key for key in candidates if key.startswith(keys.STARTING)):
-        child = note.removeprefix(keys.STARTING)
-        key = str(records[note])
+    for child in sorted(noted_children(candidates)):
+        key = starting_call(records, child)
         is_missing = keys.ENDED + child in records and keys.CHILD + key not in records
         if is_missing and await _is_child_of(records, key, child):
             await records.record(keys.CHILD + key, child)
