@@ -31,12 +31,13 @@ from durable_core.history._lost_attempts import (
     read_begun_key,
     unsettled_starts,
 )
-from durable_core.history._order import StoredOrder
+from durable_core.history._order import StoredOrder, has_order
 from durable_core.history._records import FOR_ENGINE, OVERDUE, unnoted_losses
 from durable_core.history._results import (
     RESULT_PREFIXES,
     WAITING_PREFIXES,
     call_at_work,
+    calls_announced_by,
     has_result,
     progress_keys,
     result_keys,
@@ -93,6 +94,7 @@ __all__ = [
     "awaits_revived_child",
     "batch_of",
     "call_at_work",
+    "calls_announced_by",
     "calls_in",
     "child_of",
     "command_line",
@@ -106,6 +108,7 @@ __all__ = [
     "given_up",
     "has_default_id",
     "has_failed_child",
+    "has_order",
     "has_result",
     "has_waiting_key",
     "is_deadline_lifted",

@@ -9,8 +9,9 @@ sleep and a recorded failure fix it too: see `RESULT_PREFIXES`.
 """
 
 from durable_core import keys
-from durable_core.history._children import child_end_key
+from durable_core.history._children import child_end_key, starting_call
 from durable_core.history._lost_attempts import read_begun_key
+from durable_core.history._order import open_calls_in
 from durable_core.history._records import History
 from durable_core.history._retries import attempt_key
 
@@ -47,3 +48,10 @@ def call_at_work(key: str) -> str | None:
     if key.startswith(keys.ATTEMPT):
         return read_begun_key(key)[0]
     return keys.call_of(key) if key.startswith(_WORK_PREFIXES) else None
+
+
+def calls_announced_by(records: History, key: str) -> list[str]:
+    """Returns the calls that a marker shows as made, perhaps before they have any record."""
+    if key.startswith(keys.STARTING):
+        return [starting_call(records, key.removeprefix(keys.STARTING))]
+    return open_calls_in(records[key]) if key.startswith(keys.ORDER) else []
