@@ -13,7 +13,6 @@ from durable_core.history._cancellation import (
     LEFT_OUT,
     PASSED_OVER,
     STOPPING,
-    Cause,
     HoldUp,
     given_up,
     last_hold_up,
@@ -23,7 +22,7 @@ from durable_core.history._child_ids import batch_of, has_default_id, is_group, 
 from durable_core.history._children import child_of, end_key, read_child_result, started_by
 from durable_core.history._context import CONTEXT, context_of, is_deadline_lifted, with_context
 from durable_core.history._details import as_noted, attach_details, details_in, details_of
-from durable_core.history._interruptions import INTERRUPTED_SUFFIX, Interrupted
+from durable_core.history._interruptions import Interrupted, read_interruptions
 from durable_core.history._later_waits import ended_waits, signal_of
 from durable_core.history._lost_attempts import (
     counted_steps,
@@ -32,7 +31,14 @@ from durable_core.history._lost_attempts import (
     unsettled_starts,
 )
 from durable_core.history._order import StoredOrder, has_order
-from durable_core.history._records import FOR_ENGINE, OVERDUE, unnoted_losses
+from durable_core.history._records import (
+    FOR_ENGINE,
+    OVERDUE,
+    is_pass_marker,
+    most_lapses,
+    noted_losses,
+    unnoted_losses,
+)
 from durable_core.history._results import (
     RESULT_PREFIXES,
     WAITING_PREFIXES,
@@ -72,7 +78,6 @@ __all__ = [
     "FOR_ENGINE",
     "GIVE_UP",
     "HAS_WAITED",
-    "INTERRUPTED_SUFFIX",
     "JOINED",
     "LEFT_OUT",
     "NEEDS_REVIVE",
@@ -83,7 +88,6 @@ __all__ = [
     "STOPPING",
     "WAITING_PREFIX",
     "WAITING_PREFIXES",
-    "Cause",
     "HoldUp",
     "Interrupted",
     "LateSignal",
@@ -117,16 +121,20 @@ __all__ = [
     "is_item",
     "is_lost",
     "is_lost_attempt",
+    "is_pass_marker",
     "is_reopened",
     "is_reset",
     "last_cancelled",
     "last_hold_up",
+    "most_lapses",
+    "noted_losses",
     "noted_result_type",
     "noted_steps",
     "progress_keys",
     "read_begun_key",
     "read_caught",
     "read_child_result",
+    "read_interruptions",
     "result_keys",
     "signal_of",
     "sleep_end",

@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Literal, TypeAlias
+from typing import Literal, TypeAlias, cast
 
 from durable_core import keys
 
@@ -11,7 +11,7 @@ Cause: TypeAlias = Literal["shutdown", "cancel", "budget", "workflow", "raised"]
 the workflow has cancelled the step's task, or the function has raised an error that has no record.
 """
 
-INTERRUPTED_SUFFIX = ", interrupted"
+_SUFFIX = ", interrupted"
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,4 +32,17 @@ class Interrupted:
 
 def interruptions_key(token: int) -> str:
     """Returns the key for the attempts of one turn. Every release passes over its prefix."""
-    return f"{keys.BEGAN}{token}{INTERRUPTED_SUFFIX}"
+    return f"{keys.BEGAN}{token}{_SUFFIX}"
+
+
+def read_interruptions(key: str, record: object) -> list[Interrupted]:
+    """Returns the attempts in a record, or none if the record is of another kind."""
+    is_marker = key.startswith(keys.BEGAN) and key.endswith(_SUFFIX)
+    if not is_marker or not isinstance(record, list):
+        return []
+    items = cast("list[tuple[str, int, Cause, str, str]]", record)  # as `as_record` wrote them
+    moment = datetime.fromisoformat
+    return [
+        Interrupted(step, position, cause, moment(began), moment(ended))
+        for step, position, cause, began, ended in items
+    ]

@@ -38,7 +38,7 @@ from durable_core import history
 from durable_core.contract import Pass, Turn
 from durable_core.errors import Fenced
 from durable_core.events import log
-from durable_core.history._records import unnoted_losses
+from durable_core.history._records import loss_record, unnoted_losses
 from durable_core.worker._decisions import Fail, HandBack
 from durable_core.worker._outage import Outage
 from durable_core.worker._settings import WorkerSettings
@@ -96,10 +96,7 @@ class CrashLoopDetector:
         return None
 
     async def _note_loss(self, turn: Turn, records: Mapping[str, object]) -> None:
-        """Writes a marker that repeats the last count of crashes, which it would void otherwise."""
-        last = history.crash_count(records)
-        count = {} if last is None else last.as_record()
-        await self._mark(turn, records, count | {"lost": turn.delivery.lapses})
+        await self._mark(turn, records, loss_record(records, turn.delivery.lapses))
 
     async def _mark(self, turn: Turn, records: Mapping[str, object], marker: object) -> None:
         holder, lapses = turn.holder, turn.delivery.lapses

@@ -7,16 +7,10 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
-from typing import Literal, cast
+from typing import Literal
 
 from durable_core import keys
-from durable_core._flow.history import (
-    INTERRUPTED_SUFFIX,
-    Cause,
-    Interrupted,
-    is_lost,
-    read_begun_key,
-)
+from durable_core._flow.history import Interrupted, is_lost, read_begun_key, read_interruptions
 from durable_core.contract import Listed, Written
 from durable_core.history import attempt_count, attempt_key, call_of, read_attempt
 from durable_flow._timeline import lost_workers
@@ -86,7 +80,7 @@ class Attempts:
                 self._markers[read_begun_key(key)] = written
             elif key.startswith(keys.AGAIN):
                 calls.append(call_of(key))
-            for note in _read_interruptions(key, written.value):
+            for note in read_interruptions(key, written.value):
                 self._notes[note.step, note.position].append((note, written.worker))
         calls += [step for step, _ in (*self._markers, *self._notes)]
         self.by_call: dict[str, tuple[Attempt, ...]] = {
@@ -171,16 +165,3 @@ class Attempts:
 def _interrupted(note: Interrupted, worker: str) -> Attempt:
     reason = _REASONS[note.cause]
     return Attempt(note.began, note.ended, reason, None, worker, "interrupted", is_recorded=False)
-
-
-def _read_interruptions(key: str, record: object) -> list[Interrupted]:
-    """Returns the attempts in a record, or none if the record is of another kind."""
-    is_marker = key.startswith(keys.BEGAN) and key.endswith(INTERRUPTED_SUFFIX)
-    if not is_marker or not isinstance(record, list):
-        return []
-    items = cast("list[tuple[str, int, Cause, str, str]]", record)  # as `as_record` wrote them
-    moment = datetime.fromisoformat
-    return [
-        Interrupted(step, position, cause, moment(began), moment(ended))
-        for step, position, cause, began, ended in items
-    ]
