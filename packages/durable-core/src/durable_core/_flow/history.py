@@ -37,6 +37,7 @@ from durable_core.history._records import (
     is_pass_marker,
     most_lapses,
     noted_losses,
+    read_checkpoint_key,
     unnoted_losses,
 )
 from durable_core.history._results import (
@@ -133,6 +134,7 @@ __all__ = [
     "progress_keys",
     "read_begun_key",
     "read_caught",
+    "read_checkpoint_key",
     "read_child_result",
     "read_interruptions",
     "result_keys",
