@@ -2,9 +2,8 @@
 
 import pytest
 
-from durable_console._service.recovery.hold_ups import open_hold_up
 from durable_core import keys
-from durable_core.history._cancellation import GIVE_UP, HoldUp
+from durable_core.history._cancellation import GIVE_UP, HoldUp, open_hold_up
 
 NOTED = {
     GIVE_UP + "1": "refund",  # the pass had seen this request

@@ -7,7 +7,7 @@ MUTANTS = Mutants()
 breaks = MUTANTS.breaks
 
 TIMELINE = "durable_flow._timeline.timeline"
-HAS_RAISED = f"{TIMELINE}:_RowReader._has_raised_cancelled"
+HAS_RAISED = "durable_core.history._cancellation:has_raised_cancelled"
 LAST_SEEN = "durable_flow._timeline.lost_workers:_last_seen"
 
 
@@ -22,8 +22,8 @@ def _(*_):
 
 
 @breaks("RUN-CALLS-CANCELLED", HAS_RAISED, "a shielded sleep is abandoned")
-def _(_real, reader, call):
-    point = cancellation_point(reader.values)
+def _(_real, records, call):
+    point = cancellation_point(records)
     return point is not None and point.call == call
 
 

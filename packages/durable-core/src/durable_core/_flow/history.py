@@ -9,13 +9,18 @@ from durable_core.history._calls import (
     waiting_calls,
 )
 from durable_core.history._cancellation import (
+    CANCELLED_MENTION,
     GIVE_UP,
     LEFT_OUT,
-    PASSED_OVER,
     STOPPING,
     HoldUp,
+    cancel_reason,
+    failed_cleanup_steps,
     given_up,
+    has_ended_as_cancelled,
+    has_raised_cancelled,
     last_hold_up,
+    open_hold_up,
 )
 from durable_core.history._cautions import CHECK_LOST, command_line, is_lost_attempt
 from durable_core.history._child_ids import batch_of, has_default_id, is_group, is_item
@@ -74,6 +79,7 @@ from durable_core.history.signals import _LateSignal as LateSignal  # pyright: i
 from durable_core.history.signals import _untaken_signals as untaken_signals  # pyright: ignore[reportPrivateUsage]
 
 __all__ = [
+    "CANCELLED_MENTION",
     "CHECK_LOST",
     "CONTEXT",
     "FOR_ENGINE",
@@ -83,7 +89,6 @@ __all__ = [
     "LEFT_OUT",
     "NEEDS_REVIVE",
     "OVERDUE",
-    "PASSED_OVER",
     "RESULT_PREFIXES",
     "REVIVED",
     "STOPPING",
@@ -101,6 +106,7 @@ __all__ = [
     "call_at_work",
     "calls_announced_by",
     "calls_in",
+    "cancel_reason",
     "child_of",
     "command_line",
     "context_of",
@@ -110,10 +116,13 @@ __all__ = [
     "end_key",
     "ended_waits",
     "ends_with_reset",
+    "failed_cleanup_steps",
     "given_up",
     "has_default_id",
+    "has_ended_as_cancelled",
     "has_failed_child",
     "has_order",
+    "has_raised_cancelled",
     "has_result",
     "has_waiting_key",
     "is_deadline_lifted",
@@ -131,6 +140,7 @@ __all__ = [
     "noted_losses",
     "noted_result_type",
     "noted_steps",
+    "open_hold_up",
     "progress_keys",
     "read_begun_key",
     "read_caught",

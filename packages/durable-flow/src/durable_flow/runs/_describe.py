@@ -8,7 +8,7 @@ from functools import partial
 import durable_core
 from durable_core import Failed, Finished, Store, keys
 from durable_core._flow import agrees_with_load, can_schedule, load_at_least, unparsed
-from durable_core._flow.history import OVERDUE, is_group
+from durable_core._flow.history import CANCELLED_MENTION, OVERDUE, is_group
 from durable_core.contract import Listed, Tags, ValueSearch, offers
 from durable_core.errors import Misconfigured
 from durable_core.history import parent_of
@@ -108,7 +108,7 @@ async def _has_surely_succeeded(store: Store, workflow: str) -> bool:
     search = store.checkpointer
     if not agrees_with_load(search, "mentioning", ValueSearch):
         return False
-    if await search.mentioning(keys.OUTCOME, keys.CANCELLED, [workflow]):
+    if await search.mentioning(keys.OUTCOME, CANCELLED_MENTION, [workflow]):
         return False
     return await has_record(store, workflow, keys.OUTCOME)
 

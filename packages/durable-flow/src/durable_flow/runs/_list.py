@@ -10,6 +10,7 @@ from typing import Literal, Self, TypeAlias, cast
 import durable_core
 from durable_core import Failed, Store, keys
 from durable_core._flow import agrees_with_load, unparsed
+from durable_core._flow.history import CANCELLED_MENTION
 from durable_core.codec import as_name
 from durable_core.contract import RecordSearch, StartOrder, State, ValueSearch, offers
 from durable_core.errors import shortened
@@ -131,7 +132,7 @@ async def _screen(
     search = store.checkpointer
     ids = [workflow for _, workflow in batch]
     if status == "cancelled" and agrees_with_load(search, "mentioning", ValueSearch):
-        likely = set(await search.mentioning(keys.OUTCOME, keys.CANCELLED, ids))
+        likely = set(await search.mentioning(keys.OUTCOME, CANCELLED_MENTION, ids))
     elif status is None or not agrees_with_load(search, "having", RecordSearch):
         return batch
     elif status == "timed_out":

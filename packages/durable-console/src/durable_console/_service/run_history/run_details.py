@@ -12,10 +12,11 @@ from durable_console._service.reading.concurrency import together
 from durable_console._service.run_history.run_times import time_to_end, times_of, took_in_json
 from durable_console._service.status import attempts
 from durable_console._service.text.formatting import as_arguments, headline
-from durable_core import Failed, NotParsed, Store, keys
+from durable_core import NotParsed, Store, keys
 from durable_core._flow import prefers
+from durable_core._flow.history import has_ended_as_cancelled
 from durable_core.contract import Excerpts, Listed
-from durable_core.history import attempt_key, read_outcome
+from durable_core.history import attempt_key
 from durable_core.history.reasons import JOB_STEP
 from durable_flow._timeline.failure_handlers import handled_job, readable_input
 from durable_flow._timeline.status import ended_at
@@ -106,7 +107,7 @@ async def _read_long_run(store: Store, one: Listed) -> Run:
     else:
         records = await checkpointer.load(one.workflow)
     given = records.get(keys.INPUT)
-    if keys.OUTCOME in records and isinstance(read_outcome(records[keys.OUTCOME]), Failed):
+    if has_ended_as_cancelled(records):
         return Run(one, "cancelled", given)
     may_be_job = any(key in records for key in of_job)
     span = None if may_be_job else time_to_end(one)

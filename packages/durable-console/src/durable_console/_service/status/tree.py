@@ -8,8 +8,9 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 
 from durable_console._service.reading import other_queues
-from durable_core import Store, history, keys, status
-from durable_core.contract import Failed, Listed
+from durable_core import Store, history, status
+from durable_core._flow.history import has_ended_as_cancelled
+from durable_core.contract import Listed
 
 _CONCURRENT_READS = 50
 
@@ -91,7 +92,7 @@ async def _read(store: Store, node: Node) -> list[Node]:
     if node.listed is None:
         return []
     records = await store.checkpointer.load(node.workflow)
-    is_cancelled = isinstance(history.read_outcome(records.get(keys.OUTCOME)), Failed)
+    is_cancelled = has_ended_as_cancelled(records)
     node.state = "cancelled" if is_cancelled else node.listed.state
     children = history.children(records)
     return [Node(str(child), call, node.depth + 1) for call, child in children.items()]

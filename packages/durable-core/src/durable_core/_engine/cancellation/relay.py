@@ -28,7 +28,7 @@ from durable_core._log import log
 from durable_core._operations.family import cancel_children_of
 from durable_core.contract import Durable
 from durable_core.errors import Fenced
-from durable_core.history._cancellation import give_up_command
+from durable_core.history._cancellation import cancel_reason, give_up_command
 from durable_core.history._children import noted_children, starting_call
 
 _PAUSE = 0.25  # seconds; most passes have suspended by then, and cancel their children themselves
@@ -137,7 +137,7 @@ class Relay:
         children = records.children()
         starts = {starting_call(records, child) for child in noted_children(records)}
         spared = shielded | self._shields.spared | self.cancelled | (starts - children.keys())
-        reason = str(records[keys.CANCEL])
+        reason = cancel_reason(records)
         names = children.keys() - spared
         self.cancelled |= names  # first: a request that the end of the pass interrupts may count
         try:
