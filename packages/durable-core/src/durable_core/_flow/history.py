@@ -25,7 +25,8 @@ from durable_core.history._cancellation import (
 from durable_core.history._cautions import CHECK_LOST, command_line, is_lost_attempt
 from durable_core.history._child_ids import batch_of, has_default_id, is_group, is_item
 from durable_core.history._children import child_of, end_key, read_child_result, started_by
-from durable_core.history._context import CONTEXT, context_of, is_deadline_lifted, with_context
+from durable_core.history._context import CONTEXT, context_of, with_context
+from durable_core.history._deadlines import current_deadline, is_cancelled_by_deadline
 from durable_core.history._details import as_noted, attach_details, details_in, details_of
 from durable_core.history._interruptions import Interrupted, read_interruptions
 from durable_core.history._later_waits import ended_waits, signal_of
@@ -38,7 +39,6 @@ from durable_core.history._lost_attempts import (
 from durable_core.history._order import StoredOrder, has_order
 from durable_core.history._records import (
     FOR_ENGINE,
-    OVERDUE,
     is_pass_marker,
     most_lapses,
     noted_losses,
@@ -88,7 +88,6 @@ __all__ = [
     "JOINED",
     "LEFT_OUT",
     "NEEDS_REVIVE",
-    "OVERDUE",
     "RESULT_PREFIXES",
     "REVIVED",
     "STOPPING",
@@ -111,6 +110,7 @@ __all__ = [
     "command_line",
     "context_of",
     "counted_steps",
+    "current_deadline",
     "details_in",
     "details_of",
     "end_key",
@@ -125,7 +125,7 @@ __all__ = [
     "has_raised_cancelled",
     "has_result",
     "has_waiting_key",
-    "is_deadline_lifted",
+    "is_cancelled_by_deadline",
     "is_following",
     "is_group",
     "is_item",

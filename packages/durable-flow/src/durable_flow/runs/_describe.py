@@ -8,11 +8,10 @@ from functools import partial
 import durable_core
 from durable_core import Failed, Finished, Store, keys
 from durable_core._flow import agrees_with_load, can_schedule, load_at_least, unparsed
-from durable_core._flow.history import CANCELLED_MENTION, OVERDUE, is_group
+from durable_core._flow.history import CANCELLED_MENTION, is_cancelled_by_deadline, is_group
 from durable_core.contract import Listed, Tags, ValueSearch, offers
 from durable_core.errors import Misconfigured
 from durable_core.history import parent_of
-from durable_core.history.starts import start_note
 from durable_core.parsing import parsed
 from durable_flow._timeline.status import ended_at, has_record, read_status
 from durable_flow.runs._cursor import write_cursor
@@ -120,8 +119,7 @@ def _status_of(end: Finished[object] | Failed | None, records: Mapping[str, obje
         return "succeeded"
     if not end.cancelled:
         return "failed"
-    has_deadline = start_note(records).deadline is not None  # a child gets its parent's reason
-    return "timed_out" if has_deadline and records.get(keys.CANCEL) == OVERDUE else "cancelled"
+    return "timed_out" if is_cancelled_by_deadline(records) else "cancelled"
 
 
 async def _find_parent(store: Store, records: Mapping[str, object]) -> str | None:

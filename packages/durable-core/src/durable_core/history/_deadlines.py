@@ -1,0 +1,26 @@
+"""What the records say about the deadline of a start, which no fork has. [RUN-START-DEADLINE]"""
+
+from datetime import datetime
+
+from durable_core import keys
+from durable_core.history._context import is_deadline_lifted
+from durable_core.history._records import History
+from durable_core.history.signals import signals_in
+from durable_core.history.starts import start_note
+
+OVERDUE = "its deadline has passed"
+"""The value of the request to cancel that a worker records at a workflow's deadline."""
+
+
+def current_deadline(records: History, started: datetime) -> datetime | None:
+    """Returns when a workflow that was started at that time is cancelled, if that still holds."""
+    deadline = start_note(records).deadline_after(started)
+    if deadline is None or is_deadline_lifted(records, signals_in(records)):
+        return None
+    return deadline
+
+
+def is_cancelled_by_deadline(records: History) -> bool:
+    """Returns whether a workflow's own deadline has cancelled it. A child gets only the reason."""
+    is_overdue = keys.CANCEL in records and records[keys.CANCEL] == OVERDUE
+    return is_overdue and start_note(records).deadline is not None
