@@ -27,7 +27,14 @@ from durable_core.history._child_ids import batch_of, has_default_id, is_group, 
 from durable_core.history._children import child_of, end_key, read_child_result, started_by
 from durable_core.history._context import CONTEXT, context_of, with_context
 from durable_core.history._deadlines import current_deadline, is_cancelled_by_deadline
-from durable_core.history._details import as_noted, attach_details, details_in, details_of
+from durable_core.history._details import (
+    as_noted,
+    attach_details,
+    details_in,
+    details_of,
+    readable_details,
+    without_details,
+)
 from durable_core.history._interruptions import Interrupted, read_interruptions
 from durable_core.history._later_waits import ended_waits, signal_of
 from durable_core.history._lost_attempts import (
@@ -147,6 +154,7 @@ __all__ = [
     "read_checkpoint_key",
     "read_child_result",
     "read_interruptions",
+    "readable_details",
     "result_keys",
     "signal_of",
     "sleep_end",
@@ -158,4 +166,5 @@ __all__ = [
     "wait_deadline",
     "waiting_calls",
     "with_context",
+    "without_details",
 ]
