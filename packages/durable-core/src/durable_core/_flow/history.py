@@ -82,6 +82,7 @@ from durable_core.history._revived_children import (
     is_reopened,
 )
 from durable_core.history._times import sleep_end, wait_deadline
+from durable_core.history._traces import is_about_unparsed, step_in_trace, trace_without_step
 from durable_core.history.signals import _LateSignal as LateSignal  # pyright: ignore[reportPrivateUsage]
 from durable_core.history.signals import _untaken_signals as untaken_signals  # pyright: ignore[reportPrivateUsage]
 
@@ -132,6 +133,7 @@ __all__ = [
     "has_raised_cancelled",
     "has_result",
     "has_waiting_key",
+    "is_about_unparsed",
     "is_cancelled_by_deadline",
     "is_following",
     "is_group",
@@ -159,6 +161,8 @@ __all__ = [
     "signal_of",
     "sleep_end",
     "started_by",
+    "step_in_trace",
+    "trace_without_step",
     "tried_since_revival",
     "unnoted_losses",
     "unsettled_starts",

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator
 from dataclasses import replace
 from datetime import UTC, datetime
 
+from durable_core._flow.history import trace_without_step
 from durable_core.history.reasons import JOB_STEP
 from durable_flow._timeline import lost_workers
 from durable_flow._timeline.attempts import Attempt
@@ -15,12 +15,6 @@ from durable_flow._timeline.wording import in_words_of_jobs
 
 _NO_CALLS = {*OF_ENGINE, "running", "last failure", lost_workers.ROW}
 _NEVER = datetime.max.replace(tzinfo=UTC)
-_END_OF_TRACE = re.compile(
-    r"(\n(The above exception was|During handling of) [^\n]*\n\n)?"
-    rf"^durable_core\.errors\.StepFailed: step '{JOB_STEP}' .*"
-    rf"|^in step '{JOB_STEP}'\n?\Z",
-    re.M | re.S,
-)
 
 
 def has_steps(timeline: Timeline) -> bool:
@@ -84,4 +78,4 @@ def _attempt_rows(rows: list[Row], lost: list[Row]) -> Iterator[Row]:
 
 def own_trace(trace: str) -> str:
     """Returns a traceback without the `StepFailed` that has ended a job."""
-    return in_words_of_jobs(_END_OF_TRACE.sub("", trace))
+    return in_words_of_jobs(trace_without_step(trace, JOB_STEP))
