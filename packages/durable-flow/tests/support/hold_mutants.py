@@ -53,7 +53,7 @@ async def _(_real, block):
     await block.__aenter__()
 
 
-@breaks("RUN-HOLD-ENDS", "durable_core._operations.holds:open_holds", "an end finds no hold")
+@breaks("RUN-HOLD-ENDS", "durable_core.history._holds:open_holds", "an end finds no hold")
 def _(_real, *_arguments):
     return []
 

@@ -3,8 +3,8 @@
 from typing import Protocol
 
 from durable_core._engine.suspension import Call
-from durable_core._operations.holds import Held
 from durable_core.contract import Wait, offers
+from durable_core.history._holds import Held
 
 
 class Guard(Protocol):

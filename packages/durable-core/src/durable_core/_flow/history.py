@@ -35,6 +35,7 @@ from durable_core.history._details import (
     readable_details,
     without_details,
 )
+from durable_core.history._holds import Held, noted_lists, open_holds
 from durable_core.history._interruptions import Interrupted, read_interruptions
 from durable_core.history._later_waits import ended_waits, signal_of
 from durable_core.history._lost_attempts import (
@@ -101,6 +102,7 @@ __all__ = [
     "STOPPING",
     "WAITING_PREFIX",
     "WAITING_PREFIXES",
+    "Held",
     "HoldUp",
     "Interrupted",
     "LateSignal",
@@ -146,10 +148,12 @@ __all__ = [
     "last_cancelled",
     "last_hold_up",
     "most_lapses",
+    "noted_lists",
     "noted_losses",
     "noted_result_type",
     "noted_steps",
     "open_hold_up",
+    "open_holds",
     "progress_keys",
     "read_begun_key",
     "read_caught",

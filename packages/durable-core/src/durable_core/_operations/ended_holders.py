@@ -17,11 +17,12 @@ from durable_core._operations.held_children import (
     is_still_held_after_failure,
     waits_for,
 )
-from durable_core._operations.holds import Held, held_in, holds_above, slots_of, wake_next
+from durable_core._operations.holds import slots_of, wake_next
 from durable_core.backend._excerpts import load_at_least
 from durable_core.contract import Durable, KeptSlot, KeptSlots, Pass, Slot, offers
 from durable_core.errors import NotParsed
 from durable_core.history import History
+from durable_core.history._holds import Held, held_in, holds_above
 
 _BRIEF_CLAIM = timedelta(seconds=10)
 _MOST_CHECKED = 100  # holders, by one waiter at a time

@@ -19,13 +19,13 @@ from enum import Enum, auto
 from typing import cast
 
 from durable_core import history, keys
-from durable_core._operations.holds import Held, holds_above, noted_lists, open_holds, slots_of
+from durable_core._operations.holds import slots_of
 from durable_core.contract import Durable, Failed, KeptSlot
 from durable_core.errors import NotParsed
 from durable_core.history._children import noted_children
+from durable_core.history._holds import BEQUEATHED, Held, holds_above, noted_lists, open_holds
 
 _BEQUEST = f"{keys.GROUP}/bequest/"  # how its id begins, which is among `OWN_WORKFLOWS`
-_CHILDREN = "life:bequest"  # its record; reserved, so that a pass does not take it for a step
 
 
 class _Child(Enum):
@@ -122,7 +122,7 @@ async def bequeath(
     if holds and (children := [child for part in parts for child in open_children(part)]):
         for held in holds:
             for slot in await slots_of(store, workflow, held):
-                await store.checkpointer.supply(_bequest_id(held.limit, slot), _CHILDREN, children)
+                await store.checkpointer.supply(_bequest_id(held.limit, slot), BEQUEATHED, children)
 
 
 async def close_bequest(store: Durable, limit: str, slot: KeptSlot) -> bool:
@@ -137,7 +137,7 @@ async def close_bequest(store: Durable, limit: str, slot: KeptSlot) -> bool:
 async def read_bequest(store: Durable, limit: str, slot: KeptSlot) -> list[str]:
     """Returns the children to which a holder that has ended or is deleted has left a slot."""
     records = await store.checkpointer.load(_bequest_id(limit, slot))
-    return cast("list[str]", records.get(_CHILDREN, []))  # as `bequeath` has written it
+    return cast("list[str]", records.get(BEQUEATHED, []))  # as `bequeath` has written it
 
 
 def _bequest_id(limit: str, slot: KeptSlot) -> str:

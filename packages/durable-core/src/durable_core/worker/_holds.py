@@ -12,11 +12,12 @@ from durable_core._engine.records.claim import Claim
 from durable_core._engine.records.records import Records
 from durable_core._operations.ended_holders import free_above, free_if_ended
 from durable_core._operations.held_children import bequeath, is_still_held, open_children
-from durable_core._operations.holds import Held, open_holds, slots_of
+from durable_core._operations.holds import slots_of
 from durable_core.contract import Durable
 from durable_core.errors import DurableError, Unread
 from durable_core.execution import ActivePass
 from durable_core.execution._holds import free_all, free_ended
+from durable_core.history._holds import Held, open_holds
 from durable_core.keys import PARENT, STARTED, WAIT_LISTS
 from durable_core.run import Again
 from durable_core.worker._decisions import Decision, Fail, Finish, HandBack

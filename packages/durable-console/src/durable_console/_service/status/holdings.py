@@ -10,8 +10,8 @@ from typing import TypeAlias
 
 from durable_console._service.reading import encoded, queries
 from durable_console._service.reading.concurrency import together
-from durable_core import NotParsed, Store, keys, status
-from durable_core._flow import open_holds
+from durable_core import NotParsed, Store, status
+from durable_core._flow.history import Held, open_holds
 from durable_core.contract import KeptSlots, LimitSeen, Listed, WaitList, Written, offers
 from durable_flow._timeline.waits import running_steps
 
@@ -113,15 +113,15 @@ async def _of_holds(store: Store, one: Listed, history: Mapping[str, Written]) -
     for held in open_holds(records, records):
         slots = await store.kept(held.limit, one.workflow)
         if tokens := [slot.token for slot in slots if slot.step == held.name]:
-            since = _granted_at(history, held.name, max(tokens)) or one.moved
+            since = _granted_at(history, held, max(tokens)) or one.moved
             found.append(Holding(held.limit, held.name, since, held.most))
     return found
 
 
-def _granted_at(history: Mapping[str, Written], hold: str, token: int) -> datetime | None:
+def _granted_at(history: Mapping[str, Written], held: Held, token: int) -> datetime | None:
     """Returns when the block began or, if it took a slot again, when that pass went on."""
     order = list(history)
-    later = order[order.index(keys.HOLD + hold) + 1 :]
-    if hold in later:
-        return history[hold].at
+    later = order[order.index(held.marker) + 1 :]
+    if held.name in later:
+        return history[held.name].at
     return next((history[key].at for key in later if (history[key].token or 0) >= token), None)
