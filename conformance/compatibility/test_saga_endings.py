@@ -14,7 +14,7 @@ from conformance.compatibility.releases import OF_CURRENT_FORMAT, ROOT
 from conformance.compatibility.saga_endings import ONCE, Shop
 from durable_core import Failed, Finished, Worker, cancel, result, revive, signal, start
 from durable_core.history._cancellation import last_hold_up
-from durable_flow._timeline.sagas import left_out_in, open_undos
+from durable_flow._history.sagas import left_out_in, open_undos
 
 PATIENCE = timedelta(minutes=2)
 CASES = [

@@ -21,7 +21,7 @@ from durable_core import (
     start,
     status,
 )
-from durable_flow._timeline.sagas import decisions_in, left_out_in, open_undos
+from durable_flow._history.sagas import decisions_in, left_out_in, open_undos
 from durable_flow.saga import Saga, Undone
 
 pytestmark = pytest.mark.slow

@@ -13,7 +13,7 @@ from durable_conformance.memory import Memory, MemoryDurable
 from durable_conformance.testing import ManualClock
 from durable_core import history, keys, workflows
 from durable_core.contract import Listed
-from durable_flow._timeline.sagas import STOPPING, UNDONE
+from durable_flow._history.sagas import STOPPING, UNDONE
 
 _VARYING = re.compile(r"[0-9a-f]{16,}|(?<=[:/])\d+|(?<=pass )\d+")
 _BOOKKEEPING = keys.ORDER, "began:", "life:revives:", f"{keys.ENDED}durable:waiter"

@@ -17,9 +17,9 @@ from durable_core._flow.engine import list_names
 from durable_core._flow.history import WAITING_PREFIXES
 from durable_core.errors import Nondeterministic
 from durable_core.events import log
+from durable_flow._history.sagas import COMPLETED, Decision, decision_key, decisions_in
 from durable_flow._saga.block import Block
 from durable_flow._saga.engine import SagaPass
-from durable_flow._timeline.sagas import COMPLETED, UNDOING, Decision, decisions_in
 
 _KNOWN_BY = 20  # calls of a block that its decision names
 
@@ -173,7 +173,7 @@ class Decisions:
         """Fails the pass, whatever the workflow catches."""
         self._active.raise_if_over()
         self.warn_of_owed()
-        key = f"{UNDOING}{decision.number}"
+        key = decision_key(decision.number)
         self._active.abort(NondeterministicSaga(self._active.workflow, key, why))
 
     def warn_of_owed(self) -> None:

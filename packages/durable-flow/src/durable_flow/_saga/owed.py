@@ -6,15 +6,15 @@ from contextlib import suppress
 from durable_core import keys
 from durable_core._flow.history import command_line
 from durable_core.errors import DurableError
-from durable_flow._saga.engine import SagaPass
-from durable_flow._timeline.sagas import (
+from durable_flow._history.sagas import (
     CANCEL_UNDOES,
-    LEFT_OPEN,
     OpenBlock,
     describe_open,
+    next_open_key,
     noted_open,
-    open_markers,
+    open_changes,
 )
+from durable_flow._saga.engine import SagaPass
 
 
 async def report_owed(
@@ -32,16 +32,14 @@ async def report_owed(
     """
     records = active.records
     noted = noted_open(records)
-    changes = [
-        [undo, *owed.get(undo, ())] for undo in declared if owed.get(undo) != noted.get(undo)
-    ]
+    changes = open_changes(noted, owed, declared)
     unreached = [undo for undo in noted if undo not in declared]
     if undos := [*owed, *unreached]:
         advice = _advice(active, is_reached=not unreached)
         vars(error)["_durable_open_saga"] = f"{describe_open(undos[::-1])}. {advice}"
     if changes and not active.is_run_by_tool:
         with suppress(DurableError):  # a store's size limit must not replace the error
-            await records.note(f"{LEFT_OPEN}{len(open_markers(records)) + 1}", changes)
+            await records.note(next_open_key(records), changes)
 
 
 def _advice(active: SagaPass, *, is_reached: bool) -> str:

@@ -14,10 +14,13 @@ A pass that fails inside a block writes `life:saga-open:<number>`, which only in
 lists what has changed since the last such marker: each undo with its `OpenBlock`, or alone if it is
 no longer owed. The block's end voids these. If a deploy has changed its first undo by then, the
 block also writes `life:saga-closed:<that undo>`.
+
+A fork copies the calls of a saga like any others, and of its markers only that of a completion.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import MISSING, dataclass, fields, replace
+from datetime import datetime
 from itertools import dropwhile
 from typing import NamedTuple, cast
 
@@ -33,6 +36,9 @@ CLOSED = "life:saga-closed:"
 UNDO = "undo: "
 UNDOING = "durable:undoing "
 UNDONE = "durable:undone "
+FIRST_DECISION = f"{UNDOING}1"
+FIRST_LEFT_OPEN = f"{LEFT_OPEN}1"
+_DONE_ONCE = "life:saga-look:"
 
 CANCEL_UNDOES = (
     "Cancelling runs these undos, but a step without an undo stays done, so check first whether "
@@ -83,6 +89,21 @@ class Decision:
     key: str = ""
 
     @property
+    def stopping_key(self) -> str:
+        """The name of the call that waits for the block's children."""
+        return f"{STOPPING}{self.number}"
+
+    @property
+    def undone_key(self) -> str:
+        """The name of the call that follows the last undo."""
+        return f"{UNDONE}{self.number}"
+
+    @property
+    def decided_at(self) -> datetime:
+        """When the decision was made."""
+        return datetime.fromisoformat(self.at)
+
+    @property
     def own_undos(self) -> set[str]:
         """The undos that the block itself has declared."""
         return set(self.undos).difference(self.adopted)
@@ -100,7 +121,7 @@ class Decision:
     def open_call(self, records: History) -> str:
         """Returns the call that the saga has come to, or `""` if none is left."""
         owed = self.owed(records)
-        stopping = f"{STOPPING}{self.number}"
+        stopping = self.stopping_key
         if owed and self.children and stopping not in records and stopping not in given_up(records):
             return stopping
         failing = (undo for undo in owed if last_attempt(records, undo))
@@ -123,7 +144,7 @@ class Decision:
 
     def has_ended(self, records: History) -> bool:
         """Returns whether nothing is left to do for the block."""
-        return f"{UNDONE}{self.number}" in records
+        return self.undone_key in records
 
     def owed(self, records: History) -> list[str]:
         """Returns the undos that have neither ended nor been given up, the next one first."""
@@ -131,6 +152,11 @@ class Decision:
             return []
         waived = set(given_up(records))
         return [undo for undo in reversed(self.undos) if undo not in records and undo not in waived]
+
+
+def decision_key(number: int) -> str:
+    """Returns the key of a `Decision`."""
+    return f"{UNDOING}{number}"
 
 
 def read_decision(record: object) -> Decision:
@@ -149,6 +175,19 @@ def _is_decision(record: object) -> bool:
     """A step may have such a name, and a client may lack the codec."""
     required = (field.name for field in fields(Decision) if field.default is MISSING)
     return isinstance(record, Mapping) and all(name in record for name in required)
+
+
+def ends_with_decision(records: History) -> bool:
+    """Returns whether a block was undone, and none has completed since that decision."""
+    ends = [key for key in records if key.startswith((COMPLETED, UNDOING))]
+    return bool(ends) and ends[-1].startswith(UNDOING)
+
+
+def done_once_key(subject: str) -> str:
+    """Returns the key of a marker for what the wait for a block's children must not repeat."""
+    import hashlib  # which a reader of histories need not load
+
+    return _DONE_ONCE + hashlib.sha256(subject.encode()).hexdigest()[:32]
 
 
 def dropped_in(records: History) -> set[str]:
@@ -206,6 +245,18 @@ def open_markers(records: History) -> list[str]:
     while (key := f"{LEFT_OPEN}{len(markers) + 1}") in records:
         markers.append(key)
     return markers
+
+
+def next_open_key(records: History) -> str:
+    """Returns the key for the marker of the next failed pass."""
+    return f"{LEFT_OPEN}{len(open_markers(records)) + 1}"
+
+
+def open_changes(
+    noted: Mapping[str, OpenBlock], owed: Mapping[str, OpenBlock], declared: Iterable[str]
+) -> list[list[str]]:
+    """Returns the value of that marker: the `declared` undos that are not `owed` as `noted`."""
+    return [[undo, *owed.get(undo, ())] for undo in declared if owed.get(undo) != noted.get(undo)]
 
 
 def noted_open(records: History) -> dict[str, OpenBlock]:
