@@ -25,7 +25,7 @@ from durable_conformance.memory import MemoryDurable
 from durable_console import console
 from durable_console._service.run_history import run_search
 from durable_core import Worker, start, start_many
-from durable_flow.jobs._long_step import new_key
+from durable_flow._history.ids import new_key
 from little_shop import BODIES, fill
 
 T = TypeVar("T")

@@ -44,14 +44,9 @@ from durable_core.errors import Cancelled, DurableError, Misconfigured
 from durable_core.execution import check_storable
 from durable_core.parsing import parsed
 from durable_core.worker.supervision import is_interrupted_by_stop
+from durable_flow._history.ids import new_key
 from durable_flow.django._client import client
-from durable_flow.jobs._long_step import (
-    WITHIN,
-    new_key,
-    parse_within,
-    path_of,
-    raise_if_interrupted,
-)
+from durable_flow.jobs._long_step import WITHIN, parse_within, path_of, raise_if_interrupted
 from durable_flow.workflows import workflow
 
 __all__ = ["DurableBackend", "run_task"]

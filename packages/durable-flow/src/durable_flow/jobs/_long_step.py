@@ -1,9 +1,6 @@
 """The code that jobs and the tasks of `django.tasks` share: each runs as one long step."""
 
 import asyncio
-import os
-import time
-import uuid
 from datetime import timedelta
 
 from durable_core import raise_if_cancelled
@@ -11,19 +8,6 @@ from durable_core.errors import Interruption, Misconfigured
 
 WITHIN = timedelta(days=1)
 _LONGEST_WITHIN = timedelta(days=365)
-_VERSION, _VARIANT = 0x7 << 12, 0b10 << 62
-
-
-def new_key() -> str:
-    """Returns a key that no other call has: a UUID of version 7, which sorts by time.
-
-    The console finds the latest runs of a job by that order.
-    """
-    milliseconds, nanoseconds = divmod(time.time_ns(), 1_000_000)
-    fraction = nanoseconds * 4096 // 1_000_000  # RFC 9562, section 6.2, method 3
-    ordered = milliseconds << 16 | _VERSION | fraction
-    random = int.from_bytes(os.urandom(8)) >> 2
-    return str(uuid.UUID(int=ordered << 64 | _VARIANT | random))
 
 
 def parse_within(given: object, what: str) -> timedelta:

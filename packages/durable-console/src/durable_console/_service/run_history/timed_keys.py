@@ -12,13 +12,17 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from typing import NamedTuple
-from uuid import UUID
 
 from durable_console._service.text.prefixes import common_prefix
 from durable_core import Store
 from durable_core.contract import Listed, State
+from durable_flow._history.ids import (
+    GENERATED_KEY,
+    SCHEDULED_KEY,
+    generated_cursor,
+    scheduled_cursor,
+)
 
-_EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 EARLIEST = datetime(2020, 1, 1, tzinfo=UTC)
 _AHEAD = timedelta(days=2)  # of the store's clock: a key may have the local time of any zone
 _FIRST_WINDOW = timedelta(minutes=1)
@@ -47,19 +51,8 @@ class KeyForm:
         return self.cursor(now + _AHEAD)
 
 
-def _uuid_cursor(moment: datetime) -> str:
-    milliseconds, rest = divmod((moment - _EPOCH) // timedelta.resolution, 1_000)
-    ordered = milliseconds << 16 | 0x7000 | rest * 4096 // 1_000
-    return str(UUID(int=ordered << 64))
-
-
-GENERATED = KeyForm(
-    re.compile(r"[0-9a-f]{8}-[0-9a-f]{4}-7[0-9a-f]{3}-[89ab][0-9a-f]{3}-[0-9a-f]{12}"), _uuid_cursor
-)
-SCHEDULED = KeyForm(
-    re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?[+-]\d\d:\d\d"),
-    lambda moment: f"{moment:%Y-%m-%dT%H:%M:%S}",
-)
+GENERATED = KeyForm(GENERATED_KEY, generated_cursor)
+SCHEDULED = KeyForm(SCHEDULED_KEY, scheduled_cursor)
 
 
 class Found(NamedTuple):

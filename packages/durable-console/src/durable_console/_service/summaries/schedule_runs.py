@@ -16,6 +16,7 @@ from durable_console._service.reading.search import WorkflowFilter
 from durable_console._service.text.prefixes import common_prefix
 from durable_core import Store, status
 from durable_core.contract import Listed
+from durable_flow._history.ids import due_time
 
 if TYPE_CHECKING:
     from durable_flow.schedule import Scheduled
@@ -34,13 +35,13 @@ async def last_runs(store: Store, schedule: Scheduled, now: datetime, most: int)
     if schedule.last_run is None:
         return []
     name, zone = schedule.name, _zone_of(schedule)
-    latest = _due_time(name, schedule.last_run) or now
+    latest = due_time(name, schedule.last_run) or now
     period = (schedule.next_run or latest) - latest
     span = min(max(period * most, _SHORTEST), _LONGEST)
     anchor = latest.astimezone(_offset_at(latest, zone))
     found = await _search(store, name, anchor, now + _AHEAD, span, most)
     if len(found) >= most:
-        earliest = _due_time(name, _latest_first(name, found, now)[most - 1].workflow) or now
+        earliest = due_time(name, _latest_first(name, found, now)[most - 1].workflow) or now
         first = found[0].workflow
         for offset in {UTC, _offset_at(earliest, zone), _offset_at(now, zone)}:
             found += await _read_out_of_order(store, name, earliest.astimezone(offset), first)
@@ -54,7 +55,7 @@ async def last_runs(store: Store, schedule: Scheduled, now: datetime, most: int)
 def _zone_of(schedule: Scheduled) -> tzinfo:
     with suppress(LookupError, ValueError, OSError):  # this machine may lack the zone
         return ZoneInfo(schedule.zone)
-    last = _due_time(schedule.name, schedule.last_run or "")
+    last = due_time(schedule.name, schedule.last_run or "")
     return (last and last.tzinfo) or UTC
 
 
@@ -63,7 +64,7 @@ def _offset_at(moment: datetime, zone: tzinfo) -> timezone:
 
 
 def _latest_first(name: str, runs: list[Listed], now: datetime) -> list[Listed]:
-    return sorted(runs, key=lambda one: _due_time(name, one.workflow) or now, reverse=True)
+    return sorted(runs, key=lambda one: due_time(name, one.workflow) or now, reverse=True)
 
 
 async def _search(
@@ -97,7 +98,7 @@ async def _read_since(
     page = await store.workflows(prefix=f"{name}/", after=after, limit=_PAGE)
     # the same job may also have been enqueued under other keys
     are_all = len(page) < _PAGE or page[-1].workflow > f"{name}/{end:%Y-%m-%dT%H:%M:%S}"
-    return [one for one in page if _due_time(name, one.workflow) is not None], are_all
+    return [one for one in page if due_time(name, one.workflow) is not None], are_all
 
 
 async def _read_out_of_order(store: Store, name: str, since: datetime, first: str) -> list[Listed]:
@@ -109,13 +110,4 @@ async def _read_out_of_order(store: Store, name: str, since: datetime, first: st
     prefix = common_prefix([after, first])
     with_offset = WorkflowFilter(prefix=prefix, contains=offset)
     page = await with_offset.page(store, _MOST_OUT_OF_ORDER, after)
-    return [one for one in page.workflows if one.workflow < first and _due_time(name, one.workflow)]
-
-
-def _due_time(name: str, workflow: str) -> datetime | None:
-    """Returns the time in the id of a run, or `None` for another id."""
-    try:
-        due = datetime.fromisoformat(workflow.removeprefix(f"{name}/"))
-    except ValueError:
-        return None
-    return due if due.tzinfo is not None else None
+    return [one for one in page.workflows if one.workflow < first and due_time(name, one.workflow)]

@@ -1,0 +1,60 @@
+"""The keys that flow chooses for runs. They sort by time, by which the console finds the latest.
+
+A *cursor* is a text that sorts after the keys of earlier times, and before all others.
+"""
+
+import os
+import re
+import time
+import uuid
+from datetime import UTC, datetime, timedelta
+
+GENERATED_KEY = re.compile(r"[0-9a-f]{8}-[0-9a-f]{4}-7[0-9a-f]{3}-[89ab][0-9a-f]{3}-[0-9a-f]{12}")
+SCHEDULED_KEY = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?[+-]\d\d:\d\d")
+
+_EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
+_VERSION = 0x7 << 12
+_VARIANT = 0b10 << 62
+
+
+# Jobs
+
+
+def new_key() -> str:
+    """Returns a key that no other call has: a UUID of version 7."""
+    random = int.from_bytes(os.urandom(8)) >> 2
+    return str(uuid.UUID(int=_time_bits(time.time_ns()) | _VARIANT | random))
+
+
+def generated_cursor(moment: datetime) -> str:
+    """Returns the cursor of a moment among the results of `new_key`."""
+    microseconds = (moment - _EPOCH) // timedelta.resolution
+    return str(uuid.UUID(int=_time_bits(microseconds * 1_000)))
+
+
+def _time_bits(nanoseconds: int) -> int:
+    milliseconds, rest = divmod(nanoseconds, 1_000_000)
+    fraction = rest * 4096 // 1_000_000  # RFC 9562, section 6.2, method 3
+    return (milliseconds << 16 | _VERSION | fraction) << 64
+
+
+# Schedules
+
+
+def run_id(name: str, due: datetime) -> str:
+    """Returns the id of a schedule's run."""
+    return f"{name}/{due.isoformat()}"
+
+
+def due_time(name: str, workflow: str) -> datetime | None:
+    """Returns the time in a `run_id`, or `None` for another id."""
+    try:
+        due = datetime.fromisoformat(workflow.removeprefix(f"{name}/"))
+    except ValueError:
+        return None
+    return due if due.tzinfo is not None else None
+
+
+def scheduled_cursor(moment: datetime) -> str:
+    """Returns the cursor of a moment among the keys of a schedule in the moment's time zone."""
+    return f"{moment:%Y-%m-%dT%H:%M:%S}"
