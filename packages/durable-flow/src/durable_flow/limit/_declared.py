@@ -8,7 +8,7 @@ from durable_core import Run
 from durable_core.contract import KeptSlots, offers
 from durable_core.errors import Misconfigured, shortened
 from durable_core.events import log
-from durable_flow.limit._holds import DECLARED
+from durable_flow._history.limits import DECLARED
 from durable_flow.limit._limit import Limit
 
 Limits: TypeAlias = Limit | Sequence[Limit | None] | None

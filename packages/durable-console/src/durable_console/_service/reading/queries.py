@@ -30,6 +30,7 @@ from durable_core.contract import (
     offers,
 )
 from durable_core.errors import Misconfigured
+from durable_flow._history.limits import period_of, without_suffix
 from durable_flow.inputs import parse_answer, parse_time
 
 LATE = timedelta(minutes=1)
@@ -44,8 +45,6 @@ FAILING: tuple[State, ...] = ("failed", "retrying")
 # one branch may ask while another works
 MAY_ASK: tuple[State, ...] = ("waiting", "sleeping", "retrying", "running")
 
-_RATE = (", a second", ", a minute", ", an hour")  # how the names of rate limits' slots end
-_CONCURRENCY = ", at once"
 _PAGE = 1_000
 _SAMPLE = 100
 _MOST_SHOWN = 200
@@ -385,14 +384,9 @@ def declared_name(seen: LimitSeen) -> str:
     return without_suffix(seen.name)
 
 
-def without_suffix(limit: str) -> str:
-    """Returns the name of a limit in the store, without what says which kind it is."""
-    return limit.rpartition(", ")[0] if limit.endswith((*_RATE, _CONCURRENCY)) else limit
-
-
 def is_rate(seen: LimitSeen) -> bool:
     """Returns whether the slots are those of a rate, which only time frees."""
-    return seen.name.endswith(_RATE)
+    return bool(period_of(seen.name))
 
 
 def _without_counters(seen: LimitSeen) -> LimitSeen:

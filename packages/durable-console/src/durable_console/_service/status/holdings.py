@@ -13,6 +13,7 @@ from durable_console._service.reading.concurrency import together
 from durable_core import NotParsed, Store, status
 from durable_core._flow.history import Held, open_holds
 from durable_core.contract import KeptSlots, LimitSeen, Listed, WaitList, Written, offers
+from durable_flow._history.limits import without_suffix
 from durable_flow._timeline.waits import running_steps
 
 _MOST_LIMITS = 1_000  # that are searched for the slot of a running step
@@ -42,7 +43,7 @@ class Holding:
     @property
     def name(self) -> str:
         """The name that the application has given to the limit."""
-        return queries.without_suffix(self.limit)
+        return without_suffix(self.limit)
 
 
 async def holdings_of(store: Store, one: Listed, history: Mapping[str, Written]) -> list[Holding]:

@@ -20,6 +20,7 @@ from durable_console._service.status import activity
 from durable_console._service.text.formatting import count, grouped
 from durable_core import Store
 from durable_core.contract import LimitSeen, Listed, WaitList, offers
+from durable_flow._history.limits import period_of
 
 Kind: TypeAlias = Literal["paused", "no worker", "unknown name", "full", "limit"]
 
@@ -110,8 +111,7 @@ class Conditions:
         name = queries.declared_name(limit)
         parts = [one for one in self.limits if queries.declared_name(one) == name]
         advice = _RAISE_OR_CANCEL
-        if queries.is_rate(limit):
-            period = limit.name.rpartition(", ")[2]
+        if period := period_of(limit.name):
             advice = f"A slot is free {period} after it was taken. Wait, or raise the rate."
         elif any(map(queries.is_rate, parts)):
             advice = "The limit also has a rate: `durable limits` shows the use of both."

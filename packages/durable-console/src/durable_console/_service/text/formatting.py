@@ -10,7 +10,8 @@ from typing import cast
 
 from durable_core.contract import State, Torn
 from durable_core.history.reasons import JOB_STEP
-from durable_flow._timeline.wording import error_first, is_declared_limit
+from durable_flow._history.limits import is_declared_limit
+from durable_flow._timeline.wording import error_first
 
 STATES: tuple[State, ...] = (
     "failed",
