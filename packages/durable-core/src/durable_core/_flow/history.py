@@ -35,6 +35,14 @@ from durable_core.history._details import (
     readable_details,
     without_details,
 )
+from durable_core.history._handlers import (
+    HANDLER_SUFFIX,
+    HandledError,
+    HandlerInput,
+    handled_job,
+    handlers_in,
+    read_handler_input,
+)
 from durable_core.history._holds import Held, noted_lists, open_holds
 from durable_core.history._interruptions import Interrupted, read_interruptions
 from durable_core.history._later_waits import ended_waits, signal_of
@@ -93,6 +101,7 @@ __all__ = [
     "CONTEXT",
     "FOR_ENGINE",
     "GIVE_UP",
+    "HANDLER_SUFFIX",
     "HAS_WAITED",
     "JOINED",
     "LEFT_OUT",
@@ -102,6 +111,8 @@ __all__ = [
     "STOPPING",
     "WAITING_PREFIX",
     "WAITING_PREFIXES",
+    "HandledError",
+    "HandlerInput",
     "Held",
     "HoldUp",
     "Interrupted",
@@ -128,6 +139,8 @@ __all__ = [
     "ends_with_reset",
     "failed_cleanup_steps",
     "given_up",
+    "handled_job",
+    "handlers_in",
     "has_default_id",
     "has_ended_as_cancelled",
     "has_failed_child",
@@ -159,6 +172,7 @@ __all__ = [
     "read_caught",
     "read_checkpoint_key",
     "read_child_result",
+    "read_handler_input",
     "read_interruptions",
     "readable_details",
     "result_keys",

@@ -13,12 +13,8 @@ from dataclasses import dataclass
 from functools import cache, partial
 from typing import cast, overload
 
-from durable_core import keys
 from durable_core.events import log
 from durable_core.execution.transactional import TransactionalStep
-from durable_core.history import History
-
-POSITIONAL = "positional"
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,16 +60,6 @@ class _LateKwargs(Mapping[str, object]):
 
     def __len__(self) -> int:
         return len(self.bound().kwargs)
-
-
-def positional_in(records: History) -> list[str] | None:
-    """Returns the names of the arguments that came by position, if the start has the note."""
-    if keys.STARTED not in records:
-        return None
-    note = records[keys.STARTED]
-    if not isinstance(note, dict):
-        return None
-    return cast("dict[str, list[str]]", note).get(POSITIONAL)  # as `delay` has written it
 
 
 class UnnotedCalls:

@@ -10,8 +10,8 @@ from datetime import datetime, timedelta
 from durable_console._service.reading import other_queues, queries
 from durable_console._service.reading.concurrency import together
 from durable_core import Store, keys
+from durable_core._flow.history import HANDLER_SUFFIX
 from durable_core.contract import Listed, QueueSeen, Roster, WorkerProfile, WorkerSeen
-from durable_flow._timeline.failure_handlers import HANDLER_SUFFIX
 
 _PAGE = 1_000
 _MOST_RUNNING = 5_000  # workflows that are read

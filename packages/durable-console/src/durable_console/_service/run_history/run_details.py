@@ -14,11 +14,11 @@ from durable_console._service.status import attempts
 from durable_console._service.text.formatting import as_arguments, headline
 from durable_core import NotParsed, Store, keys
 from durable_core._flow import prefers
-from durable_core._flow.history import has_ended_as_cancelled
+from durable_core._flow.history import handled_job, has_ended_as_cancelled
 from durable_core.contract import Excerpts, Listed
 from durable_core.history import attempt_key
 from durable_core.history.reasons import JOB_STEP
-from durable_flow._timeline.failure_handlers import handled_job, readable_input
+from durable_flow._timeline.failure_handlers import readable_input
 from durable_flow._timeline.status import ended_at
 from durable_flow._timeline.timeline import build_timeline
 

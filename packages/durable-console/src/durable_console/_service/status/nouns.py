@@ -13,9 +13,9 @@ from durable_console._service.reading import encoded, queries
 from durable_console._service.reading.known_names import known_names
 from durable_console._service.status import attempts
 from durable_core import NotParsed, Store, keys
+from durable_core._flow.history import HANDLER_SUFFIX
 from durable_core.contract import Listed
 from durable_core.history.reasons import JOB_STEP, split_reason
-from durable_flow._timeline.failure_handlers import HANDLER_SUFFIX
 from durable_flow._timeline.timeline import Timeline, build_timeline
 
 Noun: TypeAlias = Literal["job", "workflow"]
