@@ -2,6 +2,7 @@
 
 from durable_core.history._calls import (
     JOINED,
+    JOINED_READ,
     WAITING_PREFIX,
     calls_in,
     has_waiting_key,
@@ -53,6 +54,7 @@ from durable_core.history._lost_attempts import (
     unsettled_starts,
 )
 from durable_core.history._order import StoredOrder, has_order
+from durable_core.history._reads import is_empty_read, last_read, noted_before_wait
 from durable_core.history._records import (
     FOR_ENGINE,
     is_pass_marker,
@@ -104,6 +106,7 @@ __all__ = [
     "HANDLER_SUFFIX",
     "HAS_WAITED",
     "JOINED",
+    "JOINED_READ",
     "LEFT_OUT",
     "NEEDS_REVIVE",
     "RESULT_PREFIXES",
@@ -150,6 +153,7 @@ __all__ = [
     "has_waiting_key",
     "is_about_unparsed",
     "is_cancelled_by_deadline",
+    "is_empty_read",
     "is_following",
     "is_group",
     "is_item",
@@ -160,7 +164,9 @@ __all__ = [
     "is_reset",
     "last_cancelled",
     "last_hold_up",
+    "last_read",
     "most_lapses",
+    "noted_before_wait",
     "noted_lists",
     "noted_losses",
     "noted_result_type",

@@ -24,6 +24,7 @@ from durable_core.history.waiters import read_end
 
 WAITING_PREFIX = "waiting:"  # so that it is not the job of an equal `key=`
 JOINED = "joined"
+JOINED_READ = keys.READ + JOINED
 # `durable-flow` 0.4, which installs beside this core, reads the calls that came while the job
 # waited for its limit under a second key.
 _JOINED_LATER = "joined at the limit"
@@ -79,7 +80,7 @@ def has_waiting_key(workflow: str) -> bool:
 
 def last_joined(records: History) -> str:
     """Returns the last call that shares the run. Before beginning, a run has only one call."""
-    for read in (keys.READ + _JOINED_LATER, keys.READ + JOINED):
+    for read in (keys.READ + _JOINED_LATER, JOINED_READ):
         if read in records:
             return str(records[read])
     return min(calls_in(records), default="")

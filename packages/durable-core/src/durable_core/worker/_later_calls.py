@@ -12,7 +12,7 @@ from durable_core._operations.waiters import notify, waiters_in
 from durable_core.codec import is_same_value
 from durable_core.contract import Durable, Failed, Finished
 from durable_core.history._calls import (
-    JOINED,
+    JOINED_READ,
     calls_in,
     cancel_marks,
     last_cancelled,
@@ -34,14 +34,14 @@ async def join_equal_calls(records: Records) -> None:
     fail the same way after all retries, and hold up a corrected call. [RUN-JOB-WAITING-KEY-FAILED]
     """
     loaded = records.loaded
-    if keys.READ + JOINED in records or last_cancelled(loaded) is not None:
+    if JOINED_READ in records or last_cancelled(loaded) is not None:
         return
     arguments = records.get(keys.INPUT)
     equal = list(
         takewhile(lambda call: is_same_value(start_of(loaded, call), arguments), calls_in(loaded))
     )
     if equal:
-        await records.note(keys.READ + JOINED, equal[-1])
+        await records.note(JOINED_READ, equal[-1])
 
 
 async def follow_run(

@@ -6,6 +6,7 @@ from datetime import datetime, timedelta
 from typing import NamedTuple
 
 from durable_console._service.status import attempts
+from durable_core._flow.history import is_empty_read
 from durable_core.contract import Listed
 from durable_flow._timeline import lost_workers
 from durable_flow._timeline.status import ended_at
@@ -95,8 +96,10 @@ def _may_have_waited_before(timeline: Timeline, began: datetime) -> bool:
 
 
 def _is_wait_without_start(row: Row) -> bool:
-    is_empty_read = row.kind == "message" and row.written is not None and row.written.value is None
-    return row.kind in ("answer", "message") and row.began is None and not is_empty_read
+    is_empty = (
+        row.kind == "message" and row.written is not None and is_empty_read(row.written.value)
+    )
+    return row.kind in ("answer", "message") and row.began is None and not is_empty
 
 
 def _first_began(one: Listed, timeline: Timeline, now: datetime) -> datetime | None:
