@@ -179,7 +179,11 @@ async def _(real, durable, new, tags) -> None:
     return None
 
 
-@breaks("RUN-FORK-OPTIONS", "durable_flow.fork:_tags_at_fork_point", "a fork has the present tags")
+@breaks(
+    "RUN-FORK-OPTIONS",
+    "durable_core.history._forks:tags_at_fork_point",
+    "a fork has the present tags",
+)
 def _(real, present, records, copied):
     return list(present.items())
 

@@ -26,7 +26,7 @@ from durable_core.history._cancellation import (
 from durable_core.history._cautions import CHECK_LOST, command_line, is_lost_attempt
 from durable_core.history._child_ids import batch_of, has_default_id, is_group, is_item
 from durable_core.history._children import child_of, end_key, read_child_result, started_by
-from durable_core.history._context import CONTEXT, context_of, with_context
+from durable_core.history._context import context_of, with_context
 from durable_core.history._deadlines import current_deadline, is_cancelled_by_deadline
 from durable_core.history._details import (
     as_noted,
@@ -35,6 +35,15 @@ from durable_core.history._details import (
     details_of,
     readable_details,
     without_details,
+)
+from durable_core.history._forks import (
+    PATH_MARKERS,
+    answer_keys,
+    fork_mark,
+    is_copied_by_fork,
+    start_without_options,
+    steps_with_reserved_names,
+    tags_at_fork_point,
 )
 from durable_core.history._handlers import (
     HANDLER_SUFFIX,
@@ -64,7 +73,6 @@ from durable_core.history._records import (
     unnoted_losses,
 )
 from durable_core.history._results import (
-    RESULT_PREFIXES,
     WAITING_PREFIXES,
     call_at_work,
     calls_announced_by,
@@ -100,7 +108,6 @@ from durable_core.history.signals import _untaken_signals as untaken_signals  # 
 __all__ = [
     "CANCELLED_MENTION",
     "CHECK_LOST",
-    "CONTEXT",
     "FOR_ENGINE",
     "GIVE_UP",
     "HANDLER_SUFFIX",
@@ -109,7 +116,7 @@ __all__ = [
     "JOINED_READ",
     "LEFT_OUT",
     "NEEDS_REVIVE",
-    "RESULT_PREFIXES",
+    "PATH_MARKERS",
     "REVIVED",
     "STOPPING",
     "WAITING_PREFIX",
@@ -121,6 +128,7 @@ __all__ = [
     "Interrupted",
     "LateSignal",
     "StoredOrder",
+    "answer_keys",
     "as_noted",
     "attach_details",
     "attempt_position",
@@ -141,6 +149,7 @@ __all__ = [
     "ended_waits",
     "ends_with_reset",
     "failed_cleanup_steps",
+    "fork_mark",
     "given_up",
     "handled_job",
     "handlers_in",
@@ -153,6 +162,7 @@ __all__ = [
     "has_waiting_key",
     "is_about_unparsed",
     "is_cancelled_by_deadline",
+    "is_copied_by_fork",
     "is_empty_read",
     "is_following",
     "is_group",
@@ -184,8 +194,11 @@ __all__ = [
     "result_keys",
     "signal_of",
     "sleep_end",
+    "start_without_options",
     "started_by",
     "step_in_trace",
+    "steps_with_reserved_names",
+    "tags_at_fork_point",
     "trace_without_step",
     "tried_since_revival",
     "unnoted_losses",

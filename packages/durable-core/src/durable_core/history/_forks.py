@@ -1,0 +1,135 @@
+"""Which of the records before its fork point a fork copies, and what it adds. [RUN-FORK]
+
+A fork copies what has decided the workflow's path, and nothing about how the source was started,
+crashed, revived, cancelled or ended. So a marker is left out unless this module lists it.
+`durable_flow.fork` has the other half: where the fork point is.
+"""
+
+from collections.abc import Collection, Mapping
+from itertools import takewhile
+from typing import cast
+
+from durable_core import keys
+from durable_core._values.plain_form import is_list
+from durable_core.contract import Written
+from durable_core.history._cancellation import GIVE_UP
+from durable_core.history._children import child_of, end_key
+from durable_core.history._context import CONTEXT, context_of, with_context
+from durable_core.history._records import History, format_1_keys
+from durable_core.history._results import RESULT_PREFIXES
+from durable_core.history._retries import exhausted_key
+from durable_core.history._revivals import REVIVED
+from durable_core.history.sealing import CODEC_NOTE
+from durable_core.history.signals import signals_in
+from durable_core.history.starts import StartNote
+
+PATH_MARKERS = (keys.ORDER, keys.PATCH)
+"""The markers that a replay needs to take the same path."""
+
+_COPIED_MARKERS = (*PATH_MARKERS, keys.FORMAT, CODEC_NOTE)
+_COPIED_WITH_RECORD = (keys.TAGGED, keys.ANSWERED, keys.REFUSED)  # followed by that record's key
+_COPIED_WITH_END = (keys.START, keys.UNTIL, keys.AGAIN)  # of their call
+_NEVER_COPIED = (
+    keys.OUTCOME,
+    keys.BEGAN,
+    keys.PARENT,
+    keys.CANCEL,
+    keys.CANCELLED,
+    GIVE_UP,
+    REVIVED,
+)
+# plain names in data format 1
+_RESERVED_LATER = (keys.CANCEL, keys.CANCELLED, keys.PARENT, keys.CHILD, keys.AGAIN, keys.LIFE)
+
+
+def is_copied_by_fork(key: str, taken: History) -> bool:
+    """Returns whether one of the records that are `taken` up to the fork point is copied."""
+    call = keys.call_of(key)
+    if key.startswith(keys.CHILD):
+        return end_key(child_of(taken, call)) in taken
+    if key.startswith(_COPIED_WITH_END):
+        # not `has_result`: the end of a child is its first, and its attempts came after that
+        has_ended = any(prefix + call in taken for prefix in RESULT_PREFIXES)
+        return has_ended or exhausted_key(taken, call) is not None
+    for prefix in _COPIED_WITH_RECORD:
+        if key.startswith(prefix):
+            return key.removeprefix(prefix) in taken
+    if key.startswith(keys.LIFE):
+        return key.startswith(_COPIED_MARKERS)
+    return not key.startswith(_NEVER_COPIED)
+
+
+def steps_with_reserved_names(records: Mapping[str, object], taken: Collection[str]) -> set[str]:
+    """Returns the steps of a workflow of data format 1 whose names look like engine records."""
+    if keys.FORMAT not in records:
+        return set()
+    migrated = format_1_keys(records)
+    # after the migration a key under `child:` may also be a real child
+    later = {key for key in taken if keys.is_former_name(key) and not key.startswith(keys.CHILD)}
+    return {key for key in migrated | later if key.startswith(_RESERVED_LATER)}
+
+
+# The options of the start [RUN-FORK-OPTIONS]
+
+
+def start_without_options(source: str, records: Mapping[str, object]) -> dict[str, object]:
+    """Returns the start's notes besides the options, such as how a job was called."""
+    note = cast("Mapping[str, object]", records.get(keys.STARTED) or {})  # as a start writes it
+    dropped = {CONTEXT, *StartNote.__annotations__}  # that context may be of an earlier run
+    others = {name: note[name] for name in note if name not in dropped}
+    others = with_context(others, context_of(source, records, signals_in(records)))
+    return {keys.STARTED: others} if others else {}
+
+
+def tags_at_fork_point(
+    present: Mapping[str, str], records: Mapping[str, object], copied: Mapping[str, object]
+) -> list[tuple[str, str]]:
+    """Undoes each `run.tag` of the source, and then repeats the calls that the fork has copied."""
+    calls = [key.removeprefix(keys.TAGGED) for key in records if key.startswith(keys.TAGGED)]
+    changes = [records[keys.TAGGED + call] for call in reversed(calls)]
+    tagging = set(calls)
+    changes += [value for key, value in copied.items() if key in tagging]
+    tags: dict[str, str | None] = dict(present)
+    for change in changes:
+        tags |= cast("dict[str, str | None]", change)  # as `run.tag` wrote it
+    return [(name, value) for name, value in tags.items() if value is not None]
+
+
+# The mark `life:fork`, which tells copied results from answers [RUN-FORK-ORDER]
+
+
+def fork_mark(history: Mapping[str, Written], copied: Mapping[str, object]) -> dict[str, object]:
+    """Returns the record that distinguishes copied results from answers, if a result is copied."""
+    answers = answer_keys(history)
+    plain = [key for key in copied if key != keys.INPUT and not keys.is_reserved(key)]
+    if answers.issuperset(plain):
+        return {}
+    return {keys.FORK: [key for key in plain if key in answers]}
+
+
+def answer_keys(history: Mapping[str, Written]) -> set[str]:
+    """Returns the keys that a client wrote.
+
+    In a fork no copy has a token, and the fork's mark lists the client's keys.
+    """
+    answers: set[str] = set()
+    for key, written in history.items():
+        if key == keys.FORK:
+            answers = set(cast("list[str]", written.value))  # as `fork_mark` wrote it
+        elif written.token is None:
+            answers.add(key)
+    return answers
+
+
+def copied_from_pass(records: History) -> set[str]:
+    """Returns the keys that a fork has copied, and that no client had written.
+
+        await run.patched("audit")  # added, and must be `False`
+        await run.step("charge", charge)  # a fork has copied its record
+
+    The copy has no token, and so would pass for an answer that no pass has read.
+    Test: `test_a_step_that_a_fork_has_copied_counts_as_progress`.
+    """
+    if keys.FORK not in records or not is_list(answers := records[keys.FORK]):
+        return set()
+    return set(takewhile(keys.FORK.__ne__, records)) - set(map(str, answers))
