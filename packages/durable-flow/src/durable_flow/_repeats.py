@@ -15,8 +15,8 @@ from typing import cast
 
 from durable_core._flow.engine import Records, failed_steps_in
 from durable_core.history import attempt_keys, read_attempt
+from durable_flow._history.markers import LOGGED
 
-_NOTE = "life:repeats:"  # followed by a number
 _MOST_NOTES = 1_000
 _MOST_TEXTS = 10_000  # in all notes together
 _MOST_WHILE_VARYING = 20  # texts in one note
@@ -55,7 +55,7 @@ class Repeats:
 
     @property
     def _next_key(self) -> str:
-        return f"{_NOTE}{len(self._notes) + 1}"
+        return f"{LOGGED}{len(self._notes) + 1}"
 
     def is_repeat(self, text: str) -> bool:
         """Counts a text, and returns whether an earlier pass has had it as often."""
@@ -116,7 +116,7 @@ class Repeats:
 
     def _has_advanced(self) -> bool:
         """Returns whether the history has grown since the last note."""
-        return bool(self._records.after(f"{_NOTE}{len(self._notes)}"))
+        return bool(self._records.after(f"{LOGGED}{len(self._notes)}"))
 
     def _room(self) -> int:
         """Returns how many texts the next note may have."""
