@@ -9,7 +9,8 @@ from typing import Generic, TypeVar, cast
 
 from durable_conformance.passes import Completed
 from durable_conformance.testing._driver import Ending, Stuck
-from durable_core import history, keys
+from durable_conformance.testing._history import finished_children
+from durable_core import keys
 from durable_core.contract import Failed, Finished, HasDetails
 from durable_core.errors import Cancelled, with_details
 
@@ -62,7 +63,7 @@ class Runs(Generic[T]):
         self._steps.update(returned)
         if not isinstance(ending, Completed) and isinstance(ending.error, Stuck):
             return
-        names = {key: key for key in self._steps} | _finished_children(records)
+        names = {key: key for key in self._steps} | finished_children(records)
         recorded = [names[key] for key in records if key in names]
         self._runs.append(
             (what, tuple(dict.fromkeys([*recorded, *returned])), ending, arrived_during)
@@ -92,13 +93,6 @@ class Runs(Generic[T]):
         while isinstance(first, BaseExceptionGroup):
             first = cast("BaseExceptionGroup[BaseException]", first).exceptions[0]  # any group
         return with_details(failed, first) if isinstance(first, HasDetails) else failed
-
-
-def _finished_children(records: Mapping[str, object]) -> dict[str, str]:
-    """Returns the names of the calls whose children have finished, by the keys of their ends."""
-    names = {f"{keys.ENDED}{child}": name for name, child in history.children(records).items()}
-    ends = [end for end in names if end in records]
-    return {end: names[end] for end in ends if not history.child_failure_kind(records[end])}
 
 
 async def _objection_to(ended: Ended[T], check: Callable[[Ended[T]], object]) -> str | None:

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import re
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, cast
 
+from durable_conformance.testing._history import agent_service
 from durable_core import Retry, keys
 from durable_core.execution.transactional import TransactionalStep
 from durable_core.history.reasons import JOB_STEP
@@ -17,7 +17,6 @@ if TYPE_CHECKING:
 _OF_JOBS = "durable_flow.jobs._step"
 _OF_WAITING_KEYS = "durable_flow.jobs._waiting_key"
 _OF_AGENTS = "durable_ai."
-_AFTER_TURN = re.compile(r"/\d+/([^/.]+)")  # the tool in `support/2/refund/call_7`
 
 
 @dataclass(frozen=True)
@@ -82,7 +81,6 @@ def _service_of(workflow: str, key: str, function: object, module: str) -> str:
     if module == _OF_JOBS:
         return workflow.partition("/")[0] if key == JOB_STEP else key
     if module.startswith(_OF_AGENTS):
-        tools: list[str] = _AFTER_TURN.findall(key)
-        return tools[-1] if tools else key.partition("/")[2]
+        return agent_service(key)
     name = str(getattr(function, "__qualname__", "")).rpartition("<locals>.")[2]
     return name or key.rstrip("0123456789 ") or key
