@@ -53,7 +53,7 @@ from durable_core.history._handlers import (
     handlers_in,
     read_handler_input,
 )
-from durable_core.history._holds import Held, noted_lists, open_holds
+from durable_core.history._holds import Held, hold_key, noted_lists, open_holds
 from durable_core.history._interruptions import Interrupted, read_interruptions
 from durable_core.history._later_waits import ended_waits, signal_of
 from durable_core.history._lost_attempts import (
@@ -160,6 +160,7 @@ __all__ = [
     "has_raised_cancelled",
     "has_result",
     "has_waiting_key",
+    "hold_key",
     "is_about_unparsed",
     "is_cancelled_by_deadline",
     "is_copied_by_fork",

@@ -49,14 +49,15 @@ class Held:
         """The slot to ask the store for."""
         return Slot(self.limit, self.name, self.most, _FOREVER)
 
-    @property
-    def marker(self) -> str:
-        """The key of the marker with which the hold begins."""
-        return keys.HOLD + self.name
 
-    def as_record(self) -> list[object]:
-        """Returns the value of that marker."""
-        return [self.limit, self.most, self.token]
+def hold_key(held: Held) -> str:
+    """Returns the key of the marker with which a hold begins."""
+    return keys.HOLD + held.name
+
+
+def hold_record(held: Held) -> list[object]:
+    """Returns the value to record under `hold_key`."""
+    return [held.limit, held.most, held.token]
 
 
 def next_name(records: History, key: str) -> str:

@@ -11,7 +11,7 @@ from typing import TypeAlias
 from durable_console._service.reading import encoded, queries
 from durable_console._service.reading.concurrency import together
 from durable_core import NotParsed, Store, status
-from durable_core._flow.history import Held, open_holds
+from durable_core._flow.history import Held, hold_key, open_holds
 from durable_core.contract import KeptSlots, LimitSeen, Listed, WaitList, Written, offers
 from durable_flow._history.limits import without_suffix
 from durable_flow._timeline.waits import running_steps
@@ -122,7 +122,7 @@ async def _of_holds(store: Store, one: Listed, history: Mapping[str, Written]) -
 def _granted_at(history: Mapping[str, Written], held: Held, token: int) -> datetime | None:
     """Returns when the block began or, if it took a slot again, when that pass went on."""
     order = list(history)
-    later = order[order.index(held.marker) + 1 :]
+    later = order[order.index(hold_key(held)) + 1 :]
     if held.name in later:
         return history[held.name].at
     return next((history[key].at for key in later if (history[key].token or 0) >= token), None)
