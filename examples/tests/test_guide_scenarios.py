@@ -54,11 +54,11 @@ async def test_a_webhook_tells_a_late_payment_from_a_repeated_one(durable):
     order, webhook = page["order"], page["payment_webhook"]
     await order.start_many(durable, {1: "piano", 2: "stool"})
     for passed in timedelta(0), 3 * DAY, DAY:
-        assert await webhook(durable, 1) == "accepted"
+        assert await webhook(durable, 1) == "received"
         if passed:
             await skip_time(durable, [order], until=passed)
     for _ in range(2):
-        assert await webhook(durable, 2) == "too late: refund it"
+        assert await webhook(durable, 2) == "too late"
 
 
 @pytest.mark.parametrize("has_ended", [True, False])
@@ -71,7 +71,70 @@ async def test_a_cancelled_order_refuses_a_payment_once_it_has_ended(durable, ha
     if has_ended:
         await Worker(durable).settle(order)
     reply = await page["payment_webhook"](durable, 1)
-    assert reply == ("no open order: refund it" if has_ended else "accepted")
+    assert reply == ("no open order" if has_ended else "received")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "events",
+    [
+        "work pay webhook",
+        "cancel pay webhook",
+        "work cancel pay webhook",
+        "work pay webhook cancel",
+        "work pay expire webhook",
+        "expire pay webhook",
+        "refuse pay webhook",
+    ],
+)
+async def test_an_order_is_paid_exactly_if_it_ships(events):
+    page = Page("signals")
+
+    async def scenario(sim):
+        books = set()
+
+        async def ship(item: str, key: str) -> None:
+            if "refuse" in events:
+                raise page["Refused"]
+            books.add("shipped")
+
+        async def call_off_payment(order_id: str) -> None:
+            books.add("closed")
+            books.discard("paid")
+
+        page.update(ship=ship, call_off_payment=call_off_payment)
+        await page["order"].start(sim.store, 1, "piano")
+        for event in events.split():
+            match event:
+                case "work" | "expire":
+                    await sim.run(until=HOUR if event == "work" else 3 * DAY)
+                case "pay" if "closed" not in books:
+                    books.add("paid")
+                case "webhook":
+                    await page["payment_webhook"](sim.store, 1)
+                case "cancel" if not sim.cancelled:
+                    await page["order"].cancel(sim.store, 1)
+        is_shipped = await sim.run(until="order/1") == Finished("shipped")
+        assert books == ({"paid", "shipped"} if is_shipped else {"closed"})
+
+    await simulate(scenario, [page["order"]])
+
+
+@pytest.mark.slow
+async def test_a_decision_counts_as_soon_as_its_request_is_sent():
+    page = Page("signals")
+
+    async def scenario(sim):
+        effects = Effects(page, repeatable=["send_request"])
+        await page["expense"].start(sim.store, 1)
+        await sim.run(until=timedelta(0))
+        if not effects.standing:
+            await sim.run(until=HOUR)
+        said = [await page["decide"](sim.store, 1, approved) for approved in (True, False)]
+        assert said == ["thank you", "too late: it was decided otherwise"] or sim.cancelled
+        assert await sim.run(until="expense/1") == Finished("approved") or sim.cancelled
+
+    await simulate(scenario, [page["expense"]])
 
 
 @pytest.mark.parametrize("seconds", [0, 10])
