@@ -26,7 +26,7 @@ POSTGRES_LEAVES = {
     **OF_STOPPED_WORKERS,
     "roster": "worker queue concurrency at keep names",
     "cached": "digest token until keeper",
-    "keeper": "queue keeper deadline",
+    "keeper": "queue keeper room deadline",
     "schema": "version oldest",
     "guard": "id never",  # never committed
     # computed from the rows
@@ -36,8 +36,8 @@ POSTGRES_LEAVES = {
 SQLITE_LEAVES = {
     **OF_STOPPED_WORKERS,
     "roster": "worker queue concurrency at until names",
-    "cached": "token keeper until",
-    "keeper": "keeper queue process deadline",
+    "cached": "token digest keeper until",
+    "keeper": "keeper queue process room deadline",
     "schema": "version oldest",
     "counter": "one last at",  # Postgres takes its tokens from the clock
     # of a running pass

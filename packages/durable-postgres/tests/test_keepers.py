@@ -1,5 +1,9 @@
 """What the conformance suite cannot see of the hints for cached workflows."""
 
+import asyncio
+import shlex
+import subprocess
+import sys
 from datetime import timedelta
 from uuid import uuid4
 
@@ -46,9 +50,12 @@ async def test_a_schema_without_the_migration_works_without_hints(schema_of_0_9,
         await keep(keeper, "w")
         await other.deliver("w", 1)
         assert len(await other.begin(MOMENT, HOUR, worker="other")) == 1
-        assert any("cached workflow" in message for _, message in await other.diagnose())
+        (advice,) = [text for _, text in await other.diagnose() if "cached workflow" in text]
 
-        operator.execute(printed().encode())  # beside the running workers
+        arguments = shlex.split(advice.partition("`python")[2].partition("|")[0])
+        script = await asyncio.to_thread(subprocess.check_output, [sys.executable, *arguments])
+        operator.execute(script)  # beside the running workers
+        assert operator.execute(ROWS).fetchone() == (0, 0)
         await other.arrive("later", "input", 1)
         assert len(await other.begin(MOMENT, HOUR)) == 1
 

@@ -63,7 +63,8 @@ async def test_workers_delete_what_has_expired(tmp_path):
     path = tmp_path / "store.db"
     async with SqliteDurable.at(path) as brief, SqliteDurable.at(path) as lasting:
         await keep(brief, "a", MOMENT)
-        await keep(lasting, "b", HOUR)
+        for _ in range(3):
+            await keep(lasting, "b", HOUR)
         assert rows_in(path) == (2, 2)
         await lasting.begin(NOW, HOUR, worker="worker")
     assert rows_in(path) == (1, 1)

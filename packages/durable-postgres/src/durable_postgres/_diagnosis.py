@@ -99,7 +99,7 @@ def _check_standbys(states: list[object]) -> Finding:
 def _warn_of_missing_keepers(layout: Layout) -> Finding:
     return "warning", (
         f"migration {KEEPERS_ADDED_IN} is missing, so several workers take turns at a cached "
-        f"workflow, and replay it: run {layout.command('--layout=plain')}, and restart the workers"
+        f"workflow, and replay it: run {layout.command()}, and restart the workers"
     )
 
 

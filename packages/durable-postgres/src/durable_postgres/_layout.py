@@ -116,10 +116,10 @@ class Layout:
         """
         return self.lacks_anchor and self.has_nodes
 
-    def command(self, option: str) -> str:
+    def command(self, *options: str) -> str:
         """Returns the command that applies a script to the schema."""
         return (
-            f"`python -m durable_postgres schema {shlex.quote(self.schema)} {option} | "
+            f"`python -m durable_postgres schema {shlex.join([self.schema, *options])} | "
             "psql -v ON_ERROR_STOP=1 -d DATABASE`"
         )
 

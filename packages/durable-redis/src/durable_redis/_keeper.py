@@ -40,6 +40,7 @@ class Keeper:
         period = self._periods.pop(holder, None) if self._periods else None
         if period is None:
             return ()
+        self._note_room()
         self.partitions.add(self._layout.partition_of(holder.workflow))
         return self.name, micros(period)
 
@@ -52,8 +53,7 @@ class Keeper:
 
     async def wait_for(self, search: Awaitable[list[Turn]], limit: int) -> list[Turn]:
         """Awaits a search, and steps aside if it is cancelled or fills the worker. [AFF-ABSENT]"""
-        if self._telling is not None:
-            self._telling.cancel()
+        self._note_room()
         try:
             turns = await search
         except asyncio.CancelledError:
@@ -66,6 +66,10 @@ class Keeper:
             loop = asyncio.get_running_loop()
             self._telling = loop.call_later(_STAYS_FULL, self._step_aside, "full", self.partitions)
         return turns
+
+    def _note_room(self) -> None:
+        if self._telling is not None:
+            self._telling.cancel()
 
     def _step_aside(self, reason: Literal["full", "stopped"], partitions: set[int]) -> None:
         for partition in partitions:

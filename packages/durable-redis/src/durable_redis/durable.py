@@ -80,6 +80,7 @@ from durable_redis.checkpointer import RedisCheckpointer, entry, message_id
 from durable_redis.effect import LuaEffect
 from durable_redis.scheduler import LEASE, RedisScheduler, receipt_of, seconds_of
 
+_MOST_ROOM = 1_000_000  # that a keeper reports: a script counts with floats
 _MOST_TURNS = 100  # of one script
 # turns that other partitions may give before a partition gives its first [SCH-NEXT-OLDEST]
 _MOST_LATE = 256
@@ -360,7 +361,7 @@ class RedisDurable(Opened, RedisCatalog, RedisQueues, RedisRoster, RedisWaitList
         ):
             self._last_heartbeat, is_heartbeat = (worker, now), "1"
         taker = self._keeper.name if waits else ""
-        full_at = room if waits and partition in self._keeper.partitions else ""
+        full_at = min(room, _MOST_ROOM) if waits and partition in self._keeper.partitions else ""
         arguments = *arguments, worker, is_heartbeat, taker, full_at
         while True:
             again, more, *turns = parts(await self._server.run("begin", keys, nonce(), *arguments))

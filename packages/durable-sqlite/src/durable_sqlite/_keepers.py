@@ -6,14 +6,13 @@
 from __future__ import annotations
 
 import os
+import zlib
 from typing import NamedTuple
 from weakref import WeakKeyDictionary
 
 from durable_core.contract import Pass
 from durable_sqlite import _schema, _sql
 from durable_sqlite._transaction import Tx
-
-_FULL = 0  # as a deadline
 
 
 class Hint(NamedTuple):
@@ -40,27 +39,50 @@ class Keeper:
         self.has_asked = True
 
 
-def add(tx: Tx, queue: str, token: int, hint: Hint) -> None:
-    """Makes the holder of a token the keeper. Its turn ends, so it has room. [AFF-FIRST]"""
+def add(tx: Tx, queue: str, holder: Pass, hint: Hint) -> None:
+    """Makes the worker of a pass the keeper. Its turn ends, so it has room. [AFF-FIRST]"""
     if _schema.has_keepers(tx):
-        tx.execute(_sql.ADD_CACHED, (token, hint.keeper, tx.now + hint.period))
+        digest = zlib.crc32(holder.workflow.encode())
+        tx.execute(_sql.ADD_CACHED, (holder.token, digest, hint.keeper, tx.now + hint.period))
         tx.execute(_sql.ADD_KEEPER, (hint.keeper, queue, tx.alive.name))
 
 
-def call(tx: Tx, queue: str, keeper: str) -> bool:
-    """Wakes a keeper and begins its grace. Returns `False` if its process has died. [AFF-GRACE]"""
-    rows: list[tuple[str]] = tx.execute(_sql.CALL_KEEPER, (keeper, tx.now)).fetchall()
-    if tx.alive.is_dead(rows[0][0]):
-        tx.execute(_sql.SET_DEADLINE, (keeper, _FULL))
-        return False
+class LeftWakeups:
+    """The wakeups that one `begin` leaves to their keepers."""
+
+    def __init__(self) -> None:
+        self.workflows: set[str] = set()
+        self._room: dict[str, int] = {}
+
+    def __repr__(self) -> str:
+        return f"<LeftWakeups {self.workflows}>"
+
+    def leave(self, tx: Tx, queue: str, workflow: str, keeper: str) -> bool:
+        """Leaves one more if its keeper has room for it, and returns whether it has. [AFF-ROOM]"""
+        if keeper not in self._room:
+            self._room[keeper] = _call(tx, queue, keeper)
+        if not self._room[keeper]:
+            return False
+        self._room[keeper] -= 1
+        self.workflows.add(workflow)
+        return True
+
+
+def _call(tx: Tx, queue: str, keeper: str) -> int:
+    """Wakes a keeper, begins its grace, and returns its room. [AFF-GRACE]"""
+    rows: list[tuple[str, int]] = tx.execute(_sql.CALL_KEEPER, (keeper, tx.now)).fetchall()
+    ((process, room),) = rows
+    if tx.alive.is_dead(process):
+        tx.execute(_sql.REMOVE_KEEPER, (keeper,))
+        return 0
     tx.changes.left_to_keepers.add(queue)
-    return True
+    return room
 
 
-def answer(tx: Tx, keeper: str, *, is_full: bool) -> None:
+def answer(tx: Tx, keeper: str, room: int) -> None:
     """Notes that a keeper has polled. [AFF-ABSENT]"""
     if _schema.has_keepers(tx):
-        tx.execute(_sql.SET_DEADLINE, (keeper, _FULL if is_full else None))
+        tx.execute(_sql.SET_ROOM, (keeper, room))
 
 
 def stop(tx: Tx, queue: str, keeper: str) -> None:

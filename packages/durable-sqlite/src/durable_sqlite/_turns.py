@@ -15,7 +15,7 @@ from durable_core.keys import OUTCOME, is_for_engine
 from durable_sqlite import _catalog, _claims, _keepers, _records, _sql, _wait_lists, _wakeups
 from durable_sqlite._claims import PassReport
 from durable_sqlite._coding import SqliteCoding, Stored
-from durable_sqlite._keepers import Hint, Keeper
+from durable_sqlite._keepers import Hint, Keeper, LeftWakeups
 from durable_sqlite._transaction import Tx, moment
 from durable_sqlite._wakeups import Due
 
@@ -118,8 +118,9 @@ def begin(tx: Tx, request: BeginRequest) -> list[Turn] | None:
     """
     turns: list[Turn] = []
     rows = request.limit
+    left = LeftWakeups()
     for _ in range(_ROUNDS):
-        free = _free(tx, request, request.limit - len(turns), rows)
+        free = _free(tx, request, request.limit - len(turns), rows, left)
         if free:
             turns += [
                 _turn(tx, request, row, number)
@@ -131,17 +132,21 @@ def begin(tx: Tx, request: BeginRequest) -> list[Turn] | None:
     if len(turns) == request.limit:
         tx.changes.due.add(request.queue)  # another worker has to look for more
     if request.keeper is not None and request.keeper.has_asked:
-        _keepers.answer(tx, request.keeper.name, is_full=len(turns) == request.limit)
+        _keepers.answer(tx, request.keeper.name, request.limit - len(turns))
     return turns or None
 
 
-def _free(tx: Tx, request: BeginRequest, limit: int, look_at: int) -> list[Due] | None:
+def _free(
+    tx: Tx, request: BeginRequest, limit: int, look_at: int, left: LeftWakeups
+) -> list[Due] | None:
     """Returns wakeups whose workflows can run, or `None` when nothing is due.
 
     Others that it finds are removed, postponed, or left to their keepers.
     """
     queue = request.queue
-    rows = _wakeups.in_order(tx, queue, look_at, request.taker)
+    rows = _wakeups.in_order(tx, queue, look_at + len(left.workflows), request.taker)
+    if left.workflows:
+        rows = [row for row in rows if row.workflow not in left.workflows]
     free: list[Due] = []
     for row in rows:
         if row.is_finished:
@@ -152,7 +157,7 @@ def _free(tx: Tx, request: BeginRequest, limit: int, look_at: int) -> list[Due] 
             and (held := _claims.live_until(tx, row.workflow)) is not None
         ):
             _wakeups.put_off(tx, row.workflow, queue, held)
-        elif row.keeper is None or not _keepers.call(tx, queue, row.keeper):
+        elif row.keeper is None or not left.leave(tx, queue, row.workflow, row.keeper):
             free.append(row)
             if len(free) == limit:
                 break
@@ -243,7 +248,7 @@ def pause(
 ) -> None:
     """Releases and acknowledges, with the next wakeup when there is a due time. [DUR-PAUSE]"""
     if hint is not None:
-        _keepers.add(tx, queue, holder.token, hint)
+        _keepers.add(tx, queue, holder, hint)
     _claims.release(
         tx,
         holder.workflow,

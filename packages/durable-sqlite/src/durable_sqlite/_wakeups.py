@@ -86,7 +86,7 @@ def due(tx: Tx, queue: str) -> Due | None:
 def in_order(tx: Tx, queue: str, limit: int, taker: str | None = None) -> list[Due]:
     """Returns the first due wakeups, after moving ahead the urgent ones and the waiters of limits.
 
-    With a `taker`, it omits those that are left to another keeper.
+    With a `taker`, each names its keeper, if that is another worker.
 
     Clauses: [STA-AHEAD] [LIM-POSITION]
     """

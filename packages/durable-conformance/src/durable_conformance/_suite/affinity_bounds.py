@@ -6,6 +6,7 @@ from durable_conformance._suite._common import for_each, require
 from durable_conformance._suite._keepers import (
     GRACE,
     MOMENT,
+    ROOM,
     Left,
     Store,
     Workers,
@@ -136,16 +137,17 @@ async def to_leave_a_wakeup_is_no_delivery(workers: Workers) -> None:
     holds(delivery.due <= woken + MOMENT, f"it has been due since {woken}", delivery.due)
 
 
-async def _start_many(workers: Workers) -> None:
-    await for_each(range(_MANY), lambda _: workers.start())
+async def _start_many(workers: Workers, count: int = _MANY) -> None:
+    await for_each(range(count), lambda _: workers.start())
 
 
-async def _wake_many_cached(workers: Workers) -> None:
-    await _start_many(workers)
+async def _wake_many_cached(workers: Workers, count: int = _MANY, *, room: int = _MANY) -> None:
+    await _start_many(workers, count)
     cached = list[str]()
-    while len(cached) < _MANY:
+    while len(cached) < count:
         turns = await answers(workers.keeper.begin(EVENTUALLY, LONG, limit=100), "begin")
         cached += await for_each(turns, workers.keep)
+    await poll(workers.keeper, limit=room)
     await for_each(cached, workers.wake)
 
 
@@ -189,6 +191,15 @@ async def many_left_wakeups_hide_nothing(workers: Workers) -> None:
     """No `begin` is empty while a workflow without a keeper is due behind them."""
     await _wake_many_cached(workers)
     await _position(workers.other, await workers.start())
+
+
+@shows_in_rounds("AFF-ROOM")
+async def no_more_is_left_than_the_keeper_has_room_for(workers: Workers) -> None:
+    """Later work does not overtake a backlog whose keeper has one free slot."""
+    await _wake_many_cached(workers, 2 * ROOM, room=1)
+    later = await workers.start()
+    if not await _position(workers.other, later):
+        raise Left("the other worker begins with the keeper's backlog", f"it took {later!r}")
 
 
 @shows_in_rounds("AFF-SAME")

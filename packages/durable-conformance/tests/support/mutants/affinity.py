@@ -96,6 +96,7 @@ wrong("AFF-ABSENT", "a keeper is never full", note_turns=does_nothing)
 wrong("AFF-ABSENT", "a keeper never stops", stop=does_nothing)
 wrong("AFF-ABSENT", "a keeper that fills wakes nobody", note_turns=fills_silently)
 wrong("AFF-ABSENT", "a keeper that stops wakes nobody", stop=stops_silently)
+wrong("AFF-ROOM", "a keeper with one slot is left everything", fits=lambda *_: True)
 
 
 def prefers_again(old, self, holder):

@@ -35,6 +35,7 @@ class Keeping(Durable):
         self.wakeups = link.store._queue(self._queue)
         self.periods = {}
         self.has_room = True
+        self.room = 1  # while it has any
 
     # ---------------------------------------------------------------------------------- as a keeper
 
@@ -54,6 +55,8 @@ class Keeping(Durable):
             self.has_room = True
 
     def note_turns(self, count, limit, waits):
+        if waits:
+            self.room = max(limit - count, 1)
         if waits and count == limit:
             self.step_aside()
         elif waits:
@@ -90,6 +93,10 @@ class Keeping(Durable):
         preference.deadline = preference.deadline or now + self.grace()
         return now < preference.deadline
 
+    def fits(self, workflow, left):
+        keeper = self.preferences[workflow].keeper
+        return sum(self.preferences[one].keeper is keeper for one in left) < keeper.room
+
     # --------------------------------------------------------------------------------------- taking
 
     async def begin(self, wait, budget, /, *, limit=1, worker=""):
@@ -111,7 +118,7 @@ class Keeping(Durable):
     def take(self, now, budget, limit, worker, *, waits):
         turns, left = [], []
         while len(turns) < limit and (workflow := self.next_workflow(now, left)) is not None:
-            if self.leaves(workflow, now, waits):
+            if self.leaves(workflow, now, waits) and self.fits(workflow, left):
                 left.append(workflow)
             elif turn := self.memory._begin(
                 workflow, self._queue, now, self._lease, budget, worker

@@ -59,28 +59,24 @@ end
 local window = limit + 32
 local due = due_now(window, ARGV[2])
 local finished, held, free = {}, {}, {}
-local skipped, deadlines = 0, {}
+local skipped, calls = 0, {}
 local place = 1
 while due[place] and #free < limit do
   local workflow, time = due[place], due[place + 1]
   local known = redis.call('HMGET', R .. workflow, OUTCOME, SIZE, AHEAD)
   local claim = redis.call('HMGET', C .. workflow, 't', 'l', 'a', 'z', 'k', 'h')
   local lapses = held_until(C .. workflow, claim[2], claim[3])
-  local keeper, deadline
-  if claim[6] and taker ~= '' and skipped < MOST_SKIPPED then
-    keeper, deadline = left_to(claim[6], claim[1], taker)
-  end
+  local may_skip = claim[6] and taker ~= '' and skipped < MOST_SKIPPED
   if known[1] then
     table.insert(finished, workflow)
   elseif lapses then
     table.insert(held, {workflow = workflow, lapses = lapses, priority = known[3]})
-  elseif keeper then
+  elseif may_skip and leaves(calls, claim[6], claim[1], taker) then
     if skipped == 0 then -- they stay in Z, so read past them
       window = window + MOST_SKIPPED
       due = redis.call('ZRANGEBYSCORE', Z, '-inf', clock, 'WITHSCORES', 'LIMIT', 0, window)
     end
     skipped = skipped + 1
-    deadlines[keeper] = deadline
   else
     table.insert(free, {
       workflow = workflow, time = time, last_token = claim[1], records = loaded(workflow, known[2]), is_empty = not known[2],
@@ -113,13 +109,15 @@ for place, found in ipairs(free) do
   table.insert(turns, {workflow, receipt, attempt, lapses, since, token, clock, found.records})
 end
 if full_at then
-  set_full(taker, #free == full_at)
+  set_room(taker, full_at - #free)
+  redis.call('UNLINK', N, N .. ':' .. taker .. ':n') -- this poll answers both
 end
 local is_busy = #free == limit
 local again = next_time(is_busy, is_busy and 0 or skipped)
-for keeper, deadline in pairs(deadlines) do
-  call_keeper(keeper, deadline)
-  again = int(math.min(tonumber(again) or GRACE, deadline - now))
+for keeper, call in pairs(calls) do
+  set_room(keeper, call.room, call.deadline)
+  notify_keeper(keeper)
+  again = int(math.min(tonumber(again) or GRACE, call.deadline - now))
 end
 local more = not is_busy and #due == 2 * window
 return {again, more and 1 or 0, unpack(turns)}

@@ -9,7 +9,7 @@
 --@include wakeups
 --@include keepers
 if ARGV[2] == 'full' then
-  set_full(ARGV[1], true)
+  set_room(ARGV[1], 0)
 else
   redis.call('UNLINK', state_key(ARGV[1]))
 end

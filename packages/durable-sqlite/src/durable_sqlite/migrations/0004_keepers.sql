@@ -2,18 +2,19 @@
 
 INSERT INTO workflow_schema (version, oldest) VALUES (4, 1);
 
--- The passes that have asked for the next wakeup of their workflow. A row counts while its token is that of the claim. [AFF-FIRST]
+-- The last pass of each workflow that has asked for the next wakeup. A row counts while its token is that of the claim. [AFF-FIRST]
 CREATE TABLE workflow_cached (
     token INTEGER PRIMARY KEY,
+    digest INTEGER NOT NULL UNIQUE, -- a hash of the id, which must not outlast a deletion
     keeper TEXT NOT NULL,
     until INTEGER NOT NULL
 ) STRICT;
 
--- The keepers that have not stopped. `deadline` is NULL while nothing waits for the keeper, 0 while it is full, and else the time until which
--- others leave wakeups to it. Each poll of the keeper sets it anew. [AFF-GRACE] [AFF-ABSENT]
+-- The keepers that have not stopped. Each poll of a keeper sets its `room` and `deadline` anew. [AFF-GRACE] [AFF-ABSENT]
 CREATE TABLE workflow_keeper (
     keeper TEXT PRIMARY KEY,
     queue TEXT NOT NULL,
     process TEXT NOT NULL, -- as in workflow_claim
-    deadline INTEGER
+    room INTEGER NOT NULL DEFAULT 32, -- how many turns it can take; a guess until it polls
+    deadline INTEGER -- until when others leave wakeups to it; NULL while none waits
 ) STRICT, WITHOUT ROWID;

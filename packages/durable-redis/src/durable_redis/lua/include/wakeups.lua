@@ -18,6 +18,15 @@ local function notify()
   end
 end
 
+-- Wakes one worker by its name: see include/keepers.lua. [AFF-FIRST]
+local function notify_keeper(keeper)
+  local list = N .. ':' .. keeper .. ':n'
+  if redis.call('LLEN', list) == 0 then
+    redis.call('RPUSH', list, '1')
+  end
+  redis.call('PEXPIRE', list, 500)
+end
+
 -- From here on, uses the queue whose Z this is. Its keys are in the same slot, but not in KEYS.
 local function use_queue(set)
   if set and set ~= '' and set ~= Z then
@@ -102,7 +111,7 @@ end
 
 -- Sets when to look at a workflow that nobody has. `priority` is nil for one that has none.
 local function set_time(workflow, when, priority)
-  local position = redis.call('HGET', C, 'k')
+  local position, hint = unpack(redis.call('HMGET', C, 'k', 'h'))
   local overtakes = priority or position
   if overtakes and when > now then
     move_ahead_at(workflow, int(when))
@@ -117,6 +126,9 @@ local function set_time(workflow, when, priority)
     hide(workflow)
   elseif S then
     show(workflow)
+  end
+  if hint and when <= now then -- first, so that the token of N goes to another worker, in case the keeper hangs [AFF-GRACE]
+    notify_keeper(string.match(hint, '^%x+'))
   end
   if when <= now or redis.call('ZRANGE', Z, 0, 0)[1] == workflow then
     notify()
