@@ -23,6 +23,8 @@
     particular, no acknowledgement loses a wakeup that arrives during the call.
 [ANY-REFUSALS] A call that is refused or finds nothing MUST NOT keep a connection, a lock or an open
     transaction.
+[CAT-TAKEN] Each entry MUST be one that `Catalog.workflows` lists as running. Unless the
+    page is full, it MUST have each of those that `begin` has taken from the store's queue.
 [AFF-FIRST] Despite DUR-BEGIN-ALL, a `begin` of another store object that waits SHOULD leave
     the wakeup to the keeper, whose own `begin` then wakes for it.
 [AFF-GRACE] The wakeup MUST be left for half a second at most. Then a `begin` that has left

@@ -1,14 +1,15 @@
 """The protocols that the contract of durable-core 0.9 lacks, for a suite that runs beside it."""
 
+from collections.abc import Sequence
 from datetime import timedelta
 from typing import TYPE_CHECKING, Protocol, runtime_checkable
 
 from durable_core import contract
 
-__all__ = ["Affinity"]
+__all__ = ["Affinity", "TakenCatalog"]
 
 if TYPE_CHECKING or hasattr(contract, "Affinity"):
-    from durable_core.contract import Affinity
+    from durable_core.contract import Affinity, TakenCatalog
 else:
 
     @runtime_checkable
@@ -17,3 +18,10 @@ else:
 
         def prefer(self, turn: contract.Turn, period: timedelta, /) -> None:
             """Asks for the workflow's next wakeup, if that comes within `period`."""
+
+    @runtime_checkable
+    class TakenCatalog(Protocol):
+        """A catalog that lists the workflows that workers have taken."""
+
+        async def taken_workflows(self, /, *, limit: int = 100) -> Sequence[contract.Listed]:
+            """Returns up to `limit` running workflows, in any order."""

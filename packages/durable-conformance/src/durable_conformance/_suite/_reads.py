@@ -13,6 +13,7 @@ from datetime import datetime, timedelta
 from functools import partial
 from typing import TypeAlias, TypeVar
 
+from durable_conformance._compat.protocols import TakenCatalog
 from durable_conformance._suite._common import (
     started,
 )
@@ -120,6 +121,10 @@ def _searches(bench: Bench, workflow: str) -> dict[str, Call]:
         calls["is_listed"] = partial(durable.is_listed, workflow)
     if offers(durable, contract.QueueCatalog):
         calls["queue_workflows"] = partial(durable.queue_workflows, prefix=workflow)
+    if offers(durable, TakenCatalog):
+        calls["taken_workflows"] = _reduced(
+            durable.taken_workflows, lambda page: any(one.workflow == workflow for one in page)
+        )
     if offers(durable, contract.NameCatalog):
         calls["workflows_by_name"] = partial(durable.workflows_by_name, name="read")
         calls["counts_by_name"] = _reduced(durable.counts_by_name, bool)
