@@ -152,3 +152,31 @@ def test_the_benchmark_of_simulate_prints_a_row_for_each_workflow() -> None:
     found = subprocess.check_output(command, text=True)
     assert "\n| five steps | 32 | " in found
     assert "\n| `run.each` of 2 items | " in found
+
+
+@pytest.mark.slow
+@pytest.mark.skipif(sys.platform != "linux", reason="forks its workers")
+@pytest.mark.parametrize(
+    ("scenario", "store", "rows"),
+    [
+        ("agent", "sqlite", 1),
+        ("cpu", "sqlite", 4),
+        ("timers", "redis", 1),
+        ("limits", "postgres", 4),
+        ("opening", "postgres", 2),
+    ],
+)
+def test_the_benchmark_of_a_fleet_prints_a_row_for_each_case(scenario, store, rows) -> None:
+    options = [scenario, f"--stores={store}", "--workers=2", "--quick"]
+    command = [sys.executable, "-m", "conformance.benchmarks.fleet", *options]
+    found = subprocess.check_output(command, text=True)
+    assert found.count(f"\n| {store}, ") == rows + found.count("procrastinate")
+
+
+@pytest.mark.slow
+@pytest.mark.skipif(sys.platform != "linux", reason="forks its workers")
+def test_the_benchmark_of_a_fleet_alternates_with_a_baseline() -> None:
+    options = ["cheap", "--stores=postgres", f"--baseline={sys.executable}", "--quick"]
+    command = [sys.executable, "-m", "conformance.benchmarks.fleet", *options]
+    found = subprocess.check_output(command, text=True)
+    assert (found.count(" | current | "), found.count(" | baseline | ")) == (1, 1)

@@ -1,0 +1,1 @@
+"""What several workers and a distant server cost."""
