@@ -15,6 +15,6 @@ CREATE TABLE workflow_keeper (
     keeper TEXT PRIMARY KEY,
     queue TEXT NOT NULL,
     process TEXT NOT NULL, -- as in workflow_claim
-    room INTEGER NOT NULL DEFAULT 32, -- how many turns it can take; a guess until it polls
+    room INTEGER NOT NULL DEFAULT 1, -- how many turns it can take
     deadline INTEGER -- until when others leave wakeups to it; NULL while none waits
 ) STRICT, WITHOUT ROWID;

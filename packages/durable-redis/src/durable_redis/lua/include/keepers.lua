@@ -3,7 +3,7 @@
 -- take, and until when others leave wakeups to it, or '' while none waits. Each poll of the keeper sets it anew. Without a state it has stopped.
 -- Both names end as that of N does, so the `durable copy` of any release knows that it can leave them behind.
 local GRACE = 500000
-local FULL, AFTER_FULL, BEFORE_FIRST_POLL = '0|', '1|', '32|'
+local FULL, ROOM_FOR_ONE = '0|', '1|'
 
 local function state_key(keeper)
   return N .. ':' .. keeper .. ':state:n'
@@ -13,9 +13,9 @@ end
 local function become_keeper(keeper, token, period)
   redis.call('HSET', C, 'h', table.concat({keeper, token, int(now + period)}, '|'))
   local key = state_key(keeper)
-  local state = redis.call('GET', key) or BEFORE_FIRST_POLL
+  local state = redis.call('GET', key) or FULL
   local milliseconds = math.max(math.ceil(period / 1000), redis.call('PTTL', key))
-  redis.call('SET', key, state == FULL and AFTER_FULL or state, 'PX', int(milliseconds))
+  redis.call('SET', key, state == FULL and ROOM_FOR_ONE or state, 'PX', int(milliseconds))
 end
 
 -- [AFF-ABSENT]
