@@ -25,7 +25,7 @@ from durable_core.history._cancellation import (
 )
 from durable_core.history._cautions import CHECK_LOST, command_line, is_lost_attempt
 from durable_core.history._child_ids import batch_of, has_default_id, is_group, is_item
-from durable_core.history._children import child_of, end_key, read_child_result, started_by
+from durable_core.history._children import NOTICE, child_of, end_key, read_child_result, started_by
 from durable_core.history._context import context_of, with_context
 from durable_core.history._deadlines import current_deadline, is_cancelled_by_deadline
 from durable_core.history._details import (
@@ -116,6 +116,7 @@ __all__ = [
     "JOINED_READ",
     "LEFT_OUT",
     "NEEDS_REVIVE",
+    "NOTICE",
     "PATH_MARKERS",
     "REVIVED",
     "STOPPING",
