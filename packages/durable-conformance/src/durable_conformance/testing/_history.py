@@ -88,7 +88,10 @@ def calls_that_went_on(records: Mapping[str, object]) -> dict[str, str]:
 
 
 def inside_at_most_once(recorded: Iterable[str]) -> set[int]:
-    """Returns the numbers of records after which an `at_most_once` step has begun and not ended."""
+    """Returns the numbers of records after which an `at_most_once` step has begun and not ended.
+
+    A crash there leaves its outcome unknown, as it should.
+    """
     found: set[int] = set()
     begun: set[str] = set()
     for count, key in enumerate(recorded, 1):
