@@ -200,7 +200,9 @@ async def nothing_is_left_to_a_stopped_keeper(workers: Workers) -> None:
 
 async def _leaving_two(workers: Workers) -> Waiting:
     """Returns a `begin` of the other worker that has met two wakeups of the keeper."""
-    for workflow in [await workers.cached(), await workers.cached()]:
+    workflows = [await workers.cached(), await workers.cached()]
+    await poll(workers.keeper)  # so the store knows that it has room for both
+    for workflow in workflows:
         await workers.wake(workflow)
     return await workers.idle(workers.other)
 

@@ -198,7 +198,7 @@ async def no_more_is_left_than_the_keeper_has_room_for(workers: Workers) -> None
     """Later work does not overtake a backlog whose keeper has one free slot."""
     await _wake_many_cached(workers, 2 * ROOM, room=1)
     later = await workers.start()
-    if not await _position(workers.other, later):
+    if any(turn.holder.workflow == later for turn in await poll(workers.other, limit=1)):
         raise Left("the other worker begins with the keeper's backlog", f"it took {later!r}")
 
 

@@ -87,9 +87,11 @@ def stops_silently(_old, self):
     self.has_room = False
 
 
-def fills_silently(_old, self, count, limit, waits):
-    if waits:
-        self.has_room = count < limit
+def fills_silently(old, self, count, limit, waits):
+    if waits and count == limit:
+        self.has_room = False
+    else:
+        old(self, count, limit, waits)
 
 
 wrong("AFF-ABSENT", "a keeper is never full", note_turns=does_nothing)
