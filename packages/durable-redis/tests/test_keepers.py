@@ -48,3 +48,17 @@ async def test_the_keys_of_a_keeper_expire(client, other):
     keys = await client.keys(f"{NOTIFICATIONS}:*")
     assert keys
     assert -1 not in [await client.pttl(key) for key in keys]
+
+
+async def test_a_full_keeper_makes_no_request_after_it_has_closed(client, monkeypatch):
+    async with RedisDurable(client, partitions=3) as keeper:
+        await keeper.arrive("w", "input", 1)
+        (turn,) = await keeper.begin(NOW, HOUR)
+        keeper.prefer(turn, HOUR)
+        await keeper.pause(turn, None)
+        await keeper.deliver("w", 1)
+        assert await keeper.begin(HOUR, HOUR, limit=1)
+        requests = []
+        monkeypatch.setattr(keeper._server, "clean_up", requests.append)
+    await asyncio.sleep(0.05)
+    assert requests == []

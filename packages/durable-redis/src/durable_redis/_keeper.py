@@ -40,7 +40,7 @@ class Keeper:
         period = self._periods.pop(holder, None) if self._periods else None
         if period is None:
             return ()
-        self._note_room()
+        self.cancel_timer()
         self.partitions.add(self._layout.partition_of(holder.workflow))
         return self.name, micros(period)
 
@@ -53,7 +53,7 @@ class Keeper:
 
     async def wait_for(self, search: Awaitable[list[Turn]], limit: int) -> list[Turn]:
         """Awaits a search, and steps aside if it is cancelled or fills the worker. [AFF-ABSENT]"""
-        self._note_room()
+        self.cancel_timer()
         try:
             turns = await search
         except asyncio.CancelledError:
@@ -67,7 +67,8 @@ class Keeper:
             self._telling = loop.call_later(_STAYS_FULL, self._step_aside, "full", self.partitions)
         return turns
 
-    def _note_room(self) -> None:
+    def cancel_timer(self) -> None:
+        """Does not tell the partitions that it is full: it has room again, or the store closes."""
         if self._telling is not None:
             self._telling.cancel()
 

@@ -178,6 +178,7 @@ class RedisDurable(Opened, RedisCatalog, RedisQueues, RedisRoster, RedisWaitList
 
     async def aclose(self) -> None:
         """Stops listening, and ends the calls in flight."""
+        self._keeper.cancel_timer()
         await self._scheduler.aclose()
         for client in self._owned:
             await client.aclose()
