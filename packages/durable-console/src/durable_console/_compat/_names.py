@@ -4,7 +4,8 @@ _STATE = {"State": ("durable_core.contract:State", None)}
 
 FORMER = {
     "durable_console._cli.tables": {
-        "workflow": ("durable_console._cli.workflow_text:workflow", None)
+        "Failure": ("durable_core.contract:Failure", None),
+        "workflow": ("durable_console._cli.workflow_text:workflow", None),
     },
     "durable_console._cli.without_catalog": {
         **_STATE,
@@ -12,6 +13,7 @@ FORMER = {
         "Sealer": ("durable_core.history.sealing:Sealer", None),
         "Written": ("durable_core.contract:Written", None),
         "keys": ("durable_core.keys", None),
+        "tables": ("durable_console._cli.tables", None),
     },
     "durable_console._web": _STATE,
     "durable_console.doctor": _STATE,
