@@ -100,8 +100,8 @@ async def test_fastapi_says_shipped_exactly_if_it_has_shipped(load, is_late):
             await web.post("/orders?item=piano")
             await sim.run(until=100 * HOUR if is_late else HOUR)
             for _ in range(2):
-                paid = await web.post("/orders/1/paid")
-                assert paid.is_success != is_late or sim.cancelled
+                reply = await web.post("/orders/1/confirm")
+                assert reply.is_success != is_late or sim.cancelled
             await sim.run(until="checkout/1")
             is_shipped = (await web.get("/orders/1")).json() == {"state": "shipped piano"}
         assert is_shipped != is_late or sim.cancelled

@@ -133,18 +133,18 @@ def fastapi_project(opening, monkeypatch):
 
 def test_endpoints_start_and_signal_a_workflow_without_a_worker(monkeypatch):
     with TestClient(fastapi_project("open_store(URL)", monkeypatch)) as web:
-        assert web.post("/orders/1/paid").status_code == 409
+        assert web.post("/orders/1/confirm").status_code == 409
         assert web.get("/orders/1").status_code == 404
         assert web.post("/orders", params={"item": "piano"}).json() == {"id": 1}
         for _ in range(2):
-            assert web.post("/orders/1/paid").status_code == 204
+            assert web.post("/orders/1/confirm").status_code == 204
         assert web.get("/orders/1").json() == {"state": "placed"}
 
 
-def test_a_worker_in_the_lifespan_ships_a_paid_order(monkeypatch):
+def test_a_worker_in_the_lifespan_ships_a_confirmed_order(monkeypatch):
     with TestClient(fastapi_project("serve(URL, checkout)", monkeypatch)) as web:
         assert web.post("/orders", params={"item": "piano"}).status_code == 202
-        assert web.post("/orders/1/paid").status_code == 204
+        assert web.post("/orders/1/confirm").status_code == 204
         wait_until(lambda: web.get("/orders/1").json() == {"state": "shipped piano"}, "shipped", 60)
 
 

@@ -22,19 +22,19 @@ async def test_the_route_lists_a_customers_orders_with_their_progress(tmp_path, 
             customer = 7 if number == 5 else 42
             await page["place_order"](store, customer, number, page["Cart"]("book"))
             await asyncio.sleep(0.002)  # so that no two have the same time
-        await order.signal(store, 30, "paid", True)
+        await order.signal(store, 30, "confirmed", True)
         await Worker(store).settle(order)
 
         first = (await browser.get("/customers/42/orders")).json()
         second = (await browser.get(f"/customers/42/orders?after={first['next']}")).json()
         refused = await browser.get("/customers/42/orders?after=30")
 
-    unpaid, shipped, *_ = first["orders"]
-    assert unpaid == {
+    unconfirmed, shipped, *_ = first["orders"]
+    assert unconfirmed == {
         "number": "31",
         "item": "book",
         "status": "open",
-        "progress": {"invoice": "succeeded", "paid": "open"},
+        "progress": {"ask": "succeeded", "confirmed": "open"},
         "parcel": None,
     }
     assert (shipped["status"], shipped["parcel"]) == ("succeeded", "parcel with book")
@@ -61,7 +61,7 @@ async def test_only_its_owner_sees_an_order_and_that_it_has_timed_out(tmp_path, 
     browser = httpx.AsyncClient(transport=httpx.ASGITransport(app), base_url="http://shop")
     async with browser:
         own = (await browser.get("/customers/42/orders/acme/1")).json()
-        assert own["progress"] == {"invoice": "succeeded", "paid": "timed out"}
+        assert own["progress"] == {"ask": "succeeded", "confirmed": "timed out"}
         for number in "acme/1", "order/acme/1", "untagged", "unknown", "", "%00", "x" * 5_000:
             refused = await browser.get(f"/customers/4/orders/{number}")
             assert (refused.status_code, refused.json()) == (404, {"detail": "no such order"})
