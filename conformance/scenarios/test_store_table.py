@@ -67,6 +67,7 @@ async def features_of(place, store):
         "Priority": offers(store, contract.Prioritizer),
         "Limits": offers(store.checkpointer, contract.Places) or offers(store, contract.Places),
         "Fair limits": offers(store, contract.WaitList),
+        "A cached workflow stays with its worker": offers(store, contract.Affinity),
         "Streams": offers(store.checkpointer, contract.Streams) or offers(store, contract.Streams),
         "Tags": await accepts(order.start(store, 2, tags={"customer": 42})),
         "Lists of runs": await accepts(order.runs(store)),
