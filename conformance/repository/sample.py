@@ -53,7 +53,7 @@ _UNTRIED_ON_WINDOWS = (
 
 _LAST_LINE = (
     "This was a sample. Leave out --sample to run every test without a marker, "
-    'and add -m "" to run all.'
+    'and add -m "" to run all, which takes hours.'
 )
 
 

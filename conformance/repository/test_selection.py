@@ -51,6 +51,7 @@ def test_a_run_that_names_no_path_takes_as_much_as_one_that_does(collect):
     assert collect("-o", f"testpaths={OF_A_PACKAGE}") == collect(OF_A_PACKAGE)
 
 
+@pytest.mark.every_turn
 def test_each_test_without_a_marker_is_either_in_the_sample_or_in_the_rest(collect):
     paths = OF_A_PACKAGE, "conformance/faults", "docs/concepts.md"
     sample = collect(*paths, "--sample")

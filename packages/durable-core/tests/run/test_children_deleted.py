@@ -22,7 +22,7 @@ from durable_core import (
 MINUTE = timedelta(minutes=1)
 
 
-class Orders(Shop):
+class Shipping(Shop):
     """An order has a shipment, which has a label. `returns` is what a cancelled shipment does."""
 
     def __init__(self, *, returns=False, waits_in_cleanup=False):
@@ -64,7 +64,7 @@ class Orders(Shop):
 @pytest.mark.parametrize("returns", [False, True])
 async def test_a_parent_does_not_act_on_a_child_that_its_deletion_cancels(monkeypatch, returns):
     """RUN-CHILD-DELETED: a worker runs both before the parent's records are gone."""
-    shop = Orders(returns=returns)
+    shop = Shipping(returns=returns)
     await shop.begin()
     count = len(await shop.store.checkpointer.load("order"))
     real = shop.store.delete
@@ -83,7 +83,7 @@ async def test_a_parent_does_not_act_on_a_child_that_its_deletion_cancels(monkey
 async def test_a_parent_whose_deletion_was_interrupted_says_so_and_can_be_cancelled(
     monkeypatch, caplog
 ):
-    shop = Orders()
+    shop = Shipping()
     await shop.begin()
 
     async def refuse(workflow):
@@ -103,7 +103,7 @@ async def test_a_parent_whose_deletion_was_interrupted_says_so_and_can_be_cancel
 @pytest.mark.parametrize("is_at_once", [False, True])
 async def test_a_parent_that_is_started_again_gets_new_children(is_at_once, returns, policy):
     """RUN-CHILD-DELETED: also if the old ones have yet to clean up."""
-    shop = Orders(returns=returns)
+    shop = Shipping(returns=returns)
     await shop.begin()
     await delete(shop.store, "order")
     if not is_at_once:
@@ -119,7 +119,7 @@ async def test_a_parent_that_is_started_again_gets_new_children(is_at_once, retu
 
 @pytest.mark.parametrize("has_cleaned_up", [False, True])
 async def test_a_parent_that_waits_for_the_cleanup_of_an_old_child_can_be_cancelled(has_cleaned_up):
-    shop = Orders(waits_in_cleanup=True)
+    shop = Shipping(waits_in_cleanup=True)
     await shop.begin()
     await delete(shop.store, "order")
     await shop.begin()
@@ -134,7 +134,7 @@ async def test_a_parent_that_waits_for_the_cleanup_of_an_old_child_can_be_cancel
 
 async def test_a_child_that_had_finished_keeps_its_result():
     """RUN-CHILD-DELETED: it does not run twice."""
-    shop = Orders()
+    shop = Shipping()
     await shop.begin()
     await answer(shop.store, "label/1", "text", "shipped")
     await shop.run()
@@ -145,7 +145,7 @@ async def test_a_child_that_had_finished_keeps_its_result():
 
 
 async def test_a_parent_that_is_cancelled_before_it_meets_its_finished_child_ends():
-    shop = Orders()
+    shop = Shipping()
     await shop.begin()
     await answer(shop.store, "label/1", "text", "shipped")
     await shop.run()
@@ -227,7 +227,7 @@ async def test_a_parent_does_not_wait_for_an_old_child_whose_cleanup_has_failed(
 
 async def test_a_cancellable_call_that_waits_for_an_old_child_can_be_cancelled():
     """RUN-CHILD-DELETED, RUN-CHILD-CANCELLABLE: the old child goes on with its cleanup."""
-    shop = Orders(waits_in_cleanup=True)
+    shop = Shipping(waits_in_cleanup=True)
     await shop.begin()
     await delete(shop.store, "order")
     await shop.run()
