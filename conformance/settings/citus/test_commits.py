@@ -208,7 +208,7 @@ async def test_single_node_refuses_joined_calls_that_leave_the_node(shop):
 
 
 async def test_a_burst_for_a_limit_keeps_its_order_with_a_commit_for_each_call(shop):
-    slots = [Slot("burst", "call", 8, None)]
+    slots = [Slot("burst", "call", 8, MINUTE)]
     async with shop.open() as store:
         await start_many(store, dict.fromkeys(f"w{number}" for number in range(12)))
         turns = await store.begin(NOW, MINUTE, limit=12)

@@ -10,9 +10,10 @@ from psycopg.types.json import Jsonb
 
 import durable_postgres
 from durable_conformance.proxy import Proxy
-from durable_core import start_many
+from durable_core import Worker, start_many
 from durable_core.contract import Slot
 from durable_core.errors import Fenced
+from durable_flow import Limit
 from durable_postgres import _limit_calls
 
 NOW = timedelta(0)
@@ -69,9 +70,33 @@ async def until_refused(operator, times):
 
 @of_both_kinds
 async def test_a_burst_takes_its_slots_in_few_commits(durable, holders, operator, keep):
-    assert await asyncio.gather(*ask(durable, holders, limit(BURST, keep))) == [None] * BURST
+    assert await asyncio.gather(*ask(durable, holders, limit(200, keep))) == [None] * BURST
     query = "SELECT count(*), count(DISTINCT xmin::text) FROM workflow_place"
     assert operator.execute(query).fetchone() == (BURST, 3)
+
+
+async def test_passes_that_begin_together_ask_together(durable, operator):
+    async def call() -> None:
+        pass
+
+    async def mail(run):
+        await run.step("call", call, limit=Limit("api", per_hour=1_000))
+
+    await start_many(durable, dict.fromkeys(f"mail/{number}" for number in range(20)))
+    await Worker(durable).settle(mail)
+    query = "SELECT count(*) FROM workflow_place GROUP BY xmin::text ORDER BY min(until)"
+    by_commit = [slots for (slots,) in operator.execute(query)]
+    assert sum(by_commit) == 20
+    assert by_commit[0] > 1  # all, unless a busy machine makes some passes yield
+
+
+@pytest.mark.parametrize(("most", "callers", "commits"), [(5, 5, 5), (20, 20, 5), (5, BURST, 1)])
+async def test_a_narrow_limit_is_asked_at_its_own_pace_unless_the_line_is_long(
+    durable, holders, operator, most, callers, commits
+):
+    await asyncio.gather(*ask(durable, holders[:callers], limit(most)))
+    query = "SELECT count(DISTINCT xmin::text) FROM workflow_place"
+    assert operator.execute(query).fetchone() == (commits,)
 
 
 async def test_a_burst_frees_its_slots_in_few_commits(durable, holders, operator):

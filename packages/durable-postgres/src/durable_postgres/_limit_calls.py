@@ -12,9 +12,11 @@ import time
 from asyncio.tasks import sleep
 from collections import deque
 from collections.abc import Sequence
+from contextvars import Context
 
 from psycopg.errors import LockNotAvailable
 
+from durable_core.contract import Slot
 from durable_postgres import _sql
 from durable_postgres._batches import QueuedCall, is_refusal
 from durable_postgres._connection import PATIENCE, Connections
@@ -23,8 +25,19 @@ from durable_postgres._statements import FIRST_PAUSE, LONGEST_PAUSE, Call, held,
 
 _GROUP = 32  # calls in one commit at most: other processes wait for the limit's lock meanwhile
 _UNORDERED = 4  # statements in flight, of calls whose order does not matter
+_CYCLE = 5  # round trips for which a short step has its slot, about
+_MOST_PACED = 64  # calls in a lane; a longer line goes in full groups
 _LONGEST_WAIT = 5.0  # seconds; in an outage the calls must not time out one after the other
 _MOST_WAITERS = 10_000  # a burst may never end
+
+
+def _pace_of(slots: Sequence[Slot]) -> int:
+    """Returns how many newcomers go in one group: about as many as short steps make room for.
+
+    Any more would be suspended, and each slot would then be idle while its next waiter is woken.
+    """
+    paces = [max(slot.most // _CYCLE, 1) for slot in slots if slot.keep is None]
+    return min(paces, default=_GROUP)
 
 
 class _Lane:
@@ -33,6 +46,7 @@ class _Lane:
     def __init__(self, text: str, *, width: int) -> None:
         self.text = text
         self.width = width
+        self.pace = _GROUP  # see `_pace_of`
         self.waiting: deque[QueuedCall] = deque()
         self.senders: set[object] = set()  # a token for each task that sends groups
 
@@ -42,6 +56,8 @@ class _Lane:
 
     def take(self, size: int) -> list[QueuedCall]:
         """Removes and returns the next group."""
+        if len(self.waiting) <= _MOST_PACED:
+            size = min(size, self.pace)
         group: list[QueuedCall] = []
         while self.waiting and len(group) < size:
             call = self.waiting.popleft()
@@ -66,8 +82,9 @@ class LimitCalls:
         # the groups in flight that may take slots, by the end of each
         self._acquiring: dict[asyncio.Future[None], Sequence[QueuedCall]] = {}
 
-    async def acquire(self, params: Call) -> Call:
+    async def acquire(self, slots: Sequence[Slot], params: Call) -> Call:
         """Returns the row of `_sql.ACQUIRE`. Once it is cancelled, it is not sent any more."""
+        self._newcomers.pace = _pace_of(slots)
         workflow = params[0]
         lane = self._returning if workflow in self._waiters else self._newcomers
         (row,) = await self._enqueue(lane, params)
@@ -88,7 +105,9 @@ class LimitCalls:
         if len(lane.senders) < lane.width:
             sender = object()
             lane.senders.add(sender)
-            _ = self._connections.spawn(self._send_all(lane, sender))
+            # In its caller's context the task would be part of that pass, which would run it before
+            # any other pass could add a call.
+            _ = Context().run(self._connections.spawn, self._send_all(lane, sender))
         return call.done
 
     @property

@@ -44,7 +44,8 @@ class PostgresWaitLists:
         """Takes the slots, or joins the wait list. Raises: `Fenced`. [LIM-SLOTS] [LIM-ORDER]"""
         check_slots(holder.workflow, slots, patience)
         params = (holder.workflow, holder.token, self._queue, _as_json(slots), span(patience))
-        row = await self._calls_for(slots[0].name).acquire((*params, self._ranks.get(holder)))
+        calls = self._calls_for(slots[0].name)
+        row = await calls.acquire(slots, (*params, self._ranks.get(holder)))
         fenced, has_woken, behind, waited, ask_in = row
         if fenced:
             raise Fenced(holder.workflow, holder.token, slots[0].step)
