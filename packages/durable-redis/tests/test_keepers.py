@@ -62,3 +62,23 @@ async def test_a_full_keeper_makes_no_request_after_it_has_closed(client, monkey
         monkeypatch.setattr(keeper._server, "clean_up", requests.append)
     await asyncio.sleep(0.05)
     assert requests == []
+
+
+async def test_a_worker_that_fills_up_hands_over_a_grace_of_another_partition(client):
+    """[AFF-GRACE]"""
+    async with (
+        RedisDurable(client, partitions=2) as keeper,
+        RedisDurable(client, partitions=2) as other,
+    ):
+        by_partition = {other._layout.partition_of(name): name for name in "abcdefgh"}
+        await keeper.arrive(by_partition[0], "input", 1)
+        (turn,) = await keeper.begin(NOW, HOUR)
+        keeper.prefer(turn, HOUR)
+        await keeper.pause(turn, None)
+        await other.deliver(by_partition[0], 1)
+        assert await other.begin(MOMENT, HOUR) == []
+        await other.arrive(by_partition[1], "input", 1)
+        notifications = other._layout.bells()[0]
+        await client.delete(notifications)
+        assert await other.begin(HOUR, HOUR, limit=1)
+        assert await client.blpop([notifications], 30)

@@ -70,6 +70,15 @@ async def test_workers_delete_what_has_expired(tmp_path):
     assert rows_in(path) == (1, 1)
 
 
+async def test_an_idle_keeper_reports_more_room(tmp_path):
+    path = tmp_path / "store.db"
+    async with SqliteDurable.at(path) as keeper:
+        await keep(keeper, "w", HOUR)
+        assert await keeper.begin(MOMENT, HOUR, limit=4) == []
+    with closing(sqlite3.connect(path)) as connection:
+        assert connection.execute("SELECT room FROM workflow_keeper").fetchall() == [(4,)]
+
+
 @pytest.mark.skipif(sys.platform == "darwin", reason="macOS cannot tell that a process has died")
 async def test_nobody_waits_for_a_keeper_whose_process_has_died(tmp_path):
     path = tmp_path / "store.db"

@@ -45,7 +45,7 @@ class Keeper:
         return self.name, micros(period)
 
     def note_next_poll(self, partition: int, seconds: float | None) -> None:
-        """Notes a poll that another worker has to make if this one stops. [AFF-GRACE]"""
+        """Notes a poll that another worker has to make if this one does not. [AFF-GRACE]"""
         if seconds is not None and seconds <= _GRACE:
             self._soon_due.add(partition)
         else:
@@ -57,14 +57,14 @@ class Keeper:
         try:
             turns = await search
         except asyncio.CancelledError:
-            self._step_aside("stopped", self.partitions | self._soon_due)
+            self._step_aside("stopped")
             self.partitions.clear()
             self._periods.clear()
             raise
         # Only the partition that gave the turns knows.
-        if len(turns) == limit and self.partitions and self._layout.partitions > 1:
+        if len(turns) == limit and self._layout.partitions > 1:
             loop = asyncio.get_running_loop()
-            self._telling = loop.call_later(_STAYS_FULL, self._step_aside, "full", self.partitions)
+            self._telling = loop.call_later(_STAYS_FULL, self._step_aside, "full")
         return turns
 
     def cancel_timer(self) -> None:
@@ -72,8 +72,8 @@ class Keeper:
         if self._telling is not None:
             self._telling.cancel()
 
-    def _step_aside(self, reason: Literal["full", "stopped"], partitions: set[int]) -> None:
-        for partition in partitions:
+    def _step_aside(self, reason: Literal["full", "stopped"]) -> None:
+        for partition in self.partitions | self._soon_due:
             self._server.clean_up(self._tell(partition, reason))
 
     async def _tell(self, partition: int, reason: str) -> None:

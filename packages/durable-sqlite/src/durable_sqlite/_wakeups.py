@@ -64,13 +64,16 @@ def keep_position(tx: Tx, workflow: str, queue: str) -> None:
     tx.execute(_sql.KEEP_POSITION, (workflow, queue))
 
 
-def next_due(tx: Tx, queue: str, taker: str | None = None, room: int = 1) -> int | None:
+def next_due(
+    tx: Tx, queue: str, taker: str | None = None, room: tuple[int, int] = (1, 1)
+) -> int | None:
     """Returns when a worker of the queue should poll again. [SCH-NEXT-DEEP]
 
     With a `taker`, a wakeup that is left to another keeper counts from the end of the grace.
+    And it polls now if its own room, as the file has it, is outside the bounds `room`.
     """
     if taker is not None and _schema.has_keepers(tx):
-        found = tx.execute(_sql.NEXT_DUE_FOR, (queue, tx.now, taker, room))
+        found = tx.execute(_sql.NEXT_DUE_FOR, (queue, tx.now, taker, *room))
     else:
         found = tx.execute(_sql.NEXT_DUE, (queue,))
     earliest: int | None = found.fetchall()[0][0]
