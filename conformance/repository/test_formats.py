@@ -4,8 +4,10 @@ import re
 from pathlib import Path
 
 from durable_conformance.memory import MemoryDurable
-from durable_core import Run, Worker, history, start
+from durable_console._service.recovery.members import Member
+from durable_core import Run, Worker, answer, history, start, status
 from durable_core._flow.history import batch_of, has_default_id, is_group, is_item
+from durable_flow.fork import fork
 
 ROOT = Path(__file__).parents[2]
 HOMES = {"history", "_history", "_history.py", "keys.py", "codec.py", "_compat"}
@@ -49,3 +51,24 @@ async def test_the_ids_of_children_are_recognized():
 
 def test_a_name_that_only_begins_like_that_of_groups_is_no_group():
     assert not is_group("durable:children-report/1")
+
+
+async def test_the_console_takes_no_copied_answer_for_a_step():
+    async def work() -> None:
+        pass
+
+    async def order(run: Run) -> None:
+        await run.step("charge", work)
+        await run.awaiting("approved", bool)
+        await run.step("ship", work)
+
+    store = MemoryDurable()
+    await start(store, "order/1")
+    await Worker(store).settle({"order": order})
+    await answer(store, "order/1", "approved", True)
+    await Worker(store).settle({"order": order})
+    await fork(store, "order/1", "order/2", before="ship")
+
+    written = await store.checkpointer.history("order/2")
+    assert "approved" in written
+    assert Member(await status(store, "order/2"), written).calls == ["charge"]
