@@ -137,7 +137,7 @@ def _(_real: object, *_arguments: object) -> bool:
 
 @breaks(
     "RUN-FORK-WAIT",
-    "durable_flow.fork:_preceding",
+    "durable_core.history._forks:preceding_wait",
     "the fork point of a wait is where its answer was stored",
 )
 def _(_real: object, *_arguments: object) -> list[str]:

@@ -39,8 +39,10 @@ from durable_core.history._details import (
 from durable_core.history._forks import (
     PATH_MARKERS,
     answer_keys,
+    answer_markers,
     fork_mark,
     is_copied_by_fork,
+    preceding_wait,
     start_without_options,
     steps_with_reserved_names,
     tags_at_fork_point,
@@ -63,7 +65,7 @@ from durable_core.history._lost_attempts import (
     unsettled_starts,
 )
 from durable_core.history._order import StoredOrder, has_order
-from durable_core.history._reads import is_empty_read, last_read, noted_before_wait
+from durable_core.history._reads import is_empty_read, last_read
 from durable_core.history._records import (
     FOR_ENGINE,
     is_pass_marker,
@@ -130,6 +132,7 @@ __all__ = [
     "LateSignal",
     "StoredOrder",
     "answer_keys",
+    "answer_markers",
     "as_noted",
     "attach_details",
     "attempt_position",
@@ -178,13 +181,13 @@ __all__ = [
     "last_hold_up",
     "last_read",
     "most_lapses",
-    "noted_before_wait",
     "noted_lists",
     "noted_losses",
     "noted_result_type",
     "noted_steps",
     "open_hold_up",
     "open_holds",
+    "preceding_wait",
     "progress_keys",
     "read_begun_key",
     "read_caught",

@@ -3,9 +3,13 @@
 A fork copies what has decided the workflow's path, and nothing about how the source was started,
 crashed, revived, cancelled or ended. So a marker is left out unless this module lists it.
 `durable_flow.fork` has the other half: where the fork point is.
+
+A workflow from data format 1 is an exception. Its fork also copies each marker that
+`keys.is_former_name` takes for a step, such as `life:bad end:1` and those of sagas.
 """
 
 from collections.abc import Collection, Mapping
+from datetime import datetime
 from itertools import takewhile
 from typing import cast
 
@@ -15,8 +19,9 @@ from durable_core.contract import Written
 from durable_core.history._cancellation import GIVE_UP
 from durable_core.history._children import child_of, end_key
 from durable_core.history._context import CONTEXT, context_of, with_context
+from durable_core.history._reads import noted_before_wait
 from durable_core.history._records import History, format_1_keys
-from durable_core.history._results import RESULT_PREFIXES
+from durable_core.history._results import RESULT_PREFIXES, progress_keys, result_keys
 from durable_core.history._retries import exhausted_key
 from durable_core.history._revivals import REVIVED
 from durable_core.history.sealing import CODEC_NOTE
@@ -133,3 +138,57 @@ def copied_from_pass(records: History) -> set[str]:
     if keys.FORK not in records or not is_list(answers := records[keys.FORK]):
         return set()
     return set(takewhile(keys.FORK.__ne__, records)) - set(map(str, answers))
+
+
+# Answers that were stored before their waits [RUN-FORK-WAIT]
+
+
+def answer_markers(
+    history: Mapping[str, Written], copied: Mapping[str, object], before: str
+) -> dict[str, object]:
+    """Returns markers for the answers that were read on the way to the fork point. [RUN-PATCHED]
+
+    The source needs no marker if a later call has a record, but the later call may be the call
+    which runs again. An answer counts as read unless the source has recorded that this call
+    precedes the answer's wait.
+    """
+    answers = answer_keys(history)
+    records = {key: written.value for key, written in history.items()}
+    of_fork_point = result_keys(records, before) | progress_keys(before)
+    if answers.issuperset(of_fork_point & records.keys()):  # its position shows no pass's progress
+        return {}
+    markers: dict[str, object] = {}
+    later_results: set[str] = set()
+    for key in reversed(list(copied)):
+        if key not in answers and not key.startswith(keys.LIFE):
+            later_results.add(key)
+        elif key != keys.INPUT and not keys.is_reserved(key):
+            preceding = set(noted_before_wait(records, key) or ())
+            if of_fork_point.isdisjoint(preceding) and later_results <= preceding:
+                markers[keys.ANSWERED + key] = None
+    return markers
+
+
+def preceding_wait(history: Mapping[str, Written], before: str) -> list[str]:
+    """Returns the records that lie behind the answer to a wait, and yet precede that wait."""
+    if before not in history or before == keys.INPUT or keys.is_reserved(before):
+        return []
+    names = list(history)
+    later = names[names.index(before) + 1 :]
+    records = {key: written.value for key, written in history.items()}
+    if (noted := noted_before_wait(records, before)) is not None:
+        found = noted
+    elif keys.UNTIL + before in later:
+        # a worker of version 0.1 records no position, but the deadline marks it
+        found = later[: later.index(keys.UNTIL + before)]
+    elif history[before].token is None:
+        # and so do the steps that were running when the answer came
+        found = [key for key in later if _began_before(history[key], history[before].at)]
+    else:
+        found = []
+    wanted = {keys.INPUT, *found}
+    return [key for key in later if key in wanted]
+
+
+def _began_before(step: Written, moment: datetime) -> bool:
+    return step.took is not None and step.at - step.took < moment
