@@ -1,6 +1,7 @@
-"""The keys that flow chooses for runs. They sort by time, by which the console finds the latest.
+"""The keys that flow chooses for runs.
 
-A *cursor* is a text that sorts after the keys of earlier times, and before all others.
+Those of jobs and schedules sort by time, by which the console finds the latest. A *cursor* is a
+text that sorts after the keys of earlier times, and before all others.
 """
 
 import os
@@ -11,6 +12,7 @@ from datetime import UTC, datetime, timedelta
 
 GENERATED_KEY = re.compile(r"[0-9a-f]{8}-[0-9a-f]{4}-7[0-9a-f]{3}-[89ab][0-9a-f]{3}-[0-9a-f]{12}")
 SCHEDULED_KEY = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?[+-]\d\d:\d\d")
+RUN_NUMBER = re.compile(r"#([0-9]+)\Z")
 
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _VERSION = 0x7 << 12
@@ -58,3 +60,16 @@ def due_time(name: str, workflow: str) -> datetime | None:
 def scheduled_cursor(moment: datetime) -> str:
     """Returns the cursor of a moment among the keys of a schedule in the moment's time zone."""
     return f"{moment:%Y-%m-%dT%H:%M:%S}"
+
+
+def offset_in_id(due: datetime) -> str:
+    """Returns the offset from UTC with which the `run_id` of a moment ends."""
+    return due.isoformat(timespec="seconds")[len("2000-01-01T00:00:00") :]
+
+
+# `start_next`
+
+
+def with_number(fixed: str, number: int) -> str:
+    """Returns the id or the key of a numbered run. Number zero has the fixed one."""
+    return f"{fixed}#{number}" if number else fixed

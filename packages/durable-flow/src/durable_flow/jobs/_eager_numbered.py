@@ -5,6 +5,7 @@ from functools import partial
 from typing import Self, Unpack, cast
 
 from durable_core.history.starts import StartOptions, describe_start
+from durable_flow._history.ids import with_number
 from durable_flow.jobs._eager_mode import eager_run
 from durable_flow.jobs._eager_runs import EagerRuns
 from durable_flow.jobs._enqueuing import KeyKind, Request
@@ -72,6 +73,6 @@ class EagerNumberedRuns:
         fixed = self._job.id(key)
         check_fixed_key(fixed)
         number = 0
-        while self._runs.find(f"{fixed}#{number + 1}") is not None:
+        while self._runs.find(with_number(fixed, number + 1)) is not None:
             number += 1
         return number

@@ -16,7 +16,7 @@ from durable_console._service.reading.search import WorkflowFilter
 from durable_console._service.text.prefixes import common_prefix
 from durable_core import Store, status
 from durable_core.contract import Listed
-from durable_flow._history.ids import due_time
+from durable_flow._history.ids import due_time, offset_in_id, run_id, scheduled_cursor
 
 if TYPE_CHECKING:
     from durable_flow.schedule import Scheduled
@@ -94,20 +94,19 @@ async def _read_since(
     store: Store, name: str, since: datetime, end: datetime
 ) -> tuple[list[Listed], bool]:
     """Returns a page of the runs that were due from a time on, and whether those are all."""
-    after = f"{name}/{since:%Y-%m-%dT%H:%M:%S}"
+    after = f"{name}/{scheduled_cursor(since)}"
     page = await store.workflows(prefix=f"{name}/", after=after, limit=_PAGE)
     # the same job may also have been enqueued under other keys
-    are_all = len(page) < _PAGE or page[-1].workflow > f"{name}/{end:%Y-%m-%dT%H:%M:%S}"
+    are_all = len(page) < _PAGE or page[-1].workflow > f"{name}/{scheduled_cursor(end)}"
     return [one for one in page if due_time(name, one.workflow) is not None], are_all
 
 
 async def _read_out_of_order(store: Store, name: str, since: datetime, first: str) -> list[Listed]:
     """Returns the runs from a time on that have its offset, and an id before the `first` found."""
-    after = f"{name}/{since:%Y-%m-%dT%H:%M:%S}"
-    if f"{name}/{since.isoformat()}" >= first:
+    after = f"{name}/{scheduled_cursor(since)}"
+    if run_id(name, since) >= first:
         return []
-    offset = since.isoformat(timespec="seconds")[len("2000-01-01T00:00:00") :]
     prefix = common_prefix([after, first])
-    with_offset = WorkflowFilter(prefix=prefix, contains=offset)
+    with_offset = WorkflowFilter(prefix=prefix, contains=offset_in_id(since))
     page = await with_offset.page(store, _MOST_OUT_OF_ORDER, after)
     return [one for one in page.workflows if one.workflow < first and due_time(name, one.workflow)]
