@@ -1,4 +1,4 @@
-"""The engine's records that this package reads without a public reader in `durable_core.history`.
+"""The readers of records that this package needs beyond those of `durable_core.history`.
 
 The package works with several releases of core, so it cannot import the private ones. A released
 format never changes, which makes these copies safe.

@@ -1,4 +1,4 @@
-"""All that the test tools know of records, beyond the public names of `durable_core.history`.
+"""The readers of records that the test tools need beyond those of `durable_core.history`.
 
 The kit works with several releases of core, and without flow and ai, so it cannot import their
 private readers. A released format never changes, which makes these copies safe.

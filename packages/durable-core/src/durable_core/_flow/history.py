@@ -14,6 +14,7 @@ from durable_core.history._cancellation import (
     GIVE_UP,
     LEFT_OUT,
     STOPPING,
+    UNDOING,
     HoldUp,
     cancel_reason,
     failed_cleanup_steps,
@@ -26,6 +27,7 @@ from durable_core.history._cancellation import (
 from durable_core.history._cautions import CHECK_LOST, command_line, is_lost_attempt
 from durable_core.history._child_ids import batch_of, has_default_id, is_group, is_item
 from durable_core.history._children import NOTICE, child_of, end_key, read_child_result, started_by
+from durable_core.history._codec_note import is_of_other_codec
 from durable_core.history._context import context_of, with_context
 from durable_core.history._deadlines import current_deadline, is_cancelled_by_deadline
 from durable_core.history._details import (
@@ -103,7 +105,13 @@ from durable_core.history._revived_children import (
     is_reopened,
 )
 from durable_core.history._times import sleep_end, wait_deadline
-from durable_core.history._traces import is_about_unparsed, step_in_trace, trace_without_step
+from durable_core.history._traces import (
+    POSTPONED,
+    is_about_unparsed,
+    postponed_by,
+    step_in_trace,
+    trace_without_step,
+)
 from durable_core.history.signals import _LateSignal as LateSignal  # pyright: ignore[reportPrivateUsage]
 from durable_core.history.signals import _untaken_signals as untaken_signals  # pyright: ignore[reportPrivateUsage]
 
@@ -120,8 +128,10 @@ __all__ = [
     "NEEDS_REVIVE",
     "NOTICE",
     "PATH_MARKERS",
+    "POSTPONED",
     "REVIVED",
     "STOPPING",
+    "UNDOING",
     "WAITING_PREFIX",
     "WAITING_PREFIXES",
     "HandledError",
@@ -174,6 +184,7 @@ __all__ = [
     "is_item",
     "is_lost",
     "is_lost_attempt",
+    "is_of_other_codec",
     "is_pass_marker",
     "is_reopened",
     "is_reset",
@@ -187,6 +198,7 @@ __all__ = [
     "noted_steps",
     "open_hold_up",
     "open_holds",
+    "postponed_by",
     "preceding_wait",
     "progress_keys",
     "read_begun_key",

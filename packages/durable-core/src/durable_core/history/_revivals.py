@@ -40,6 +40,13 @@ def _calls_at(records: History, note: str) -> list[str]:
     return list(cast("list[str]", records[note] or ()))  # as the failing pass wrote it
 
 
+def _is_left_by_failure(records: History, key: str) -> bool:
+    """A failing workflow either notes its calls for `revive`, or resets their attempts."""
+    if key.startswith(keys.AGAIN):
+        return is_reset(records[key])
+    return _is_note_of_failure(records, key)
+
+
 def _is_note_of_failure(records: History, key: str) -> bool:
     return key.startswith(keys.REVIVABLE) and bool(records[key])
 
@@ -76,7 +83,7 @@ def last_request(records: History) -> str | None:
     for key in records:
         if key.startswith(REVIVED):
             request = key
-        elif _is_note_of_failure(records, key) or is_reset(records, key):  # a failure leaves one
+        elif _is_left_by_failure(records, key):
             request = None
     return request
 

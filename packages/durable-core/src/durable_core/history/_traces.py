@@ -1,9 +1,12 @@
-"""How the stored texts of a failure name its call. A store has no field for that.
+"""How the stored texts of a failure name its call or its worker. A store has no field for that.
 
 `reasons` takes the reason of a failed step apart.
 """
 
 import re
+
+POSTPONED = "no function called"
+"""Begins the reason that a worker stores if it lacks the function of a workflow."""
 
 _STEP_LINE = r"^in step '{step}'\n?\Z"
 _STEP_FAILED = (
@@ -32,3 +35,8 @@ def trace_without_step(trace: str, step: str) -> str:
 def is_about_unparsed(reason: str, key: str) -> bool:
     """Returns whether a stored reason is the `NotParsed` of a record."""
     return reason.startswith(f"NotParsed: {key!r} of workflow")
+
+
+def postponed_by(reason: str) -> str:
+    """Returns the worker that a reason with `POSTPONED` names."""
+    return reason.partition(" in ")[2]

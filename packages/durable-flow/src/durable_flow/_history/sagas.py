@@ -27,6 +27,7 @@ from typing import NamedTuple, cast
 from durable_core import keys
 from durable_core._flow.history import LEFT_OUT, given_up, has_ended_as_cancelled
 from durable_core._flow.history import STOPPING as STOPPING
+from durable_core._flow.history import UNDOING as UNDOING
 from durable_core.contract import Written
 from durable_core.history import History, last_attempt, next_attempt_key
 
@@ -34,7 +35,6 @@ COMPLETED = "life:saga:"  # followed by the step of the block's first undo
 LEFT_OPEN = "life:saga-open:"
 CLOSED = "life:saga-closed:"
 UNDO = "undo: "
-UNDOING = "durable:undoing "
 UNDONE = "durable:undone "
 FIRST_DECISION = f"{UNDOING}1"
 FIRST_LEFT_OPEN = f"{LEFT_OPEN}1"

@@ -19,6 +19,7 @@ from durable_console._check.syntax import (
     receiver,
     start,
 )
+from durable_flow._history.sagas import UNDO
 
 
 class _Name(NamedTuple):
@@ -67,7 +68,7 @@ def _own_name(program: Program, scope: Scope, call: ast.Call) -> list[_Name]:
         case [ast.Constant(text) | ast.JoinedStr([ast.Constant(text)]), *_] if kind in NAMED:
             return [_Name(text, is_prefix=kind in ("each", "children"))]
         case [ast.Constant(str(name)), *_] if program.is_undo(scope, call):
-            return [_Name(f"undo: {name}", is_prefix=False)]
+            return [_Name(UNDO + name, is_prefix=False)]
         case _:
             return []
 

@@ -9,6 +9,7 @@ from functools import partial
 from typing import cast
 
 from durable_core import NotParsed, Store, status
+from durable_core._flow.history import is_of_other_codec
 from durable_core.contract import Failure, Listed, Written
 from durable_core.history.sealing import CODEC_NOTE, Sealer, is_sealed, label_of
 
@@ -119,7 +120,7 @@ async def read_history(store: Store, workflow: str) -> dict[str, Written]:
     Raises: `NotParsed`, also where the codec reads them as other values.
     """
     history = await store.checkpointer.history(workflow)
-    if CODEC_NOTE in history and history[CODEC_NOTE].value is not None:
+    if CODEC_NOTE in history and is_of_other_codec(history[CODEC_NOTE].value):
         raise NotParsed(workflow, CODEC_NOTE, "", "another codec wrote it")
     return history
 

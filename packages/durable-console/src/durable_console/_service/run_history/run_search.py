@@ -17,6 +17,7 @@ from durable_console._service.run_history.search_text import SearchText, has_fie
 from durable_console._service.text.formatting import count, grouped, relative, shortened
 from durable_core import NotParsed, Store, keys, status
 from durable_core._flow import prefers
+from durable_core._flow.history import is_of_other_codec
 from durable_core.contract import Excerpts, Listed
 from durable_core.history.sealing import CODEC_NOTE
 from durable_core.history.starts import start_note
@@ -212,7 +213,7 @@ async def _match(
         records = await _read_start(store, one)
     except NotParsed:
         return None
-    if records.get(CODEC_NOTE) is not None:  # another codec wrote it
+    if is_of_other_codec(records.get(CODEC_NOTE)):
         return None
     given = readable_input(one.workflow, records.get(keys.INPUT))
     context = context_in(one.workflow, records)

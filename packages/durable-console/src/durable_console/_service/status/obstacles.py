@@ -19,13 +19,13 @@ from durable_console._service.reading.concurrency import together
 from durable_console._service.status import activity
 from durable_console._service.text.formatting import count, grouped
 from durable_core import Store
+from durable_core._flow.history import POSTPONED
 from durable_core.contract import LimitSeen, Listed, WaitList, offers
 from durable_flow._history.limits import period_of
 
 Kind: TypeAlias = Literal["paused", "no worker", "unknown name", "full", "limit"]
 
 _MOST_LIMITS = 100
-_POSTPONED = "no function called"  # begins the stored reason of a worker that lacks the function
 _RAISE_OR_CANCEL = (
     "Raise the limit, or cancel a holder that runs too long. One that hangs in a thread frees its "
     "slot only when its worker is killed."
@@ -133,7 +133,7 @@ async def describe_next_pass(store: Store, one: Listed) -> str:
 def is_postponed(one: Listed, obstacle: Obstacle | None) -> bool:
     """Returns whether the last failure of a workflow only repeats that no worker knows its name."""
     is_unknown = obstacle is not None and obstacle.kind == "unknown name"
-    return is_unknown and (one.reason or "").startswith(_POSTPONED)
+    return is_unknown and (one.reason or "").startswith(POSTPONED)
 
 
 def may_be_kept(one: Listed) -> bool:
