@@ -6,13 +6,16 @@ FORMER = {
     },
     "durable_flow.fork": {
         name: (f"durable_core.history.signals:{name}", None)
-        for name in ("carrier", "is_signal", "unread_signals")
+        for name in ("carrier", "is_signal", "signals_in", "unread_signals")
     }
     | {
         name: (f"durable_core.history:{name}", None)
         for name in ("attempt_key", "call_of", "child_end_key", "exhausted_key", "format_1_keys")
     }
-    | {"CODEC_NOTE": ("durable_core.history.sealing:CODEC_NOTE", None)},
+    | {
+        "CODEC_NOTE": ("durable_core.history.sealing:CODEC_NOTE", None),
+        "StartNote": ("durable_core.history.starts:StartNote", None),
+    },
     "durable_flow.schedule": {
         "INPUT": ("durable_core.keys:INPUT", None),
         "MAX_BYTES": ("durable_core.keys:MAX_BYTES", None),
