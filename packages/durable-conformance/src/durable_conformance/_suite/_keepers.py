@@ -13,12 +13,12 @@ from contextlib import asynccontextmanager
 from datetime import timedelta
 from typing import TypeAlias
 
-from durable_conformance._compat.protocols import Affinity
 from durable_conformance._suite._common import for_each, started
 from durable_conformance._support.case import Body, shows
 from durable_conformance._support.context import EVENTUALLY, LONG, NOW, Bench
 from durable_conformance._support.expect import Broken, NotApplicable, answers, holds
 from durable_conformance._support.progress import current
+from durable_conformance._support.protocols import Affinity
 from durable_core.contract import Durable, Turn
 
 Store: TypeAlias = Durable[object]

@@ -13,7 +13,6 @@ from datetime import datetime, timedelta
 from functools import partial
 from typing import TypeAlias, TypeVar
 
-from durable_conformance._compat.protocols import TakenCatalog
 from durable_conformance._suite._common import (
     started,
 )
@@ -23,6 +22,7 @@ from durable_conformance._support.expect import (
     same,
     told,
 )
+from durable_conformance._support.protocols import TakenCatalog
 from durable_core import contract
 from durable_core.contract import (
     Pass,

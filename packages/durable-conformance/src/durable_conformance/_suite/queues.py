@@ -7,12 +7,12 @@ from asyncio.tasks import sleep
 from collections.abc import Awaitable, Callable
 from datetime import timedelta
 
-from durable_conformance._compat.protocols import TakenCatalog
 from durable_conformance._suite._common import begun, lapse, lists, started
 from durable_conformance._suite.catalog import listed
 from durable_conformance._support.case import shows
 from durable_conformance._support.context import EVENTUALLY, LONG, NOW, Bench
 from durable_conformance._support.expect import answers, holds, same
+from durable_conformance._support.protocols import TakenCatalog
 from durable_core.contract import Durable, Listed, QueueCatalog, Queues, QueueSeen, Turn
 
 
