@@ -1,6 +1,7 @@
 -- Hints that give a cached workflow to the worker that has it in memory, its keeper. Workers of 0.9 ignore them, and take any wakeup.
 --
 -- The tables are unlogged: to lose them costs one replay for each workflow. Nothing else refers to them, and the Citus layout leaves them empty.
+-- A standby cannot read them. Its callers must get the error for a write instead, by which they notice a failover.
 
 -- A row may outlast the deletion of its workflow, so it does not hold the id. [AFF-FIRST]
 CREATE UNLOGGED TABLE @schema@.workflow_cached (
@@ -145,7 +146,7 @@ BEGIN
     SELECT string_agg(DISTINCT ' due:' || left(encode(sha256(convert_to(q, 'UTF8')), 'hex'), 12), '') INTO words FROM unnest(queues) AS q;
     IF is_for_all OR length(words) > 800 THEN
         words := ' due:*';
-    ELSIF length(words) < 400 THEN
+    ELSIF length(words) < 400 AND NOT pg_is_in_recovery() THEN
         SELECT concat(words, string_agg(' kept:' || called.keeper, '')) INTO words FROM (
             SELECT DISTINCT c.keeper FROM @schema@.workflow_cached c
             WHERE c.digest = ANY (ARRAY(SELECT hashtextextended(w, 0) FROM unnest(workflows) AS w)) AND c.until > clock_timestamp() LIMIT 10
@@ -191,7 +192,7 @@ DECLARE
     has_waiters boolean;
     start_ timestamptz := coalesce(resume_, '-infinity');
     entries bigint;
-    has_keepers boolean;
+    has_keepers boolean := false;
     own @schema@.workflow_keeper;
     keeper_ text;
     skipped text[] := '{}';
@@ -200,7 +201,9 @@ DECLARE
 BEGIN
     unused := @schema@.workflow_check_v1(true);
     busy := NOT pg_try_advisory_xact_lock_shared(hashtextextended(q, @lock@ - 1));  -- somebody pauses or resumes the queue
-    has_keepers := taker IS NOT NULL AND EXISTS (SELECT FROM @schema@.workflow_keeper k WHERE k.queue = q);
+    IF taker IS NOT NULL AND NOT pg_is_in_recovery() THEN
+        has_keepers := EXISTS (SELECT FROM @schema@.workflow_keeper k WHERE k.queue = q);
+    END IF;
     IF has_keepers THEN
         SELECT * INTO own FROM @schema@.workflow_keeper k WHERE k.queue = q AND k.keeper = taker;
         IF own.deadline > moment THEN  -- what is left to it may be dated earlier
