@@ -82,6 +82,7 @@ async def read_only(url: str) -> None:
         for call in (
             durable.arrive("w", "k", 1),
             durable.begin(NOW, LONG),
+            durable.begin(LONG, LONG),
             durable.checkpointer.claim("w", LONG, LONG),
         ):
             with pytest.raises(psycopg.errors.ReadOnlySqlTransaction):

@@ -165,7 +165,7 @@ async def test_a_turn_that_overtakes_the_reply_to_a_pause_waits_for_the_cache(
 ):
     """RUN-CACHE: also if an earlier reply comes meanwhile. After a failure it replays."""
     monkeypatch.setattr("durable_core.worker._cache._PAUSING", 60)
-    cache = Cache(SimpleNamespace(monotonic=time.monotonic), WorkflowCache())
+    cache = Cache(SimpleNamespace(durable=None, monotonic=time.monotonic), WorkflowCache())
     active, turn = mock.AsyncMock(kept_size=1), mock.Mock()
     turn.configure_mock(**{"holder.workflow": "w/1"})
     turn.delivery = SimpleNamespace(attempt=attempt, lapses=lapses)
