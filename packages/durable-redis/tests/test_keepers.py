@@ -82,3 +82,14 @@ async def test_a_worker_that_fills_up_hands_over_a_grace_of_another_partition(cl
         await client.delete(notifications)
         assert await other.begin(HOUR, HOUR, limit=1)
         assert await client.blpop([notifications], 30)
+
+
+async def test_a_worker_that_is_full_of_jobs_makes_no_further_request(client, monkeypatch):
+    async with RedisDurable(client, partitions=2) as store:
+        for name in "abcdefgh":
+            await store.arrive(name, "input", 1)
+        assert await store.begin(HOUR, HOUR, limit=1)
+        requests = []
+        monkeypatch.setattr(store._server, "clean_up", requests.append)
+        await asyncio.sleep(0.05)
+        assert requests == []

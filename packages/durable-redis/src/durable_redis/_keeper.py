@@ -46,7 +46,8 @@ class Keeper:
 
     def note_next_poll(self, partition: int, seconds: float | None) -> None:
         """Notes a poll that another worker has to make if this one does not. [AFF-GRACE]"""
-        if seconds is not None and seconds <= _GRACE:
+        # For what is due already, the script has woken another worker.
+        if seconds is not None and 0 < seconds <= _GRACE:
             self._soon_due.add(partition)
         else:
             self._soon_due.discard(partition)

@@ -9,7 +9,8 @@ from durable_core import contract
 __all__ = ["Affinity", "TakenCatalog"]
 
 if TYPE_CHECKING or hasattr(contract, "Affinity"):
-    from durable_core.contract import Affinity, TakenCatalog
+    Affinity = contract.Affinity
+    TakenCatalog = contract.TakenCatalog
 else:
 
     @runtime_checkable

@@ -6,7 +6,7 @@
     worker. The longer their histories are, the fewer it leaves.
 
 Reason for RUN-CACHE-SPREADS: Workflows that one worker took in a burst would otherwise share one
-core for ever. But each move costs a replay, and unbounded moves would overload a busy fleet.
+core indefinitely. But each move costs a replay, and unbounded moves would overload a busy fleet.
 """
 
 import math
