@@ -99,9 +99,8 @@ class Bank(Desk):
         assert not (await self.settle()).cancelled
 
     async def settle(self):
-        self.clock.advance(timedelta(hours=1))
-        await Worker(self.store).settle(self.functions)
-        return await result(self.store, "w/1")
+        await super().settle(self.functions, after=timedelta(hours=1))
+        return await self.result("w/1")
 
     async def offers(self):
         """Returns what each place says before it offers the retry."""

@@ -8,7 +8,7 @@ from desk import Desk, text_of
 
 from durable_console._service.recovery import stuck_parents
 from durable_console.doctor import examined
-from durable_core import Retry, Run, Worker, cancel, revive, signal, start, status
+from durable_core import Retry, Run, cancel, revive, signal, start, status
 
 HOUR = timedelta(hours=1)
 
@@ -38,9 +38,7 @@ class Shop(Desk):
 
     async def settle(self):
         names = "shipment", "order", "batch"
-        for _ in range(2):
-            await Worker(self.store).settle({name: getattr(self, name) for name in names})
-            self.clock.advance(HOUR)
+        await self.settle_rounds({name: getattr(self, name) for name in names}, 2, HOUR)
 
     async def fail_and_revive(self, workflow, *keys):
         await start(self.store, workflow, list(keys))

@@ -8,9 +8,9 @@ from datetime import timedelta
 from types import SimpleNamespace
 
 from click.testing import CliRunner
+from workbench import Workbench
 
 from asking import ask
-from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable
 from durable_console import console
 from durable_console._cli import main
@@ -19,10 +19,9 @@ from durable_console.doctor import examined
 _LEASE = timedelta(minutes=10)
 
 
-class Desk:
+class Desk(Workbench):
     def __init__(self, monkeypatch):
-        self.clock = ManualClock()
-        self.store = MemoryDurable(clock=self.clock, lease=_LEASE)
+        super().__init__(lease=_LEASE)
         self.site = console(self.store, may_write=True)
         opened = SimpleNamespace(
             opened=lambda: MemoryDurable(lease=_LEASE, memory=self.store.memory)

@@ -11,9 +11,9 @@ from durable_split import SplitDurable
 class Workbench:
     """With `is_split`, `store` joins the two halves of `whole`. Otherwise they are the same."""
 
-    def __init__(self, *, is_split=False):
+    def __init__(self, *, is_split=False, **store_options):
         self.clock = ManualClock()
-        self.store = self.whole = MemoryDurable(clock=self.clock)
+        self.store = self.whole = MemoryDurable(clock=self.clock, **store_options)
         if is_split:
             self.store = split(self.whole)
 
