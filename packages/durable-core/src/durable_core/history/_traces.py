@@ -1,4 +1,4 @@
-"""How the stored texts of a failure name its call or its worker. A store has no field for that.
+"""How the stored texts of a failure name its call, class or worker. A store has no such fields.
 
 `reasons` takes the reason of a failed step apart.
 """
@@ -35,6 +35,21 @@ def trace_without_step(trace: str, step: str) -> str:
 def is_about_unparsed(reason: str, key: str) -> bool:
     """Returns whether a stored reason is the `NotParsed` of a record."""
     return reason.startswith(f"NotParsed: {key!r} of workflow")
+
+
+def mentions_unparsed(reason: str, workflow: str, key: str) -> bool:
+    """As `is_about_unparsed`, but the error may be inside another, such as an exception group."""
+    return f"NotParsed: {key!r} of workflow {workflow!r}" in reason
+
+
+def mentions_error(reason: str, error: type[Exception]) -> bool:
+    """Returns whether a stored reason has the name of an exception, or one that ends like it."""
+    return f"{error.__name__}: " in reason
+
+
+def is_give_up(reason: str, trace: str, step: str) -> bool:
+    """Returns whether a failure is a `GiveUp`. Any other reason begins with its class's name."""
+    return trace.removesuffix(step_line(step)).endswith(f": {reason}\n")
 
 
 def postponed_by(reason: str) -> str:
