@@ -50,11 +50,11 @@ from durable_core.history._forks import (
     tags_at_fork_point,
 )
 from durable_core.history._handlers import (
-    HANDLER_SUFFIX,
     HandledError,
     HandlerInput,
     handled_job,
     handlers_in,
+    job_name,
     read_handler_input,
 )
 from durable_core.history._holds import Held, hold_key, noted_lists, open_holds
@@ -123,7 +123,6 @@ __all__ = [
     "CHECK_LOST",
     "FOR_ENGINE",
     "GIVE_UP",
-    "HANDLER_SUFFIX",
     "HAS_WAITED",
     "JOINED",
     "JOINED_READ",
@@ -192,6 +191,7 @@ __all__ = [
     "is_pass_marker",
     "is_reopened",
     "is_reset",
+    "job_name",
     "last_cancelled",
     "last_hold_up",
     "last_read",

@@ -47,6 +47,11 @@ def handler_id(workflow: str, token: int) -> str:
     return handler.encode()[: keys.MAX_BYTES - _DIGEST_LENGTH].decode(errors="ignore") + digest
 
 
+def job_name(name: str) -> str:
+    """Returns the name of a handler's job, or any other name of a workflow unchanged."""
+    return name.removesuffix(HANDLER_SUFFIX)
+
+
 def handler_input(
     workflow: str, records: History, end: BadEnd, details: _Details
 ) -> HandlerInput[_Details]:

@@ -10,7 +10,7 @@ from datetime import datetime, timedelta
 from durable_console._service.reading import other_queues, queries
 from durable_console._service.reading.concurrency import together
 from durable_core import Store, keys
-from durable_core._flow.history import HANDLER_SUFFIX
+from durable_core._flow.history import job_name
 from durable_core.contract import Listed, QueueSeen, Roster, WorkerProfile, WorkerSeen
 
 _PAGE = 1_000
@@ -62,7 +62,7 @@ class WorkerReport:
         if names is None or workflow.startswith(keys.OWN_WORKFLOWS):
             return True
         name = queries.body_of(workflow)
-        if name in names or name.removesuffix(HANDLER_SUFFIX) in names:
+        if name in names or job_name(name) in names:
             return True
         return "" in names and "/" not in workflow
 

@@ -13,7 +13,7 @@ from durable_console._service.reading import encoded, queries
 from durable_console._service.reading.known_names import known_names
 from durable_console._service.status import attempts
 from durable_core import NotParsed, Store, keys
-from durable_core._flow.history import HANDLER_SUFFIX
+from durable_core._flow.history import job_name
 from durable_core.contract import Listed
 from durable_core.history.reasons import JOB_STEP, split_reason
 from durable_flow._timeline.timeline import Timeline, build_timeline
@@ -45,7 +45,7 @@ async def noun_of_store(store: Store) -> Noun:
 async def _noun_of_names(store: Store, names: Iterable[str]) -> Noun:
     own = (name for name in names if not name.startswith(keys.OWN_WORKFLOWS))
     noun: Noun = "workflow"
-    for name in islice(dict.fromkeys(one.removesuffix(HANDLER_SUFFIX) for one in own), _MOST_NAMES):
+    for name in islice(dict.fromkeys(map(job_name, own)), _MOST_NAMES):
         shown = await _noun_of_name(store, name)
         if shown == "workflow":
             return shown
