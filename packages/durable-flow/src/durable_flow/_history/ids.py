@@ -14,6 +14,7 @@ GENERATED_KEY = re.compile(r"[0-9a-f]{8}-[0-9a-f]{4}-7[0-9a-f]{3}-[89ab][0-9a-f]
 SCHEDULED_KEY = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?[+-]\d\d:\d\d")
 RUN_NUMBER = re.compile(r"#([0-9]+)\Z")
 
+_COUNTER = "durable:runs/"
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _VERSION = 0x7 << 12
 _VARIANT = 0b10 << 62
@@ -73,3 +74,19 @@ def offset_in_id(due: datetime) -> str:
 def with_number(fixed: str, number: int) -> str:
     """Returns the id or the key of a numbered run. Number zero has the fixed one."""
     return f"{fixed}#{number}" if number else fixed
+
+
+def without_number(workflow: str) -> str | None:
+    """Returns the fixed id of a numbered run, or `None` for an id without a number."""
+    number = RUN_NUMBER.search(workflow)
+    return None if number is None else workflow[: number.start()]
+
+
+def counter_id(fixed: str) -> str:
+    """Returns the id of the counter from which the runs of a fixed id take their numbers."""
+    return _COUNTER + fixed
+
+
+def counted_by(counter: str) -> str | None:
+    """Returns the fixed id in a `counter_id`, or `None` for another id."""
+    return counter.removeprefix(_COUNTER) if counter.startswith(_COUNTER) else None

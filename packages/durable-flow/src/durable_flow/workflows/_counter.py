@@ -14,8 +14,7 @@ from typing import cast
 from durable_core import Store, client
 from durable_core.contract import Published, Streams
 from durable_core.errors import Fenced
-
-COUNTER = "durable:runs/"
+from durable_flow._history.ids import counter_id
 
 # Stores list a claimed id as running. An expired claim is not listed, and may still write until
 # the next claim fences it. [CKP-RECORD-LAPSED]
@@ -36,7 +35,7 @@ class Counter:
 
     def __init__(self, store: Store, workflow: str) -> None:
         self._store = store
-        self._id = COUNTER + workflow
+        self._id = counter_id(workflow)
 
     async def read(self) -> Published[Count] | None:
         """Returns the count, or `None` if the counter is new or was deleted."""

@@ -1,6 +1,6 @@
 """Recognizes the keys, runs and counters of `start_next`.
 
-The imports of flow are local, because the CLI starts faster without them.
+The imports of flow's workflows are local, because the CLI starts faster without them.
 """
 
 from __future__ import annotations
@@ -8,16 +8,18 @@ from __future__ import annotations
 from durable_console._service.reading.queries import body_of
 from durable_core import NotParsed, Store
 from durable_core.contract import Streams, offers
+from durable_flow._history.ids import counted_by, counter_id
 
 
 async def is_counter(store: Store, workflow: str) -> bool:
     """Returns whether an id is that of a counter in the store."""
-    from durable_flow.workflows._counter import COUNTER, Counter
+    from durable_flow.workflows._counter import Counter
 
-    if not workflow.startswith(COUNTER) or not offers(store.checkpointer, Streams):
+    fixed = counted_by(workflow)
+    if fixed is None or not offers(store.checkpointer, Streams):
         return False
     try:
-        return await Counter(store, workflow.removeprefix(COUNTER)).read() is not None
+        return await Counter(store, fixed).read() is not None
     except (NotParsed, ValueError):  # another codec has written it, or the id is too long
         return False
 
@@ -31,10 +33,9 @@ async def is_numbered(store: Store, workflow: str) -> bool:
 
 async def current_run(store: Store, workflow: str) -> str | None:
     """Returns the id of the last run that `start_next` has started for an id, if any."""
-    from durable_flow.workflows._counter import COUNTER
     from durable_flow.workflows._numbered import NumberedRuns
 
-    if not await is_counter(store, COUNTER + workflow):
+    if not await is_counter(store, counter_id(workflow)):
         return None
     current = f"{body_of(workflow)}/{await NumberedRuns(store, workflow, 'current').current()}"
     return None if current == workflow else current
