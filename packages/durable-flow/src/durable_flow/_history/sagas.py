@@ -36,6 +36,7 @@ LEFT_OPEN = "life:saga-open:"
 CLOSED = "life:saga-closed:"
 UNDO = "undo: "
 UNDONE = "durable:undone "
+UNDONE_MESSAGE = "undone: "  # followed by the reason of the decision
 FIRST_DECISION = f"{UNDOING}1"
 FIRST_LEFT_OPEN = f"{LEFT_OPEN}1"
 _DONE_ONCE = "life:saga-look:"
@@ -116,7 +117,7 @@ class Decision:
     @property
     def message(self) -> str:
         """The reason of the block's `Undone`."""
-        return f"undone: {self.reason}"
+        return UNDONE_MESSAGE + self.reason
 
     def open_call(self, records: History) -> str:
         """Returns the call that the saga has come to, or `""` if none is left."""
