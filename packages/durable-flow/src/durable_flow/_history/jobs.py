@@ -5,8 +5,9 @@ from collections.abc import Mapping
 from typing import TypeAlias, TypedDict, cast
 
 from durable_core import keys
-from durable_core._flow.history import HandlerInput, read_handler_input
+from durable_core._flow.history import HandlerInput, calls_in, read_handler_input
 from durable_core.history import History
+from durable_core.history.messages import message_in
 
 POSITIONAL = "positional"
 """In the note of a start: the arguments that came by position. A fork keeps it."""
@@ -35,6 +36,19 @@ def read_report(workflow: str, given: object) -> Report | None:
     report = read_handler_input(workflow, given)
     has_input = report and isinstance(report["details"], Mapping) and "input" in report["details"]
     return cast("Report", report) if has_input else None
+
+
+class WaitingCall(TypedDict):
+    """What a call with a `waiting_key` tells the run that it may begin, besides the arguments."""
+
+    positional: list[str] | None  # `None` from SQL
+    begins: str | None
+
+
+def first_call(records: History) -> WaitingCall:
+    """Returns the message of the call that has begun the run of a job with a `waiting_key`."""
+    first = calls_in(records)[0]
+    return cast("WaitingCall", message_in(records[first]))  # as `enqueue_or_join` has written it
 
 
 def resumes_job(call: str) -> bool:
