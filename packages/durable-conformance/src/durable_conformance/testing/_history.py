@@ -9,12 +9,14 @@ from collections.abc import Container, Iterable, Mapping, Sequence
 from typing import cast
 
 from durable_core import keys
+from durable_core.contract import Listed
 from durable_core.history import child_failure_kind, children
 
 _LATER_WAIT = re.compile(r"(.+) \(durable:wait (\d+)\)", re.DOTALL)
 _AFTER_TURN = re.compile(r"/\d+/([^/.]+)")  # the tool in `support/2/refund/call_7`
 _FIRST_DECISION = "durable:undoing 1"
 _UNDO = "undo: "
+_POSTPONED = "no function called"  # begins the stored reason of a worker that lacks the function
 _BOOKKEEPING = (
     keys.INBOX,
     keys.ORDER,
@@ -31,6 +33,11 @@ _BOOKKEEPING = (
     keys.HOLD,
     keys.LEFT,
 )
+
+
+def lacks_function(one: Listed) -> bool:
+    """Returns whether a worker has put a workflow off, because it has no function of that name."""
+    return (one.reason or "").startswith(_POSTPONED)
 
 
 # Calls

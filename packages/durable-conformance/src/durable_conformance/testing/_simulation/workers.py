@@ -11,12 +11,12 @@ from datetime import datetime, timedelta
 from typing import Never, cast
 
 from durable_conformance.memory import Memory, MemoryCheckpointer, MemoryEffect
+from durable_conformance.testing._history import lacks_function
 from durable_conformance.testing._simulation.transactions import JoinableStore
 from durable_conformance.testing._simulation.trial import Refused, Stalled, Trial
 from durable_conformance.testing._skipping import (
     MOST_TIMERS,
     Functions,
-    lacks_function,
     list_queued,
     list_timers,
     queues_with_work,
