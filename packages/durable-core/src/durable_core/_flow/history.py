@@ -19,6 +19,7 @@ from durable_core.history._cancellation import (
     cancel_reason,
     failed_cleanup_steps,
     given_up,
+    has_cancel_reason,
     has_ended_as_cancelled,
     has_raised_cancelled,
     last_hold_up,
@@ -88,7 +89,6 @@ from durable_core.history._retries import (
     attempt_position,
     ends_with_reset,
     is_lost,
-    is_reset,
     read_caught,
 )
 from durable_core.history._revivals import (
@@ -169,6 +169,7 @@ __all__ = [
     "given_up",
     "handled_job",
     "handlers_in",
+    "has_cancel_reason",
     "has_default_id",
     "has_ended_as_cancelled",
     "has_failed_child",
@@ -190,7 +191,6 @@ __all__ = [
     "is_of_other_codec",
     "is_pass_marker",
     "is_reopened",
-    "is_reset",
     "job_name",
     "last_cancelled",
     "last_hold_up",
