@@ -168,6 +168,25 @@ def test_the_mark_of_format_1_follows_the_old_records(before, copied):
     assert list(copied_before("w", records, before)) == copied
 
 
+@pytest.mark.parametrize(
+    "marker",
+    [
+        "life:bad end:1",
+        "life:bad end:1, revived",
+        "life:saga-open:1",
+        "life:saga-closed:undo: refund",
+        "life:saga-look:woken parcel/1",
+    ],
+)
+def test_a_marker_is_no_step_of_format_1(marker):
+    """RUN-FORK: but before the migration, only a step could have its key."""
+    steps = ["life:format", "life:insurance"]
+    later = dict.fromkeys([*steps, marker, "ship"], 1)
+    assert list(copied_before("w", later, "ship")) == steps
+    migrated = dict.fromkeys([marker, *steps, "ship"], 1)
+    assert list(copied_before("w", migrated, "ship")) == [marker, *steps]
+
+
 async def test_a_fork_tells_copied_results_from_answers(shop):
     """RUN-FORK-ORDER: and so does a fork of the fork."""
     await start(shop.store, "a", "piano")

@@ -3,9 +3,6 @@
 A fork copies what has decided the workflow's path, and nothing about how the source was started,
 crashed, revived, cancelled or ended. So a marker is left out unless this module lists it.
 `durable_flow.fork` has the other half: where the fork point is.
-
-A workflow from data format 1 is an exception. Its fork also copies each marker that
-`keys.is_former_name` takes for a step, such as `life:bad end:1` and those of sagas.
 """
 
 from collections.abc import Collection, Mapping
@@ -24,6 +21,7 @@ from durable_core.history._records import History, format_1_keys
 from durable_core.history._results import RESULT_PREFIXES, progress_keys, result_keys
 from durable_core.history._retries import exhausted_key
 from durable_core.history._revivals import REVIVED
+from durable_core.history.bad_ends import BAD_END
 from durable_core.history.sealing import CODEC_NOTE
 from durable_core.history.signals import signals_in
 from durable_core.history.starts import StartNote
@@ -69,8 +67,8 @@ def steps_with_reserved_names(records: Mapping[str, object], taken: Collection[s
     if keys.FORMAT not in records:
         return set()
     migrated = format_1_keys(records)
-    # after the migration a key under `child:` may also be a real child
-    later = {key for key in taken if keys.is_former_name(key) and not key.startswith(keys.CHILD)}
+    of_engine = (keys.CHILD, BAD_END)  # after the migration, though a step may have such a name
+    later = {key for key in taken if keys.is_former_name(key) and not key.startswith(of_engine)}
     return {key for key in migrated | later if key.startswith(_RESERVED_LATER)}
 
 

@@ -3,6 +3,6 @@
 `durable_core.history` has those of the engine. As there, no function calls a store. The console
 reads through these modules too, so they do not load the engine.
 
-The state of a schedule, the result of a job's step and the counter of `start_next` are defined
-beside the code that keeps them.
+The state of a schedule, the result of a job's step, the count of `start_next` and the counts of
+logged texts are defined beside the code that keeps them.
 """

@@ -40,6 +40,7 @@ UNDONE_MESSAGE = "undone: "  # followed by the reason of the decision
 FIRST_DECISION = f"{UNDOING}1"
 FIRST_LEFT_OPEN = f"{LEFT_OPEN}1"
 _DONE_ONCE = "life:saga-look:"
+UNCOPIED_MARKERS = (LEFT_OPEN, CLOSED, _DONE_ONCE)
 
 CANCEL_UNDOES = (
     "Cancelling runs these undos, but a step without an undo stays done, so check first whether "
