@@ -6,7 +6,10 @@
 import re
 
 POSTPONED = "no function called"
-"""Begins the reason that a worker stores if it lacks the function of a workflow."""
+"""Begins the reason that a worker stores if it lacks the function of a workflow.
+
+Do not reword it: a catalog keeps nothing else about a postponement, and released workers read it.
+"""
 
 _STEP_LINE = r"^in step '{step}'\n?\Z"
 _STEP_FAILED = (
