@@ -1,6 +1,7 @@
 """Only the modules of the formats spell a marker, and their readers agree with the engine."""
 
 import re
+from dataclasses import replace
 from pathlib import Path
 
 from durable_conformance.memory import MemoryDurable
@@ -72,3 +73,6 @@ async def test_the_console_takes_no_copied_answer_for_a_step():
     written = await store.checkpointer.history("order/2")
     assert "approved" in written
     assert Member(await status(store, "order/2"), written).calls == ["charge"]
+
+    damaged = {**written, "life:fork": replace(written["life:fork"], value=None)}
+    assert Member(await status(store, "order/2"), damaged).calls == ["charge", "approved"]

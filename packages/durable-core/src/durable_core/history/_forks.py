@@ -113,12 +113,13 @@ def fork_mark(history: Mapping[str, Written], copied: Mapping[str, object]) -> d
 def answer_keys(history: Mapping[str, Written]) -> set[str]:
     """Returns the keys that a client wrote.
 
-    In a fork no copy has a token, and the fork's mark lists the client's keys.
+    In a fork no copy has a token, and the fork's mark lists the client's keys. If the mark is
+    unreadable, each copy counts as a result.
     """
     answers: set[str] = set()
     for key, written in history.items():
         if key == keys.FORK:
-            answers = set(cast("list[str]", written.value))  # as `fork_mark` wrote it
+            answers = set(map(str, written.value)) if is_list(written.value) else set[str]()
         elif written.token is None:
             answers.add(key)
     return answers
