@@ -41,3 +41,14 @@ async def test_only_the_outcome_is_shown_as_a_cancellation(desk):
     await Worker(desk.store).settle({"order": order})
 
     assert await labels_of(desk) == ["input", "message", "cancellation requested", "cancelled"]
+
+
+async def test_a_step_of_format_1_is_not_taken_for_a_new_round(desk):
+    async def order(run):
+        await run.step("again:charge", int, returns=int)
+
+    await desk.store.checkpointer.supply("order/1", "life:format", 1)
+    await start(desk.store, "order/1")
+    await Worker(desk.store).settle({"order": order})
+
+    assert await labels_of(desk) == ["input", "charge", "result"]
