@@ -21,7 +21,7 @@ from durable_core.history._records import History, format_1_keys
 from durable_core.history._results import RESULT_PREFIXES, progress_keys, result_keys
 from durable_core.history._retries import exhausted_key
 from durable_core.history._revivals import REVIVED
-from durable_core.history.bad_ends import BAD_END
+from durable_core.history.bad_ends import _BAD_END  # pyright: ignore[reportPrivateUsage]
 from durable_core.history.sealing import CODEC_NOTE
 from durable_core.history.signals import signals_in
 from durable_core.history.starts import StartNote
@@ -67,7 +67,7 @@ def steps_with_reserved_names(records: Mapping[str, object], taken: Collection[s
     if keys.FORMAT not in records:
         return set()
     migrated = format_1_keys(records)
-    of_engine = (keys.CHILD, BAD_END)  # after the migration, though a step may have such a name
+    of_engine = (keys.CHILD, _BAD_END)  # after the migration, though a step may have such a name
     later = {key for key in taken if keys.is_former_name(key) and not key.startswith(of_engine)}
     return {key for key in migrated | later if key.startswith(_RESERVED_LATER)}
 

@@ -13,7 +13,7 @@ from durable_core.history._records import History, count_numbered
 
 __all__ = ["BadEnd", "bad_end_key", "count_bad_ends", "open_bad_end", "revival_key"]
 
-BAD_END = f"{keys.LIFE}bad end:"
+_BAD_END = f"{keys.LIFE}bad end:"
 
 
 class BadEnd(Value):
@@ -36,7 +36,7 @@ class BadEnd(Value):
 
 def bad_end_key(number: int) -> str:
     """Returns the key of a bad end. Bad ends count from 1."""
-    return f"{BAD_END}{number}"
+    return f"{_BAD_END}{number}"
 
 
 def revival_key(number: int) -> str:
@@ -46,7 +46,7 @@ def revival_key(number: int) -> str:
 
 def count_bad_ends(records: History) -> int:
     """Returns how often the workflow has ended badly."""
-    return count_numbered(records, BAD_END)
+    return count_numbered(records, _BAD_END)
 
 
 def open_bad_end(records: History) -> BadEnd | None:
