@@ -100,3 +100,23 @@ async def test_twin_code_that_needs_the_real_class_gets_no_warning(recwarn):
 
     assert (await crash_everywhere(invoice)).value
     assert not recwarn.list
+
+
+async def test_a_large_module_makes_no_event_of_its_workflow_look_shared(monkeypatch):
+    """Under pytest, a test's module leads to all other tests. An agent has events like this one."""
+    monkeypatch.setitem(globals(), "CATALOG", [[] for _ in range(60_000)])
+
+    async def body(run: Run) -> str:
+        awake = asyncio.Event()
+        state = [awake]
+        for _ in range(20):  # so the engine comes to this reference only after the module
+            state = [state]
+
+        async def nap() -> None:
+            await run.sleep("nap", timedelta(days=1))
+            awake.set()
+
+        await asyncio.gather(nap(), awake.wait())
+        return "awake"
+
+    assert (await crash_everywhere(body)).value == "awake"
