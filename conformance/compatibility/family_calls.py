@@ -70,8 +70,13 @@ async def main() -> None:
                 setattr(part, name, counted(method))
     ends = "finished", "failed", "counted", "caught", "cancelled"
     for end, deadline in product(ends, (None, timedelta(days=1))):
-        FAMILY.set(f"{end}, deadline {deadline}")
-        await run_family(end, deadline)
+        family = f"{end}, deadline {deadline}"
+        FAMILY.set(family)
+        counts: list[int] = []
+        for _ in range(3):  # heartbeats follow real time, so a stalled run may have one more
+            await run_family(end, deadline)
+            counts.append(CALLS.pop(family))
+        CALLS[family] = min(counts)
     print(json.dumps(CALLS))
 
 
