@@ -160,7 +160,7 @@ async def test_nobody_is_told_that_none_waits_where_not_all_were_looked_at(
 
 
 async def test_one_branch_may_ask_while_another_works_and_is_tried_again(
-    store: MemoryDurable, site: ASGIApp
+    store: MemoryDurable, site: ASGIApp, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """What was answered meanwhile is no longer asked, though the store still says what the pass
     waited for.
@@ -197,6 +197,10 @@ async def test_one_branch_may_ask_while_another_works_and_is_tried_again(
         await until("running", "approved", "signed")
         await store.arrive("both/1", "approved", True, asked=True)
         await until("running", "signed")
+
+        # A heartbeat just after the group has cancelled its tasks would publish that none waits.
+        renew = store.renew
+        monkeypatch.setattr(store, "renew", lambda turn, waiting=None: renew(turn))
         goes_on.set()
         await until("retrying", "signed")
 
