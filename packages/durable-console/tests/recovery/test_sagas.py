@@ -183,3 +183,48 @@ async def test_a_failed_shielded_step_is_given_up_with_the_first_cancellation(ou
     outage.down.clear()
     await outage.do("cancel checkout/1 --give-up ship --yes")
     assert outage.done == ["charge", "refund", "release"]
+
+
+@pytest.mark.parametrize(
+    ("option", "rest"), [("--give-up ship", ["refund", "release"]), ("", ["ship"])]
+)
+async def test_a_repaired_saga_ships_unless_its_shielded_step_is_given_up(outage, option, rest):
+    options = {}
+    add_checkout(outage, lambda run: asyncio.shield(ship(outage, retry=options["retry"])(run)))
+    await outage.fail("checkout/1")
+    for said in *await views(outage), await outage.cli("cancel checkout/1 --dry-run"):
+        assert "it runs even if it has not begun" in said
+    options["retry"] = FOREVER
+    outage.down.clear()
+    await outage.do(f"cancel checkout/1 {option} --yes")
+    assert outage.done == ["charge", *rest]
+
+
+async def test_a_result_of_its_type_completes_a_shielded_step_that_keeps_failing(outage):
+    add_checkout(outage, lambda run: asyncio.shield(ship(outage, retry=FOREVER)(run)))
+    await outage.fail("checkout/1")
+    await outage.do("cancel checkout/1 --yes")
+    assert "The last step keeps failing" in await outage.cli("supply checkout/1 ship null", 1)
+    await outage.store.checkpointer.supply("checkout/1", "ship", "parcel 7")
+    await outage.do("wake checkout/1")
+    assert (await outage.state("checkout/1"), outage.done) == ("finished", ["charge"])
+
+
+async def test_a_run_that_has_got_past_its_failure_owes_nothing(outage):
+    async def ships_and_waits(run):
+        await ship(outage)(run)
+        await run.awaiting("delivered", bool)
+
+    add_checkout(outage, ships_and_waits)
+    await outage.fail("checkout/1")
+    outage.down.clear()
+    await outage.do("retry checkout/1")
+    assert "owes" not in await outage.cli("show checkout/1")
+    assert "kept-saga" not in await outage.page("workflow?id=checkout/1")
+    assert OWED in await outage.cli("delete checkout/1 --dry-run")
+
+
+async def test_the_offer_of_a_fork_says_that_a_failed_attempt_may_have_taken_effect(outage):
+    await outage.fail("numbered_shipment/1")
+    for said in await views(outage, "numbered_shipment/1"):
+        assert "new idempotency keys: check first whether 'move 1' took effect" in said
