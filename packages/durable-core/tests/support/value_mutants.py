@@ -207,6 +207,15 @@ def _(_real, _wrapper):
     return True
 
 
+@breaks(
+    "RUN-RETRY-FOREVER",
+    "durable_core._engine.steps.attempt:report_if_stuck",
+    "a step is retried in silence",
+)
+def _(*_):
+    pass
+
+
 @breaks("RUN-RETRY-ON", "durable_core._engine.retry:Retry._covers", "every exception is retried")
 def _(_real, _retry, _error):
     return True
