@@ -42,6 +42,23 @@ def test_a_group_waits_as_long_as_any_of_its_exceptions_asks() -> None:
     assert Retry().again_in(1, group) >= timedelta(seconds=120)
 
 
+@pytest.mark.parametrize("asked", [120, "120", " 120\r\n", "120.0", timedelta(minutes=2)])
+def test_retry_after_is_a_number_a_text_or_a_timedelta(asked) -> None:
+    assert 120 <= Retry().again_in(1, marked(retry_after=asked)).total_seconds() <= 180
+
+
+@pytest.mark.parametrize("asked", ["9" * 5000, timedelta.max], ids=["text", "timedelta"])
+def test_a_huge_retry_after_is_cut(asked) -> None:
+    assert Retry().again_in(1, marked(retry_after=asked)) == Retry().most
+
+
+@pytest.mark.parametrize(
+    "asked", ["Fri, 01 Jan 2027 08:00:00 GMT", "", ".", "inf", "-9", "²", "9.1.27", None, -LONG]
+)
+def test_twin_a_retry_after_that_is_no_duration_is_ignored(asked) -> None:
+    assert Retry().again_in(1, marked(retry_after=asked)) <= Retry().first
+
+
 async def test_rejected_results_count_as_failures_and_not_as_progress() -> None:
     """RUN-REJECT"""
     asked = []
