@@ -183,6 +183,28 @@ async def it_is_woken_where_its_workers_are(bench: Bench) -> None:
     same([turn.holder.workflow for turn in begun_there], [workflow], "the workflow of the new run")
 
 
+@shows("DUR-ARRIVE-QUEUE", "queues", when=co_commits)
+async def also_before_its_first_pass(bench: Bench) -> None:
+    """A signal, a message and a repeated start through another queue do not move it there."""
+    other = await bench.open(queue=f"{bench.at.queue}-other")
+    workflow = await started(bench)
+    await answers(other.arrive(workflow, "approved", "yes"), "arrive through another queue")
+    await answers(other.deliver(workflow, "early"), "deliver through another queue")
+    await answers(other.arrive(workflow, "input", 1), "a repeated start through another queue")
+    same(await other.begin(NOW, LONG), [], "the turns in the other queue")
+    await bench.turn(workflow)
+
+
+@shows("DUR-REVIVE", "queues", when=co_commits)
+async def a_new_workflow_is_deleted_from_every_queue(bench: Bench) -> None:
+    """Where the store has `revive`: no wakeup is left of a workflow that had not run yet."""
+    other = await bench.open(queue=f"{bench.at.queue}-other")
+    if not isinstance(other, Reviver):
+        return
+    await answers(other.delete(await started(bench)), "delete through another queue")
+    same(await bench.durable.begin(NOW, LONG), [], "the turns after the delete")
+
+
 @shows("DUR-REVIVE", "queues", when=co_commits)
 async def a_failure_is_reached_from_every_queue(bench: Bench) -> None:
     """Where the store has `revive`: through another queue a failure is seen, revived in its own

@@ -266,6 +266,17 @@ async def a_finished_workflow_begins_anew(bench: Bench) -> None:
     await bench.durable.finish(await bench.turn(workflow), "done again")
 
 
+@shows("STA-AGAIN", "queues", of=Starter)
+async def the_new_run_is_due_only_in_its_own_queue(bench: Bench) -> None:
+    """A late arrival for the finished run does not wake the new one in the old queue."""
+    turn = await begun(bench)
+    workflow = turn.holder.workflow
+    await bench.durable.finish(turn, "done")
+    await bench.durable.arrive(workflow, "late", 1)
+    await send(bench, Start(workflow, queue=f"{bench.at.queue}-other"), "a")
+    same(await bench.durable.begin(NOW, LONG), [], "the turns in the old queue")
+
+
 @shows("STA-AGAIN", of=Starter)
 async def concurrent_senders_share_one_new_run(bench: Bench) -> None:
     """Every message is in the inbox, after one input."""

@@ -11,7 +11,7 @@
 --@include wakeups
 --@include listed
 --@include asked
-go_home()
+go_home(ARGV[1])
 if ARGV[4] == '1' and redis.call('HEXISTS', R, SENT .. ARGV[3]) == 0 and not goes_on(ARGV[1], false) then
   return not_asked(ARGV[1])
 end

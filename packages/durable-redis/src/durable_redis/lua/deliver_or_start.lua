@@ -25,7 +25,7 @@ local function begin_anew(is_wanted)
   remove_records()
   remove_tags(workflow)
   redis.call('HDEL', R, AHEAD)
-  go_home()
+  go_home(workflow)
   cancel(workflow)
   use_callers_queue()
   redis.call('HSET', C, 't', token, 'l', '0', 'n', '', 'p', '', 'b', '')
@@ -53,7 +53,7 @@ if not is_repeat then
     begin_anew(claim[2])
     start()
   elseif has_input then
-    go_home()
+    go_home(workflow)
     if not goes_on(workflow, false) then
       return not_asked(workflow)
     end

@@ -7,7 +7,6 @@
 -- [DUR-RESULT]
 --@include keys
 --@include clock
---@include queues
 local since, most = ARGV[1], tonumber(ARGV[2])
 local ends = of_partition('ends')
 local last = redis.call('XREVRANGE', ends, '+', '-', 'COUNT', 1)[1]

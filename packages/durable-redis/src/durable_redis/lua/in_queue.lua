@@ -6,7 +6,6 @@
 -- [QUE-WORKFLOWS]
 --@include keys
 --@include clock
---@include queues
 local function scores(set, names)
   return names[1] and redis.call('ZMSCORE', set, unpack(names)) or {}
 end

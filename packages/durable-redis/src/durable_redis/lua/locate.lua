@@ -10,5 +10,5 @@
 --@include wakeups
 --@include listed
 local callers = Z
-go_home()
+go_home(ARGV[1])
 return {clock, listed(ARGV[1], R, L, C), Z ~= callers and string.match(Z, '}:q:(.*):z$') or ''}

@@ -17,7 +17,7 @@ if priority then
 else
   redis.call('HDEL', R, AHEAD)
 end
-go_home()
+go_home(workflow)
 local receipt, attempt, lapses, newer, since = state_of(workflow)
 if receipt ~= '' and receipt ~= '!' then -- the acknowledgement reads the priority from here
   set_state(workflow, receipt, attempt, lapses, newer, since, priority or '')

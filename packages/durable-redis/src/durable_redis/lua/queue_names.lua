@@ -5,7 +5,6 @@
 -- [CAT-NAMED]
 --@include keys
 --@include clock
---@include queues
 local names = {}
 for name, queue in pairs(all_queues()) do
   if redis.call('EXISTS', queue .. 'z', queue .. 'b') > 0 then

@@ -8,7 +8,6 @@
 --@include clock
 --@include records
 --@include wakeups
---@include queues
 local MOST = 1000 -- names in one command
 local MOST_URGENT = 10000 -- workflows with a priority that are read in one queue
 local apart = redis.call('ZRANGEBYSCORE', M, int(APART), '+inf')

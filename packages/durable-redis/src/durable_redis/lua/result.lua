@@ -11,5 +11,5 @@ local outcome = stored(OUTCOME)
 if outcome then
   return {outcome, false}
 end
-go_home()
+go_home(ARGV[1])
 return {false, given_up(ARGV[1]) or false}

@@ -8,7 +8,7 @@
 --@include clock
 --@include records
 --@include wakeups
-go_home()
+go_home(ARGV[1])
 if redis.call('HGET', C, 'rn') == ARGV[2] then
   return 1
 elseif not given_up(ARGV[1]) then

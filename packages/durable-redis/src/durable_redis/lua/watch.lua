@@ -7,7 +7,7 @@
 --@include keys
 --@include records
 --@include wakeups
-go_home()
+go_home(ARGV[1])
 if stored(OUTCOME) or given_up(ARGV[1]) then
   return 1
 end

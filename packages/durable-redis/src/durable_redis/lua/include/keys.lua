@@ -10,6 +10,18 @@ local function of_partition(name)
   return string.sub(I, 1, -2) .. name
 end
 
+-- Returns the name and the beginning of the keys of each queue of the partition: those that a store has prepared, those that `register_queue` has
+-- noted, and the caller's.
+local function all_queues()
+  local queues = {[string.match(Z, '}:q:(.*):z$')] = string.sub(Z, 1, -2)}
+  for _, names in ipairs({redis.call('HKEYS', of_partition('queues')), redis.call('SMEMBERS', of_partition('named'))}) do
+    for _, name in ipairs(names) do
+      queues[name] = of_partition('q:' .. name .. ':')
+    end
+  end
+  return queues
+end
+
 -- Wakes the processes that wait for results, if one of them waits for this workflow: see watch.lua. [DUR-RESULT]
 local function announce_end(workflow)
   if redis.call('SREM', of_partition('watched'), workflow) == 1 then

@@ -2,6 +2,7 @@
 -- delay, priority, and the tags as in include/tags.lua. [STA-ATOMIC] [STA-QUEUE] [STA-DELAY] [STA-AHEAD]
 local function start()
   local workflow, input, start_options, queue, delay, priority, tags = unpack(ARGV, 1, 7)
+  go_home(workflow)
   if start_options ~= '' then
     supply(workflow, 'life:start', start_options, '')
   end
@@ -18,14 +19,11 @@ local function start()
 
   local callers = KEYS[9]
   local wanted = queue == '' and callers or of_partition('q:' .. queue .. ':z')
-  go_home()
   if Z ~= wanted then
     cancel(workflow) -- a message that came before the input has woken it there
     use_callers_queue()
     use_queue(wanted)
   end
-  if redis.call('HSET', C, 'z', wanted) == 0 then
-    redis.call('PERSIST', C) -- a discard may have given it a time to live
-  end
+  note_home()
   make_due(workflow, false, 0, priority ~= '0' and priority, tonumber(delay))
 end
