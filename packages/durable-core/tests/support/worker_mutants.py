@@ -55,3 +55,21 @@ def _(*_):
 def _(real, failures, *arguments):
     real(failures, *arguments)
     failures._log_last_attempts()
+
+
+BACKOFF = "durable_core.worker._backoff"
+
+
+@breaks("RUN-WORK-ARRIVAL", f"{BACKOFF}:is_woken_early", "each arrival uses up an attempt")
+def _(*_):
+    return False
+
+
+@breaks("RUN-WORK-ARRIVAL", f"{BACKOFF}:is_woken_early", "a noted backoff never ends")
+def _(real, records, failed_passes, began):
+    return real(records, failed_passes, began.replace(year=1972))
+
+
+@breaks("RUN-WORK-ARRIVAL", f"{BACKOFF}:_has_arrival_since", "each wakeup is an arrival")
+def _(*_):
+    return True
