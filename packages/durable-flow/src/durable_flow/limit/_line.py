@@ -1,0 +1,78 @@
+"""The steps of one pass that wait for the same limit."""
+
+from collections import OrderedDict
+from datetime import datetime
+
+from durable_core.contract import Wait
+from durable_core.execution.limits import Call
+from durable_flow.limit._slots import MINUTE
+
+
+class Line:
+    """The first call waits for the store. The others follow: each waits until it is woken.
+
+    A call is here only while it waits for a slot, or a wakeup would end its next wait, such as a
+    backoff. Test: `test_a_step_that_has_waited_for_a_slot_keeps_its_backoff`.
+
+    A woken call either asks the store or leaves, and each of these moves the line on.
+    """
+
+    def __init__(self, now: datetime) -> None:
+        self.first: Call | None = None
+        self._first_due = now
+        self._followers: OrderedDict[Call, None] = OrderedDict()
+
+    def follow(self, call: Call, now: datetime) -> Wait | None:
+        """Returns a call's wait behind the first call, or `None` if the call has to ask itself."""
+        answer = None if self.first is None else self.first.answer
+        if answer is None or answer.done():
+            return None
+        self._followers[call] = None
+        call.poll = None
+        # With a deadline in the past, the call would come back without yielding to the event loop.
+        call.following = slot_wait(call, max(self._first_due, now) + MINUTE)
+        return call.following
+
+    def lead(self, call: Call, due: datetime) -> Wait:
+        """Makes a call that was refused the first, and returns its wait."""
+        self._followers.pop(call, None)
+        self._replace_first(call)
+        self._first_due = due
+        return slot_wait(call, due)
+
+    def advance(self, granted: Call) -> None:
+        """Lets the next call ask, because a slot was granted."""
+        self._followers.pop(granted, None)
+        self._replace_first(None)
+        self.wake()
+
+    def leave(self, call: Call) -> None:
+        """Removes a call that will not ask. If it was its turn, the next call asks instead."""
+        self._followers.pop(call, None)
+        if self.first is call or self.first is None:  # or it may just have been woken to ask
+            self.first = None
+            self.wake()
+
+    def wake(self) -> None:
+        """Ends the wait of the call at the front."""
+        if self.first is not None:
+            return self.first.go_on()
+        while self._followers:
+            call, _ = self._followers.popitem(last=False)
+            if call.answer is not None:
+                return call.go_on()
+
+    def _replace_first(self, call: Call | None) -> None:
+        """Keeps the former first call next in line, or a freed slot would not wake it.
+
+        Test: `test_short_steps_that_were_refused_together_do_not_stall`.
+        """
+        if self.first is not None and self.first.answer is not None:
+            self._followers[self.first] = None
+            self._followers.move_to_end(self.first, last=False)
+        self.first = call
+
+
+def slot_wait(call: Call, due: datetime) -> Wait:
+    """Returns the wait of a call that asks for a slot again at `due`."""
+    return Wait("time", call.key, due, "limit")
