@@ -159,13 +159,19 @@ def _as_function(target: str, found: object) -> WorkflowFunction:
     return cast("WorkflowFunction", found)  # the worker checks its parameters
 
 
-async def open_observer(factory: object, store: Durable[Never], stack: AsyncExitStack) -> Observer:
-    """Calls the application's function with the store. A context manager is entered on `stack`."""
+async def open_observer(
+    factory: object, store: Durable[Never], stack: AsyncExitStack
+) -> Observer | None:
+    """Calls the application's function with the store. A context manager is entered on `stack`.
+
+    One that yields nothing is only the setup of the process.
+    """
     if not callable(factory):
         raise Misconfigured(
             f"--observer is {shortened(factory)}: name a function that takes the store"
         )
     made: object = factory(store)
+    is_managed = isinstance(made, AbstractAsyncContextManager | AbstractContextManager)
     # Context managers first: those of `contextlib` are callable too. `isinstance` cannot tell what
     # they yield, hence the casts.
     if isinstance(made, AbstractAsyncContextManager):
@@ -174,9 +180,12 @@ async def open_observer(factory: object, store: Durable[Never], stack: AsyncExit
         made = stack.enter_context(cast("AbstractContextManager[object]", made))
     elif inspect.isawaitable(made):
         made = await made
+    if is_managed and made is None:
+        return None
     if not callable(made) or inspect.iscoroutinefunction(made):
         raise Misconfigured(
             f"the function of --observer gave {shortened(made)}: it must return or yield a plain "
-            "function that takes an event, or an object such as Telemetry(store)"
+            "function that takes an event, or an object such as Telemetry(store). For setup "
+            "alone, write a @contextmanager that yields nothing"
         )
     return made
