@@ -299,3 +299,15 @@ def test_a_run_follows_each_commit_of_a_call_from_sql_or_python(url, client, ses
             session.add(Row(id=number))
 
     runs.check(url, job, change)
+
+
+@in_sql
+def test_a_transaction_that_is_passed_takes_over_fifty_waiting_keys(client, sessions):
+    @client.job(name="reindex")
+    def reindex(): ...
+
+    with sessions.begin() as session:
+        handles = [
+            reindex.options(waiting_key=key, connection=session).delay() for key in range(60)
+        ]
+    assert handles[-1].status().state == "due"
