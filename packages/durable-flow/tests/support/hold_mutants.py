@@ -104,6 +104,19 @@ async def _(_real, *_arguments):
     return False
 
 
+GRANT = "durable_flow.limit._late:_Grant"
+
+
+@breaks("RUN-STEP-RATE-LATE", f"{GRANT}.use", "an attempt begins however old its slot is")
+async def _(_real, _grant):
+    return True
+
+
+@breaks("RUN-STEP-RATE-LATE", f"{GRANT}._take_over", "steps without a thread have all slots")
+async def _(_real, _grant):
+    return False
+
+
 @breaks("RUN-JOB-LIMITS", "durable_flow.limit._of_job:_limit_of_step", "only the last rate counts")
 def _(_real, _outer, last):
     return last
