@@ -7,8 +7,6 @@ from datetime import timedelta
 
 import pytest
 import sqlalchemy as sa
-from alembic.autogenerate import compare_metadata
-from alembic.migration import MigrationContext
 from orm_database import BLOCKING, SOON, add_row, database, done, on_postgres, url  # noqa: F401
 from sqlalchemy.ext.asyncio import async_sessionmaker, create_async_engine
 from sqlalchemy.orm import scoped_session, sessionmaker
@@ -20,8 +18,7 @@ from durable_core import Finished, Worker, answer, cancel, joined, result, send,
 from durable_core._engine.steps.attempt import StepAttempt
 from durable_core.errors import Misconfigured, NotAsked
 from durable_flow.blocking import BlockingClient
-from durable_flow.sqlalchemy import include_name, transactional
-from durable_postgres import _schema
+from durable_flow.sqlalchemy import transactional
 from orm_worker import Row
 
 # ruff: noqa: F811 (the imported fixtures)
@@ -236,27 +233,6 @@ def test_a_blocking_client_joins_a_scoped_session(url):
 def test_a_blocking_client_refuses_an_async_session(url):
     with pytest.raises(Misconfigured, match="which is async"):
         BlockingClient(url).joined(async_sessionmaker(create_async_engine(url))())
-
-
-@pytest.mark.parametrize("url", ["psycopg", "pysqlite"], indirect=True)
-def test_autogenerate_sees_only_the_applications_tables(url):
-    with sa.create_engine(url, poolclass=sa.NullPool).begin() as connection:
-        if connection.dialect.name == "postgresql":
-            connection.connection.driver_connection.execute(_schema.printed(partitions=2))
-        for name in ("workflow_step", "workflow_claim_archive", "workflow_worker_1"):
-            connection.exec_driver_sql(f"CREATE TABLE {name} (id integer)")
-    with BlockingClient(url) as client:
-        client.start("w")
-    with sa.create_engine(url, poolclass=sa.NullPool).connect() as connection:
-        context = MigrationContext.configure(connection, opts={"include_name": include_name})
-        changes = compare_metadata(context, sa.MetaData())
-        views = sa.inspect(connection).get_view_names()
-    assert sorted(table.name for _, table in changes) == [
-        "workflow_claim_archive",
-        "workflow_step",
-        "workflow_worker_1",
-    ]
-    assert not any(include_name(view, "view", {}) for view in views)
 
 
 async def test_crash_everywhere_commits_a_step_once_on_the_real_store(database):

@@ -56,6 +56,8 @@ def _change(path: str) -> str:
         return f"created the tables of schema version {_schema.VERSION}"
     if version < _schema.VERSION:
         return f"migrated from schema version {version} to {_schema.VERSION}"
+    if _schema.missing(path):
+        return "restored the tables of hints"
     return f"it has schema version {version}, and nothing was changed"
 
 

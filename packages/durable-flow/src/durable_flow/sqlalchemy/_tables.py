@@ -10,7 +10,7 @@ from durable_core.errors import Misconfigured
 _STORES = ("durable_postgres", "durable_sqlite")
 # Postgres marks the tables that it may split into `<name>_0`, `<name>_1` and so on.
 _CREATED = re.compile(
-    r"CREATE (?:TABLE|VIEW) (?:@schema@\.)?(workflow_\w+)([^;]*/\* partitions \*/)?"
+    r"CREATE (?:UNLOGGED )?(?:TABLE|VIEW) (?:@schema@\.)?(workflow_\w+)([^;]*/\* partitions \*/)?"
 )
 
 

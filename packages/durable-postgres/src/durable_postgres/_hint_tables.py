@@ -1,0 +1,42 @@
+"""The tables that hold only hints, and that the schema command therefore restores.
+
+Alembic's autogenerate drops them under the filter of durable-flow 0.9 and 0.10.
+"""
+
+import re
+import shlex
+
+from psycopg.errors import Error
+
+NAMES = ("workflow_cached", "workflow_keeper")
+ADDED_IN = 13
+
+
+def restoring(migration: str) -> str:
+    """Returns the statements that create the missing tables, from the text of their migration."""
+    return "".join(
+        f"IF to_regclass('@literal@.{name}') IS NULL THEN\n{_definition(name, migration)}END IF;\n"
+        for name in NAMES
+    )
+
+
+def _definition(name: str, migration: str) -> str:
+    statement = rf"^(?:CREATE UNLOGGED TABLE|COMMENT ON \w+) @schema@\.{name}\b.*?;\n"
+    return "".join(re.findall(statement, migration, re.DOTALL | re.MULTILINE))
+
+
+def remedy(schema: str) -> str:
+    """Returns the sentences for an error about a missing one."""
+    return (
+        f"{' and '.join(NAMES)} hold only hints. To restore them, run as their owner "
+        f"`python -m durable_postgres schema {shlex.quote(schema)} | psql -v ON_ERROR_STOP=1 -d "
+        "DATABASE`. If Alembic has dropped them, upgrade durable-flow too"
+    )
+
+
+def with_remedy(error: Error, schema: str) -> Error:
+    """Adds the remedy if it applies. The class stays, so that a worker polls until the repair."""
+    message = error.diag.message_primary or ""  # no other field names the table
+    if any(name in message for name in NAMES):
+        return type(error)(f"{message}. {remedy(schema)}")
+    return error
