@@ -1,4 +1,7 @@
-"""Follows the guides for Django, SQLAlchemy, FastAPI and jobs in an empty folder."""
+"""Follows the guides for Django, SQLAlchemy, FastAPI and jobs in an empty folder.
+
+Each runs in an environment that has only what its install line names.
+"""
 
 import os
 import re
@@ -7,15 +10,21 @@ import shutil
 import signal
 import socket
 import subprocess
-import sys
 from contextlib import ExitStack
+from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
+from psycopg.conninfo import conninfo_to_dict
 
 from durable_conformance.servers._server import wait_until
+from examples.tests.installing import install, requirements
 
-pytestmark = [pytest.mark.slow, pytest.mark.skipif(not shutil.which("curl"), reason="needs curl")]
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.skipif(not shutil.which("curl"), reason="needs curl"),
+    pytest.mark.skipif(not shutil.which("uv"), reason="installs with uv"),
+]
 
 
 def write(folder, code):
@@ -36,47 +45,101 @@ def curl(arguments, expected):
     wait_until(succeeds, f"{arguments} shows {expected}", 60)
 
 
-def execute(folder, line, stack):
-    command, _, expected = line.partition("  # ")
-    program, *arguments = shlex.split(command.removesuffix(" &"))
-    if program == "durable":
-        arguments.insert(0, str(Path(sys.executable).with_name("durable")))
-    if program == "curl":
-        curl([program, *arguments], expected)
-    elif command.endswith(" &"):
-        process = subprocess.Popen([sys.executable, *arguments], cwd=folder, start_new_session=True)
-        stack.enter_context(process)
-        stack.callback(os.killpg, process.pid, signal.SIGKILL)
-    else:
-        subprocess.run([sys.executable, *arguments], cwd=folder, check=True)
+@dataclass
+class Project:
+    """An empty folder, a Python, and a database of Postgres unless it uses SQLite."""
 
+    folder: Path
+    python: Path
+    postgres: str | None
+    stack: ExitStack
 
-def follow(page, folder, stack):
-    for language, code in re.findall(r"```(\w+)\n(.*?)```", page, re.DOTALL):
-        if language == "python":
-            write(folder, code)
-        elif language == "sh":
-            for line in code.splitlines():
-                execute(folder, line, stack)
+    def execute(self, line):
+        command, _, expected = line.partition("  # ")
+        program, *arguments = shlex.split(command.removesuffix(" &"))
+        installed = [self.python.with_name(program), *arguments]
+        if program == "curl":
+            curl([program, *arguments], expected)
+        elif command.endswith(" &"):
+            process = subprocess.Popen(installed, cwd=self.folder, start_new_session=True)
+            self.stack.enter_context(process)
+            self.stack.callback(os.killpg, process.pid, signal.SIGKILL)
+        else:
+            subprocess.run(installed, cwd=self.folder, check=True)
 
-
-def test_the_guide_to_jobs_works_in_an_existing_project(tmp_path):
-    with ExitStack() as stack:
-        execute(tmp_path, "python -m django startproject mysite .", stack)
-        execute(tmp_path, "python manage.py startapp shop", stack)
-        write(tmp_path, "# mysite/settings.py, at the end\nINSTALLED_APPS += ['shop']\n")
-        follow(Path("docs/how-to/jobs.md").read_text(), tmp_path, stack)
-
-
-@pytest.mark.parametrize("guide", ["django", "sqlalchemy", "fastapi"])
-def test_the_guide_works_as_it_stands(guide, tmp_path):
-    with socket.create_server(("127.0.0.1", 0)) as free:
+    def follow(self, guide):
         page = Path(f"docs/how-to/{guide}.md").read_text()
-        page = page.replace("8000", str(free.getsockname()[1]))
+        with socket.create_server(("127.0.0.1", 0)) as free:
+            page = page.replace("8000", str(free.getsockname()[1]))
+        if self.postgres:
+            page = on_postgres(page, self.postgres)
+        for language, code in re.findall(r"```(\w+)\n(.*?)```", page, re.DOTALL):
+            if language == "python":
+                write(self.folder, code)
+            elif language == "sh":
+                for line in code.splitlines():
+                    self.execute(line)
+
+
+def on_postgres(page, url):
+    """Changes the lines whose comments say so."""
+    options = conninfo_to_dict(url)
+    database = {
+        "ENGINE": "django.db.backends.postgresql",
+        "NAME": options.pop("dbname"),
+        **{name.upper(): value for name, value in options.items()},
+    }
+    page = re.sub(r".*# SQLite only", f"DATABASES['default'] = {database}", page)
+    return re.sub(r"sqlite\S*:///shop\.db", url.replace(":", "+psycopg:", 1), page)
+
+
+@pytest.fixture(params=["sqlite", "postgres"])
+def project_for(request, tmp_path, tmp_path_factory):
+    store = request.param
+    postgres = request.getfixturevalue("postgres_database") if store == "postgres" else None
+
+    def make(framework, *tools):
+        python = install(tmp_path_factory.mktemp("env"), [*requirements(framework, store), *tools])
+        return Project(tmp_path, python, postgres, stack)
+
     with ExitStack() as stack:
-        follow(page, tmp_path, stack)
-        if guide == "django":  # the console was added last
-            execute(tmp_path, "python manage.py check", stack)
-        elif guide == "sqlalchemy":  # the processes of a preforking server would share a connection
-            check = "import shop; assert shop.engine.pool.checkedin() == 0"
-            execute(tmp_path, f"python -c '{check}'", stack)
+        yield make
+
+
+def test_the_guide_to_jobs_works_in_an_existing_project(project_for):
+    project = project_for("Django")
+    project.execute("python -m django startproject mysite .")
+    project.execute("python manage.py startapp shop")
+    write(project.folder, "# mysite/settings.py, at the end\nINSTALLED_APPS += ['shop']\n")
+    project.follow("jobs")
+
+
+def test_the_guide_to_django_works_as_it_stands(project_for):
+    project = project_for("Django")
+    project.follow("django")
+    project.execute("python manage.py check")  # the console was added last
+
+
+def test_the_guide_to_fastapi_works_as_it_stands(project_for):
+    project_for("FastAPI").follow("fastapi")
+
+
+AUTOGENERATE = """# autogenerate.py
+from alembic.autogenerate import compare_metadata
+from alembic.migration import MigrationContext
+from durable_flow.sqlalchemy import include_name
+from shop import Base, engine
+
+with engine.connect() as connection:
+    context = MigrationContext.configure(connection, opts={"include_name": include_name})
+    assert compare_metadata(context, Base.metadata) == []
+"""
+
+
+def test_the_guide_to_sqlalchemy_works_as_it_stands(project_for):
+    project = project_for("Flask", "alembic")
+    project.follow("sqlalchemy")
+    # The processes of a preforking server would share a connection.
+    project.execute("python -c 'import shop; assert shop.engine.pool.checkedin() == 0'")
+    write(project.folder, AUTOGENERATE)
+    project.execute("python autogenerate.py")
