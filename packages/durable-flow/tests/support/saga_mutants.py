@@ -8,6 +8,7 @@ MUTANTS = Mutants()
 breaks = MUTANTS.breaks
 
 CHECKED_UNDO = "durable_flow.saga:checked_undo"
+FINISHING = "durable_flow._saga.finishing:Finishing"
 LOG_UNDO = "durable_core._engine.steps.attempt:StepAttempt._log_undo"
 SAGAS = "durable_flow._saga.sagas:Sagas"
 UNDOING = "durable_flow._saga.undoing:Undoing"
@@ -69,5 +70,52 @@ def _(real, records, step, given, backoff):
 
 
 @breaks("RUN-SAGA-OPTIONAL", LOG_UNDO, "an undo is left out silently")
+def _(*_):
+    pass
+
+
+@breaks("RUN-SAGA-BEGIN", f"{FINISHING}._begin", "nothing precedes the first attempt")
+async def _(*_):
+    pass
+
+
+@breaks("RUN-SAGA-BEGIN", f"{FINISHING}._check_pivot", "it begins after a caught cancel")
+def _(*_):
+    pass
+
+
+@breaks("RUN-SAGA-BEGIN", "durable_flow._saga.engine:SagaPass.leave_handlers", "except protects it")
+def _(*_):
+    pass
+
+
+@breaks(
+    "RUN-SAGA-FINISH", "durable_flow._saga.engine:SagaPass.protect", "a cancel ends its retries"
+)
+def _(*_):
+    pass
+
+
+@breaks("RUN-SAGA-FINISH", f"{UNDOING}._objection", "a deploy can hide it")
+def _(*_):
+    return ""
+
+
+@breaks("RUN-SAGA-PAST", f"{FINISHING}._pass_pivot", "a success changes nothing")
+def _(*_):
+    pass
+
+
+@breaks("RUN-SAGA-PAST", f"{FINISHING}._note_answer", "a wrong value is no success")
+def _(*_):
+    pass
+
+
+@breaks("RUN-SAGA-PAST", f"{SAGAS}.shields", "a cancel skips the rest")
+def _(*_):
+    return False
+
+
+@breaks("RUN-SAGA-PAST", f"{FINISHING}._warn_if_cut_short", "the rest is skipped in silence")
 def _(*_):
     pass

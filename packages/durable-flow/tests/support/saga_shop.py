@@ -9,7 +9,7 @@ import pytest
 from timed_family import ORDER, Family
 from timed_world import CACHES
 
-from durable_core import Failed, GiveUp, result, start
+from durable_core import Failed, GiveUp, Retry, result, start
 from durable_flow.saga import Saga
 
 each_cache = pytest.mark.parametrize("cache", CACHES, ids=["replayed", "cached"])
@@ -77,3 +77,36 @@ def is_undone(ended):
 
 def errors_in(caplog):
     return [one.getMessage() for one in caplog.records if one.levelno == logging.ERROR]
+
+
+class Checkout(Shop):
+    """An order that charges, awaits `above`, finishes with "ship", awaits `below`, and invoices."""
+
+    SHIPPED = ("charge", "ship", "invoice")
+    REFUNDED = ("charge", "refund")
+
+    def __init__(self, above=None, below=None, **options):
+        super().__init__(**options)
+        self.above, self.below = above, below
+
+    @property
+    def books(self):
+        """What has happened, without the repeats that a provider drops."""
+        return tuple(dict.fromkeys(self.done))
+
+    def finish(self, saga, action="ship", **options):
+        return saga.finish(action, self.do, action, **options)
+
+    async def order(self, run):
+        async with Saga(run) as saga:
+            self.undo(saga, "refund")
+            await self.step(run, "charge", Retry.forever())
+            if self.above:
+                await self.above(run)
+            await self.dispatch(run, saga)
+            if self.below:
+                await self.below(run)
+            await self.step(run, "invoice", Retry.forever())
+
+    async def dispatch(self, run, saga):
+        await self.finish(saga)

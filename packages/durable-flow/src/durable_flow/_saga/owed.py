@@ -7,8 +7,8 @@ from durable_core import keys
 from durable_core._flow.history import command_line
 from durable_core.errors import DurableError
 from durable_flow._history.sagas import (
-    CANCEL_UNDOES,
     OpenBlock,
+    describe_cancel,
     describe_open,
     next_open_key,
     noted_open,
@@ -35,14 +35,14 @@ async def report_owed(
     changes = open_changes(noted, owed, declared)
     unreached = [undo for undo in noted if undo not in declared]
     if undos := [*owed, *unreached]:
-        advice = _advice(active, is_reached=not unreached)
+        advice = _advice(active, owed.values(), is_reached=not unreached)
         vars(error)["_durable_open_saga"] = f"{describe_open(undos[::-1])}. {advice}"
     if changes and not active.is_run_by_tool:
         with suppress(DurableError):  # a store's size limit must not replace the error
             await records.note(next_open_key(records), changes)
 
 
-def _advice(active: SagaPass, *, is_reached: bool) -> str:
+def _advice(active: SagaPass, blocks: Collection[OpenBlock], *, is_reached: bool) -> str:
     keep = "Do not fork or delete it"
     if not is_reached:
         return (
@@ -51,4 +51,5 @@ def _advice(active: SagaPass, *, is_reached: bool) -> str:
         )
     if keys.CANCEL in active.records:  # another line says what holds up the cancellation
         return keep
-    return f"{keep}. {CANCEL_UNDOES}. To cancel it: `{command_line('cancel', active.workflow)}`"
+    effect = describe_cancel(active.records, blocks)
+    return f"{keep}. {effect}. To cancel it: `{command_line('cancel', active.workflow)}`"

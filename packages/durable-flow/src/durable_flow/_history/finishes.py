@@ -1,0 +1,87 @@
+"""How a saga's point of no return is stored.
+
+Before its first attempt, `Saga.finish` records the call `durable:begun <step>`. The step itself has
+the records of any step, which say how it has ended. Once one has succeeded, the block is complete,
+and a further `finish` in it records nothing of its own.
+
+A fork copies the record only together with the end of its step.
+"""
+
+from dataclasses import dataclass
+from typing import Literal, TypeAlias, assert_never
+
+from durable_core import keys
+from durable_core._flow.history import BEGUN as BEGUN
+from durable_core._flow.history import given_up
+from durable_core.errors import TooLarge
+from durable_core.history import History, read_failure
+
+BLOCKED = "undo: (blocked)"  # the step that holds the undos while a `finish` may have taken effect
+
+Answer: TypeAlias = Literal["pending", "succeeded", "refused", "given up"]
+
+
+@dataclass(frozen=True)
+class Finish:
+    """A `Saga.finish` that has begun.
+
+    Attributes:
+        place: That of its block, as in `Decision`.
+        first_undo: The step of the block's first undo, or `""`.
+        returns: The type of the result as in `Wait.type`, or `""`.
+    """
+
+    step: str
+    answer: Answer
+    place: str = ""
+    first_undo: str = ""
+    returns: str = ""
+
+    def describe(self) -> str:
+        """Returns a sentence for the log, `durable show` and the console."""
+        match self.answer:
+            case "pending":
+                return (
+                    f"Its saga is at its point of no return: {self.step!r} has begun, and a "
+                    "cancellation waits for its answer"
+                )
+            case "succeeded":
+                return (
+                    f"Its saga is past its point of no return: {self.step!r} has succeeded, so "
+                    "nothing undoes it"
+                )
+            case "refused" | "given up":
+                return f"{self.step!r}, its saga's point of no return, was {self.answer}"
+            case _:
+                assert_never(self.answer)
+
+
+def begun_record(place: str, first_undo: str, returns: str) -> dict[str, str]:
+    """Returns the value to record under `BEGUN`."""
+    return {"place": place, "undo": first_undo, "returns": returns}
+
+
+def answer_of(records: History, step: str) -> Answer:
+    """Returns how a step has ended. Any result is a success, even one that cannot be read."""
+    if keys.FAILED + step in records:
+        failure = read_failure(records[keys.FAILED + step])
+        has_returned = failure is not None and failure.kind == TooLarge.__name__
+        return "succeeded" if has_returned else "refused"
+    if step in records:
+        return "succeeded"
+    return "given up" if step in given_up(records) else "pending"
+
+
+def finishes_in(records: History) -> list[Finish]:
+    """Returns the calls of `Saga.finish` that have begun, the oldest first."""
+    return [_read(records, key) for key in records if key.startswith(BEGUN)]
+
+
+def _read(records: History, key: str) -> Finish:
+    step = key.removeprefix(BEGUN)
+    answer = answer_of(records, step)
+    match records[key]:
+        case {"place": str(place), "undo": str(first_undo), "returns": str(returns)}:
+            return Finish(step, answer, place, first_undo, returns)
+        case _:  # a client may lack the codec
+            return Finish(step, answer)
