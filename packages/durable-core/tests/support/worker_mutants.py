@@ -73,3 +73,21 @@ def _(real, records, failed_passes, began):
 @breaks("RUN-WORK-ARRIVAL", f"{BACKOFF}:_has_arrival_since", "each wakeup is an arrival")
 def _(*_):
     return True
+
+
+REPEATS = "durable_core.client._repeated_starts"
+
+
+@breaks("RUN-START-REPEAT", "durable_core.backend._wrappers:starts_only_once", "a repeat wakes")
+def _(*_):
+    return False
+
+
+@breaks("RUN-START-REPEAT", f"{REPEATS}:must_move_ahead", "a priority ends the backoff")
+async def _(*_):
+    return True
+
+
+@breaks("RUN-START-REPEAT", f"{REPEATS}:note_repeats", "a repeat is no arrival")
+async def _(*_):
+    pass
