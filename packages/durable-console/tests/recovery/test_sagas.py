@@ -1,13 +1,16 @@
 """The commands and the pages say what a saga owes, has left out, or keeps."""
 
 import asyncio
+import json
 import sys
+from contextlib import suppress
 from datetime import timedelta
 
 import pytest
 from desk import text_of
 from outage import ONCE, commands_in
 
+from durable_console.doctor import examined
 from durable_flow import GiveUp, Retry, Saga, Undone
 
 HOUR = timedelta(hours=1)
@@ -228,3 +231,32 @@ async def test_the_offer_of_a_fork_says_that_a_failed_attempt_may_have_taken_eff
     await outage.fail("numbered_shipment/1")
     for said in await views(outage, "numbered_shipment/1"):
         assert "new idempotency keys: check first whether 'move 1' took effect" in said
+    assert "new idempotency keys" in await outage.do("retry numbered_shipment/1")
+    forked = await outage.follow(await outage.cli("show numbered_shipment/1"), "fork")
+    assert "the fork repeats that" in forked
+
+
+async def test_the_first_action_for_a_script_completes_the_saga(outage):
+    add_checkout(outage, ship(outage))
+    await outage.fail("checkout/1")
+    actions = json.loads(await outage.cli("show checkout/1 --json"))["recovery"]["actions"]
+    assert [one["kind"] for one in actions] == ["retry", "cancel"]
+
+
+async def test_the_lists_name_an_undo_that_a_finished_run_has_left_out(stored):
+    checkout = add_checkout(stored, ship(stored, retry=ONCE))
+
+    async def handled(run):
+        with suppress(Undone):
+            await checkout(run)
+
+    stored.functions["checkout"] = handled
+    await stored.fail("checkout/1")
+    stored.down.add("release")
+    await stored.fail("checkout/2")
+    lists = [await stored.cli(line) for line in ("list", "list --stuck", "runs checkout")]
+    notes = [one.said for one in await examined(stored.store) if one.verdict == "note"]
+    for said in *lists, " ".join(notes):
+        assert "Do by hand: 'undo: release' of checkout/2." in said
+    for said in await views(stored, "checkout/2"):
+        assert "Do by hand: 'undo: release'." in said

@@ -257,3 +257,9 @@ async def test_an_overdue_run_with_parallel_steps_is_offered_no_fork(outage, mon
     desk.clock.advance(timedelta(hours=2))
     shown = await desk.cli("show", "beside/1", "--full")
     assert commands_in(shown) == ["retry beside/1 --safe"]
+
+
+async def test_wake_says_that_a_delay_stays(outage):
+    await start(outage.store, "empty/1", delay=timedelta(hours=1))
+    assert "does not shorten a delay" in await outage.do("wake empty/1")
+    assert await outage.state("empty/1") == "sleeping"

@@ -57,7 +57,9 @@ class Shop:
 @pytest.mark.parametrize("caught", [(), (Undone,)])
 def test_an_undone_run_says_why_and_offers_no_retry_or_fork(caught, caplog):
     shop = Shop("ship", caught=caught)
-    assert shop.says("Its saga was undone: ")
+    assert shop.says("Its saga was undone")
+    assert "was undone: …" not in shop.shown
+    assert "last failure" not in shop.shown
     assert shop.says(REASON)
     assert "<b>ship" not in shop.page
     assert "durable:undo" not in shop.shown
