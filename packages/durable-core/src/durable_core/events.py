@@ -62,6 +62,10 @@ class StepRaised(OfStep):
     error: str
 
 
+class JobSnoozed(StepRaised):
+    """A job raised `Snooze`, and runs again later. The attempt has not failed."""
+
+
 class StepRecorded(OfStep):
     """A call of the pass wrote the call's record; `first` as in `Recorded`."""
 
