@@ -10,7 +10,6 @@ from uuid import uuid4
 
 from durable_flow import Finished, Retry, Run, Saga, Undone, serve, workflow
 
-FOREVER = Retry(attempts=sys.maxsize)
 BOOKINGS = ("flight", "hotel", "car")
 
 seats = {"flight": 1, "hotel": 1, "car": 0}
@@ -41,7 +40,9 @@ async def trip(run: Run) -> str:
             for what in BOOKINGS:
                 saga.undo(f"cancel {what}", cancel, what, key(what))
             for what in BOOKINGS:
-                await run.step(what, book, what, key(what), failures=(SoldOut,), retry=FOREVER)
+                await run.step(
+                    what, book, what, key(what), failures=(SoldOut,), retry=Retry.forever()
+                )
     except Undone as undone:
         return undone.reason
     return "booked"

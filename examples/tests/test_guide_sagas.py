@@ -157,11 +157,14 @@ async def test_the_counter_is_exact(page, tmp_path, free, refused):
 
 NEXT_LINE = "\n" + " " * 12
 REFUND = 'saga.undo("refund", refund, key("charge"))'
+FINISH = 'saga.finish("ship", ship, key("ship"), failures=(Refused,))'
+PLAIN = 'run.step("ship", ship, key("ship"), failures=(Refused,), retry=Retry.forever())'
 MISTAKES = {
     "a late undo": {REFUND: "", "if not await": f"{REFUND}{NEXT_LINE}if not await"},
     "one key": {'key("ship")': 'key("reserve")'},
-    "few attempts": {"FOREVER": "Retry(attempts=3)"},
-    "no shield": {"asyncio.shield(": "("},
+    "few attempts": {"Retry.forever()": "Retry(attempts=3)"},
+    "no finish": {FINISH: PLAIN},
+    "a lost reply as a refusal": {FINISH: FINISH.replace("Refused", "Exception")},
     "a call after the block": {'return "shipped"': 'await run.now("mail"); return "shipped"'},
 }
 
@@ -175,9 +178,9 @@ async def test_a_checkout_that_breaks_a_rule_goes_wrong(page, mistake):
 
 
 @pytest.mark.slow
-async def test_the_test_of_the_page_passes_only_with_the_shield(page):
+async def test_the_test_of_the_page_passes_only_with_finish(page):
     await page["test_checkout"]()
-    change_checkout(page, MISTAKES["no shield"])
+    change_checkout(page, MISTAKES["no finish"])
     with pytest.raises(AssertionError):
         await page["test_checkout"]()
 
@@ -214,27 +217,36 @@ async def test_the_deadline_waits_for_a_shipment_whose_reply_is_lost(page, durab
     assert order.ledger.standing == ["reserve", "charge", "ship"]
 
 
-async def test_a_timeout_around_the_block_refunds_such_a_shipment(page, durable):
-    change_checkout(page, {"with Saga": "with asyncio.timeout(600), Saga"})
+@pytest.mark.parametrize(
+    ("shipping", "standing"),
+    [(FINISH, ["reserve", "charge", "ship"]), (f"asyncio.shield({PLAIN})", ["ship"])],
+    ids=["finish", "shield"],
+)
+async def test_a_timeout_around_the_block_refunds_such_a_shipment_only_in_a_shield(
+    page, durable, shipping, standing
+):
+    change_checkout(page, {"with Saga": "with asyncio.timeout(600), Saga", FINISH: shipping})
     order = Order(page, durable)
     order.ledger.lost.add("ship")
     await order.place()
-    assert order.ledger.standing == ["ship"]
+    assert order.ledger.standing == standing
 
 
 @pytest.mark.parametrize("is_in_place", [True, False])
-async def test_only_a_check_before_the_charge_spares_an_unrecorded_shipment(
+async def test_only_a_check_before_the_charge_spares_an_unrecorded_shipment_in_a_shield(
     page, durable, is_in_place
 ):
-    change_checkout(page, {", retry=FOREVER": ""})  # so that, as after a kill, it leaves no record
+    shield = 'asyncio.shield(run.step("ship", ship, key("ship")))'  # leaves no record, like a kill
+    change_checkout(page, {FINISH: shield})
     order = Order(page, durable)
     order.ledger.lost.add("ship")
     await page["place_order"](durable, 1)
     await page["checkout"].signal(durable, 1, "approved", True)
     await order.after(timedelta(0))
-    place = "# Add a later check" if is_in_place else "await asyncio.shield("
     check = 'if await run.patched("fraud"): raise GiveUp("fraud")'
-    change_checkout(page, {place: check + NEXT_LINE + place})
+    early = {REFUND: REFUND + NEXT_LINE + check}
+    late = {"await asyncio": f"{check}{NEXT_LINE}await asyncio"}
+    change_checkout(page, {FINISH: shield} | (early if is_in_place else late))
     order.ledger.lost.clear()
     await order.after(HOUR)
     assert order.ledger.standing == (["reserve", "charge", "ship"] if is_in_place else ["ship"])
@@ -267,7 +279,7 @@ async def test_giving_up_an_undo_runs_the_others_and_skips_the_handler(page, dur
 
 
 async def test_the_log_of_an_open_block_has_the_line_of_the_page(page, durable, caplog):
-    change_checkout(page, {"asyncio.shield": "asyncio.sheild"})
+    change_checkout(page, {"saga.finish": "saga.finnish"})
     order = Order(page, durable)
     await order.place()
     assert "AttributeError" in (await order.after(72 * HOUR)).reason

@@ -121,7 +121,10 @@ async def test_a_step_without_a_policy_runs_again_after_its_cleanup(failing):
 )
 async def test_a_cancelled_saga_runs_its_failed_shielded_step_again(durable, down, state, last):
     shop = ReferenceShop("known-limitations", durable)
-    shop.deploy('key("ship"), failures=(Refused,), retry=FOREVER', 'key("ship")')
+    shop.deploy(
+        'saga.finish("ship", ship, key("ship"), failures=(Refused,))',
+        'asyncio.shield(run.step("ship", ship, key("ship")))',
+    )
     await shop.start("checkout", down={"ship"})
     await shop.cancel()
     assert await shop.outcome(down=down) == (state, ["charge", last])
