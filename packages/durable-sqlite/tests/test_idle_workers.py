@@ -60,9 +60,9 @@ async def fleet(durable, path, monkeypatch):
     monkeypatch.setattr(_idle_workers, "_REVIEW", 1000.0)
     notified = Writer._notified
 
-    def noting(self):
+    def noting(self, queue):
         fleet.woken.append(self)
-        notified(self)
+        notified(self, queue)
 
     monkeypatch.setattr(Writer, "_notified", noting)
     async with AsyncExitStack() as exits:
@@ -94,7 +94,7 @@ async def test_workers_that_are_full_pass_a_notification_on(fleet, durable, no_p
 
 async def test_the_others_poll_when_the_one_that_is_woken_hangs(fleet, durable, monkeypatch):
     monkeypatch.setattr(_idle_workers, "_REVIEW", 0.01)
-    hanging = _idle_workers.IdleWorkers(durable._connection.path, lambda _: True, lambda: None)
+    hanging = _idle_workers.IdleWorkers(durable._connection.path, lambda _: True, lambda _: None)
     hanging.listen(asyncio.get_running_loop(), "default")
     worker = await fleet.add()
     await until(lambda: worker._connection._writer.idle_workers.poll > _notifications.POLL)

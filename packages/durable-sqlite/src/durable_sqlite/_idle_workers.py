@@ -23,14 +23,14 @@ _REVIEW = 1.0  # seconds between two counts of the listeners ahead
 class IdleWorkers:
     """The channels of one store for wakeups.
 
-    `is_waiting` says whether a call waits for a queue, and `wake` makes such calls poll. `poll` is
-    the number of seconds between two checks of the file.
+    `is_waiting` says whether a call waits for a queue, and `wake` makes those of a queue poll, or
+    all with `None`. `poll` is the number of seconds between two checks of the file.
 
     Clauses: [SCH-NEXT-WAIT]
     """
 
     def __init__(
-        self, path: str, is_waiting: Callable[[str], bool], wake: Callable[[], None]
+        self, path: str, is_waiting: Callable[[str], bool], wake: Callable[[str | None], None]
     ) -> None:
         self._path, self._is_waiting, self._wake = path, is_waiting, wake
         # For `nudge`, and for releases up to 0.2, which know no other channel.
@@ -63,7 +63,7 @@ class IdleWorkers:
         if loop is not self._loop:
             self._stop_listening()
             self._loop = loop
-            self._everybody.listen(loop, self._wake)
+            self._everybody.listen(loop, partial(self._wake, None))
             self._review_timer = loop.call_later(_REVIEW, self._review, loop)
         if queue not in self._has_waited:
             self._channel(queue).listen(loop, partial(self._notified, queue))
@@ -82,7 +82,7 @@ class IdleWorkers:
 
     def _notified(self, queue: str) -> None:
         if self._is_waiting(queue):
-            self._wake()
+            self._wake(queue)
         else:
             self._channels[queue].pass_on()
 

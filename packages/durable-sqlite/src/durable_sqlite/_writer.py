@@ -136,7 +136,8 @@ class Writer:
         self._committed = Changes()  # by the work that the thread is doing
         self._jobs: list[Job[object]] = []
         self._waits: list[Wait[object]] = []
-        self._working = self._gathering = self._should_poll = False
+        self._working = self._gathering = False
+        self._should_poll: set[str] = set()  # the queues whose waiting calls have to
         self._lone = 0  # how many transactions in a row had one call
         self._watcher = LogWatcher(database.path)
         self._timer: asyncio.TimerHandle | None = None
@@ -153,7 +154,7 @@ class Writer:
             if not self._waits:
                 self._watcher.begin()
             self._waits.append(job)
-            self._should_poll = True
+            self._should_poll.add(job.queue)
         else:
             self._jobs.append(job)
         if not self._working and not self._gathering:
@@ -162,11 +163,14 @@ class Writer:
 
     def poll(self) -> None:
         """Makes the waiting calls poll again."""
-        self._should_poll = True
+        self._should_poll.update(wait.queue for wait in self._waits)
         self._send()
 
-    def _notified(self) -> None:
-        if self._waits:
+    def _notified(self, queue: str | None) -> None:
+        if queue is not None:
+            self._should_poll.add(queue)
+            self._send()
+        elif self._waits:
             self.poll()
 
     def _is_waiting(self, queue: str) -> bool:
@@ -223,7 +227,7 @@ class Writer:
                 or 1
             )
         jobs, self._jobs = self._jobs[:count], self._jobs[count:]
-        should_poll, self._should_poll, self._working = self._should_poll, False, True
+        should_poll, self._should_poll, self._working = self._should_poll, set(), True
         self._sent += 1
         # A call that is awaited here returns without a turn of the event loop. Other tasks need
         # turns, so not every call is.
@@ -325,27 +329,31 @@ class Writer:
         handover: Handover,
         jobs: Sequence[Job[object]],
         waits: Sequence[Wait[object]],
-        should_poll: bool,
+        should_poll: set[str],
     ) -> None:
         changed = False
         changes = self._committed = Changes()
         try:
-            due = self._due(waits) if should_poll else []
+            due = (
+                self._due([wait for wait in waits if wait.queue in should_poll])
+                if should_poll
+                else []
+            )
             if jobs and jobs[0].context is not None:
                 changed = self._alone(jobs[0], jobs[0].context)
             else:
                 changed = bool(jobs or due) and self._together((*jobs, *due), waits)
             if changed or due:
-                self._due([wait for wait in waits if not wait.done])
+                touched = changes.due | should_poll
+                self._due([wait for wait in waits if not wait.done and wait.queue in touched])
         except BaseException as error:  # whatever it is, a caller waits for a result
             self._database.close_if_broken(error)
             for job in (*jobs, *waits):
                 if not job.done:
                     job.fail(copy_error(error, self._database.path))
         is_watched = bool(changes.ended or changes.published)
-        handover.give(
-            partial(self._answer, jobs, should_poll or changed, changes if is_watched else None)
-        )
+        has_polled = bool(should_poll) or changed
+        handover.give(partial(self._answer, jobs, has_polled, changes if is_watched else None))
         if changes.due:
             self.idle_workers.notify(changes.due)
         for queue in changes.left_to_keepers:
@@ -381,7 +389,7 @@ class Writer:
                     job.make(tx)
                 if tx.changes.due:
                     for wait in waits:
-                        if not wait.done:
+                        if not wait.done and wait.queue in tx.changes.due:
                             wait.make(tx)
             self._committed.add(tx.changes)
             return bool(tx.changes.due)

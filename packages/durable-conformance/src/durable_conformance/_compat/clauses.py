@@ -37,4 +37,11 @@
     whose workflow has no keeper, or that is in another queue than the keeper's.
 [AFF-SAME] A wakeup that is left MUST keep its position and its counts, and MUST NOT hide
     those behind it. Priorities and paused queues apply to the keeper as to any other.
+[QUE-VIEW] A view MUST behave as the store would if it were opened for that queue, with the
+    same options and optional protocols. The store stays in its own queue.
+[QUE-VIEW-WAIT] The `begin` calls of many views MUST be able to wait concurrently, each
+    waking for its own queue, and MUST NOT hold up other calls. Views SHOULD share the
+    store's connections, also those on which they wait.
+[QUE-PUT-BACK] `put_back` MUST act as `hand_back` without a delay, except that the wakeup
+    keeps its position in the queue. Its priority counts once, however often it is put back.
 """

@@ -178,9 +178,9 @@ def own_despite_a_pause(old, self, now, left):
     return own_first(old, self, now, left) if self.wakeups.paused else old(self, now, left)
 
 
-wrong("AFF-SAME", "to leave a wakeup counts as an attempt", put_back=counts_an_attempt)
-wrong("AFF-SAME", "a left wakeup goes to the end", put_back=to_the_end)
-wrong("AFF-SAME", "a left wakeup loses its priority", put_back=drops_the_priority)
+wrong("AFF-SAME", "to leave a wakeup counts as an attempt", leave_in_queue=counts_an_attempt)
+wrong("AFF-SAME", "a left wakeup goes to the end", leave_in_queue=to_the_end)
+wrong("AFF-SAME", "a left wakeup loses its priority", leave_in_queue=drops_the_priority)
 wrong("AFF-SAME", "a page of left wakeups hides the rest", next_workflow=reads_one_page)
 wrong("AFF-SAME", "a keeper takes its own first", next_workflow=own_first_unless_paused)
 wrong("AFF-SAME", "a keeper ignores a paused queue", next_workflow=own_despite_a_pause)

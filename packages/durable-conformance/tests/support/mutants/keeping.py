@@ -127,7 +127,7 @@ class Keeping(Durable):
         times = [self.wakeups.next_due(), *self.deadlines(left)]
         self.next_look = min(filter(None, times), default=None)
         for workflow in left:
-            self.put_back(workflow, now)
+            self.leave_in_queue(workflow, now)
         self.note_turns(len(turns), limit, waits)
         return turns or None
 
@@ -137,7 +137,7 @@ class Keeping(Durable):
     def deadlines(self, left):
         return [self.preferences[workflow].deadline for workflow in left]
 
-    def put_back(self, workflow, now):
+    def leave_in_queue(self, workflow, now):
         queue = self.wakeups
         position = queue._taken_at[workflow]
         order = earlier(position.due, queue._ahead.get(workflow, timedelta(0)))

@@ -26,23 +26,24 @@ class Preferences:
     """Decides for which cached workflows one run of a worker asks."""
 
     def __init__(self, settings: WorkerSettings) -> None:
-        self._store = settings.durable
         self._monotonic = settings.monotonic
         self._sampled_at = self._monotonic()
         self._sampled_cpu = time.process_time()
         self._is_busy = False
         self._next_move = -math.inf
 
-    def ask(self, turn: Turn, period: timedelta, *, records: int, is_alone: bool) -> None:
+    def ask(
+        self, store: object, turn: Turn, period: timedelta, *, records: int, is_alone: bool
+    ) -> None:
         """Asks for the wakeup that follows a turn. `is_alone`: the worker has no other turn."""
-        if not offers(self._store, Affinity):
+        if not offers(store, Affinity):
             return
         now = self._monotonic()
         self._sample(now)
         if self._is_busy and not is_alone and now >= self._next_move:
             self._next_move = max(self._next_move, now - _BURST) + records / _MOVED_RECORDS
         else:
-            self._store.prefer(turn, period)
+            store.prefer(turn, period)
 
     def _sample(self, now: float) -> None:
         elapsed = now - self._sampled_at

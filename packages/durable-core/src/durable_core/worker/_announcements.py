@@ -6,6 +6,7 @@
 """
 
 import asyncio
+from collections.abc import Iterable
 from datetime import timedelta
 
 from durable_core._engine.failure_report import reason_of
@@ -22,7 +23,7 @@ _LAST = 1.0  # seconds for which the last announcement may delay the end of the 
 
 
 class Announcer:
-    """Announces one run of a worker."""
+    """Announces one run of a worker in one queue."""
 
     def __init__(self, settings: WorkerSettings, router: Router[E]) -> None:
         self._settings = settings
@@ -35,12 +36,13 @@ class Announcer:
         if self._settings.name and offers(store, Roster):
             self._task = asyncio.create_task(self._announce_during(store, polling))
 
-    async def close(self) -> None:
-        """Waits briefly for the last announcement."""
-        if self._task is not None:
-            await asyncio.wait((self._task,), timeout=_LAST)
-            while self._task.cancel():  # a driver may answer a cancellation by waiting
-                await asyncio.wait((self._task,), timeout=_LAST)
+    @staticmethod
+    async def close(announcers: Iterable["Announcer"]) -> None:
+        """Waits briefly for their last announcements."""
+        tasks = [one._task for one in announcers if one._task is not None]
+        while tasks:  # a driver may answer a cancellation by waiting
+            await asyncio.wait(tasks, timeout=_LAST)
+            tasks = [task for task in tasks if task.cancel()]
 
     async def _announce_during(self, store: Roster, polling: asyncio.Task[None]) -> None:
         while not polling.done():

@@ -1,0 +1,89 @@
+"""One worker serves several queues, on every store."""
+
+import asyncio
+from collections import Counter
+from datetime import timedelta
+
+from durable_core import Finished, Run, Worker, result, start, status
+from durable_flow import current_store
+
+WAIT = timedelta(seconds=60)
+
+
+async def where(run: Run) -> str:
+    async def look() -> str:
+        return current_store().scheduler.queue
+
+    return await run.step("look", look)
+
+
+async def parent(run: Run) -> str:
+    await run.sleep("nap", timedelta(milliseconds=60))
+    return await run.child("child", run.workflow.replace("parent", "where"), None, returns=str)
+
+
+class Gate:
+    """A workflow that keeps its slot until the gate opens."""
+
+    def __init__(self):
+        self.entered = asyncio.Queue()
+        self.opened = asyncio.Event()
+
+    async def hold(self, run: Run) -> None:
+        async def wait() -> None:
+            self.entered.put_nowait(run.workflow)
+            await self.opened.wait()
+
+        await run.step("wait", wait)
+
+
+async def test_timers_and_children_stay_in_their_queue(durable):
+    queues = [f"q{number}" for number in range(14)]
+    async with Worker(durable, queues=queues, limit=3).running([parent, where]):
+        for queue in queues:
+            await start(durable, f"parent/{queue}", None, queue=queue)
+        for queue in queues:
+            assert await result(durable, f"parent/{queue}", wait=WAIT) == Finished(queue)
+
+
+async def test_backlogs_divide_the_slots(durable):
+    gate = Gate()
+    for queue in "ab":
+        for number in range(8):
+            await start(durable, f"hold/{number}{queue}", None, queue=queue)
+    async with Worker(durable, queues=["a", "idle", "b"], limit=6).running([gate.hold]):
+        assert Counter([(await gate.entered.get())[-1] for _ in range(6)]) == {"a": 3, "b": 3}
+        gate.opened.set()
+
+
+async def test_a_full_worker_keeps_no_job_from_an_idle_one(durable, place):
+    gate = Gate()
+    async with Worker(durable, queues=["b", "a"], limit=1).running([gate.hold, where]):
+        await start(durable, "hold/1", None, queue="a")
+        await gate.entered.get()
+        await start(durable, "where/1", None, queue="b")
+        async with place.open() as other, Worker(other, queues=["b"]).running([where]):
+            assert await result(other, "where/1", wait=WAIT) == Finished("b")
+        gate.opened.set()
+
+
+async def test_a_pause_stops_one_queue(durable):
+    await durable.pause_queue("a")
+    async with Worker(durable, queues=["a", "b"], limit=1).running([where]):
+        for queue in "ab":
+            await start(durable, f"where/{queue}", None, queue=queue)
+        assert await result(durable, "where/b", wait=WAIT) == Finished("b")
+        assert (await status(durable, "where/a")).state == "due"
+        await durable.resume_queue("a")
+        assert await result(durable, "where/a", wait=WAIT) == Finished("a")
+
+
+async def test_a_shutdown_requeues_each_workflow_in_its_queue(durable):
+    gate = Gate()
+    async with Worker(durable, queues=["a", "b"], grace=timedelta(0)).running([gate.hold]):
+        for queue in "ab":
+            await start(durable, f"hold/{queue}", None, queue=queue)
+            await gate.entered.get()
+    for queue in "ab":
+        (turn,) = await durable.in_queue(queue).begin(WAIT, WAIT, limit=2)
+        assert (turn.holder.workflow, turn.delivery.attempt) == (f"hold/{queue}", 1)
