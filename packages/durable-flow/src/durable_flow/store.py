@@ -47,12 +47,12 @@ def current_store() -> _StoreOrClient:
 
     Example:
         ```python
-        async def confirm(key: int, once: str) -> None:
-            await order.signal(current_store(), key, "paid", True, once=once)
+        async def confirm(key: int) -> None:
+            await order.signal(current_store(), key, "paid", True)
 
 
-        def confirm_blocking(key: int, once: str) -> None:
-            current_store().signal(order, key, "paid", True, once=once)
+        def confirm_blocking(key: int) -> None:
+            current_store().signal(order, key, "paid", True)
         ```
     """
     return cast("_StoreOrClient", _store_for_caller())
