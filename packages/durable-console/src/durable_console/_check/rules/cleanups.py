@@ -10,6 +10,7 @@ from durable_console._check.rules.handlers import (
     CATCH_CANCELLED,
     caught_by,
     durable_tries,
+    is_below_finish,
     is_passed_to,
     is_shielded,
 )
@@ -123,6 +124,8 @@ def unprotected_cleanup(program: Program, scope: Scope) -> Iterator[Mistake]:
     if program.is_always_under(is_shielded, scope):
         return
     for node in durable_tries(program, scope):
+        if is_below_finish(program, scope, node):
+            continue
         work: list[ast.Call] = []
         for call in reversed(calls_in(*node.finalbody)):
             if program.find(_WORK, scope, call):

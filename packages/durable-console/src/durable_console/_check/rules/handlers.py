@@ -3,12 +3,14 @@
 import ast
 from collections.abc import Iterator
 
+from durable_console._check.calls import SAGA
 from durable_console._check.program import DURABLE_CALL, Program
 from durable_console._check.scopes import Scope
 from durable_console._check.syntax import (
     FUNCTIONS,
     TRIES,
     field_of,
+    start,
 )
 from durable_console._check.values import Value
 
@@ -74,7 +76,35 @@ def is_passed_to(program: Program, scope: Scope, inner: ast.AST, function: str) 
 
 
 def is_shielded(program: Program, scope: Scope, call: ast.Call) -> bool:
-    """Returns whether a call goes to `asyncio.shield`, or may get there through a variable."""
-    if is_passed_to(program, scope, call, "asyncio.shield"):
+    """Returns whether a call may go to `asyncio.shield`, or a `saga.finish` protects it."""
+    if is_passed_to(program, scope, call, "asyncio.shield") or is_below_finish(
+        program, scope, call
+    ):
         return True
     return "shield" in scope.methods_called and not scope.is_inside(call, ast.Await)
+
+
+def is_saga(program: Program, scope: Scope, node: ast.AST) -> bool:
+    """Returns whether a node is the `with` of a saga."""
+    if not isinstance(node, ast.With | ast.AsyncWith):
+        return False
+    return program.name(scope, node.items[0].context_expr) == SAGA
+
+
+def is_below_finish(program: Program, scope: Scope, inner: ast.AST) -> bool:
+    """Returns whether a node comes after a statement with `saga.finish`, in the same block."""
+    if "finish" not in scope.methods_called:
+        return False
+    around = dict(scope.around(inner))
+
+    def precedes(finish: ast.Call) -> bool:
+        for node, child in scope.around(finish):
+            if other := around.get(node):
+                is_in_same_body = field_of(node, child) == field_of(node, other)
+                return isinstance(child, ast.stmt) and is_in_same_body
+            if is_saga(program, scope, node):
+                break
+        return False
+
+    earlier = (call for call in scope.calls if start(call) < start(inner))
+    return any(program.is_finish(scope, call) and precedes(call) for call in earlier)
