@@ -78,13 +78,13 @@ def _(real, *arguments, **options):
 
 
 @breaks("RUN-CACHE-SPREADS", "durable_core.worker._affinity:Preferences.ask", "nothing moves")
-def _(real, *arguments, records, is_alone):
-    real(*arguments, records=records, is_alone=True)
+def _(real, *arguments, records, other_turns):
+    real(*arguments, records=records, other_turns=0)
 
 
 @breaks("RUN-CACHE-SPREADS", "durable_core.worker._affinity:Preferences.ask", "everything moves")
-def _(real, *arguments, records, is_alone):
-    real(*arguments, records=0, is_alone=is_alone)
+def _(real, *arguments, records, other_turns):
+    real(*arguments, records=0, other_turns=other_turns)
 
 
 @breaks("RUN-CACHE-PACED", "durable_core.worker._cache:Cache._trim", "all that is old goes at once")

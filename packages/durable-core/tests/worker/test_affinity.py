@@ -46,20 +46,20 @@ async def chat(run):
 
 
 @asynccontextmanager
-async def working(*, beside_a_job=False, **options):
-    store, has_begun, may_end = Store(), asyncio.Event(), asyncio.Event()
+async def working(*, jobs=0, **options):
+    store, has_begun, may_end = Store(), asyncio.Semaphore(0), asyncio.Event()
 
     async def long_step() -> None:
-        has_begun.set()
+        has_begun.release()
         await may_end.wait()
 
     async def job(run):
         await run.step("long", long_step)
 
     async with Worker(store, **options).running([chat, job]):
-        if beside_a_job:
-            await start(store, "job/1")
-            await has_begun.wait()
+        for number in range(jobs):
+            await start(store, f"job/{number}")
+            await has_begun.acquire()
         try:
             yield store
         finally:
@@ -112,7 +112,7 @@ async def test_a_draining_worker_does_not_ask():
 
 async def test_a_busy_worker_lets_a_bounded_number_of_records_move(use_cpu):
     """RUN-CACHE-SPREADS"""
-    async with working(beside_a_job=True) as store:
+    async with working(jobs=1) as store:
         use_cpu(store, 1.0)
         periods = [await store.asked_for(f"chat/{number}", 120) for number in range(5)]
         assert [period is None for period in periods] == [True, True, True, False, False]
@@ -120,9 +120,19 @@ async def test_a_busy_worker_lets_a_bounded_number_of_records_move(use_cpu):
         assert await store.asked_for("chat/later", 120) is None
 
 
-@pytest.mark.parametrize(("share", "beside_a_job"), [(0.5, True), (1.0, False)])
-async def test_a_workflow_stays_unless_it_competes_for_the_cpu(use_cpu, share, beside_a_job):
+@pytest.mark.parametrize(("share", "jobs"), [(0.5, 1), (1.0, 0)])
+async def test_twin_a_workflow_stays_with_a_worker_that_has_little_else(use_cpu, share, jobs):
     """RUN-CACHE-SPREADS"""
-    async with working(beside_a_job=beside_a_job) as store:
-        use_cpu(store, share)
-        assert await store.asked_for("chat/1", 40) is not None
+    async with working(jobs=jobs) as store:
+        for number in range(5):
+            use_cpu(store, share)
+            assert await store.asked_for(f"chat/{number}", 40) is not None
+
+
+@pytest.mark.parametrize(("jobs", "moved"), [(0, 0), (1, 1), (5, 5), (20, 20)])
+async def test_the_more_turns_pile_up_the_more_workflows_move(use_cpu, jobs, moved):
+    """RUN-CACHE-SPREADS: they use no CPU, as when they wait for a model."""
+    async with working(jobs=jobs, cache=WorkflowCache(min_records=0)) as store:
+        use_cpu(store, 0.0)
+        periods = [await store.asked_for(f"chat/{number}", 1) for number in range(20)]
+        assert periods.count(None) == moved

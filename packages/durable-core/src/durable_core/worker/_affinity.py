@@ -2,11 +2,13 @@
 
 [RUN-CACHE-STAYS] A worker that caches a workflow asks a store with `Affinity` for the workflow's
     next wakeup, unless the worker takes no more work.
-[RUN-CACHE-SPREADS] A worker whose passes compete for its CPU leaves some cached workflows to any
-    worker. The longer their histories are, the fewer it leaves.
+[RUN-CACHE-SPREADS] A worker with several turns leaves some wakeups of cached workflows to any
+    worker: about one in 20 for each other turn, or all while the turns compete for its CPU. The
+    longer their histories are, the fewer it leaves.
 
-Reason for RUN-CACHE-SPREADS: Workflows that one worker took in a burst would otherwise share one
-core indefinitely. But each move costs a replay, and unbounded moves would overload a busy fleet.
+Reason for RUN-CACHE-SPREADS: Workflows that one worker took in a burst would otherwise share its
+core, its model or its pool indefinitely. Whatever the bottleneck is, turns pile up before it. But
+each move costs a replay, and unbounded moves would overload a busy fleet.
 """
 
 import math
@@ -18,6 +20,7 @@ from durable_core.worker._settings import WorkerSettings
 
 _BUSY = 0.7  # the share of one core from which the process counts as busy
 _SAMPLE = 0.1  # seconds over which that share is measured, at least
+_OVERLAPS_PER_MOVE = 20  # an overlap: a cached workflow pauses beside one other turn
 _MOVED_RECORDS = 100  # a second: what other workers may have to replay for a busy one
 _BURST = 3.0  # seconds for which that allowance adds up
 
@@ -30,17 +33,21 @@ class Preferences:
         self._sampled_at = self._monotonic()
         self._sampled_cpu = time.process_time()
         self._is_busy = False
+        self._overlaps = 0  # since the last move
         self._next_move = -math.inf
 
     def ask(
-        self, store: object, turn: Turn, period: timedelta, *, records: int, is_alone: bool
+        self, store: object, turn: Turn, period: timedelta, *, records: int, other_turns: int
     ) -> None:
-        """Asks for the wakeup that follows a turn. `is_alone`: the worker has no other turn."""
+        """Asks for the wakeup that follows a turn, unless the workflow is to move."""
         if not offers(store, Affinity):
             return
         now = self._monotonic()
         self._sample(now)
-        if self._is_busy and not is_alone and now >= self._next_move:
+        self._overlaps += other_turns
+        is_loaded = self._is_busy or self._overlaps >= _OVERLAPS_PER_MOVE
+        if other_turns and is_loaded and now >= self._next_move:
+            self._overlaps = 0
             self._next_move = max(self._next_move, now - _BURST) + records / _MOVED_RECORDS
         else:
             store.prefer(turn, period)
