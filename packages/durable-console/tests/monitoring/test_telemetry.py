@@ -21,6 +21,7 @@ from durable_conformance.memory import MemoryDurable
 from durable_console._metrics import MAX_NAMES, MAX_STEPS, Instruments
 from durable_console.telemetry import Health, Telemetry, link_to
 from durable_core import Retry, Run, Worker, cancel, start
+from durable_flow import BlockingClient, Snooze
 
 
 @dataclass
@@ -320,3 +321,15 @@ async def test_a_worker_is_judged_by_its_own_queue_unless_that_is_paused(is_paus
             (backlog,) = points(process, "durable.queue.oldest_due")
             assert (backlog.attributes["durable.queue"], backlog.value) == (queue, 300)
             assert len(points(process, "durable.workflows")) == 7
+
+
+async def test_a_snooze_is_no_error() -> None:
+    @BlockingClient("memory://").job(name="poll")
+    async def poll() -> None:
+        raise Snooze(timedelta(hours=1))
+
+    process = Process(MemoryDurable())
+    await poll.workflow.start(process.store, 1, {})
+    await Worker(process.store, observer=process.telemetry).settle([poll.workflow])
+    assert process.names() == ["run", "poll pass"]
+    assert all(span.status.is_ok for span in process.spans())
