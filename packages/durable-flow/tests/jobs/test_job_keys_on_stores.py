@@ -14,7 +14,7 @@ from sqlalchemy.orm import sessionmaker
 import durable_core
 from durable_core import Failed, Finished, Retry, Worker
 from durable_flow.blocking import BlockingClient
-from durable_flow.jobs import current_job, eager
+from durable_flow.jobs import Snooze, current_job, eager
 from durable_flow.sqlalchemy import transactional
 from orm_worker import Base, Row
 
@@ -311,3 +311,23 @@ def test_a_transaction_that_is_passed_takes_over_fifty_waiting_keys(client, sess
             reindex.options(waiting_key=key, connection=session).delay() for key in range(60)
         ]
     assert handles[-1].status().state == "due"
+
+
+@in_sql
+def test_a_snooze_rolls_back_the_rows_and_the_jobs_of_a_transactional_job(client, sessions):
+    @client.job(name="mail")
+    def mail(): ...
+
+    @client.job(name="poll")
+    @transactional(sessions)
+    def poll(session):
+        session.add(Row(id=1))
+        session.flush()
+        mail.options(key=1, connection=session).delay()
+        raise Snooze(timedelta(hours=1))
+
+    handle = poll.delay()
+    settle(client, poll)
+    assert (handle.status().state, mail.handle(1).status()) == ("sleeping", None)
+    with sessions.begin() as session:
+        session.add(Row(id=1))  # which neither a row nor a lock prevents
