@@ -61,7 +61,7 @@ def test_the_store_in_the_test_database(database):
 
 
 def test_simulate(database):
-    run("pytest", "check_simulate.py", database=database)
+    assert "teardown test databases" not in run("pytest", "check_simulate.py", database=database)
 
 
 @pytest.mark.parametrize("database", ["sqlite"], indirect=True)
