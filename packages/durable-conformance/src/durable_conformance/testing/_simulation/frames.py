@@ -1,14 +1,13 @@
 """Finds the lines of the application and its tests among those of libraries."""
 
 import inspect
+import sys
 import traceback
 from collections.abc import Iterable
 from itertools import takewhile
 from pathlib import Path
 from types import FrameType
 from typing import NamedTuple
-
-_LIBRARIES = ("durable_", "unittest.", "asyncio.", "concurrent.", "contextlib", "threading")
 
 
 class Line(NamedTuple):
@@ -32,15 +31,21 @@ def calling_line() -> Line | None:
     return _first_own(takewhile(lambda entry: _module_of(entry[0]) != "asyncio.runners", stack))
 
 
-def is_installed(file: str) -> bool:
-    """Returns whether a file belongs to a third-party package."""
-    return "site-packages" in file or "dist-packages" in file
+def is_standard(module: str) -> bool:
+    """Returns whether a module belongs to the standard library."""
+    return module.partition(".")[0] in sys.stdlib_module_names
+
+
+def is_own(module: str, file: str) -> bool:
+    """Returns whether a module belongs to the application or its tests."""
+    is_installed = "site-packages" in file or "dist-packages" in file
+    return not (is_installed or is_standard(module) or module.startswith("durable_"))
 
 
 def _first_own(frames: Iterable[tuple[FrameType, int]]) -> Line | None:
     for frame, number in frames:
-        file = frame.f_code.co_filename
-        if not _module_of(frame).startswith(_LIBRARIES) and not is_installed(file):
+        module, file = _module_of(frame), frame.f_code.co_filename
+        if is_own(module, file):
             text = traceback.FrameSummary(file, number, "").line
             return Line(f"{Path(file).name}:{number}", text or "")
     return None

@@ -10,7 +10,7 @@ from functools import partial
 from types import FunctionType, ModuleType, SimpleNamespace
 from typing import cast
 
-from durable_conformance.testing._simulation.frames import is_installed
+from durable_conformance.testing._simulation.frames import is_own, is_standard
 
 # The attributes by which the engine knows a mock, also one of the backport.
 OF_MOCKS = "assert_called_once_with"
@@ -48,7 +48,7 @@ def is_client(value: object, depth: int = _DEEPEST) -> bool:
     if is_mock(value) or is_function(value):
         return True
     if isinstance(value, ModuleType):
-        return not _is_standard(value.__name__)
+        return not is_standard(value.__name__)
     kind = value if isinstance(value, type) else type(value)
     if kind is not SimpleNamespace and _is_value_type(kind):
         return False
@@ -61,9 +61,8 @@ def is_session(result: object) -> bool:
     """Tells the result of `client.session()` from a file, or from a response of a library."""
     module = type(result).__module__
     file = getattr(sys.modules.get(module), "__file__", None) or ""
-    is_own = not (_is_standard(module) or is_installed(file))
     is_manager = issubclass(type(result), (AbstractContextManager, AbstractAsyncContextManager))
-    return is_manager and (is_own or module == "contextlib")
+    return is_manager and (is_own(module, file) or module == "contextlib")
 
 
 def name_of_fake(fake: object) -> str:
@@ -82,12 +81,8 @@ def name_of_fake(fake: object) -> str:
     return kind.__name__ if has_class else vars(fake).get("_mock_name") or ""
 
 
-def _is_standard(module: str) -> bool:
-    return module.partition(".")[0] in sys.stdlib_module_names
-
-
 def _is_value_type(kind: type) -> bool:
-    if _is_standard(kind.__module__) or issubclass(kind, (BaseException, Enum)):
+    if is_standard(kind.__module__) or issubclass(kind, (BaseException, Enum)):
         return True
     has_equality = inspect.getattr_static(kind, "__eq__") is not object.__eq__
     return has_equality and not is_dataclass(kind)  # many fakes are dataclasses
