@@ -34,11 +34,16 @@ def test_both_scenarios_pass(tmp_path):
 
 
 def test_an_undo_below_the_charge_gives_the_message_of_the_guide(tmp_path):
-    swapped = re.sub(r"( +saga\.undo.*\n)(.*\n)", r"\2\1", PAGE)
+    swapped = re.sub(r"( +saga\.undo.*\n)((?:.*\n){3})", r"\2\1", PAGE)
     output = run_pytest(tmp_path, swapped, "test_booking")
     (shown,) = re.findall(r"```text\n(.*?)```", PAGE, re.DOTALL)
     for line in shown.splitlines():
         assert line.removesuffix("...") in output
+
+
+def test_a_payout_in_an_ordinary_step_is_found(tmp_path):
+    output = run_pytest(tmp_path, PAGE.replace("saga.finish(", "run.step("), "test_booking")
+    assert "assert (0, 500) == (0, 0)" in output
 
 
 def test_only_the_second_scenario_finds_a_booking_that_fails_with_its_mail(tmp_path):
