@@ -41,7 +41,9 @@ def project(request, tmp_path):
 
 @pytest.mark.slow
 @on_both
-@pytest.mark.parametrize("flags", ["", pytest.param("--preload", marks=on_linux)])
+@pytest.mark.parametrize(
+    "flags", ["", "--queues mail,default", pytest.param("--preload", marks=on_linux)]
+)
 def test_the_workflows_of_a_dead_process_resume_after_the_duration(project, flags):
     """RUN-COMMAND-TAKEOVER"""
     jobs = {f"job{number}": "plain" for number in range(25)} | {"print": "limited"}

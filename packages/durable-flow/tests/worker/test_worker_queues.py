@@ -1,0 +1,145 @@
+"""`--queues`, and the warnings of `--queue`."""
+
+import argparse
+import os
+import re
+import sys
+from datetime import timedelta
+
+import pytest
+from supervised import PATIENCE, supervised
+
+from durable_core import Finished
+from durable_core.errors import Misconfigured
+from durable_flow import BlockingClient, worker
+
+WAIT = timedelta(seconds=PATIENCE)
+on_posix = pytest.mark.skipif(os.name != "posix", reason="the supervisor needs Linux or macOS")
+on_linux = pytest.mark.skipif(sys.platform != "linux", reason="only Linux has this feature")
+
+PLAIN = """
+import durable_core
+from durable_flow import BlockingClient
+
+job = BlockingClient("sqlite:///shop.db").job
+
+def store():
+    return durable_core.open("sqlite:///shop.db")
+"""
+JOBS = """
+import logging
+from datetime import timedelta
+from durable_flow import current_store
+
+@job(name="where", queue="mail")
+async def where() -> str:
+    return current_store().scheduler.queue
+
+@job(name="tick", queue="clock", every=timedelta(seconds=1))
+async def tick() -> None:
+    logging.warning("tick in %s", current_store().scheduler.queue)
+"""
+SETTINGS = """
+from datetime import timedelta
+INSTALLED_APPS = ["durable_flow.django"]
+DATABASES = {"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": "site.db"}}
+DURABLE = {
+    "URL": "sqlite:///shop.db",
+    "SCHEDULES": {"where": {"every": timedelta(days=1), "input": {}, "queue": "nightly"}},
+}
+"""
+
+
+def parse(line):
+    parser = argparse.ArgumentParser()
+    worker.add_arguments(parser)
+    worker.add_extra_arguments(parser)
+    return parser.parse_args(["shop", *line.split()])
+
+
+def command_in(folder, flags):
+    (folder / "shop_jobs.py").write_text(PLAIN + JOBS)
+    command = [sys.executable, "-m", "durable_flow.worker", "shop_jobs", *flags.split()]
+    return supervised(folder, command, DURABLE_URL="sqlite:///shop.db")
+
+
+@pytest.fixture
+def client(tmp_path):
+    with BlockingClient(f"sqlite:///{tmp_path}/shop.db") as client:
+        yield client
+
+
+def runs_in(client, queue):
+    client.start(f"where/{queue}", {}, queue=queue)
+    return client.result(f"where/{queue}", wait=WAIT) == Finished(queue)
+
+
+@pytest.mark.parametrize("line", ["-Q a", "--q a", "--queu=a", "--queue a", "-Q a -Q a"])
+def test_twin_one_queue_keeps_its_flags_and_gets_no_warning(line, capsys):
+    assert parse(line).queue == "a"
+    assert capsys.readouterr().err == ""
+
+
+def test_the_last_of_several_flags_wins_with_a_warning(capsys):
+    assert parse("-Q a -Q b -Q c").queue == "c"
+    advice = capsys.readouterr().err.rpartition("write ")[2]
+    assert parse(advice).queues == ["a", "b", "c"]
+
+
+def test_lists_add_up():
+    assert parse("--queues a,b --queues=c").queues == ["a", "b", "c"]
+
+
+@pytest.mark.parametrize("queues", ["a,,b", "", [], ["a", 1]])
+def test_wrong_names_are_refused_before_the_import(queues):
+    with pytest.raises(Misconfigured, match="--queues takes names such as mail,reports"):
+        worker.run(["missing"], queues=queues)
+
+
+@pytest.mark.slow
+@on_posix
+@pytest.mark.parametrize(
+    "flags", ["--app shop_jobs:store", "--max-runs 2", pytest.param("--preload", marks=on_linux)]
+)
+def test_each_queue_has_its_jobs_and_schedules(tmp_path, client, flags):
+    with command_in(tmp_path, f"-Q x,y --queues mail,clock {flags}") as running:
+        assert runs_in(client, "mail")
+        assert runs_in(client, "x,y")
+        running.wait_for("tick in clock")
+        assert running.stop() == 0
+    assert "--queue" not in running.log
+
+
+@pytest.mark.slow
+@on_posix
+def test_a_comma_is_part_of_one_name_with_a_warning(tmp_path, client):
+    with command_in(tmp_path, "-Q mail,clock --processes 1") as running:
+        assert runs_in(client, "mail,clock")
+        assert running.stop() == 0
+    assert running.log.count("write --queues mail,clock") == 1
+
+
+@pytest.mark.slow
+@on_posix
+def test_django_logs_the_flag_that_serves_everything(tmp_path, client):
+    (tmp_path / "shop_jobs.py").write_text(f"from durable_flow.django import job\n{JOBS}")
+    (tmp_path / "site_settings.py").write_text(SETTINGS)
+    command = [
+        sys.executable,
+        "-m",
+        "django",
+        "durable_worker",
+        "shop_jobs",
+        "--settings=site_settings",
+    ]
+    with supervised(tmp_path, [*command, "-Q", "mail"]) as running:
+        running.wait_for(" runs ")
+    advice = re.search(r"all declared jobs, write (.*)", running.log)[1]
+    assert advice == "--queues mail,clock,default,nightly"
+    with supervised(tmp_path, [*command, *advice.split()]) as running:
+        running.wait_for("tick in clock")
+        assert runs_in(client, "mail")
+        assert client.status("schedule:where").other_queue == ""
+        assert running.stop() == 0
+    assert "--queue" not in running.log
+    assert "left to the workers" not in running.log
