@@ -144,14 +144,14 @@ async def test_one_caught_exception_fails_the_workflow(failing):
     assert await failing.outcome() == ("finished", ["alert", "mail"])
 
 
-@pytest.mark.parametrize(("option", "state"), [("", "failed"), (", retry=Retry()", "finished")])
-async def test_each_message_uses_up_an_attempt_of_a_step_without_retry(failing, option, state):
+@pytest.mark.parametrize("option", ["", ", retry=Retry()"])
+async def test_messages_do_not_use_up_the_attempts_of_a_step(failing, option):
     failing.deploy(", retry=Retry()", option)
     await failing.start("greeting", down={"hello"}, hours=0)
     for number in range(19):
         await failing.started.send(failing.store, 1, number)
         await failing.work(down={"hello"}, hours=0)
-    assert (await failing.outcome())[0] == state
+    assert (await failing.outcome())[0] == "finished"
 
 
 @pytest.mark.parametrize(("is_caught", "result"), [(False, "no opinion"), (True, "late")])
