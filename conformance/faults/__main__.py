@@ -13,6 +13,7 @@ import traceback
 from pathlib import Path
 from typing import Final
 
+from conformance.compatibility.releases import LAST
 from conformance.faults.drive import Plan, ran
 from conformance.faults.faults import faults_of
 from conformance.faults.places import PLACES
@@ -39,6 +40,9 @@ def main(arguments: list[str]) -> int:
         metavar="FAULT,FAULT",
         help="only these; otherwise all that the store can have",
     )
+    parser.add_argument(
+        "--mixed", action="store_true", help="add a worker that runs the last release"
+    )
     options = parser.parse_args(arguments)
     named: list[str] = options.only.split(",") if options.only else []
     known = [name for lane in faults_of(options.store, named) for name in lane]
@@ -51,10 +55,10 @@ def main(arguments: list[str]) -> int:
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     logging.disable()  # drivers say a lot about a server that is away
     room = Path(tempfile.mkdtemp(prefix="durable-faults-"))
+    beside = LAST if options.mixed else None
+    plan = Plan(options.store, options.seed, options.minutes * 60, tuple(only), beside=beside)
     try:
-        report = asyncio.run(
-            ran(Plan(options.store, options.seed, options.minutes * 60, tuple(only)), room)
-        )
+        report = asyncio.run(ran(plan, room))
     except Exception:
         traceback.print_exc()
         print(f"NOT JUDGED: the run broke off, for the reason above. {LOGS} {room}")

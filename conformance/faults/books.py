@@ -7,9 +7,11 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import TypeAlias
 
+from conformance.faults.exports import Export
 from conformance.faults.payouts import Payout
 from conformance.faults.sagas import Purchase
 from conformance.faults.workload import Ended, Transfer
+from durable_core import Failed
 from examples.payments.ledger import Charge
 
 Line: TypeAlias = tuple[str, str, int]
@@ -118,6 +120,21 @@ def judge_purchases(
             verdict.lost.append(f"{name}: a parcel is missing")
         elif purchase.end == "cancelled" and f"{name} charge" in booked and refund is None:
             verdict.lost.append(f"{name}: the refund is missing")
+
+
+def judge_exports(verdict: Verdict, exports: Sequence[Export], charges: Sequence[Charge]) -> None:
+    """Each export has to finish, and pays one fee, from its own queue."""
+    fees: dict[str, list[str]] = {}
+    for charge in charges:
+        fees.setdefault(charge.reference.partition(" ")[0], []).append(charge.reference)
+    for export in exports:
+        name = export.workflow
+        if export.ended is None:
+            verdict.stuck.append(f"{name}: has not ended")
+        elif isinstance(export.ended, Failed):
+            verdict.failed.append(f"{name}: {export.ended.reason}")
+        else:
+            verdict.compare(f"{name}: fee", [export.reference], fees.get(name, []))
 
 
 def _by_name(lines: Sequence[Line]) -> dict[str, list[tuple[str, int]]]:

@@ -15,7 +15,15 @@ from pathlib import Path
 from random import Random
 from typing import Final
 
-from conformance.faults.books import Seen, Verdict, judge_payouts, judge_purchases, judged
+from conformance.compatibility.releases import Release
+from conformance.faults.books import (
+    Seen,
+    Verdict,
+    judge_exports,
+    judge_payouts,
+    judge_purchases,
+    judged,
+)
 from conformance.faults.faults import DISKS, Door, Scene, faults_of
 from conformance.faults.fleet import Fleet
 from conformance.faults.operators import Operators
@@ -49,7 +57,8 @@ class Plan:
     """What to run: store, seed, seconds, faults, and how many customers at once.
 
     `patience` is how many seconds without one more end make the transfers that are left count as
-    stuck. `broken` names a defect that the workers shall have, see `broken.py`.
+    stuck. `broken` names a defect that the workers shall have, see `broken.py`. `beside` is a
+    release that one more worker runs.
     """
 
     store: str
@@ -59,6 +68,7 @@ class Plan:
     customers: int = 24
     patience: float = 60
     broken: str = ""
+    beside: Release | None = None
 
 
 @dataclass(slots=True)
@@ -69,6 +79,7 @@ class Report:
     seconds: float
     transfers: int
     revivals: int
+    exports: int
     sagas: Counter[str]
     said: Counter[str]
     struck: Counter[str]
@@ -83,18 +94,23 @@ class Report:
     @property
     def unproved(self) -> list[str]:
         """What the run was to show and could not."""
-        return [f"{name} never struck" for name in self.plan.only if not self.struck[name]]
+        unproved = [f"{name} never struck" for name in self.plan.only if not self.struck[name]]
+        if self.plan.beside and not self.said["OlderPass"]:
+            unproved.append(f"the worker of {self.plan.beside.version} never ran a pass")
+        return unproved
 
     def __str__(self) -> str:
         struck = ", ".join(f"{name} {self.struck[name]}" for name in self.plan.only)
         head = (
             f"{self.plan.store}, seed {self.plan.seed}, {self.seconds:.0f} s, {self.transfers} "
-            f"transfers, {self.sagas.total()} sagas ({self.sagas['cancelled']} undone) and "
-            f"{self.revivals} revivals"
+            f"transfers, {self.sagas.total()} sagas ({self.sagas['cancelled']} undone), "
+            f"{self.exports} jobs ({self.said['JobSnoozed']} snoozes) and {self.revivals} revivals"
         )
         passes = (
             f"{self.said['PassBegan']} passes, of which {self.said['ClaimLost']} were taken over"
         )
+        if self.plan.beside:
+            passes += f" and {self.said['OlderPass']} ran on {self.plan.beside.version}"
         cached = (
             f"cached workflows stayed {self.said['Stayed']} and moved {self.said['Moved']} times"
         )
@@ -191,6 +207,7 @@ async def ran(plan: Plan, room: Path) -> Report:
 
     In the folder are afterwards the gateway's ledger, the log of the workers, and when what broke.
     """
+    older = plan.beside.unpack(room / "release").environment() if plan.beside else None
     began = time.monotonic()
     with ExitStack() as exits:
         drive = exits.enter_context(disk()) if set(plan.only) & set(DISKS) else None
@@ -207,7 +224,7 @@ async def ran(plan: Plan, room: Path) -> Report:
                 ).words()
 
             scene = Scene(
-                place, Fleet(WORKERS, order, room / "workers.log"), Door(place, plan.broken)
+                place, Fleet(WORKERS, order, room / "workers.log", older), Door(place, plan.broken)
             )
             customers = Customers(scene.door, plan.seed, LONGEST if plan.only else math.inf)
             operators = Operators(scene.door, plan.seed)
@@ -219,6 +236,7 @@ async def ran(plan: Plan, room: Path) -> Report:
     verdict = judged(customers.seen, lines, charges)
     judge_purchases(verdict, operators.purchases, lines, charges)
     judge_payouts(verdict, operators.payouts, charges)
+    judge_exports(verdict, operators.exports, charges)
     verdict.lost += changed
     fleet = scene.fleet
     return Report(
@@ -226,6 +244,7 @@ async def ran(plan: Plan, room: Path) -> Report:
         time.monotonic() - began,
         len(customers.seen),
         sum(payout.revivals for payout in operators.payouts),
+        len(operators.exports),
         Counter(purchase.end for purchase in operators.purchases),
         fleet.said,
         diary.struck,
@@ -246,6 +265,8 @@ async def _lived(
         buying = [group.create_task(customers.one()) for _ in range(plan.customers)]
         reviving = [group.create_task(operators.one()) for _ in range(OPERATORS)]
         buying += [group.create_task(operators.buy()) for _ in range(OPERATORS)]
+        if not plan.broken:  # whose workers serve one queue
+            buying += [group.create_task(operators.export()) for _ in range(2 * OPERATORS)]
         async with asyncio.TaskGroup() as lanes:
             lanes.create_task(_broken(scene, plan, 0, until, diary))
             lanes.create_task(_broken(scene, plan, 1, until, diary))

@@ -417,6 +417,7 @@ def faults_of(
         return {**WORKERS, "clock": clock}, NODES
     own: dict[str, Mapping[str, Fault]] = {
         "postgres": {"promote": promote},
+        "pgbouncer": {},
         "citus": {**NODES, **SHARDS},
         "redis": {"promote": promote, "memory": memory},
     }

@@ -55,16 +55,26 @@ class Fleet:
     counts whether the next pass of a cached workflow has "Stayed" with its worker, or "Moved".
 
     `order` gives a worker's order for a release of the code, and `env` more variables for those
-    that start from now on.
+    that start from now on. `older` is the environment of one more worker, which has a released
+    version of the library. Each of its passes also counts as an "OlderPass".
     """
 
-    def __init__(self, size: int, order: Callable[[int], str], log: Path) -> None:
+    def __init__(
+        self,
+        size: int,
+        order: Callable[[int], str],
+        log: Path,
+        older: Mapping[str, str] | None = None,
+    ) -> None:
         self.members = list[Member]()
         self.said = Counter[str]()
         self.unasked = list[str]()
         self.release = 0
         self.env: Mapping[str, str] = {}
-        self._size, self._order, self._log = size, order, log
+        self._order, self._log = order, log
+        self._libraries: list[Mapping[str, str] | None] = [None] * size
+        if older is not None:
+            self._libraries.append(older)
         self._keepers = dict[str, Member]()
         self._changed = asyncio.Condition()
         self._power = asyncio.Event()
@@ -73,39 +83,42 @@ class Fleet:
     async def keep(self) -> None:
         """Keep them running, until cancelled."""
         async with asyncio.TaskGroup() as group:
-            for _ in range(self._size):
-                group.create_task(self._keep_one())
+            for older in self._libraries:
+                group.create_task(self._keep_one(older))
 
-    async def _keep_one(self) -> None:
+    async def _keep_one(self, older: Mapping[str, str] | None) -> None:
         while True:
             await self._power.wait()
-            member = Member(await self.started("conformance.faults.worker"), self.release)
+            member = Member(await self.started("conformance.faults.worker", older), self.release)
             self.members.append(member)
             try:
                 await self._tell()
-                await self._listen(member)
+                await self._listen(member, is_older=older is not None)
             finally:
                 member.send(signal.SIGKILL)
                 await member.process.wait()
                 self.members.remove(member)
                 await self._tell()
 
-    async def started(self, module: str) -> asyncio.subprocess.Process:
+    async def started(
+        self, module: str, older: Mapping[str, str] | None = None
+    ) -> asyncio.subprocess.Process:
         """Start a module with the workers' order and log."""
         command = [sys.executable, "-m", module, self._order(self.release)]
         # they start often, and should not compile each time
-        env = {**os.environ, "PYTHONDONTWRITEBYTECODE": "", **self.env}
+        env = {**(older or os.environ), "PYTHONDONTWRITEBYTECODE": "", **self.env}
         with self._log.open("ab") as log:
             return await asyncio.create_subprocess_exec(
                 *command, stdout=asyncio.subprocess.PIPE, stderr=log, env=env
             )
 
-    async def _listen(self, member: Member) -> None:
+    async def _listen(self, member: Member, *, is_older: bool) -> None:
         assert member.process.stdout is not None
         async for line in member.process.stdout:
             word, _, workflow = line.decode().strip().partition(" ")
             member.said[word] += 1
             self.said[word] += 1
+            self.said["OlderPass"] += is_older and word == "PassBegan"
             self._follow_hint(member, word, workflow)
             await self._tell()
         code = await member.process.wait()
@@ -147,7 +160,7 @@ class Fleet:
         New ones start when the block ends.
         """
         # one that is just being started could not be stopped
-        await self.until(lambda: len(self.members) == self._size)
+        await self.until(lambda: len(self.members) == len(self._libraries))
         self._power.clear()
         try:
             self._send(signal.SIGSTOP)

@@ -10,6 +10,7 @@ from itertools import count
 from random import Random
 from typing import Final
 
+from conformance.faults.exports import QUEUES, Export
 from conformance.faults.faults import Door
 from conformance.faults.payouts import Payout
 from conformance.faults.sagas import Purchase
@@ -20,14 +21,15 @@ _HESITATIONS: Final = 0, 0, 0.1, 0.5  # seconds before a revival
 
 
 class Operators:
-    """They start one payout or purchase after the other, and stay with it until it has ended.
+    """They start one payout, purchase or export after the other, and stay with it until it ends.
 
-    They never wake a workflow, so a parent that misses its child's end stays stuck.
+    They never wake a parent, so one that misses its child's end stays stuck.
     """
 
     def __init__(self, door: Door, seed: int) -> None:
         self.payouts = list[Payout]()
         self.purchases = list[Purchase]()
+        self.exports = list[Export]()
         self.closed = False
         self._door, self._seed, self._numbers = door, seed, count(1)
 
@@ -83,6 +85,31 @@ class Operators:
                     await self._door.call(partial(_cancel, workflow))
                 case _:
                     await self._door.call(partial(_retry, chance.choice(purchase.members)))
+
+    async def export(self) -> None:
+        """Enqueues jobs until the shop closes, and sees the last one through."""
+        while not self.closed:
+            workflow = f"export/{self._seed}/{next(self._numbers)}"
+            chance = Random(f"{workflow}/operator")
+            export = Export(workflow, chance.choice(QUEUES))
+            self.exports.append(export)
+            await self._wait_for(export, chance)
+
+    async def _wait_for(self, export: Export, chance: Random) -> None:
+        """Wakes some of the jobs early, but only once: a snooze that loses its timer is stuck."""
+        workflow = export.workflow
+        arguments = {"workflow": workflow}
+        await self._door.call(lambda store: start(store, workflow, arguments, queue=export.queue))
+        if chance.random() < 0.3:
+            await asyncio.sleep(chance.uniform(0, 0.5))
+            await self._door.call(partial(_wake, workflow))
+        while export.ended is None:
+            export.ended = await self._door.call(lambda store: result(store, workflow, wait=_LOOK))
+
+
+async def _wake(workflow: str, store: Durable[object]) -> None:
+    with suppress(NotAsked):  # it has ended
+        await store.deliver(workflow, None, asked=True)
 
 
 async def _cancel(workflow: str, store: Durable[object]) -> None:

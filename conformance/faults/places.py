@@ -22,6 +22,7 @@ from durable_conformance.servers import (
     Reply,
     Server,
     citus,
+    pgbouncer,
     postgres,
     postgres_standby,
     redis,
@@ -181,6 +182,23 @@ class PostgresPlace(ReplicatedPlace):
         self.server.query("SELECT pg_reload_conf()")
 
 
+class PgBouncerPlace(ServerPlace):
+    """Postgres behind PgBouncer in transaction mode. The proxy stands in front of PgBouncer."""
+
+    def _first(self) -> Server:
+        self.server = self._exits.enter_context(postgres(folder=self._folder, env=self._env))
+        self.server.query(TABLE.format("bigserial"))
+        settings = {"server_login_retry": "1"}  # or each crash of Postgres would last 15 seconds
+        return self._exits.enter_context(pgbouncer(self.server, settings=settings))
+
+    @property
+    def servers(self) -> list[Server]:
+        return [self.server]
+
+    def lines(self) -> list[Line]:
+        return _lines_in(self.server)
+
+
 class CitusPlace(ServerPlace):
     """A Citus coordinator with two worker nodes, and the store in the Citus layout."""
 
@@ -300,6 +318,7 @@ def _text(reply: Reply) -> str:
 PLACES: Final[Mapping[str, Callable[[ExitStack, Path, Disk | None], Place]]] = {
     "sqlite": SqlitePlace,
     "postgres": PostgresPlace,
+    "pgbouncer": PgBouncerPlace,
     "citus": CitusPlace,
     "redis": RedisPlace,
     "redis-cluster": RedisClusterPlace,

@@ -8,14 +8,23 @@ from pathlib import Path
 
 import pytest
 
-from conformance.faults.books import Seen, Verdict, judge_payouts, judge_purchases, judged
+from conformance.faults.books import (
+    Seen,
+    Verdict,
+    judge_exports,
+    judge_payouts,
+    judge_purchases,
+    judged,
+)
 from conformance.faults.drive import Plan, ran, right
+from conformance.faults.exports import Export
 from conformance.faults.faults import faults_of
 from conformance.faults.payouts import Payout
 from conformance.faults.places import PLACES, RedisPlace
 from conformance.faults.sagas import Purchase
 from conformance.faults.workload import FULL_CARD, Ended, Transfer
 from durable_conformance import servers
+from durable_core import Failed, Finished
 from examples.payments.ledger import Charge
 
 FIRST = Transfer("transfer/1/1", 1, 5, FULL_CARD, "yes", 1, last=False)
@@ -43,6 +52,7 @@ async def test_transfers_outlive_their_workers(tmp_path: Path) -> None:
     assert not report.faults
     assert report.transfers
     assert report.sagas
+    assert report.exports
     assert report.said["Stayed"]
 
 
@@ -130,6 +140,25 @@ def test_the_count_judges_a_purchase(
         charges.append(Charge("purchase/1 refund", 1 + shipped_at_refund, 0))
     judge_purchases(verdict, [purchase], lines, charges)
     assert verdict.faults == ([f"purchase/1: {fault}"] if fault else [])
+
+
+@pytest.mark.parametrize(
+    ("ended", "paid_from", "expected"),
+    [
+        (Finished(""), ["mail"], "lost 0, doubled 0, stuck 0, failed 0"),
+        (Finished(""), [], "lost 1, doubled 0, stuck 0, failed 0"),
+        (Finished(""), ["mail", "default"], "lost 0, doubled 1, stuck 0, failed 0"),
+        (None, [], "lost 0, doubled 0, stuck 1, failed 0"),
+        (Failed("Snooze"), [], "lost 0, doubled 0, stuck 0, failed 1"),
+    ],
+)
+def test_the_count_judges_an_export(
+    ended: Finished[object] | Failed | None, paid_from: list[str], expected: str
+) -> None:
+    verdict = Verdict()
+    charges = [Charge(Export("export/1", queue).reference, 1, 0) for queue in paid_from]
+    judge_exports(verdict, [Export("export/1", "mail", ended)], charges)
+    assert str(verdict) == expected
 
 
 @pytest.mark.slow

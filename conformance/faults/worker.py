@@ -15,7 +15,7 @@ import sqlite3
 import sys
 from collections.abc import Awaitable, Callable
 from contextlib import AbstractAsyncContextManager, AsyncExitStack
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
 from datetime import timedelta
 from functools import partial
 from signal import SIGTERM
@@ -23,6 +23,7 @@ from typing import TYPE_CHECKING, Final, TypeAlias, cast
 
 import durable_core
 from conformance.faults.broken import BROKEN
+from conformance.faults.exports import QUEUES, export_job
 from conformance.faults.payouts import PayoutWorkflows
 from conformance.faults.sagas import SagaWorkflows
 from conformance.faults.workload import Bodies, Move
@@ -161,13 +162,13 @@ def say(event: Event) -> None:
 
 def report_hints(store: Affinity) -> None:
     """Tell the driver whenever the worker asks for the next wakeup of a cached workflow."""
-    prefer = store.prefer
+    prefer = type(store).prefer  # of the class, so that the view of each queue reports too
 
-    def reporting(turn: Turn, period: timedelta, /) -> None:
-        prefer(turn, period)
+    def reporting(view: Affinity, turn: Turn, period: timedelta, /) -> None:
+        prefer(view, turn, period)
         print("Preferred", turn.holder.workflow, flush=True)
 
-    store.prefer = reporting  # type: ignore[method-assign]
+    type(store).prefer = reporting  # type: ignore[method-assign]
 
 
 def functions_of(order: Order, durable: Durable[object]) -> Functions:
@@ -176,7 +177,12 @@ def functions_of(order: Order, durable: Durable[object]) -> Functions:
     bank = Bank(order.gateway)
     bodies = Bodies[object](move, bank, order.release)
     sagas = SagaWorkflows(durable, move, bank, order.release)
-    return {**bodies.named(), **PayoutWorkflows(bank).named(), **sagas.named()}
+    return {
+        **bodies.named(),
+        **PayoutWorkflows(bank).named(),
+        **sagas.named(),
+        "export": export_job(order.store, bank),
+    }
 
 
 async def work(order: Order) -> None:
@@ -193,6 +199,9 @@ async def work(order: Order) -> None:
             BROKEN[order.broken](durable)
         retry = Retry(*RETRY, attempts=1) if order.broken == "impatient" else Retry(*RETRY)
         worker = Worker(durable, limit=AT_ONCE, retry=retry, observer=say, cache=CACHE)
+        # A worker of 0.10 serves one queue. The view of a broken store would lack the defect.
+        if hasattr(worker, "queues") and not order.broken:
+            worker = replace(worker, queues=QUEUES)
         await worker.run(functions_of(order, durable), signals=(SIGTERM,))
 
 
