@@ -21,6 +21,7 @@ from durable_core import (
     start,
     status,
 )
+from durable_flow._history.finishes import finishes_in
 from durable_flow._history.sagas import decisions_in, left_out_in, open_undos
 from durable_flow.saga import Saga, Undone
 
@@ -70,6 +71,36 @@ async def test_a_half_undone_saga_runs_only_its_remaining_undo(old, new):
             assert await result(store, "order/1", wait=MINUTE) == Finished("undone")
     assert done == ["register", "charge", "reserve", "release", "refund"]
     assert copied == records
+
+
+@from_each_store
+async def test_a_cancel_in_the_copy_waits_for_a_finish_that_has_begun(old, new):
+    done, shipping = [], asyncio.Event()
+
+    async def do(what: str) -> None:
+        if not shipping.is_set():
+            shipping.set()
+            await asyncio.Future()
+        done.append(what)
+
+    async def order(run):
+        async with Saga(run) as saga:
+            saga.undo("refund", do, "refund")
+            await saga.finish("ship", do, "ship")
+            await run.step("invoice", do, "invoice")
+
+    async with durable_core.open(old) as store:
+        await start(store, "order/1")
+        async with Worker(store, grace=NOW).running(order):
+            await shipping.wait()
+        [begun] = finishes_in(await store.checkpointer.load("order/1"))
+    await copy(old, new)
+    async with durable_core.open(new) as store:
+        assert finishes_in(await store.checkpointer.load("order/1")) == [begun]
+        await cancel(store, "order/1")
+        async with Worker(store).running(order):
+            assert await result(store, "order/1", wait=MINUTE) == Finished(None)
+    assert done == ["ship", "invoice"]
 
 
 @from_each_store
