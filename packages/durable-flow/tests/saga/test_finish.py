@@ -8,7 +8,17 @@ from saga_shop import Checkout, each_cache, errors_in, is_undone
 from timed_family import ORDER
 from timed_world import in_virtual_time, seconds
 
-from durable_core import Cancelled, Finished, GiveUp, StepFailed, cancel, result, signal, start
+from durable_core import (
+    Cancelled,
+    Finished,
+    GiveUp,
+    StepFailed,
+    Worker,
+    cancel,
+    result,
+    signal,
+    start,
+)
 from durable_flow._history.finishes import BEGUN, BLOCKED, Finish, finishes_in
 from durable_flow._history.sagas import BEFORE_FINISH, CANCEL_UNDOES
 from durable_flow.fork import fork
@@ -341,3 +351,26 @@ async def test_a_cancelled_run_keeps_a_hold_for_its_retries(cache):
         assert await shop.cancel(5) is None
         assert await shop.repair() == Finished(None)
     assert shop.books == shop.SHIPPED
+
+
+@in_virtual_time
+async def test_a_shutdown_ends_a_step_that_it_holds_in_an_aborting_group():
+    shop = Checkout(down=["ship"])
+    shop.durations["pack"] = 20  # which keeps the pass running
+
+    async def dispatch(run, saga):
+        async with asyncio.TaskGroup() as group:
+            group.create_task(shop.finish(saga, within=seconds(100)))
+            await shop.step(run, "screen")
+            raise GiveUp("fraud")
+
+    shop.dispatch = lambda run, saga: asyncio.gather(
+        dispatch(run, saga), shop.step(run, "pack"), return_exceptions=True
+    )
+    await start(shop.store, ORDER)
+    async with asyncio.timeout(60), Worker(shop.store, grace=seconds(30)).running(shop.functions):
+        await asyncio.sleep(0.3)
+    assert shop.tried["ship"] == 1
+    async with shop.worker():
+        assert await shop.repair() == Finished(None)
+    assert shop.books[-2:] == ("ship", "invoice")
