@@ -132,7 +132,17 @@ async def test_twin_a_workflow_stays_with_a_worker_that_has_little_else(use_cpu,
 @pytest.mark.parametrize(("jobs", "moved"), [(0, 0), (1, 1), (5, 5), (20, 20)])
 async def test_the_more_turns_pile_up_the_more_workflows_move(use_cpu, jobs, moved):
     """RUN-CACHE-SPREADS: they use no CPU, as when they wait for a model."""
-    async with working(jobs=jobs, cache=WorkflowCache(min_records=0)) as store:
+    async with working(jobs=jobs, cache=WorkflowCache(min_records=5)) as store:
         use_cpu(store, 0.0)
-        periods = [await store.asked_for(f"chat/{number}", 1) for number in range(20)]
+        periods = [await store.asked_for(f"chat/{number}", 5) for number in range(20)]
         assert periods.count(None) == moved
+
+
+async def test_a_worker_that_has_taken_over_a_workflow_delays_its_next_move(use_cpu):
+    """RUN-CACHE-SPREADS"""
+    async with working(jobs=20, cache=WorkflowCache(min_records=5)) as store:
+        use_cpu(store, 0.0)
+        for number in range(5):
+            await store.checkpointer.supply("chat/0", f"step {number}", None)
+        periods = [await store.asked_for(f"chat/{number}", 5) for number in range(5)]
+        assert [period is None for period in periods] == [False, False, False, True, True]
