@@ -1,6 +1,13 @@
 """The families, by subject. Importing a module declares its families."""
 
 from conformance.scenarios.operators.family import FAMILIES
-from conformance.scenarios.operators.library import children, cleanups, declared_sagas, sagas, steps  # noqa: F401
+from conformance.scenarios.operators.library import (  # noqa: F401
+    children,
+    cleanups,
+    declared_sagas,
+    finishes,
+    sagas,
+    steps,
+)
 
 __all__ = ["FAMILIES"]

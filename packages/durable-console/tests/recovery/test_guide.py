@@ -47,7 +47,7 @@ def shop(outage):
             saga.undo("refund", outage.call, "refund")
             await run.step("reserve", outage.call, "reserve")
             await run.step("charge", outage.call, "charge")
-            await run.step("ship", outage.call, details["address"])
+            await saga.finish("ship", outage.call, details["address"])
 
     outage.functions |= {"order": order, "checkout": checkout, "payout": outage.functions["lost"]}
     return outage

@@ -32,8 +32,12 @@ async def report_owed(
     """
     records = active.records
     noted = noted_open(records)
-    changes = open_changes(noted, owed, declared)
-    unreached = [undo for undo in noted if undo not in declared]
+    unreached = {
+        undo: block._replace(has_finish=False)  # which would promise that `cancel` runs the undo
+        for undo, block in noted.items()
+        if undo not in declared
+    }
+    changes = open_changes(noted, owed | unreached, [*declared, *unreached])
     if undos := [*owed, *unreached]:
         advice = _advice(active, owed.values(), is_reached=not unreached)
         vars(error)["_durable_open_saga"] = f"{describe_open(undos[::-1])}. {advice}"
