@@ -40,14 +40,17 @@ _NOT_PROMISED = [
     crossed("slots*", "paused_*"),
 ]
 
-_OF_JOBS = "backoff retry_after default_policy delay deadline_in_a_backoff"
+_OF_JOBS = "backoff retry_after default_policy snooze delay deadline_in_a_backoff"
 _WITHOUT_STEP_OPTIONS = (
     "sleep *_a_wait *_a_limit timer_around_a_step debounce_* delay child_* rate_* slots*"
 )
 
 _POINTLESS = [
     crossed("*", "job_*") - crossed(_OF_JOBS, "job_*"),
+    crossed("snooze", "*") - crossed("snooze", "job_*"),
     crossed(_WITHOUT_STEP_OPTIONS, "busy_* own_limit"),
+    # `finish` is refused in a nested saga
+    crossed("backoff_of_a_finish", "in_a_saga"),
     # a waiting key takes no deadline
     crossed("deadline_*", "job_with_a_waiting_key*"),
     # the surrounding has the inbox

@@ -6,7 +6,7 @@ from functools import partial
 
 from conformance.scenarios.times.trial import BACKOFFS, POLICY, SECOND, Catalogue, take
 from durable_core import result
-from durable_flow import GiveUp, Limit, Retry, Saga, StepFailed, Undone
+from durable_flow import GiveUp, Limit, Retry, Saga, Snooze, StepFailed, Undone
 from durable_flow.debounce import debounce
 
 PROMISES = promise = Catalogue()
@@ -105,20 +105,53 @@ def backoff_of_items(trial):
     trial.check = check
 
 
-@promise
-def backoff_of_an_undo(trial):
-    async def refund() -> None:
+def _recovering(trial):
+    """Returns a step function that succeeds at the last attempt of `POLICY`."""
+
+    async def call() -> None:
         is_down = len(trial.times["try"]) < len(BACKOFFS)
         await (trial.fail() if is_down else trial.note("try"))
 
+    return call
+
+
+@promise
+def backoff_of_a_finish(trial):
+    retry = Retry.forever(first=POLICY.first, most=POLICY.most)
+
+    async def body(run):
+        async with Saga(run) as saga:
+            saga.undo("refund", take, 0)
+            await saga.finish("ship", _recovering(trial), retry=retry, **trial.step_options)
+
+    trial.body = body
+    trial.check = lambda: trial.assert_backoffs(BACKOFFS)
+
+
+@promise
+def backoff_of_an_undo(trial):
     async def body(run):
         with suppress(Undone, GiveUp):
             async with Saga(run) as saga:
-                saga.undo("refund", refund, retry=POLICY, **trial.step_options)
+                saga.undo("refund", _recovering(trial), retry=POLICY, **trial.step_options)
                 await run.step("ship", trial.fail, "ship", failures=(ConnectionError,))
 
     trial.body = body
     trial.check = lambda: trial.assert_backoffs(BACKOFFS)
+
+
+@promise
+def snooze(trial):
+    poll = _recovering(trial)
+
+    async def job() -> None:
+        try:
+            await poll()
+        except ConnectionError:
+            raise Snooze(10 * SECOND) from None
+
+    trial.as_job = job, {}
+    trial.check = lambda: trial.assert_backoffs([(10, 10)] * len(BACKOFFS))
 
 
 # Sleeps and timeouts

@@ -265,6 +265,13 @@ def second_worker(trial):
 
 
 @surrounding
+def several_queues(trial):
+    trial.worker_options["queues"] = ["default", "mail"]
+    mail = trial.define("mail", lambda run, _: _naps(run))
+    trial.actors.append(lambda: mail.start(trial.store, 1, queue="mail"))
+
+
+@surrounding
 def paused_queue(trial):
     trial.resumed_at = 130
     trial.at(2.5, lambda: trial.store.pause_queue("default"))

@@ -10,7 +10,7 @@ from conformance.scenarios.times.trial import Trial
 
 # The main promises meet every surrounding in each run, and their variants only a few.
 MAIN = "backoff worker_* sleep timeout_of_a_wait deadline_in_a_backoff rate_a_second slots"
-QUICK = crossed(MAIN, "*") | crossed("*", "alone own_limit cancel_in_a_shield")
+QUICK = crossed(MAIN, "*") | crossed("*", "alone own_limit job_with_a_key cancel_in_a_shield")
 CASES = [
     pytest.param(*pair, marks=() if pair in QUICK else pytest.mark.slow) for pair in sorted(PAIRS)
 ]
