@@ -333,3 +333,28 @@ async def test_a_snooze_is_no_error() -> None:
     await Worker(process.store, observer=process.telemetry).settle([poll.workflow])
     assert process.names() == ["run", "poll pass"]
     assert all(span.status.is_ok for span in process.spans())
+
+
+async def test_metrics_and_health_cover_each_queue_of_a_worker(monkeypatch) -> None:
+    clock = ManualClock()
+    process = Process(MemoryDurable(clock=clock))
+    for queue in "ab":
+        await start(process.store, f"payment/{queue}", queue=queue)
+    worker = Worker(process.store, observer=process.telemetry, queues=["a", "b"])
+    await worker.settle({"payment": payment})
+    for queue in ("default", "b"):
+        await start(process.store, f"payment/late-{queue}", queue=queue)
+        clock.advance(timedelta(minutes=5))
+
+    def by_queue(name):
+        return {one.attributes["durable.queue"]: one.value for one in points(process, name)}
+
+    monotonic = time.monotonic
+    monkeypatch.setattr(time, "monotonic", lambda: monotonic() + 61)
+    async with process.telemetry.watching():
+        while not by_queue("durable.oldest_due"):  # noqa: ASYNC110 it looks by itself
+            await asyncio.sleep(0)
+        assert by_queue("durable.oldest_due") == {"a": 0, "b": 300}
+        assert by_queue("durable.passes") == {"a": 1, "b": 1}
+        assert len(by_queue("durable.loop_lag")) == 1
+        assert "due for 300 s" in process.telemetry.health().said

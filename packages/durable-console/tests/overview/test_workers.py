@@ -1,5 +1,6 @@
 """What the workers are doing."""
 
+import asyncio
 import re
 from datetime import timedelta
 
@@ -9,6 +10,8 @@ from office_views import (
     text_of,
 )
 from troubles import HOUR
+
+from durable_core import Worker
 
 pytestmark = pytest.mark.slow
 
@@ -62,3 +65,32 @@ async def test_one_name_in_two_queues_has_the_slots_of_each(office, cli):
     assert await office.stores["mail"].begin(NOW, HOUR, worker="web-1")
     found = [(one["queue"], one["status"]) for one in await cli("workers --json")]
     assert found == [("mail", "full"), ("default", "active")]
+
+
+@pytest.mark.parametrize("names", [["send"], None])
+async def test_a_worker_of_several_queues_counts_once(office, cli, names):
+    began = asyncio.Event()
+
+    async def hang() -> None:
+        began.set()
+        await asyncio.Event().wait()
+
+    async def send(run):
+        await run.step("hang", hang)
+
+    await office.enqueue("mail", "send/1")
+    await office.enqueue("default", "send/2")
+    worker = Worker(
+        office.store, queues=["mail", "default"], limit=1, name="w", grace=NOW, budget=HOUR
+    )
+    async with worker.running([send] if names else send):
+        await began.wait()
+        while len(await office.store.roster()) < 2:  # noqa: ASYNC110
+            await asyncio.sleep(0.01)
+        (one,) = await cli("workers --json")
+        assert (one["queues"], one["names"]) == (["default", "mail"], names)
+        assert "w: full, queues default,mail, 1 of 1 slot in use" in await cli("workers")
+        assert "the workers of the queue default are full" in await cli("show send/2")
+        for page in ("workers", "workers?queue=mail", "workers?queue=default"):
+            assert (await text_of(office.store, page)).count("Queuesdefault, mail") == 1
+        assert "default and 1 more" in await text_of(office.store, "overview")

@@ -101,6 +101,12 @@ class GaveUp(Event):
     attempt: int
 
 
+class Serving(Event):
+    """A worker with `queues` begins to serve them. No other worker emits this."""
+
+    queues: tuple[str, ...]
+
+
 class StoreLost(Event):
     """The store is unavailable; emitted once for each outage."""
 

@@ -12,6 +12,7 @@ from datetime import timedelta
 from durable_core._engine.failure_report import reason_of
 from durable_core.contract import E, Roster, offers
 from durable_core.events import log
+from durable_core.history._profiles import mark_names
 from durable_core.worker._routing import Router
 from durable_core.worker._settings import WorkerSettings
 
@@ -53,9 +54,10 @@ class Announcer:
     async def _announce(self, store: Roster, keep: timedelta) -> bool:
         """Returns whether the store has the announcement."""
         settings = self._settings
+        names = mark_names(self._router.names, settings.queues or ())
         try:
             async with asyncio.timeout(_TIMEOUT):
-                await store.announce(settings.name, settings.limit, self._router.names, keep)
+                await store.announce(settings.name, settings.limit, names, keep)
         except Exception as error:  # the loop finds out what is wrong with the store, and logs it
             log.debug("the worker could not announce itself: %s", reason_of(error))
             return False

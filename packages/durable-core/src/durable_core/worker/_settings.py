@@ -33,6 +33,7 @@ class WorkerSettings(Protocol[E_contra]):
     name: str
     log_messages: bool
     cache: WorkflowCache | None
+    queues: Sequence[str] | None
 
     lease: timedelta
     monotonic: Callable[[], float]
