@@ -3,9 +3,13 @@
 import asyncio
 from collections import Counter
 from datetime import timedelta
+from enum import Enum, StrEnum
+
+import pytest
 
 from durable_core import Finished, Run, Worker, result, start, status
-from durable_flow import current_store
+from durable_flow import BlockingClient, current_store, workflow
+from durable_flow.schedule import schedule
 
 WAIT = timedelta(seconds=60)
 
@@ -87,3 +91,52 @@ async def test_a_shutdown_requeues_each_workflow_in_its_queue(durable):
     for queue in "ab":
         (turn,) = await durable.in_queue(queue).begin(WAIT, WAIT, limit=2)
         assert (turn.holder.workflow, turn.delivery.attempt) == (f"hold/{queue}", 1)
+
+
+@pytest.fixture(
+    params=[
+        StrEnum("Queue", "MAIL REPORTS"),
+        Enum("Queue", {"MAIL": "mail", "REPORTS": "reports"}, type=str),
+    ],
+    ids=["StrEnum", "str-Enum"],
+)
+def names(request):
+    return request.param
+
+
+async def test_an_enum_names_the_queues_of_a_store(durable, names):
+    await durable.pause_queue(names.MAIL)
+    await start(durable.in_queue(names.MAIL), "where/mail", None)
+    await start(durable, "where/reports", None, queue=names.REPORTS)
+    await durable.resume_queue(names.MAIL)
+    await Worker(durable, queues=list(names)).settle([where])
+    for queue in ("mail", "reports"):
+        assert await result(durable, f"where/{queue}") == Finished(queue)
+
+
+async def test_an_enum_names_the_queue_of_a_child_and_of_a_schedule(durable, names):
+    @workflow
+    async def leaf(run: Run, number: int) -> str:
+        return await where(run)
+
+    async def root(run: Run) -> list[str]:
+        one = await run.child("one", leaf, 1, 1, queue=names.MAIL)
+        return [one, *await run.children("more", leaf, [2], queue=names.REPORTS)]
+
+    await start(durable, "root/1", None)
+    await schedule(durable, "where", "0 3 1 1 *", queue=names.MAIL)
+    await Worker(durable, queues=[durable.scheduler.queue, *names]).settle([root, leaf])
+    assert await result(durable, "root/1") == Finished(["mail", "reports"])
+    assert (await status(durable, "schedule:where")).other_queue == "mail"
+
+
+def test_an_enum_names_the_queue_of_a_client_and_of_a_job(tmp_path, names):
+    def nothing() -> None:
+        pass
+
+    with BlockingClient(f"sqlite:///{tmp_path}/shop.db", queue=names.MAIL) as client:
+        client.job(name="mail")(nothing).delay()
+        client.job(name="report", queue=names.REPORTS)(nothing).delay()
+        client.pause_queue(names.REPORTS)
+        found = [(one.queue, one.due, one.paused) for one in client.queues()]
+    assert found == [("mail", 1, False), ("reports", 1, True)]

@@ -12,6 +12,7 @@ from typing import TypeVar, cast
 from durable_core._values.classes import cached_by_class, fields_of, is_stored_as_text
 
 Name = TypeVar("Name", bound=str | None)
+Queue = TypeVar("Queue")
 
 # A datetime is listed because it is a subclass of date.
 _BASES: frozenset[object] = frozenset(
@@ -33,6 +34,13 @@ def as_base(value: object) -> object:
 def as_name(name: Name) -> Name:
     """Returns an id or a key as the exact `str` that stores take. They refuse any other result."""
     return name if type(name) is str else cast("Name", as_base(name))  # a str stays a str
+
+
+def as_queue(queue: Queue) -> Queue:
+    """Is `as_name` for a queue, which a member of a string enum may name too."""
+    if queue is None or type(queue) is str:
+        return queue
+    return cast("Queue", queue.value if isinstance(queue, Enum) else as_base(queue))  # checked next
 
 
 def has_own_data(value: object) -> bool:

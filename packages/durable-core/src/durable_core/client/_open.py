@@ -6,6 +6,7 @@ from typing import Protocol, cast
 
 from durable_core._operations.simulated import refuse_real_store
 from durable_core._operations.size_limits import set_limits
+from durable_core._values.subclasses import as_queue
 from durable_core.backend import urls
 from durable_core.backend.sizes import SizeLimits
 from durable_core.contract import Catalog, Client, Durable, E, Joiner, offers
@@ -43,6 +44,8 @@ def open(url: urls.StoreUrl, /, **options: object) -> AbstractAsyncContextManage
         ```
     """
     url = urls.normalize(url)
+    if "queue" in options:
+        options["queue"] = as_queue(options["queue"])
     if (simulator := Simulator.of_caller()) is not None:
         stand_in = simulator.open(str(options.get("queue", "default")))
         return nullcontext(cast("Store", stand_in))  # which has a catalog
