@@ -77,3 +77,10 @@ def test_the_vendored_suite_runs(project):
     assert done.returncode == 0, done.stdout + done.stderr
     assert "Folder: NOT TESTED: a crash of the server (kill)" in done.stdout
     assert (project / "vendor/durable_conformance/_suite/__pycache__").exists()
+
+
+def test_the_opener_of_the_page_passes_on_each_option(project):
+    harness = "test_folder_store.py:FolderHarness"
+    done = run(project, "python", "-m", "durable_conformance", harness, "--only", "ANY-OPENER")
+    assert done.returncode == 0, done.stdout + done.stderr
+    assert "4 of 4 tests ran" in done.stdout

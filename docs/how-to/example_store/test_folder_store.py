@@ -1,11 +1,13 @@
 """The store in a folder, held to the contract."""
 
-from collections.abc import AsyncGenerator
-from contextlib import asynccontextmanager
+from collections.abc import AsyncGenerator, Callable
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from functools import partial
 from pathlib import Path
 from typing import Never
 
 from folder_store import FolderCheckpointer, FolderScheduler
+from folder_url import open_folder
 
 from durable_conformance import Conformance, Harness, Opening
 from durable_core.contract import Durable
@@ -15,7 +17,7 @@ from durable_split import SplitDurable
 class FolderHarness(Harness[Never]):
     """How the kit opens the store, and what it may do to it."""
 
-    offers = frozenset({"codec", "queues", "restart", "processes"})
+    offers = frozenset({"codec", "queues", "restart", "processes", "opener"})
     lacks = {
         "wire": "its client is the store: no reply can be lost",
         "kill": "it has no server",
@@ -33,6 +35,9 @@ class FolderHarness(Harness[Never]):
         yield SplitDurable(
             FolderCheckpointer(at.folder, at.codec), FolderScheduler(at.folder, at.queue, at.lease)
         )
+
+    def opener(self, at: Opening, /) -> Callable[..., AbstractAsyncContextManager[object]]:
+        return partial(open_folder, f"folder://{at.folder}")
 
 
 class TestFolderStore(Conformance):

@@ -11,6 +11,10 @@
     and may raise instead for a value above 100 kB. Nothing of an unfinished workflow expires,
     however often its wakeup is delivered or renewed.
 [ANY-DICT] Every read MUST return the keys of a dict in the order in which the write returned them.
+[ANY-OPENER] The opener of a store's URL MUST pass `queue`, `lease` and `codec` on to the store.
+    With `create=False` the opener MUST raise where it would otherwise create a datastore.
+[ANY-TOGETHER] Every clause MUST hold after any sequence of calls of any protocols, through any
+    number of store objects, and with any codec.
 [ANY-UTC] The store's clock MUST be within ten minutes of UTC.
 [ANY-OUTAGE] During an outage a call MUST raise or be right: the driver's error never becomes an
     empty result, a success, or a refusal such as `Fenced`. Only `claim`, `next_delivery` and

@@ -8,6 +8,7 @@ from dataclasses import asdict
 from functools import cache
 from pathlib import Path
 
+from durable_conformance._compat.cases import first_cases
 from durable_conformance._runner.engine import Result
 from durable_conformance._runner.report import Report
 from durable_core.backend.deprecation import warn
@@ -72,6 +73,8 @@ def contradiction(path: Path, store: str, result: Result) -> str | None:
     kept = verdicts.get(result.case.name, result.verdict)
     if result.verdict in (kept, "not covered"):  # the machine may be to blame for that
         return None
+    if result.verdict == "not applicable" and result.case.name not in first_cases():
+        return None  # the case has outgrown the first release's contract
     return f"{path.name} says {kept}, and it is {result.verdict}: regenerate it"
 
 

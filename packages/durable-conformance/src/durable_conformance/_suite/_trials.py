@@ -61,6 +61,11 @@ class Trial:
     answer: object = None
     state: dict[str, object] = field(default_factory=dict[str, object])
 
+    @property
+    def outcome(self) -> dict[str, object]:
+        """The answer and the state."""
+        return {"answer": self.answer, **self.state}
+
     async def run(self, through: Durable[object] | None = None) -> None:
         """Makes the call, by default through the first instance."""
         target = self.target if through is None else replace(self.target, durable=through)
@@ -96,8 +101,13 @@ async def prepare_trials(bench: Bench, writes: Sequence[Write]) -> list[Trial]:
     return trials
 
 
-async def observe(bench: Bench, trials: Sequence[Trial], through: Durable[object]) -> None:
-    """Fills in the state of each trial. That uses up its claim and its wakeup."""
+async def observe(
+    bench: Bench, trials: Sequence[Trial], through: Durable[object], *, is_settled: bool = False
+) -> None:
+    """Fills in the state of each trial. That uses up its claim and its wakeup.
+
+    `is_settled` says that every call has returned, so that no late commit is waited for.
+    """
     store, scheduler = through.checkpointer, through.scheduler
     await bench.elapse(SOON)
 
@@ -119,7 +129,7 @@ async def observe(bench: Bench, trials: Sequence[Trial], through: Durable[object
     await for_each(trials, read)
     by_workflow = {trial.target.workflow: trial for trial in trials}
     # A wait does not end while a manual clock stands still.
-    wait = NOW if bench.manual else settling_time()
+    wait = NOW if bench.manual or is_settled else settling_time()
     while delivery := await scheduler.next_delivery(wait):
         note_progress()
         if trial := by_workflow.get(delivery.workflow):

@@ -103,7 +103,7 @@ class Write:
 
 def writes_of(bench: Bench) -> list[Write]:
     """Returns the writes that a store has."""
-    writes = [*_OF_CHECKPOINTER, *_OF_SCHEDULER, *_OF_BOTH]
+    writes = [*_OF_CHECKPOINTER, *OF_SCHEDULER, *_OF_BOTH]
     for protocol, optional in _BY_PROTOCOL.items():
         if offers(bench.durable, protocol):
             writes += optional
@@ -188,7 +188,7 @@ _OF_CHECKPOINTER = (
     Write("restart of the checkpointer", lambda on: on.records.restart(on.holder, 2), [_fill]),
     Write("discard", _discard, [_fill], commits="apart"),
 )
-_OF_SCHEDULER = (
+OF_SCHEDULER = (
     Write("make_due", _make_due, [_pause]),
     Write("make_due with revive", lambda on: on.queue.make_due(on.workflow, revive=True), [_fail]),
     Write("wake_at", lambda on: on.queue.wake_at(on.delivery, on.delivery.due, attempt=5)),
@@ -201,6 +201,12 @@ _transition = partial(Write, commits="shared")
 _OF_BOTH = (
     _transition("arrive", lambda on: on.durable.arrive(on.workflow, "k", 2), [_pause]),
     _transition("deliver", lambda on: on.durable.deliver(on.workflow, 2, once="once"), [_pause]),
+    _transition(
+        "deliver without once",
+        lambda on: on.durable.deliver(on.workflow, 2),
+        [_pause],
+        is_repeatable=False,
+    ),
     _transition("delete", _delete, [_fill]),
     _transition("finish", _finish),
     _transition("restart", lambda on: on.durable.restart(on.turn, 2), [_fill]),
@@ -241,8 +247,8 @@ async def _start_if_new(on: Target) -> None:
     await on.as_a(contract.StartReporter).start_if_new(_start_of(on))  # false after a lost reply
 
 
-async def _deliver_or_start(on: Target) -> object:
-    return await on.as_a(contract.Starter).deliver_or_start(_start_of(on), 3, once="once")
+async def _deliver_or_start(on: Target, once: str | None = "once") -> object:
+    return await on.as_a(contract.Starter).deliver_or_start(_start_of(on), 3, once=once)
 
 
 async def _revive(on: Target) -> None:
@@ -337,6 +343,13 @@ _BY_PROTOCOL: Mapping[type, Sequence[Write]] = {
         Write("start_many", _start_many, [_delete], _tags),
         Write("deliver_or_start", _deliver_or_start, [_delete], _tags),
         Write("deliver_or_start after the end", _deliver_or_start, [_finish], _tags),
+        Write(
+            "deliver_or_start without once",
+            partial(_deliver_or_start, once=None),
+            [_pause],
+            _tags,
+            is_repeatable=False,
+        ),
     ),
     contract.StartReporter: [Write("start_if_new", _start_if_new, [_delete], _tags)],
     contract.Prioritizer: [Write("prioritize", _prioritize)],

@@ -8,11 +8,13 @@ from collections.abc import (
 from contextlib import (
     suppress,
 )
+from itertools import takewhile
 from typing import NamedTuple
 from unittest.mock import patch
 
 from durable_conformance._suite._common import (
     begun,
+    for_each,
 )
 from durable_conformance._suite._edges import (
     SIZES,
@@ -203,17 +205,51 @@ async def unusual_values_are_kept(bench: Bench) -> None:
 @shows("ANY-MANY")
 async def megabytes_of_records_are_read(bench: Bench) -> None:
     """No read ends at a number of bytes, and neither does a delete."""
-    store, turn = bench.checkpointer, await begun(bench)
-    workflow, keys = turn.holder.workflow, [INPUT]
+    turn, keys = await begun(bench), [INPUT]
     text = _text(bench, 90_000)
     with suppress(NotEncodable):  # the store may have a limit, and say so
         for number in range(50):
             await bench.checkpointer.record(turn.holder, f"k{number}", text)
             keys.append(f"k{number}")
-    exactly(await store.load(workflow), keys, "the keys of load")
+    if offers(store := bench.checkpointer, contract.Excerpts):
+        exactly(await store.excerpt(turn.holder.workflow, keys), keys, "the keys of excerpt")
+    await _read_and_delete(bench, turn, keys)
+
+
+@shows("ANY-MANY")
+async def a_history_of_11000_records_and_45_megabytes(bench: Bench) -> None:
+    """No read and no delete ends at the limits of a query that are common in databases."""
+    turn, keys = await begun(bench), [INPUT]
+    refusals: list[Exception] = []
+
+    async def fill(prefix: str, count: int, value: str, seconds: float) -> int:
+        async def record(key: str) -> None:
+            try:
+                await bench.checkpointer.record(turn.holder, key, value)
+                keys.append(key)
+            except Exception as refusal:  # a limit is no fault unless it is silent
+                refusals.append(refusal)
+
+        before, is_time_up = len(keys), bench.allow(seconds)
+        planned = (f"{prefix}{number}" for number in range(count))
+        await for_each(takewhile(lambda _: not (refusals or is_time_up()), planned), record)
+        return count - (len(keys) - before)
+
+    small = await fill("small", 10_500, "", seconds=10)
+    large = await fill("large", 500, _text(bench, 90_000), seconds=4)
+    rest = f"{small + large:,} of 11,000 records and {large * 0.09:.0f} of 45 MB in one history"
+    if refusals:
+        bench.leave_out(rest, f"because the store raised {type(refusals[0]).__name__}")
+    elif small or large:
+        bench.leave_out(rest)
+    await _read_and_delete(bench, turn, keys)
+
+
+async def _read_and_delete(bench: Bench, turn: Turn, keys: Sequence[str]) -> None:
+    store, workflow = bench.checkpointer, turn.holder.workflow
+    exactly(loaded := list(await store.load(workflow)), keys, "the keys of load")
+    exactly(await store.load(workflow, skip=len(keys) - 1), loaded[-1:], "the key after a skip")
     exactly(await store.history(workflow), keys, "the keys of history")
-    if offers(store, contract.Excerpts):
-        exactly(await store.excerpt(workflow, keys), keys, "the keys of excerpt")
     await bench.durable.hand_back(turn, NOW)
     if (records := (await bench.turn(workflow)).records) is not None:
         exactly(records, keys, "the keys of a turn's records")

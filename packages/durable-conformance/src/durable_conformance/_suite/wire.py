@@ -2,150 +2,99 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, Awaitable
-from contextlib import asynccontextmanager
-from typing import TypeVar
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import replace
 
-from durable_conformance._suite._common import transacts
+from durable_conformance._suite._common import started, transacts
+from durable_conformance._suite._line import Line, Unanswered, line
+from durable_conformance._suite._trials import Controls, observe, prepare_trials
+from durable_conformance._suite._writes import OF_SCHEDULER, Target, Write, writes_of
 from durable_conformance._support.case import shows
 from durable_conformance._support.context import LONG, NOW, Bench
 from durable_conformance._support.expect import NotShown, answers, holds, same
-from durable_conformance.harness import Wire, durable_of
-from durable_core.contract import Durable, Recorded, Streams
+from durable_conformance._support.suspensions import MOST_WAITS
+from durable_core.contract import Recorded, Streams
 
-T = TypeVar("T")
-
-
-class Line:
-    """The stores behind a connection, and the calls over it whose first reply is lost."""
-
-    def __init__(self, durable: Durable[object], wire: Wire) -> None:
-        self.durable = durable
-        self._wire = wire
-
-    async def lossy(self, call: Awaitable[T], what: str) -> T:
-        """Makes a call whose first reply is lost."""
-        lost = self._wire.lost
-        self._wire.lose_reply()
-        answer = await answers(call, f"{what}, whose first reply was lost")
-        if self._wire.lost == lost:
-            raise NotShown(f"no reply was lost during {what}")
-        return answer
+_SECONDS = 7
+_GROUP = 8  # writes, which are observed together
 
 
-@asynccontextmanager
-async def line(bench: Bench) -> AsyncGenerator[Line]:
-    """Opens the datastore through a connection that loses replies."""
-    async with bench.harness.wire(bench.at) as wire:
-        yield Line(durable_of(wire.stores, bench.at), wire)
+async def _lose_each_reply(bench: Bench, writes: Sequence[Write]) -> None:
+    """Checks each write at each reply. Those that a repeat would double come first."""
+    writes = sorted(writes, key=lambda write: write.is_repeatable)
+    is_time_up = bench.allow(_SECONDS)
+    lost = 0
+    async with line(bench) as wire:
+        for done in range(0, len(writes), _GROUP):
+            if done and is_time_up():
+                bench.leave_out(f"the lost replies of {len(writes) - done} writes")
+                break
+            lost += await _lose_in_group(bench, wire, writes[done : done + _GROUP])
+    if not lost:
+        raise NotShown("no reply was lost")
+
+
+async def _lose_in_group(bench: Bench, wire: Line, writes: Sequence[Write]) -> int:
+    """Returns how many replies were lost."""
+    controls = await Controls.measure(bench, writes)
+    lost = 0
+    for position in range(MOST_WAITS):
+        trials = await prepare_trials(bench, writes)
+        writes = list[Write]()
+        for trial in trials:
+            with suppress(Unanswered):
+                await wire.attempt(trial.run(wire.durable), trial.write.name, position)
+            if wire.has_lost:
+                writes.append(trial.write)
+        await observe(bench, trials, bench.durable)
+        for trial in trials:
+            controls.judge(trial, f"with a reply lost at position {position}")
+        lost += len(writes)
+        if not writes:
+            break
+    return lost
+
+
+def _named(bench: Bench, *names: str) -> list[Write]:
+    return [write for write in writes_of(bench) if write.name in names]
 
 
 @shows("ANY-REPEAT", "wire")
 async def a_lost_reply_changes_no_answer(bench: Bench) -> None:
-    """record, supply, extend, renew, release, finish, arrive and discard return their original
-    result.
-    """
-    async with line(bench) as wire:
-        durable, store = wire.durable, wire.durable.checkpointer
-        holder = await wire.lossy(store.claim(bench.workflow(), LONG, LONG), "claim")
-        holds(holder is not None, "a claim whose first reply was lost is granted", holder)
-        assert holder is not None
-        workflow = holder.workflow
-        same(
-            await wire.lossy(store.record(holder, "r", 1), "record"),
-            Recorded(1, True),
-            "what record gives",
-        )
-        same(
-            await wire.lossy(store.record(holder, "r", 2), "a losing record"),
-            Recorded(1, False),
-            "what a losing record gives",
-        )
-        same(
-            await wire.lossy(store.supply(workflow, "s", 1), "supply"),
-            Recorded(1, True),
-            "what supply gives",
-        )
-        same(
-            await wire.lossy(store.supply(workflow, "s", 2), "a losing supply"),
-            Recorded(1, False),
-            "what a losing supply gives",
-        )
-        same(
-            await wire.lossy(store.extend(holder, LONG, LONG), "extend"), True, "what extend gives"
-        )
-        same(await wire.lossy(store.renew(holder, LONG), "renew"), True, "what renew gives")
-        await wire.lossy(store.release(holder), "release")
-        same(
-            await wire.lossy(durable.arrive(workflow, "a", 1), "arrive"),
-            Recorded(1, True),
-            "what arrive gives",
-        )
-        turns = await wire.lossy(durable.begin(NOW, LONG), "begin")
-        same(
-            [turn.holder.workflow for turn in turns],
-            [workflow],
-            "the workflows of the turns that begin gives",
-        )
-        (turn,) = turns
-        same(
-            await wire.lossy(durable.finish(turn, "done"), "finish"),
-            Recorded("done", True),
-            "what finish gives",
-        )
-        same(await wire.lossy(store.discard(workflow), "discard"), 4, "what discard removes")
-        await durable.arrive(workflow, "a", 1)
-        same(await wire.lossy(durable.delete(workflow), "delete"), 1, "what delete removes")
-        same(await bench.checkpointer.load(workflow), {}, "load")
+    """Whichever reply a write loses, it answers and writes as it does otherwise, or raises."""
+    elsewhere = [*OF_SCHEDULER, *_named(bench, "publish", "transact")]
+    await _lose_each_reply(bench, [one for one in writes_of(bench) if one not in elsewhere])
+    async with line(bench) as wire:  # the table omits the counts, which a caller's repeat changes
+        for remove in (wire.durable.checkpointer.discard, wire.durable.delete):
+            count = await wire.lossy(remove(await started(bench)), "a removal")
+            same(count, 1, "the count of a discard or a delete whose first reply was lost")
 
 
 @shows("ANY-REPEAT", "wire")
 async def nor_a_wakeup(bench: Bench) -> None:
-    """make_due, wake_at, done, give_up and cancel whose replies were lost leave one wakeup, or
-    none.
-    """
-    async with line(bench) as wire:
-        scheduler, workflow = wire.durable.scheduler, bench.workflow()
-        await wire.lossy(scheduler.make_due(workflow), "make_due")
-        delivery = await bench.take(workflow, by=scheduler)
-        await wire.lossy(scheduler.wake_at(delivery, await scheduler.now(), attempt=3), "wake_at")
-        delivery = await bench.take(workflow, by=scheduler)
-        same((delivery.attempt, delivery.lapses), (3, 0), "attempt and lapses after wake_at")
-        await wire.lossy(scheduler.done(delivery), "done")
-        await bench.nothing_due("done answered", by=scheduler)
-        await scheduler.make_due(workflow)
-        await wire.lossy(
-            scheduler.give_up(await bench.take(workflow, by=scheduler), "reason"), "give_up"
-        )
-        same(await scheduler.given_up(workflow), "reason", "the reason why it has failed")
-        await wire.lossy(scheduler.cancel(workflow), "cancel")
-        same(await scheduler.given_up(workflow), None, "the reason of a cancelled workflow")
+    """Whichever reply a write of the scheduler loses, it leaves the same wakeup."""
+    await _lose_each_reply(bench, OF_SCHEDULER)
 
 
 @shows("ANY-REPEAT", "wire", "streams")
 async def nor_publishes_twice(bench: Bench) -> None:
-    """publish whose reply was lost adds its entries once, and returns their last number."""
-    async with line(bench) as wire:
-        store, holder = wire.durable.checkpointer, await bench.claim(bench.workflow())
-        assert isinstance(store, Streams)
-        number = await wire.lossy(store.publish(holder, "s", [1, 2]), "publish")
-        found = await bench.streams.published(holder.workflow)
-        same([one.value for one in found], [1, 2], "what is published")
-        same(found[-1].number, number, "the number of the last entry")
+    """Whichever reply publish loses, it adds its entries once, and returns their last number."""
+
+    async def returns_the_last_number(on: Target) -> bool:
+        number = await on.as_a(Streams).publish(on.holder, "step", [1, 2])
+        entries = await bench.streams.published(on.workflow)
+        same([one.value for one in entries], [1, 2], "what is published")
+        return number == entries[-1].number
+
+    (publish,) = _named(bench, "publish")
+    await _lose_each_reply(bench, [replace(publish, call=returns_the_last_number)])
 
 
 @shows("ANY-REPEAT", "wire", "effects", when=transacts)
 async def nor_applies_an_effect_twice(bench: Bench) -> None:
-    """transact whose reply was lost applies its effect once and returns its value."""
-    async with line(bench) as wire:
-        holder = await bench.claim(bench.workflow())
-        for number in range(3):
-            made = bench.effects.add("c", number)
-            given = await wire.lossy(
-                wire.durable.checkpointer.transact(holder, f"k{number}", made), "transact"
-            )
-            same(given, number, "what transact gives")
-            same(await bench.effects.applied("c"), number + 1, "how often the effect is applied")
+    """Whichever reply transact loses, it applies its effect once and returns its value."""
+    await _lose_each_reply(bench, _named(bench, "transact"))
 
 
 @shows("CKP-CLAIM-REPEAT", "wire")
@@ -154,11 +103,13 @@ async def a_claim_whose_reply_was_lost_is_granted(bench: Bench) -> None:
     refused.
     """
     async with line(bench) as wire:
-        for _ in range(3):
-            holder = await wire.lossy(
-                wire.durable.checkpointer.claim(bench.workflow(), LONG, LONG), "claim"
-            )
-            holds(holder is not None, "a claim whose first reply was lost is granted", holder)
+        for position in wire.positions():
+            claim = wire.durable.checkpointer.claim(bench.workflow(), LONG, LONG)
+            try:
+                holder = await wire.lossy(claim, "claim", position)
+            except Unanswered:
+                continue
+            holds(holder is not None, "a claim whose reply was lost is granted", holder)
             assert holder is not None
             given = await answers(
                 bench.checkpointer.record(holder, "k", 1),
@@ -203,15 +154,15 @@ async def a_take_whose_reply_was_lost_is_no_lapse(bench: Bench) -> None:
     """The client gets the delivery that was taken, at attempt one, and can acknowledge it."""
     async with line(bench) as wire:
         scheduler = wire.durable.scheduler
-        for _ in range(3):
+        for position in wire.positions():
             workflow = bench.workflow()
             await scheduler.make_due(workflow)
-            delivery = await wire.lossy(scheduler.next_delivery(NOW), "next_delivery")
-            holds(
-                delivery is not None,
-                "a take whose first reply was lost gives the delivery",
-                delivery,
-            )
+            try:
+                delivery = await wire.lossy(scheduler.next_delivery(NOW), "a take", position)
+            except Unanswered:
+                await scheduler.cancel(workflow)
+                continue
+            holds(delivery is not None, "a take whose reply was lost gives the delivery", delivery)
             assert delivery is not None
             same(
                 (delivery.workflow, delivery.attempt, delivery.lapses),
@@ -219,8 +170,8 @@ async def a_take_whose_reply_was_lost_is_no_lapse(bench: Bench) -> None:
                 "workflow, attempt and lapses",
             )
             await scheduler.done(delivery)
-            await bench.elapse(scheduler.lease)
-            await bench.nothing_due("the one delivery was acknowledged")
+        await bench.elapse(scheduler.lease)
+        await bench.nothing_due("each delivery was acknowledged")
 
 
 @shows("DUR-BEGIN-REPEAT", "wire")
@@ -229,20 +180,17 @@ async def a_begin_whose_reply_was_lost_is_one_turn(bench: Bench) -> None:
     no second one is out.
     """
     async with line(bench) as wire:
-        durable, workflow, other = wire.durable, bench.workflow(), bench.workflow()
-        await durable.arrive(workflow, "k", 1)
-        await durable.arrive(other, "k", 1)
-        turns = await wire.lossy(durable.begin(NOW, LONG), "begin")
-        same([turn.holder.workflow for turn in turns], [workflow], "the workflows of the turns")
-        (turn,) = turns
-        same((turn.delivery.attempt, turn.delivery.lapses), (1, 0), "attempt and lapses")
-        given = await answers(
-            bench.checkpointer.record(turn.holder, "r", 1), "a record by the turn's pass"
-        )
-        same(given, Recorded(1, True), "what it gets")
-        (second,) = await answers(durable.begin(NOW, LONG), "begin")
-        same(
-            second.holder.workflow,
-            other,
-            "the workflow of the next turn: only one was taken before",
-        )
+        for position in wire.positions():
+            workflows = [await started(bench), await started(bench)]
+            with suppress(Unanswered):
+                turns = await wire.lossy(wire.durable.begin(NOW, LONG), "begin", position)
+                same(len(turns), 1, "the number of turns")
+                (turn,) = turns
+                same((turn.delivery.attempt, turn.delivery.lapses), (1, 0), "attempt and lapses")
+                record = bench.checkpointer.record(turn.holder, "r", 1)
+                same(await answers(record, "a record of the turn"), Recorded(1, True), "its answer")
+                both = [turn, *await answers(wire.durable.begin(NOW, LONG), "begin")]
+                taken = {one.holder.workflow for one in both}
+                same(taken, set(workflows), "the workflows of this turn and the next")
+            for workflow in workflows:
+                await bench.durable.delete(workflow)

@@ -23,8 +23,8 @@ class Case:
 
     `needs` are the hooks without which it is not covered; `when` says for which descriptions the
     clause applies; `real` asks for real time even where the store's clock could be moved; `short`
-    says that windows and leases run out in it, which else they do not; `apart` names the state
-    machine that is the case instead of its body; `of` is the optional protocol that it shows.
+    says that windows and leases run out in it, which else they do not; `apart` names the mix of
+    random programs that run instead of its body; `of` is the optional protocol that it shows.
     """
 
     clause: Clause

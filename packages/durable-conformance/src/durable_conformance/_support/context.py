@@ -54,6 +54,7 @@ class Bench:
         self.random = random.Random(seed)
         self._durable: Durable[object]
         self.description: Description
+        self.left_out = ""
         self._exits = exits
         self._names = 0
 
@@ -211,6 +212,15 @@ class Bench:
             yield window
             window *= 2
         raise NotShown(f"the machine was too slow to do it within {window.total_seconds():g} s")
+
+    def allow(self, seconds: float) -> Callable[[], bool]:
+        """Returns a function that says whether so much time is up. In a long run it never is."""
+        deadline = time.monotonic() + seconds
+        return lambda: not self.long and time.monotonic() > deadline
+
+    def leave_out(self, what: str, why: str = "for lack of time (--long)") -> None:
+        """Has the summary list a part of the case as not tested."""
+        self.left_out = f"{what}, {why}"
 
     def stopwatch(self) -> Callable[[], timedelta]:
         """Returns a function that gives an upper bound of the store's time since now."""

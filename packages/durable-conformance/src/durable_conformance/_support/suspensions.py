@@ -64,6 +64,11 @@ async def cancel_at(wait: int, call: Awaitable[object]) -> bool:
     return stepper.is_reached
 
 
+async def act_at(wait: int, call: Awaitable[T], act: Callable[[], object]) -> T:
+    """Awaits a call, and calls a function when one of its waits begins, if it gets there."""
+    return await _Stepper(call, wait).run(before=act)
+
+
 async def interpose(
     wait: int, call: Awaitable[object], other: Callable[[], Awaitable[object]]
 ) -> bool:

@@ -10,6 +10,7 @@ from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager, nullcontext
 from dataclasses import replace
 from datetime import timedelta
+from functools import partial
 from typing import ClassVar
 
 from durable_conformance.clock import SystemClock
@@ -191,6 +192,7 @@ class LabHarness(Harness[Effect]):
             "stall",
             "streams",
             "places",
+            "opener",
         }
     )
     patience = timedelta(seconds=6)
@@ -227,6 +229,15 @@ class LabHarness(Harness[Effect]):
     async def open(self, at: Opening, /) -> AsyncGenerator[object]:
         self.store(at).retention = at.retention or self.store(at).retention
         yield self.given(self.built(at))
+
+    def opener(self, at: Opening, /):
+        return partial(self.open_url, at)
+
+    def open_url(self, at: Opening, *, create: bool = True, **options: object):
+        """Open the datastore as the opener of a URL does."""
+        if not create and at.name not in self.stores:
+            raise Misconfigured("there is no such store")
+        return self.open(replace(at, **options))
 
     def effects(self, at: Opening, /) -> HandEffects:
         return HandEffects(self.store(at))

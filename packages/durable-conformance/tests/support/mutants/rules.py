@@ -136,7 +136,7 @@ mutant("ANY-REPEAT", "a second wake_at counts", RULES, wake_at=second_wake_adds)
 mutant(
     "ANY-REPEAT", "a repeated end answers for what came after it", RULES, pause=repeated_end_answers
 )
-mutant("ANY-REPEAT", "the nonce is ignored by the pair", Durable, begin=ignores_the_nonce)
+mutant("ANY-REPEAT", "the nonce is ignored by the pair", Durable, deliver=ignores_the_nonce)
 mutant(
     "ANY-REPEAT",
     "an answer whose reply was lost is counted twice",

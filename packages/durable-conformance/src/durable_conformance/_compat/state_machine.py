@@ -1,4 +1,4 @@
-"""State machines that make the same calls to a store and the reference, and compare answers."""
+"""The state machines that releases offered as `machine`. The suite does not use them."""
 
 from __future__ import annotations
 

@@ -1,0 +1,6 @@
+"""Random programs, in which a store must answer as the memory store does.
+
+A `program` is `calls` from the `table`, and the `machine` makes each on the store and the `model`.
+What the contract leaves open is in two places: `freedoms` has the calls that are not made, and
+`views` removes the parts of an answer that are not compared.
+"""

@@ -1,0 +1,216 @@
+"""Keeps a program from the calls whose effect the contract leaves open. See ANY-TOGETHER."""
+
+from __future__ import annotations
+
+from datetime import datetime, timedelta
+
+from durable_conformance import reference
+from durable_conformance._models.programs.calls import IDS, Call
+from durable_conformance._models.programs.model import Abilities, Model
+from durable_conformance._models.programs.table import BRIEF, DAY, LATE, SLEEP, WRITES
+from durable_conformance._support.marking import REFUSED, UNREADABLE
+from durable_conformance.reference import Claim
+from durable_core.keys import INPUT, LIFE, OUTCOME
+
+_ENDS = ("finish", "restart", "pause", "fail", "hand_back")
+_RENEWALS = ("renew", "checkpointer.renew", "checkpointer.extend")
+_SLOT_TAKERS = ("checkpointer.enter", "acquire")
+_MARGIN = timedelta(minutes=1)  # more than the ticks of a whole program
+
+
+class Freedoms:
+    """Knows in what a right store may differ from the model by now.
+
+    Attributes:
+        stirred: The workflows that may have a wakeup when they have finished.
+        unranked: Those that may stand anywhere in the queue.
+        trimmed: Those whose stream may have more entries than `keep`.
+        waited: Those whose timer a wait list may have moved.
+        must_ask: The waiters that were taken, and have not asked for their slot again.
+        expiries: The earliest and the latest expiry of each claim that may have had a heartbeat.
+    """
+
+    def __init__(self, model: Model, abilities: Abilities) -> None:
+        self.model = model
+        self.abilities = abilities
+        self.stirred = set[str]()
+        self.unranked = set[str]()
+        self.trimmed = set[str]()
+        self.waited = set[str]()
+        self.must_ask = set[str]()
+        self.expiries: dict[str, tuple[datetime, datetime]] = {}
+        self._has_slots = set[str]()
+        self._last_moment = model.now + DAY - LATE  # DUR-RESTART-ONCE holds for a day
+
+    # ----------------------------------------------------------------------------------- open calls
+
+    def is_open(self, call: Call) -> bool:
+        """Returns whether the contract does not say what a call does now."""
+        if self.model.has(call.workflow, UNREADABLE):
+            return call.method not in ("delete", "checkpointer.load", "checkpointer.history")
+        if call.method not in WRITES:
+            is_search = "tags" in call.options or "contains" in call.options
+            return is_search and "tag" not in self.abilities.methods
+        if call.method == "advance":
+            return self._is_open_instant(self.model.now + call.args[0])
+        return (
+            self._is_open_wakeup(call)
+            or self._is_open_heartbeat(call)
+            or self._is_open_for_waiters(call)
+            or self._is_open_when_split(call)
+        )
+
+    def _is_open_instant(self, instant: datetime) -> bool:
+        if self.waited or instant > self._last_moment:
+            return True
+        return any(first - _MARGIN < instant <= last for first, last in self.expiries.values())
+
+    def _is_open_wakeup(self, call: Call) -> bool:
+        """A wakeup before the start has no queue and no delay."""
+        if call.method == "scheduler.make_due" and self.model.is_foreign(call, call.workflow):
+            return True
+        if call.method not in ("arrive", "deliver", "scheduler.make_due"):
+            return False
+        if INPUT in call.args or self.model.has(call.workflow, INPUT):
+            return False
+        if "asked" in call.options:  # which an unknown workflow refuses
+            state = self.model.state(call.workflow)
+            return reference.listed(state, self.model.now) is not None
+        return self.abilities.has_queues or "start_many" in self.abilities.methods
+
+    def _is_open_heartbeat(self, call: Call) -> bool:
+        claim = self._claim_of(call)
+        if claim is None:
+            return False
+        extends_a_turn = call.method == "checkpointer.extend" and "begin" in self.abilities.methods
+        if extends_a_turn and claim.alive != call.args[-1]:  # a worker has one lease duration
+            return True
+        if self.model.is_held(call.workflow):
+            names_a_lease = call.method in ("checkpointer.renew", "checkpointer.extend")
+            return names_a_lease and call.args[-1] < claim.alive
+        if claim.alive == BRIEF or call.method in (*_ENDS, *_SLOT_TAKERS):
+            return False
+        # The call may bring an expired claim back, with or without its slots.
+        return call.workflow in self._has_slots or not self._is_heartbeat(call, claim)
+
+    def _is_open_for_waiters(self, call: Call) -> bool:
+        """A waiter does what the engine does: it asks in one list, sleeps, and asks again."""
+        waiters = self.model.waiters()
+        has_running = any(self.model.is_taken(one) for one in waiters if one != call.workflow)
+        if has_running and call.method in ("acquire", "vacate", "withdraw", "delete"):
+            return True  # the timer of LIM-NEXT may wake that waiter, or not
+        if call.method == "acquire":
+            (slot,) = call.args[1]
+            is_repeat = any(
+                limit.waiting and (call.workflow, slot.step) in limit.holders
+                for limit in self.model.limits()
+                if limit.name == slot.name
+            )
+            return is_repeat or waiters.get(call.workflow, slot.name) != slot.name
+        if call.workflow not in waiters:
+            return False
+        if call.row is SLEEP:
+            return call.workflow in self.must_ask
+        if call.method == "delete":
+            return "withdraw" not in self.abilities.methods
+        return call.method in (*_ENDS, "vacate")
+
+    def _is_open_when_split(self, call: Call) -> bool:
+        """As `SplitDurable` documents."""
+        if not self.abilities.is_split:
+            return False
+        if "asked" in call.options:
+            return call.method == "arrive" or "once" in call.options
+        if call.method == "begin":
+            return any(map(self.model.is_held, self.model.due("home")))
+        if call.method == "finish":
+            return not self.model.is_held(call.workflow)
+        return UNREADABLE in call.args
+
+    def _claim_of(self, call: Call) -> Claim | None:
+        """Returns the claim under which a call is made, unless that is released or superseded."""
+        claim = self.model.state(call.workflow).ledger.claim
+        if call.grant is None or call.grant.back or claim is None:
+            return None
+        return claim if claim.held else None
+
+    def _is_heartbeat(self, call: Call, claim: Claim) -> bool:
+        """Returns whether a call must count as a heartbeat. Any other call of a pass may."""
+        if call.method != "checkpointer.record":
+            return call.method in _RENEWALS
+        _, key, value = call.args
+        if not isinstance(key, str) or self.model.has(call.workflow, key) or value is REFUSED:
+            return False
+        _, latest = self.expiries.get(call.workflow, (None, claim.seen + claim.alive))
+        return latest - self.model.now < claim.alive / 2  # CKP-RECORD-LIVE
+
+    # ---------------------------------------------------------------------------------- open states
+
+    def is_vague(self, workflow: str) -> bool:
+        """Returns whether the state is open: taken but not held, or asleep after a lapse."""
+        row = reference.listed(self.model.state(workflow), self.model.now)
+        if row is None:
+            return False
+        if row.state == "running":
+            return row.held_until is None
+        return row.state == "sleeping" and row.attempt != 1
+
+    def is_reborn(self, workflow: str) -> bool:
+        """Returns whether a run of STA-AGAIN has had no pass, and so may show the last run's."""
+        return self.model.has(workflow, LIFE) and self.model.see(workflow).ledger.claim is None
+
+    # ---------------------------------------------------------------------------------- bookkeeping
+
+    def before_write(self, call: Call) -> None:
+        """Notes what a write leaves open."""
+        workflow = call.workflow
+        if claim := self._claim_of(call):
+            self._note_pass(call, claim)
+        if call.method == "checkpointer.publish" and "keep" in call.options:
+            self.trimmed.add(workflow)
+        if call.method == "prioritize" and not self.model.is_held(workflow):
+            self.unranked.add(workflow)
+        if call.options.get("ahead") and self.model.state(workflow).ledger.ahead:
+            self.unranked.add(workflow)  # by their sum, or by the greater
+
+    def _note_pass(self, call: Call, claim: Claim) -> None:
+        workflow = call.workflow
+        if self._is_heartbeat(call, claim):
+            self.expiries.pop(workflow, None)
+        elif self.model.is_held(workflow):
+            earliest, _ = self.expiries.get(workflow, (claim.lapses_at, None))
+            self.expiries[workflow] = earliest, self.model.now + claim.alive
+            if call.method in _SLOT_TAKERS:
+                self._has_slots.add(workflow)
+            if call.method == "acquire":
+                self.must_ask.discard(workflow)
+
+    def after_take(self, workflow: str) -> None:
+        """Forgets what was open about a workflow's last wakeup and claim."""
+        for workflows in (self.unranked, self.waited, self._has_slots):
+            workflows.discard(workflow)
+        self.expiries.pop(workflow, None)
+        if workflow in self.model.waiters():
+            self.must_ask.add(workflow)
+
+    def after_write(self) -> None:
+        """Notes what the new state leaves open, and forgets what it does not."""
+        waiters = self.model.waiters()
+        self.waited.update(waiters)
+        self.unranked.update(waiters)
+        self.must_ask.intersection_update(waiters)
+        for workflow in IDS:
+            state = self.model.state(workflow)
+            is_finished = OUTCOME in state.ledger.records
+            if state.wakeup and (is_finished or state.wakeup.newer):
+                self.stirred.add(workflow)
+            elif not is_finished:
+                self.stirred.discard(workflow)
+            if state.wakeup is None:
+                self.waited.discard(workflow)
+            elif is_finished:
+                self.model.edit(workflow, reference.cancel)
+            if not state.ledger.stream:
+                self.trimmed.discard(workflow)
+            if state.ledger.claim is None or not state.ledger.claim.held:
+                self.expiries.pop(workflow, None)

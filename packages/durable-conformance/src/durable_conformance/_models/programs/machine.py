@@ -1,0 +1,270 @@
+"""Makes each call on a store and on the model, and compares the answers."""
+
+from __future__ import annotations
+
+from asyncio.tasks import sleep
+from collections import defaultdict
+from dataclasses import replace
+from datetime import datetime, timedelta
+from functools import partial
+from typing import NamedTuple
+
+from durable_conformance import reference
+from durable_conformance._models.programs.asking import REFUSALS, ask
+from durable_conformance._models.programs.calls import IDS, Call, Dynamic, FromNow, Ref
+from durable_conformance._models.programs.freedoms import Freedoms
+from durable_conformance._models.programs.model import CLIENTS, Abilities, Model
+from durable_conformance._models.programs.order import check_order, ranks_of
+from durable_conformance._models.programs.table import BRIEF, WRITES, ZERO, Mix
+from durable_conformance._models.programs.views import agree, in_order, view
+from durable_conformance._support.context import Bench
+from durable_conformance._support.expect import answers, holds
+from durable_conformance._support.marking import UNREADABLE, Marking
+from durable_conformance.memory import MemoryDurable
+from durable_core.contract import Delivery, Durable, KeptSlot, Pass, Turn
+from durable_core.errors import Fenced, NotEncodable
+from durable_core.keys import ENDING, INPUT, LIFE, OUTCOME, inbox_number
+
+
+class Known(NamedTuple):
+    """What a `Ref` stands for on each side, and the client that got it."""
+
+    of_store: Dynamic
+    of_model: Dynamic
+    client: str = ""
+
+
+class Machine:
+    """An empty datastore and the model, side by side."""
+
+    def __init__(
+        self, bench: Bench, mix: Mix, now: datetime, *, is_marked: bool, is_ordered: bool
+    ) -> None:
+        self.abilities = Abilities.of(bench, mix)
+        self.model = Model(now)
+        self.freedoms = Freedoms(self.model, self.abilities)
+        self.codec = Marking() if is_marked and "codec" in bench.harness.offers else None
+        self._bench = bench
+        self._is_ordered = is_ordered
+        self._stores: dict[str, Durable[object]] = {}
+        self._twins = {
+            name: MemoryDurable(memory=self.model, queue=queue, lease=lease, codec=self.codec)
+            for name, (queue, lease) in CLIENTS.items()
+        }
+        self._known = defaultdict[Ref, list[Known]](list)
+        self._highest: dict[tuple[str, str], int] = {}
+        self._written = now
+        self._longest_write = ZERO
+        self._remember(Ref("instant"), now - BRIEF)
+        self._forget_messages()
+
+    async def store(self, client: str) -> Durable[object]:
+        """Returns a store object, which is opened for its first call."""
+        if client not in self._stores:
+            queue, lease = CLIENTS[client]
+            opened = await self._bench.open(queue=queue, lease=lease, codec=self.codec)
+            self._stores[client] = opened
+        return self._stores[client]
+
+    def place(self, call: Call) -> Call | None:
+        """Returns a call as it can be made now, or `None` if it cannot."""
+        if any(isinstance(one, Ref) and not self._all(one) for one in call.args):
+            return None
+        if UNREADABLE in call.args and not (self.codec and self.model.has(call.workflow, INPUT)):
+            return None
+        if call.grant:
+            grant = replace(call.grant, back=min(call.grant.back, len(self._all(call.grant)) - 1))
+            call = replace(call, client=self._find(grant).client, args=(grant, *call.args[1:]))
+        elif call.method == "advance":
+            call = replace(call, client="clock")
+        elif (call.client, call.method) == ("dying", "begin"):  # a batch would outlast its leases
+            call = replace(call, options={**call.options, "limit": 1})
+        return None if self.freedoms.is_open(call) else call
+
+    async def make(self, call: Call) -> None:
+        """Makes a placed call on both sides. Raises: `Broken`."""
+        if call.method == "advance":
+            await self._bench.elapse(call.args[0])
+        else:
+            await answers(self._compare(await self.store(call.client), call), call.method, times=4)
+        if call.method in WRITES:
+            await self._tick()
+            self.freedoms.after_write()
+            self._forget_messages()
+
+    async def _compare(self, store: Durable[object], call: Call) -> None:
+        if self.codec:
+            self.codec.reads_all = UNREADABLE in call.args
+        if call.method in WRITES:
+            self.freedoms.before_write(call)
+        seen = await ask(store, self._resolve(call, for_model=False))
+        if call.method in WRITES:
+            self._written = await store.scheduler.now()
+            self._longest_write = max(self._longest_write, self._written - self.model.now)
+        match call.method:
+            case "begin":
+                holds(seen not in REFUSALS, "begin is not refused", seen)
+                await self._follow_begin(call, seen)
+            case "checkpointer.claim":
+                self._follow_claim(call, seen, *call.args)
+            case "scheduler.next_delivery":
+                self._check_taken(call, [seen.workflow] if seen else [])
+                if seen:
+                    self._follow_delivery(call, seen)
+            case "checkpointer.mentioning":
+                await self._check_mentions(call, seen)
+            case _:
+                await self._ask_model(store, call, seen)
+
+    async def _ask_model(self, store: Durable[object], call: Call, seen: Dynamic) -> None:
+        if seen is Fenced and call.method in ("checkpointer.record", "checkpointer.publish", "tag"):
+            claim = self.model.state(call.workflow).ledger.claim
+            if claim is not None and not claim.held:
+                return  # CKP-RELEASE-FINAL
+        for_model = self._resolve(call, for_model=True)
+        if seen not in REFUSALS:
+            await self._follow(store, call, seen)
+        promised = await ask(self._twins[call.client], for_model)
+        self.model.inbox = 0
+        if seen in REFUSALS and promised is NotEncodable:
+            return  # either of two refusals
+        if seen not in REFUSALS and promised not in REFUSALS:
+            seen, promised = view(self.freedoms, call, seen), view(self.freedoms, call, promised)
+        self._agree(seen, promised, call.method)
+
+    async def _check_mentions(self, call: Call, seen: Dynamic) -> None:
+        """The search may find more than it must."""
+        key, text, workflows = call.args
+        for one in workflows:
+            records = await self._twins["one"].checkpointer.excerpt(one, [key])
+            if repr(text) in repr(records.get(key)):
+                holds(one in seen, f"mentioning finds {one!r}", seen)
+            holds(key in records or one not in seen, f"mentioning does not find {one!r}", seen)
+
+    def _agree(self, seen: object, promised: object, what: str) -> None:
+        agree(seen, promised, what, None if self.abilities.has_two_clocks else self._longest_write)
+
+    async def _tick(self) -> None:
+        """Lets what is `BRIEF` end, and remembers an instant between this write and the next."""
+        now = self._written
+        while now < self._written + 2 * BRIEF:
+            if self._bench.at.clock is None:
+                await sleep(2 * BRIEF.total_seconds())
+            else:
+                self._bench.at.clock.advance(2 * BRIEF)
+            now = await self._bench.scheduler.now()
+        self.model.set_clock(now)
+        self._remember(Ref("instant"), now - BRIEF)
+
+    # ----------------------------------------------------------------------------------- references
+
+    def _remember(self, ref: Ref, value: object) -> None:
+        self._known[ref].append(Known(value, value))
+
+    def _forget_messages(self) -> None:
+        """A workflow without records knows no message, which an empty key says."""
+        for workflow in IDS:
+            if not self.model.see(workflow).ledger.records:
+                self._known[Ref("message", workflow)] = [Known("", "")]
+
+    def _all(self, ref: Ref) -> list[Known]:
+        return self._known[Ref(ref.kind, ref.workflow)]
+
+    def _find(self, ref: Ref) -> Known:
+        return self._all(ref)[-1 - ref.back :][0]
+
+    def _resolve(self, call: Call, *, for_model: bool) -> Call:
+        def resolve(argument: object) -> object:
+            if isinstance(argument, FromNow):
+                return self.model.now + timedelta(minutes=argument.minutes)
+            if isinstance(argument, Ref):
+                known = self._find(argument)
+                return known.of_model if for_model else known.of_store
+            return argument
+
+        options = {name: resolve(one) for name, one in call.options.items()}
+        return Call(call.client, call.row, tuple(map(resolve, call.args)), options)
+
+    # ----------------------------------------------------------------------- what the store chooses
+
+    def _check_rises(self, kind: str, workflow: str, number: Dynamic) -> int:
+        last = self._highest.get((kind, workflow), -1)
+        holds(isinstance(number, int) and number > last, f"the {kind} is above {last}", number)
+        self._highest[kind, workflow] = number
+        return int(number)
+
+    async def _follow(self, store: Durable[object], call: Call, seen: Dynamic) -> None:
+        """Checks the store's choices in a call that it has accepted, and tells the model."""
+        workflow = call.workflow
+        if call.method in ("deliver", "deliver_or_start", "checkpointer.append"):
+            self.model.inbox = inbox_number(seen.key)
+            self._remember(Ref("message", workflow), seen.key)
+        match call.method:
+            case "deliver_or_start" if self.model.has(workflow, OUTCOME):
+                records = await store.checkpointer.load(workflow)
+                if OUTCOME not in records:
+                    self.model.life = self._check_rises("token", workflow, records.get(LIFE))
+            case "renew" | "scheduler.renew" if seen:
+                grant = call.args[0]
+                self._all(grant)[-1 - grant.back] = self._find(grant)._replace(of_store=seen)
+            case "checkpointer.publish":
+                self._check_rises("stream number", workflow, seen)
+            case "checkpointer.published" | "checkpointer.last_number" if seen:
+                last = seen if isinstance(seen, int) else seen[-1].number
+                self._agree(last, self._highest.get(("stream number", workflow)), "the last number")
+            case "checkpointer.enter":
+                holder, _, step = call.args
+                token = self._find(holder).of_store.token
+                self._remember(Ref("slot", workflow), KeptSlot(workflow, step, token))
+            case "sweep":  # it spares a finished workflow whose wakeup the store has kept
+                for one in sorted(self.freedoms.stirred):
+                    if self.model.has(one, OUTCOME) and await store.result(one):
+                        self.model.edit(one, partial(reference.make_due, now=self.model.now))
+            case _:
+                pass
+
+    def _check_taken(self, call: Call, taken: list[str]) -> None:
+        limit = call.options.get("limit", 1)
+        due = self.model.due(CLIENTS[call.client].queue)
+        free = [one for one in due if not self.model.is_held(one)]
+        promised = f"{call.method} takes {f'1 to {limit} of {free}' if free else 'nothing'}"
+        holds(len(set(taken) & set(free)) == len(taken), promised, taken)
+        holds(min(len(free), 1) <= len(taken) <= limit, promised, taken)
+
+    async def _follow_begin(self, call: Call, turns: list[Turn]) -> None:
+        queue, lease = CLIENTS[call.client]
+        taken = [turn.holder.workflow for turn in turns]
+        self._check_taken(call, taken)
+        if self._is_ordered:
+            check_order(ranks_of(self.freedoms, queue), taken)
+        for workflow, turn in zip(taken, turns, strict=True):
+            self._agree(turn.delivery.workflow, workflow, "the workflow of the delivery")
+            self._follow_claim(call, turn.holder, workflow, call.args[1], lease)
+            twin = Turn(turn.holder, self._follow_delivery(call, turn.delivery), None)
+            self._known[Ref("turn", workflow)].append(Known(turn, twin, call.client))
+            if turn.records is not None and not self.model.has(workflow, UNREADABLE):
+                records = await self._twins["one"].checkpointer.load(workflow)
+                self._agree(in_order(turn.records), in_order(records), "the turn's history")
+
+    def _follow_claim(
+        self, call: Call, seen: Pass | None, workflow: str, budget: timedelta, alive: timedelta
+    ) -> None:
+        token = None if seen is None else self._check_rises("token", workflow, seen.token)
+        worker = call.options.get("worker", "")
+        claim = partial(reference.claim, budget=budget, alive=alive, token=token, worker=worker)
+        self._agree(seen, self.model.change(workflow, None, claim), "the pass")
+        if seen is not None:
+            self._known[Ref("holder", workflow)].append(Known(seen, seen, call.client))
+            self._remember(Ref("ending", workflow), f"{ENDING}{token}")
+            self.freedoms.after_take(workflow)
+
+    def _follow_delivery(self, call: Call, seen: Delivery) -> Delivery:
+        queue, lease = CLIENTS[call.client]
+        earlier = self._known[Ref("delivery", seen.workflow)]
+        take = partial(reference.next_delivery, lease=lease, receipt=str(len(earlier)))
+        twin = self.model.change(seen.workflow, queue, take)
+        assert twin is not None  # see `_check_taken`
+        self._agree(seen.attempt, twin.attempt, "the attempt of the delivery")
+        self._agree(seen.lapses, twin.lapses, "the lapses of the delivery")
+        earlier.append(Known(seen, twin, call.client))
+        return twin

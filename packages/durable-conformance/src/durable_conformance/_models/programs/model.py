@@ -1,0 +1,163 @@
+"""The memory store as a model, which adopts a store's clock, numbers and choice of turns."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass, replace
+from datetime import datetime, timedelta
+from typing import NamedTuple, TypeVar
+
+from durable_conformance import reference
+from durable_conformance._models.programs.calls import IDS, Call, Dynamic
+from durable_conformance._models.programs.table import BRIEF, LEASE, Mix
+from durable_conformance._support.context import Bench
+from durable_conformance.clock import ManualClock
+from durable_conformance.memory import Memory
+from durable_conformance.reference import State
+
+T = TypeVar("T")
+
+
+class Client(NamedTuple):
+    """How a store object is opened."""
+
+    queue: str = "home"
+    lease: timedelta = LEASE
+
+
+CLIENTS = {
+    "one": Client(),
+    "two": Client(),
+    "reader": Client(),  # never writes, so nothing tells it that a cache is stale
+    "away": Client(queue="away"),
+    "dying": Client(lease=BRIEF),
+}
+
+_CATALOG = ("workflows", "recent", "due", "ended", "counts", "workers", "failure", "sweep")
+_HOOKS = {
+    "streams": ("publish", "published", "last_number"),
+    "places": ("enter", "leave", "kept", "drop"),
+    "queues": ("pause_queue", "resume_queue", "queues", "counts_by_name", "workflows_by_name"),
+}
+
+
+@dataclass(frozen=True)
+class Abilities:
+    """What a program may ask of a store.
+
+    Attributes:
+        methods: Those of the mix that the store has.
+        has_queues: Whether a workflow is reached from another queue than its own.
+        is_split: Whether a transition may be several commits.
+        has_two_clocks: Whether the times of records may be by another clock than the scheduler's.
+    """
+
+    methods: frozenset[str]
+    has_queues: bool
+    is_split: bool
+    has_two_clocks: bool
+
+    @classmethod
+    def of(cls, bench: Bench, mix: Mix) -> Abilities:
+        """Asks the store and its harness."""
+        rows = (*mix.writes, *mix.reads, *mix.lists)
+        methods = frozenset(row.method for row in rows if _has(bench, row.method))
+        is_split = not bench.description.co_commits
+        has_queues = "queues" in bench.harness.offers and "revive" in methods and not is_split
+        return cls(methods, has_queues, is_split, is_split and not bench.manual)
+
+
+def _has(bench: Bench, method: str) -> bool:
+    if method == "advance":
+        return bench.manual
+    missing = set(bench.harness.absent)
+    for hook in _HOOKS.keys() - bench.harness.offers:
+        missing.update(_HOOKS[hook])
+    if not bench.description.lists:
+        missing.update(_CATALOG)
+    return method.rpartition(".")[2] not in missing and callable(find(bench.durable, method))
+
+
+def find(store: object, method: str) -> Dynamic:
+    """Returns a method by its path, or `None`."""
+    for name in method.split("."):
+        store = getattr(store, name, None)
+    return store
+
+
+class Model(Memory):
+    """The datastore of the memory stores.
+
+    Attributes:
+        inbox: The number that the store has chosen for the next message.
+        life: The token that the store has chosen for the next run of STA-AGAIN.
+    """
+
+    inbox = 0
+    life = 0
+
+    def __init__(self, now: datetime) -> None:
+        self._manual_clock = ManualClock(now)
+        super().__init__(self._manual_clock)
+
+    @property
+    def now(self) -> datetime:
+        """The store's time before the current write."""
+        return self.clock.now()
+
+    def set_clock(self, now: datetime) -> None:
+        """Follows the store's clock."""
+        if now > self.now:
+            self._manual_clock.advance(now - self.now)
+
+    def next_token(self) -> int:
+        """Returns the store's choice."""
+        return self.life
+
+    def change(
+        self, workflow: str, queue: str | None, step: Callable[[State, datetime], tuple[State, T]]
+    ) -> T:
+        """Takes a step, in which a message gets the store's number if that is high enough."""
+
+        def follow(state: State, now: datetime) -> tuple[State, T]:
+            gone = max(state.ledger.gone, self.inbox - 1)
+            return step(replace(state, ledger=replace(state.ledger, gone=gone)), now)
+
+        return super().change(workflow, queue, follow if self.inbox else step)
+
+    def edit(self, workflow: str, step: Callable[[State], State]) -> None:
+        """Changes a workflow in its own queue."""
+        self.change(workflow, self.queue_of(workflow, "home"), lambda state, _: (step(state), None))
+
+    def state(self, workflow: str) -> State:
+        """Returns a workflow in its own queue."""
+        return self.see(workflow, self.queue_of(workflow, "home"))
+
+    def has(self, workflow: str, key: str) -> bool:
+        """Returns whether a workflow has a record."""
+        return key in self.see(workflow).ledger.records
+
+    def is_held(self, workflow: str) -> bool:
+        """Returns whether a pass holds a workflow."""
+        return reference.held_until(self.see(workflow), self.now) is not None
+
+    def is_taken(self, workflow: str) -> bool:
+        """Returns whether a workflow has a delivery that is not acknowledged."""
+        wakeup = self.state(workflow).wakeup
+        return wakeup is not None and wakeup.receipt is not None
+
+    def is_foreign(self, call: Call, workflow: str) -> bool:
+        """Returns whether a workflow is in another queue than the caller's."""
+        queue = CLIENTS[call.client].queue
+        return self.queue_of(workflow, queue) != queue
+
+    def due(self, queue: str) -> list[str]:
+        """Returns the workflows whose wakeup a queue may deliver, also if they are held."""
+        if self._queue(queue).paused:
+            return []
+        times = {one: reference.due_at(self.see(one, queue)) for one in IDS}
+        return [one for one, due in times.items() if due is not None and due <= self.now]
+
+    def waiters(self) -> dict[str, str]:
+        """Returns each workflow that is in a wait list, with the name of the list."""
+        return {one: name for name, found in self._wait_lists.items() for one in found.waiters}

@@ -1,0 +1,68 @@
+"""A program: the body of a case, drawn from a seed or given line by line."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from random import Random
+
+from durable_conformance._models.programs.calls import Call
+from durable_conformance._models.programs.drawing import Drawing
+from durable_conformance._models.programs.machine import Machine
+from durable_conformance._models.programs.model import CLIENTS
+from durable_conformance._models.programs.order import Overtaken, confirm, ranks_of
+from durable_conformance._models.programs.table import Mix
+from durable_conformance._support.context import Bench
+
+_MARKED = 0.6  # of the programs use another codec
+
+
+@dataclass
+class Program:
+    """Runs on an empty datastore.
+
+    Attributes:
+        is_ordered: Whether the order of deliveries is checked.
+        given: The calls, unless they are drawn.
+        suspicion: What to confirm in place of the last given call.
+        made: The calls of the last run. After a failure, the last of them has failed.
+        overtaken: That failure, if it is a matter of order.
+    """
+
+    mix: Mix
+    seed: str
+    is_ordered: bool
+    given: Sequence[Call] = ()
+    suspicion: Overtaken | None = None
+    made: list[Call] = field(default_factory=list[Call], init=False)
+    overtaken: Overtaken | None = field(default=None, init=False)
+
+    async def __call__(self, bench: Bench) -> None:
+        """Raises `Broken` at the first wrong answer."""
+        self.made, self.overtaken = [], None
+        random = Random(self.seed)
+        now = await bench.scheduler.now()
+        is_marked = random.random() < _MARKED
+        machine = Machine(bench, self.mix, now, is_marked=is_marked, is_ordered=self.is_ordered)
+        for drawn in self.given or Drawing(machine, self.mix, random):
+            call = machine.place(drawn)
+            if call is None:
+                continue
+            self.made.append(call)
+            try:
+                if self.suspicion and drawn is self.given[-1]:
+                    await _confirm(self.suspicion, machine, CLIENTS[call.client].queue)
+                else:
+                    await machine.make(call)
+            except Overtaken as raised:
+                self.overtaken = raised
+                raise
+
+    def __str__(self) -> str:
+        return "\n".join(f"    {call}  # {call.row.clause}" for call in self.made)
+
+
+async def _confirm(suspicion: Overtaken, machine: Machine, queue: str) -> None:
+    ranks = ranks_of(machine.freedoms, queue)
+    store = await machine.store("away" if queue == "away" else "one")
+    await confirm(suspicion, store, ranks)

@@ -1,0 +1,250 @@
+"""The calls of random programs. The pools are small and shared, so that arguments collide."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from datetime import timedelta
+
+from durable_conformance._models.programs.calls import DRAWN_IDS, Draw, FromNow, Pool, Ref, Row
+from durable_conformance._support.marking import REFUSED, UNREADABLE, UNUSUAL
+from durable_conformance.reference import STATES
+from durable_core.contract import Slot, Start, Wait
+
+# A duration is over before the next call, or lasts until the program moves the clock. So no answer
+# depends on the speed of the machine.
+ZERO = timedelta(0)
+BRIEF = timedelta(milliseconds=2)
+SOON = timedelta(minutes=20)
+LATE = timedelta(hours=1)
+LEASE = timedelta(hours=3)
+DAY = timedelta(days=1)
+
+NAME = ("k", "k", "k.l")  # of steps, keys, messages, tags, limits and workers alike
+KEPT_STEP = ("l", "l.k")  # no step asks both with `keep` and without
+KEY = (*NAME, "input", "cancel:")
+KEPT_KEY = (*NAME, "parent:", "cancel:")  # only supplied: a restart need not keep the writer
+PLAIN = (None, 0, False, 1, "k", ["k.l"], {"l": 1, "k": 2})
+QUEUE = ("home", "away")
+AHEAD = (ZERO, ZERO, SOON, LATE)
+TAGS: tuple[dict[str, str], ...] = (
+    {},
+    {"k": "k"},
+    {"k": ""},
+    {"k.l": "k"},
+    {"k": "l", "k.l": "k"},
+    {"k": "k", "l": "l"},
+)
+UNTAG = ({"k": None}, {"k": "l", "k.l": None})
+WAIT = (Wait("value", "k", None, "int"), Wait("value", "k.l", None), Wait("child", "k.l", None))
+WAIT_LISTS = {"m": (1, None), "m.n": (2, None), "n": (2, LATE)}  # with `most` and `keep`
+PAST = tuple(Ref("instant", back=back) for back in (0, 0, 0, 1, 2, 4, 99))
+DUE = (FromNow(0), FromNow(20))
+BUDGET = (LEASE, 3 * LEASE)
+WINDOW = (BRIEF, LEASE, *BUDGET)
+PREFIX = ("a/", "a/1", "a/A.", "a/a", "b")
+FEW = (1, 2, 3)
+YES = (True,)
+_MOSTLY_LATEST = (0, 0, 0, 1)
+
+
+def _id(draw: Draw) -> str:
+    return draw.workflow
+
+
+def _turn(draw: Draw) -> Ref:
+    return Ref("turn", draw.workflow, draw(_MOSTLY_LATEST))
+
+
+def _holder(draw: Draw) -> Ref:
+    return Ref("holder", draw.workflow, draw(_MOSTLY_LATEST))
+
+
+def _delivery(draw: Draw) -> Ref:
+    return Ref("delivery", draw.workflow, draw(_MOSTLY_LATEST))
+
+
+def _ending(draw: Draw) -> Ref:
+    return Ref("ending", draw.workflow, draw(_MOSTLY_LATEST))
+
+
+def _kept_slot(draw: Draw) -> Ref:
+    return Ref("slot", draw.workflow, draw(_MOSTLY_LATEST))
+
+
+def _message(draw: Draw) -> Ref:
+    return Ref("message", draw.workflow, draw((0, 0, 1, 9)))
+
+
+def _value(draw: Draw) -> object:
+    return draw((*PLAIN, UNUSUAL, UNUSUAL) * 3 + (REFUSED,) if draw.is_marked else PLAIN)
+
+
+def _start(draw: Draw, workflow: str = "") -> Start:
+    return Start(
+        workflow or draw.workflow,
+        draw(_value),
+        queue=draw(("", "", *QUEUE)) if draw.has_queues else "",
+        delay=draw((ZERO, ZERO, BRIEF, SOON)),
+        ahead=draw(AHEAD),
+        tags=draw(TAGS),
+        note=draw((None, draw(_value))),
+    )
+
+
+def _slots(draw: Draw) -> list[Slot]:
+    name = draw(("m", "m", "m", *WAIT_LISTS))
+    return [Slot(name, draw(NAME), *WAIT_LISTS[name])]
+
+
+def _some(pool: Pool) -> Pool:
+    """Returns a pool of lists, which may have an item twice."""
+    return lambda draw: [draw(pool) for _ in range(draw(FEW))]
+
+
+GRANTED = (_turn, _holder, _delivery)
+"""The pools that are empty until a workflow was taken."""
+
+# ------------------------------------------------------------------------------------------- writes
+
+ADVANCE = Row(3, "ANY-CLOCK", "advance", (SOON / 10, SOON * 1.1, *[LEASE * 0.6] * 2, LEASE + LATE))
+BEGIN = Row(9, "DUR-BEGIN", "begin", (ZERO,), BUDGET, limit=FEW).always(worker=("", "k", *NAME))
+START = Row(2, "DUR-ARRIVE", "arrive", _id, ("input",), _value, ahead=AHEAD)
+SLEEP = Row(1, "DUR-PAUSE", "pause", _turn, (FromNow(300),))
+DELETE = Row(2, "DUR-DELETE", "delete", _id)
+ENTER = Row(5, "PLC-MOST", "checkpointer.enter", _holder, NAME, NAME).always(most=FEW)
+LEAVE = Row(3, "PLC-END", "checkpointer.leave", _holder, NAME, NAME + KEPT_STEP)
+ACQUIRE = Row(6, "LIM-ORDER", "acquire", _holder, _slots, (DAY,))
+_MAKE_DUE = Row(2, "SCH-READY-EVENTUALLY", "scheduler.make_due", _id, revive=YES, ahead=AHEAD)
+
+_RECORDS = (
+    Row(3, "CKP-RECORD-ONCE", "checkpointer.record", _holder, NAME, _value, took=(ZERO, SOON)),
+    Row(1, "CKP-RECORD-ONCE", "checkpointer.record", _holder, ("cancelled:",), YES),
+    Row(1, "CKP-SUPPLY-ONCE", "checkpointer.supply", _id, KEPT_KEY, _value),
+    Row(1, "CKP-APPEND-ONCE", "checkpointer.append", _id, _value, once=NAME),
+    ADVANCE,
+)
+_CLAIMS = (
+    Row(4, "CKP-CLAIM-ONE", "checkpointer.claim", _id, WINDOW, WINDOW, worker=NAME),
+    Row(2, "CKP-RENEW-LIVE", "checkpointer.renew", _holder, WINDOW),
+    Row(2, "CKP-EXTEND-GRANT", "checkpointer.extend", _holder, WINDOW, WINDOW),
+    Row(2, "CKP-RELEASE-FREE", "checkpointer.release", _holder),
+    Row(1, "CKP-RESTART", "checkpointer.restart", _holder, _value, after=_message),
+    Row(1, "CKP-DISCARD-ALL", "checkpointer.discard", _id),
+)
+_WAKEUPS = (
+    Row(4, "SCH-NEXT-ONE", "scheduler.next_delivery", (ZERO,)),
+    _MAKE_DUE,
+    Row(2, "SCH-RENEW-NAME", "scheduler.renew", _delivery),
+    Row(2, "SCH-WAKE-COUNT", "scheduler.wake_at", _delivery, DUE, attempt=(3, 4), lapses=(1, 2)),
+    Row(1, "SCH-DONE-ANSWERS", "scheduler.done", _delivery),
+    Row(1, "SCH-BURY-KEEPS", "scheduler.give_up", _delivery, NAME),
+    Row(1, "SCH-CANCEL-ALL", "scheduler.cancel", _id),
+    ADVANCE,
+)
+_TURNS = (
+    BEGIN,
+    START,
+    Row(3, "DUR-ARRIVE", "arrive", _id, KEY, _value, asked=YES, ahead=AHEAD),
+    Row(3, "DUR-DELIVER", "deliver", _id, _value, once=NAME, asked=YES),
+    DELETE,
+    Row(3, "DUR-KEEP", "renew", _turn, waiting=_some(WAIT)),
+    Row(1, "CKP-EXTEND-GRANT", "checkpointer.extend", _holder, BUDGET, (LEASE,)),
+    Row(4, "DUR-FINISH", "finish", _turn, _value, seen=_message),
+    Row(3, "DUR-RESTART", "restart", _turn, _value, after=_message),
+    Row(3, "DUR-PAUSE", "pause", _turn, (None, None, *DUE), waiting=_some(WAIT)),
+    Row(1, "DUR-PAUSE-SAID", "pause", _turn, DUE, waiting=_some(WAIT), reason=NAME, trace=NAME),
+    Row(3, "DUR-FAIL", "fail", _turn, NAME, (None, None, BRIEF, SOON), trace=NAME, attempt=(1, 5)),
+    Row(1, "DUR-HAND-BACK", "hand_back", _turn, (ZERO, SOON)),
+    SLEEP,
+    _MAKE_DUE,
+    *_RECORDS,
+)
+_OPTIONAL = (
+    Row(1, "CKP-LOAD-ISOLATED", "checkpointer.supply", _id, (UNREADABLE,), (UNREADABLE,)),
+    Row(4, "STA-ATOMIC", "start_many", _some(lambda draw: _start(draw, draw(DRAWN_IDS)))),
+    Row(1, "STA-NEW", "start_if_new", _start),
+    Row(4, "STA-DELIVER", "deliver_or_start", _start, _value, once=NAME),
+    Row(1, "STA-ENDING", "checkpointer.record", _holder, _ending, YES),
+    Row(1, "STA-PRIORITIZE", "prioritize", _id, AHEAD),
+    Row(2, "DUR-REVIVE", "revive", _id),
+    Row(2, "CAT-SWEEP", "sweep", PAST),
+    Row(3, "TAG-SET", "tag", _holder, TAGS + UNTAG),
+    Row(3, "STR-PUBLISH-RISING", "checkpointer.publish", _holder, NAME, _some(_value), keep=FEW),
+    ENTER,
+    Row(3, "PLC-END", "checkpointer.enter", _holder, NAME, KEPT_STEP).always(
+        most=FEW, keep=(BRIEF, SOON, LATE)
+    ),
+    LEAVE,
+    Row(2, "PLC-DROP", "drop", NAME, _kept_slot),
+    ACQUIRE,
+    Row(4, "LIM-WAKE", "vacate", _holder, _slots, (DAY,)),
+    Row(1, "LIM-WITHDRAW", "withdraw", _id, ("m", *WAIT_LISTS)),
+    Row(1, "QUE-PAUSE", "pause_queue", QUEUE),
+    Row(2, "QUE-RESUME", "resume_queue", QUEUE),
+    Row(1, "CAT-ANNOUNCE", "announce", NAME, FEW, (None, (), ("a", "ba")), (ZERO, SOON)),
+)
+WRITES = frozenset(row.method for row in (*_CLAIMS, *_WAKEUPS, *_TURNS, *_OPTIONAL))
+
+# -------------------------------------------------------------------------------------------- reads
+
+_HISTORY = (
+    Row(1, "CKP-LOAD-ORDER", "checkpointer.load", _id, skip=FEW),
+    Row(3, "CKP-HISTORY-SAME", "checkpointer.history", _id),
+)
+_GIVEN_UP = Row(5, "SCH-BURY-KEEPS", "scheduler.given_up", _id)
+_RESULT = Row(1, "DUR-RESULT", "result", _id)
+_DETAILS = (
+    Row(1, "CKP-EXCERPT", "checkpointer.excerpt", _id, _some(KEY), last=FEW),
+    Row(1, "STR-READ", "checkpointer.published", _id, limit=FEW),
+    Row(1, "STR-END", "checkpointer.last_number", _id),
+    Row(1, "DUR-FAIL-SAID", "failure", _id),
+    Row(1, "TAG-KEPT", "tags_of", _id),
+    Row(1, "CAT-QUEUE", "locate", _id),
+)
+_LISTS = (
+    Row(4, "CAT-LIST", "workflows"),
+    Row(1, "CAT-LIST", "workflows", prefix=PREFIX, state=STATES, limit=FEW),
+    Row(1, "TAG-FIND", "workflows", prefix=PREFIX, state=STATES, limit=FEW).always(tags=TAGS),
+    Row(1, "TAG-CONTAINS", "workflows", limit=FEW, tags=TAGS, contains=("1", ".")),
+    Row(1, "QUE-WORKFLOWS", "queue_workflows", prefix=PREFIX, limit=FEW),
+    Row(1, "CAT-NAMED", "workflows_by_name", name=("a", "ba"), queue=QUEUE, limit=FEW),
+    Row(1, "CAT-TAKEN", "taken_workflows"),
+    Row(1, "CAT-RECENT", "recent", limit=FEW),
+    Row(1, "CAT-DUE", "due", DUE),
+    Row(1, "CAT-NEWEST", "newest", ("a/", "a/1"), TAGS, (None,), FEW),
+    Row(1, "CAT-ENDED", "ended", PAST),
+    Row(1, "CAT-COUNTS", "counts"),
+    Row(1, "CAT-NAMES", "counts_by_name"),
+    Row(1, "CAT-WORKERS", "workers"),
+    Row(1, "CAT-ROSTER", "roster"),
+    Row(1, "QUE-LIST", "queues"),
+    Row(1, "PLC-KEPT", "kept", NAME, ("", "", "", *DRAWN_IDS)),
+    Row(2, "LIM-LIST", "limits"),
+    Row(1, "CKP-HAVING", "checkpointer.having", (*KEY, "outcome:"), (DRAWN_IDS, DRAWN_IDS[1:])),
+    Row(1, "CKP-MENTIONING", "checkpointer.mentioning", (*KEY, "outcome:"), NAME, (DRAWN_IDS,)),
+)
+
+
+@dataclass(frozen=True)
+class Mix:
+    """The rows of one case.
+
+    Attributes:
+        writes: The first takes a workflow. No program omits that or the second.
+        reads: The reads of one workflow.
+        lists: The reads of all.
+    """
+
+    writes: Sequence[Row]
+    reads: Sequence[Row]
+    lists: Sequence[Row] = ()
+
+
+EVERYTHING = Mix((*_TURNS, *_OPTIONAL), (*_HISTORY, _RESULT, *_DETAILS), _LISTS)
+MIXES = {
+    "Ledgers": Mix((*_CLAIMS, *_RECORDS), _HISTORY),
+    "Wakeups": Mix(_WAKEUPS, [_GIVEN_UP]),
+    "Turns": Mix(_TURNS, (*_HISTORY, _RESULT)),
+    "Everything": EVERYTHING,
+}

@@ -1,0 +1,88 @@
+"""Runs random programs until one fails, and reports its shortest form."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+from dataclasses import dataclass, replace
+from datetime import timedelta
+
+from durable_conformance._models.programs.calls import Call
+from durable_conformance._models.programs.program import Program
+from durable_conformance._models.programs.shrinking import shrink
+from durable_conformance._models.programs.table import EVERYTHING, MIXES
+from durable_conformance._runner.verdicts import Judged
+
+_OF_EVERYTHING = 50  # programs
+_OF_A_PART = 4  # and so many run however slow the store is
+_LONG = 20  # times as many
+_SEARCH = 20.0  # seconds, after which a slow store gets no more programs
+_SHRINK = 20.0  # seconds, which change the length of the report and not the verdict
+
+
+@dataclass(frozen=True)
+class Search:
+    """The random programs of a run. With a `duration`, their number is not limited."""
+
+    run: Callable[[Program], Judged]
+    seed: str
+    long: bool
+    duration: timedelta | None
+
+    def judge(self, mix_name: str) -> Judged:
+        """Returns the verdict on the programs of one case."""
+        mix = MIXES[mix_name]
+        planned = _OF_EVERYTHING if mix is EVERYTHING else _OF_A_PART
+        planned *= _LONG if self.long else 1
+        is_ordered = mix is EVERYTHING
+        began = time.monotonic()
+        count = calls = 0
+        while self._goes_on(count, planned, time.monotonic() - began):
+            program = Program(mix, f"{self.seed}/{count}", is_ordered)
+            judged = self.run(program)
+            if program.overtaken and not self._is_confirmed(program):
+                is_ordered = False  # the store uses the tolerance of SCH-NEXT-OLDEST
+            elif judged.verdict == "broken" and program.made:
+                return self._report(program, judged)
+            elif judged.verdict != "held":
+                return judged
+            count += 1
+            calls += len(program.made)
+        left_out = f"{planned - count} of {planned} random programs, for lack of time (--long)"
+        seen = f"{count:,} programs with {calls:,} calls"
+        return Judged("held", seen=seen, left_out=left_out if count < planned else "")
+
+    def _goes_on(self, count: int, planned: int, seconds: float) -> bool:
+        if count < _OF_A_PART:
+            return True
+        if self.duration is not None:
+            return seconds < self.duration.total_seconds()
+        return count < planned and (self.long or seconds < _SEARCH)
+
+    def _is_confirmed(self, program: Program) -> bool:
+        crowded = replace(
+            program, given=program.made, suspicion=program.overtaken, is_ordered=False
+        )
+        self.run(crowded)
+        return crowded.overtaken is not None
+
+    def _report(self, program: Program, judged: Judged) -> Judged:
+        failed = program.made[-1].row
+        deadline = time.monotonic() + _SHRINK * (_LONG if self.long or self.duration else 1)
+
+        def fails(calls: list[Call]) -> bool:
+            nonlocal program, judged
+            if judged.is_late or time.monotonic() > deadline:
+                return False
+            shorter = replace(program, given=calls, is_ordered=program.overtaken is not None)
+            again = self.run(shorter)
+            if again.verdict != "broken" or not shorter.made or shorter.made[-1].row is not failed:
+                return False
+            program, judged = shorter, again
+            return True
+
+        shrink(program.made, fails)
+        return judged._replace(
+            promised=f"{failed.clause}: {judged.promised}",
+            seen=f"{judged.seen}\nin the last line of program {program.seed}:\n{program}",
+        )

@@ -1,0 +1,21 @@
+"""How one run of a case's body has ended."""
+
+from typing import Literal, NamedTuple, TypeAlias
+
+Verdict: TypeAlias = Literal[
+    "held", "broken", "error", "gap", "closed", "not covered", "not applicable"
+]
+
+
+class Judged(NamedTuple):
+    """The verdict, what was promised, what was seen, and the traceback of the store's error.
+
+    `left_out` is what the case had no time for, and `is_late` says that a call did not end.
+    """
+
+    verdict: Verdict
+    promised: str = ""
+    seen: str = ""
+    trace: str = ""
+    left_out: str = ""
+    is_late: bool = False

@@ -1,0 +1,111 @@
+"""Loses each reply of a call in turn. With transactions, the reply that matters is the last."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator
+from contextlib import asynccontextmanager, suppress
+from typing import TypeVar
+
+from durable_conformance._support.context import Bench
+from durable_conformance._support.expect import Broken, NotShown, answers
+from durable_conformance._support.suspensions import MOST_WAITS, act_at
+from durable_conformance.harness import Wire, durable_of
+from durable_core.parsing import signature_of
+
+T = TypeVar("T")
+
+
+class Unanswered(Exception):
+    """The store has raised after a lost reply, and so has left the repeat to its caller."""
+
+
+class Line:
+    """A store behind a connection that loses replies.
+
+    Attributes:
+        has_lost: Whether the last call has lost a reply. If not, it has no later one either.
+    """
+
+    def __init__(self, bench: Bench, wire: Wire) -> None:
+        self.durable = durable_of(wire.stores, bench.at)
+        self.has_lost = False
+        self._bench = bench
+        self._wire = wire
+        self._lose_reply: Callable[..., None] = wire.lose_reply
+        self._counts_requests = "nth" in signature_of(wire.lose_reply).parameters
+
+    def positions(self) -> Iterator[int]:
+        """Yields the positions for `lossy`, until a call has lost nothing."""
+        for position in range(MOST_WAITS):
+            yield position
+            if not self.has_lost:
+                return
+
+    async def lossy(self, call: Awaitable[T], what: str, position: int = 0) -> T:
+        """Makes a call that the store must repeat if its first reply is lost.
+
+        Raises: `Unanswered`, for a later position only.
+        """
+        try:
+            answer = await self.attempt(call, what, position)
+        except Unanswered as raised:
+            if position:
+                raise
+            promised = f"{what}, whose first reply was lost: answers"
+            raise Broken(promised, repr(raised.__cause__)) from raised.__cause__
+        if not (self.has_lost or position):
+            raise NotShown(f"no reply was lost during {what}")
+        return answer
+
+    async def attempt(self, call: Awaitable[T], what: str, position: int) -> T:
+        """Makes a call, and loses the first reply after so many requests, or else waits.
+
+        Raises: `Unanswered`.
+        """
+        lost = self._wire.lost
+        is_armed = False
+
+        def arm(**options: int) -> None:
+            nonlocal is_armed
+            is_armed = True
+            self._lose_reply(**options)
+
+        async def make() -> T:
+            if position == 0:
+                arm()
+            elif self._counts_requests:
+                arm(nth=position + 1)
+            else:
+                return await act_at(position - 1, call, arm)
+            return await call
+
+        async def outcome() -> T | Exception:
+            try:
+                return await make()
+            except Exception as error:
+                if isinstance(error, Broken) or self._wire.lost == lost:
+                    raise
+                return error
+
+        answer = await answers(outcome(), f"{what}, with a lost reply", times=3)
+        self.has_lost = self._wire.lost > lost
+        if is_armed and not self.has_lost:
+            await self._disarm(lost, position + 1)
+        if isinstance(answer, Exception):
+            raise Unanswered from answer
+        return answer
+
+    async def _disarm(self, lost: int, requests: int) -> None:
+        """Spends a loss that the call has not met, so that it does not hit the next call."""
+        for _ in range(requests):
+            with suppress(Exception):  # nothing is asked of this call
+                await self.durable.checkpointer.append(self._bench.workflow(), None)
+            if self._wire.lost > lost:
+                return
+
+
+@asynccontextmanager
+async def line(bench: Bench) -> AsyncGenerator[Line]:
+    """Opens the datastore through a connection that loses replies."""
+    async with bench.harness.wire(bench.at) as wire:
+        yield Line(bench, wire)

@@ -1,0 +1,145 @@
+"""Each write races `delete` and `sweep`, and must end as it does before or after them."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass, replace
+from functools import partial
+
+from durable_conformance._suite._common import for_each, lists
+from durable_conformance._suite._trials import Trial, observe, prepare_trials
+from durable_conformance._suite._writes import Target, Write, writes_of
+from durable_conformance._support.case import shows
+from durable_conformance._support.context import LONG, Bench
+from durable_conformance._support.expect import answers, holds
+from durable_conformance._support.suspensions import MOST_WAITS, interpose
+from durable_core.contract import Durable
+from durable_core.keys import INPUT, OUTCOME
+
+_SECONDS = 5
+
+
+@dataclass
+class _Removal:
+    """The races of `delete` or `sweep` with the writes of another instance."""
+
+    bench: Bench
+    writer: Durable[object]
+    name: str
+    remove: Callable[[Trial], Awaitable[object]]
+    is_time_up: Callable[[], bool]
+    needs_an_end: bool = False
+
+    async def race_all(self, writes: Sequence[Write]) -> None:
+        """Races each write. Starts come first, because a lost one does most harm."""
+        starts = [one for one in writes if "start" in one.name]
+        others = [one for one in writes if one not in starts]
+        groups = [starts, *(others[index : index + 10] for index in range(0, len(others), 10))]
+        for group in groups:
+            if group is not starts and self.is_time_up():
+                left = len(others) - others.index(group[0])
+                self.bench.leave_out(f"{left} of {len(writes)} writes against {self.name}")
+                return
+            await self._race_group(group)
+
+    async def _race_group(self, writes: Sequence[Write]) -> None:
+        controls = await self._controls(writes)
+        for holds_the_write in (False, True):
+            left = writes
+            for wait in range(MOST_WAITS):
+                reached: list[Write] = []
+                race = partial(self._race, wait, holds_the_write, reached)
+                for trial in await self._play(left, race):
+                    held = trial.write.name if holds_the_write else self.name
+                    self._judge(trial, controls, f"{held} is held at wait {wait}")
+                left = reached
+                if not left:
+                    break
+
+    async def _race(
+        self, wait: int, holds_the_write: bool, reached: list[Write], trial: Trial
+    ) -> None:
+        write, remove = partial(trial.run, self.writer), partial(self.remove, trial)
+        held, other = (write, remove) if holds_the_write else (remove, write)
+        if await interpose(wait, held(), other):
+            reached.append(trial.write)
+
+    async def _controls(self, writes: Sequence[Write]) -> list[Trial]:
+        """Returns what each write leaves without a race."""
+
+        async def write_first(trial: Trial) -> None:
+            await trial.run(self.writer)
+            await self.remove(trial)
+
+        async def remove_first(trial: Trial) -> None:
+            await self.remove(trial)
+            await trial.run(self.writer)
+
+        async def remove_if_finished(trial: Trial) -> None:
+            # No user can tell whether a late write has put off the purge of a finished workflow.
+            await trial.run(self.writer)
+            if OUTCOME in await self.bench.checkpointer.load(trial.target.workflow):
+                await self.bench.durable.delete(trial.target.workflow)
+
+        controls = await self._play(writes, write_first) + await self._play(writes, remove_first)
+        if self.needs_an_end:
+            controls += await self._play(writes, remove_if_finished)
+        return controls
+
+    async def _play(
+        self, writes: Sequence[Write], scene: Callable[[Trial], Awaitable[None]]
+    ) -> list[Trial]:
+        bench = self.bench
+        trials = await prepare_trials(bench, writes)
+        for trial in trials:
+            if self.needs_an_end:  # and not sooner, or the sweep of another trial would take it
+                await bench.durable.finish(trial.target.turn, 1)
+            await answers(scene(trial), f"{trial.write.name} beside {self.name}", times=3)
+        if self.needs_an_end:  # a sweep may skip a workflow that is being written
+            await self.remove(trials[-1])
+        await observe(bench, trials, bench.durable, is_settled=True)
+        await for_each(trials, lambda trial: bench.durable.delete(trial.target.workflow))
+        return trials
+
+    def _judge(self, trial: Trial, controls: Sequence[Trial], when: str) -> None:
+        seen = trial.outcome
+        allowed = [one.outcome for one in controls if one.write is trial.write]
+        if self.bench.description.co_commits and trial.write.commits != "apart":
+            is_right = seen in allowed
+        else:
+            is_right = all(any(one[part] == seen[part] for one in allowed) for part in seen)
+        promised = f"{trial.write.name} beside {self.name}, when {when}, leaves one of {allowed}"
+        holds(is_right, promised, str(seen))
+
+
+async def _start_again(on: Target) -> None:
+    await on.durable.delete(on.workflow)
+    await on.durable.arrive(on.workflow, INPUT, 2)
+
+
+@shows("ANY-RACE")
+async def each_write_races_a_delete(bench: Bench) -> None:
+    """Wherever a write and a delete meet, they leave what one after the other leaves."""
+
+    async def delete(trial: Trial) -> None:
+        await bench.durable.delete(trial.target.workflow)
+
+    removal = _Removal(bench, await bench.open(), "delete", delete, bench.allow(_SECONDS))
+    await removal.race_all(writes_of(bench))
+
+
+@shows("ANY-RACE", when=lists)
+async def each_write_races_a_sweep(bench: Bench) -> None:
+    """Wherever a write to a finished workflow meets its purge, a new run of that id stays."""
+    before = await bench.scheduler.now() + LONG
+
+    async def sweep(_trial: Trial) -> None:
+        await bench.catalog.sweep(before)
+
+    writes = {one.call: replace(one, prepare=()) for one in reversed(writes_of(bench))}
+    removal = _Removal(
+        bench, await bench.open(), "sweep", sweep, bench.allow(_SECONDS), needs_an_end=True
+    )
+    await removal.race_all(
+        [Write("a start after delete", _start_again), *reversed(writes.values())]
+    )

@@ -1,0 +1,31 @@
+"""A codec that no value gets around unnoticed."""
+
+import ast
+
+from durable_core.errors import NotEncodable
+
+UNUSUAL = 1j
+"""A value that `Marking` takes, and JSON does not."""
+REFUSED = ...
+UNREADABLE = "unreadable"
+"""A value that cannot be decoded again, as after the loss of a key."""
+
+
+class Marking:
+    """Stores the source text of a value, backwards."""
+
+    reads_all = False
+    """Set while `UNREADABLE` is written, because a store refuses what it cannot read back."""
+
+    def encode(self, value: object, /) -> str:
+        """Returns a text that is not JSON."""
+        if value is REFUSED:
+            raise NotEncodable("an ellipsis")
+        return ascii(value)[::-1] + "~"
+
+    def decode(self, encoded: str, /) -> object:
+        """Returns the value."""
+        value = ast.literal_eval(encoded[-2::-1])
+        if value == UNREADABLE and not self.reads_all:
+            raise ValueError("its key is gone")
+        return value

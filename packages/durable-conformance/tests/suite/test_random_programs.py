@@ -1,0 +1,137 @@
+"""A random program repeats, fails in a few lines, and leaves a right store its freedoms."""
+
+import json
+import sys
+from dataclasses import replace
+
+import pytest
+
+from durable_conformance import check
+from durable_conformance.__main__ import main
+from durable_conformance._runner import search
+from durable_conformance._runner.report import terminal
+from durable_conformance._support.context import Bench
+from durable_conformance.clauses import clause
+from durable_core.errors import Fenced
+from mutants.edges import changing
+from mutants.harness import Codec, LabHarness
+from mutants.registry import Mutant, claimed, then
+from mutants.store import Checkpointer, Durable
+from mutants.tables import MUTANTS
+from mutants.together import change
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.fixture(autouse=True)
+def only_the_first_programs(monkeypatch):
+    monkeypatch.setattr(search, "_SEARCH", 0)
+    monkeypatch.setattr(search, "_SHRINK", 600)
+
+
+def changed(owner, **methods):
+    return Mutant(clause("ANY-TOGETHER"), "a twin", LabHarness).also(owner, **methods)
+
+
+def result_of(mutant, only="ANY-TOGETHER"):
+    with mutant.applied() as harness:
+        (result,) = check(harness, only=only, seed="0", long=False).results
+    return result
+
+
+def test_a_failure_is_a_short_program_that_names_a_clause_and_repeats():
+    (mutant,) = [one for one in MUTANTS if one.text == "a batch stops at an existing id"]
+    first, second = result_of(mutant), result_of(mutant)
+    program = first.seen.splitlines()[2:]
+    assert 2 <= len(program) <= 4
+    assert "# STA-ATOMIC" in first.seen
+    assert program[-1].endswith(clause(first.promised.partition(":")[0]).id)
+    assert second.seen.splitlines()[2:] == program
+
+
+@pytest.mark.parametrize(
+    ("only", "left_out"),
+    [
+        ("ANY-TOGETHER", "46 of 50 random programs"),
+        ("a_history_of_11000", "45 of 45 MB"),
+        ("races_a_sweep", "writes against sweep"),
+        ("a_lost_reply_changes", "the lost replies of"),
+    ],
+)
+def test_the_summary_says_what_a_slow_run_has_left_out(only, left_out, monkeypatch):
+    monkeypatch.setattr(Bench, "allow", lambda *_: lambda: True)
+    report = check(LabHarness, only=only, long=False)
+    assert report.exit_code == 0
+    untested = terminal(report).partition("NOT TESTED")[2]
+    assert left_out in untested
+    assert "replica" in untested
+    assert "100,000 workflows" in untested
+
+
+def test_the_command_takes_a_duration_in_seconds(capsys, monkeypatch):
+    monkeypatch.setattr("sys.path", list(sys.path))
+    command = [LabHarness.importable(), "--only", "ANY-TOGETHER", "--seed", "7", "--duration"]
+    assert main([*command, "0.001"]) == 0
+    assert "ANY-TOGETHER, seed 7: 4 programs" in capsys.readouterr().out
+    with pytest.raises(SystemExit):
+        main([*command, "30m"])
+    assert "'30m' is not a positive number of seconds" in capsys.readouterr().err
+
+
+async def fences_after_the_release(old, self, holder, key, *rest, **options):
+    claim = self.memory.see(holder.workflow).ledger.claim
+    if claim and not claim.held:
+        raise Fenced(holder.workflow, holder.token, key)
+    return await old(self, holder, key, *rest, **options)
+
+
+async def skips_recent_heartbeats(old, self, holder, *rest, **took):
+    before = self.memory.see(holder.workflow).ledger.claim
+    recorded = await old(self, holder, *rest, **took)
+    if self.memory.clock.now() - before.seen < before.alive / 3:
+        change(self, holder.workflow, lambda state: claimed(state, seen=before.seen))
+    return recorded
+
+
+def sorts_keys(old, self, value):
+    return json.dumps(json.loads(old(self, value)), sort_keys=True)
+
+
+TWINS = {
+    "its codec sorts keys": changed(Codec, encode=sorts_keys),
+    "one turn at a time": changed(Durable, begin=changing("limit", lambda _: 1)),
+    "no history in a turn": changed(
+        Durable, begin=then(lambda turns, *_: [replace(one, records=None) for one in turns])
+    ),
+    "no write after a release": changed(Checkpointer, record=fences_after_the_release),
+    "fewer heartbeats": changed(Checkpointer, record=skips_recent_heartbeats),
+    "late trimming": changed(Checkpointer, publish=changing("keep", lambda keep: keep + 2)),
+}
+
+
+@pytest.mark.parametrize("twin", TWINS)
+def test_twin_a_store_may_use_its_freedoms(twin):
+    result = result_of(TWINS[twin])
+    assert result.verdict == "held", str(result)
+
+
+def test_twin_a_store_may_raise_after_a_lost_reply():
+    async def raises(old, self, *rest, **options):
+        lost = self.memory.lost
+        entry = await old(self, *rest, **options)
+        if self.memory.lost > lost:
+            raise ConnectionError("the outcome of the commit is unknown")
+        return entry
+
+    assert result_of(changed(Durable, deliver=raises), "a_lost_reply_changes").verdict == "held"
+
+
+def test_twin_a_store_may_refuse_a_long_history():
+    def refuses(old, self, holder, key, *rest):
+        if key == "small100":
+            raise RuntimeError("the document is too large")
+        return old(self, holder, key, *rest)
+
+    result = result_of(changed(Checkpointer, record=refuses), "a_history_of_11000")
+    assert result.verdict == "held"
+    assert "because the store raised RuntimeError" in result.left_out
