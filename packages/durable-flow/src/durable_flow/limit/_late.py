@@ -41,13 +41,13 @@ async def attempt_within_rates(
     if not rates or not offers(checkpointer, Places) or not offers(claim.store, KeptSlots):
         return await attempt()
     grants = [_Grant(claim, checkpointer, call.key, slot) for slot in rates]
-    call.before_function = partial(_use_all, grants)
+    call._before_function = partial(_use_all, grants)  # pyright: ignore[reportPrivateUsage]
     try:
         return await attempt()
     except _RateUsedUp:
         return None
     finally:
-        call.before_function = None
+        call._before_function = None  # pyright: ignore[reportPrivateUsage]
         for grant in grants:
             grant.unlist()
 

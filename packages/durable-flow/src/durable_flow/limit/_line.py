@@ -30,8 +30,9 @@ class Line:
         self._followers[call] = None
         call.poll = None
         # With a deadline in the past, the call would come back without yielding to the event loop.
-        call.following = slot_wait(call, max(self._first_due, now) + MINUTE)
-        return call.following
+        wait = slot_wait(call, max(self._first_due, now) + MINUTE)
+        call._following = wait  # pyright: ignore[reportPrivateUsage]
+        return wait
 
     def lead(self, call: Call, due: datetime) -> Wait:
         """Makes a call that was refused the first, and returns its wait."""
