@@ -108,3 +108,18 @@ async def test_who_closes_tells_another_when_to_look(own_redis: RedisServer, mak
         await asyncio.wait([told])
         await knows.aclose()
         assert [turn.holder.workflow for turn in await waits] == ["s0"]
+
+
+async def test_the_views_of_a_store_wait_on_one_connection(
+    own_redis: RedisServer, make: Make
+) -> None:
+    """Clauses: [QUE-VIEW-WAIT]"""
+    store = make()
+    views = [store.in_queue(f"q{number}") for number in range(14)]
+    calls = [asyncio.create_task(view.begin(HOUR, HOUR)) for view in views]
+    while not all(view.scheduler.bell.is_waiting for view in views):  # noqa: ASYNC110
+        await asyncio.sleep(0.01)
+    for view, call in zip(views, calls, strict=True):
+        await view.arrive(view.scheduler.queue, "input", 1)
+        assert [turn.holder.workflow for turn in await call] == [view.scheduler.queue]
+    assert int(own_redis.info("clients")["connected_clients"]) <= 6

@@ -8,6 +8,7 @@ import pytest
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable
 from durable_core import Finished, Run, Worker, result, serve, start
+from durable_core.contract import Start
 from durable_core.errors import Misconfigured
 from durable_core.worker.supervision import Control
 
@@ -111,6 +112,17 @@ async def test_a_full_worker_puts_a_turn_back_in_its_place(office):
         assert await office.store.given_up.get() == "mail/b0"
         office.go.set()
         assert await office.next(2) == ["mail/b0", "mail/b1"]
+
+
+async def test_a_burst_in_all_queues_divides_the_slots(office):
+    queues = [*"abcd"]
+    async with Worker(office.store, queues=queues, limit=12).running(office.functions):
+        while min(map(office.store.begins.count, queues)) < 2:  # noqa: ASYNC110
+            await asyncio.sleep(0)
+        starts = [Start(f"report/{n}{queue}", queue=queue) for queue in queues for n in range(12)]
+        await office.store.start_many(starts)
+        assert sorted(workflow[-1] for workflow in await office.next(12)) == sorted(queues * 3)
+        office.go.set()
 
 
 async def test_idle_queues_add_no_calls_to_a_job(office):

@@ -8,7 +8,9 @@
 A queue is *busy* while it may have work. Free slots are reserved for the busy queues, and each asks
 the store for as many turns as it has slots. Any other queue waits at the store without a
 reservation, so the worker may be full when its turns arrive. The only busy queue does the same,
-which makes it as cheap as a worker's only queue.
+which makes it as cheap as a worker's only queue. So that a burst in all queues is not mostly put
+back, such a call asks for an equal share, and for twice as much each time that it gets it. A queue
+with cached workflows asks for all room, or other workers would get their wakeups. [AFF-ROOM]
 """
 
 import asyncio
@@ -42,6 +44,8 @@ class Taker(Protocol[E]):
     async def begin(
         self, queue: ServedQueue[E], room: int, wait: timedelta, *, is_starting: bool
     ) -> Sequence[Turn] | None: ...
+
+    def caches_in(self, queue: ServedQueue[E]) -> bool: ...
 
     def start(self, queue: ServedQueue[E], turn: Turn, sent: float) -> None: ...
 
@@ -81,6 +85,8 @@ class SharedSlots(Generic[E]):
         queue.enter()
         settings = queue.settings
         glance = _GLANCE if offers(settings.durable, Affinity) else timedelta(0)
+        # With two, a single turn does not look like a backlog.
+        wanted = equal_share = max(settings.limit // len(self._got_slot), 2)
         is_starting = True
         while self._loop.is_taking:
             if queue in self._reserved:
@@ -91,6 +97,8 @@ class SharedSlots(Generic[E]):
             else:
                 self._release(queue)
                 room, wait = max(self._loop.room, 1), settings.lease / 3
+                if not self._loop.caches_in(queue):
+                    room = min(room, wanted)
             limit = min(room, self._portion)
             sent = settings.monotonic()
             taken = await self._loop.begin(queue, limit, wait, is_starting=is_starting)
@@ -98,6 +106,7 @@ class SharedSlots(Generic[E]):
                 continue
             # A store may return fewer turns than it has, so a backlog ends with an empty reply.
             has_more = bool(taken) if is_competing else len(taken) == limit
+            wanted = max(wanted, 2 * len(taken)) if has_more else equal_share
             if not has_more:
                 self._release(queue)
                 if is_starting:
@@ -123,17 +132,23 @@ class SharedSlots(Generic[E]):
         """Returns whether every turn has got a slot."""
         left = deque(taken)
         try:
+            if len(left) <= self._reserved.get(queue, 0):  # which needs no timer
+                self._start_reserved(queue, left, sent)
+                return True
             with suppress(TimeoutError):
                 async with asyncio.timeout(_MOMENT):
                     while left:
-                        if not self._reserved.get(queue):
-                            await self._wait_for_slot(queue)
-                        self._reserved[queue] -= 1
-                        self._loop.start(queue, left.popleft(), sent)
+                        await self._wait_for_slot(queue)
+                        self._start_reserved(queue, left, sent)
         finally:  # also at a shutdown
             if left:
                 await until_done(asyncio.create_task(_put_back(queue, left)), lambda: None)
         return not left
+
+    def _start_reserved(self, queue: ServedQueue[E], left: deque[Turn], sent: float) -> None:
+        while left and self._reserved[queue]:
+            self._reserved[queue] -= 1
+            self._loop.start(queue, left.popleft(), sent)
 
 
 async def _put_back(queue: ServedQueue[E], turns: Sequence[Turn]) -> None:
