@@ -59,10 +59,13 @@ def is_client(value: object, depth: int = _DEEPEST) -> bool:
 
 def is_session(result: object) -> bool:
     """Tells the result of `client.session()` from a file, or from a response of a library."""
-    module = type(result).__module__
-    file = getattr(sys.modules.get(module), "__file__", None) or ""
     is_manager = issubclass(type(result), (AbstractContextManager, AbstractAsyncContextManager))
-    return is_manager and (is_own(module, file) or module == "contextlib")
+    return is_manager and (_has_own_class(result) or type(result).__module__ == "contextlib")
+
+
+def is_bare_client(result: object) -> bool:
+    """Returns whether a result looks like a fake of the test's own, and not like a reply."""
+    return _has_own_class(result) and not is_dataclass(result) and is_client(result)
 
 
 def name_of_fake(fake: object) -> str:
@@ -79,6 +82,11 @@ def name_of_fake(fake: object) -> str:
         return "" if kind in (SimpleNamespace, dict) else kind.__name__
     has_class = kind is not type(fake) and kind.__module__ != "builtins"
     return kind.__name__ if has_class else vars(fake).get("_mock_name") or ""
+
+
+def _has_own_class(value: object) -> bool:
+    module = type(value).__module__
+    return is_own(module, getattr(sys.modules.get(module), "__file__", None) or "")
 
 
 def _is_value_type(kind: type) -> bool:
