@@ -37,6 +37,11 @@ class Effects:
             self._by_key[arguments[-1]] = None
 
 
+def strike_calls(sim, page, *names):
+    """Lets the faults strike at each call of these functions of a page, as of one provider."""
+    page.update(sim.service({name: page[name] for name in names}, raises=TimeoutError))
+
+
 def _observed(name, function, note):
     @wraps(function)
     def call(*arguments):

@@ -11,7 +11,7 @@ import pytest
 
 from durable_conformance.testing import simulate
 from durable_flow import Finished
-from examples.tests.effects import Effects
+from examples.tests.effects import Effects, strike_calls
 from examples.tests.pages import GUIDE, Page, blocks_of
 
 pytestmark = pytest.mark.slow
@@ -93,6 +93,7 @@ async def test_fastapi_says_shipped_exactly_if_it_has_shipped(load, is_late):
 
     async def scenario(sim):
         effects = Effects(vars(shop), keyed=["ship"])
+        strike_calls(sim, vars(shop), "ship")
         async with shop.engine.begin() as connection:
             await connection.run_sync(shop.Base.metadata.drop_all)
         web = httpx.AsyncClient(transport=httpx.ASGITransport(main.app), base_url="http://shop")
@@ -138,6 +139,7 @@ async def test_an_agent_refunds_once_after_the_approval(module, name, value):
 
     async def scenario(sim):
         effects = Effects(page, keyed=["send_refund"])
+        strike_calls(sim, page, "send_refund")
         page["clerk"].model = stateless_model(page)
         await agent.start(sim.store, 1, value)
         await sim.run(until=HOUR)

@@ -10,6 +10,7 @@ from sqlalchemy import create_engine, text
 from durable_conformance.testing import simulate, skip_time
 from durable_core import Finished, cancel
 from durable_flow import Workflow
+from examples.tests.effects import strike_calls
 from examples.tests.pages import GUIDE, Page
 
 SOURCE = (GUIDE / "sagas.md").read_text() + (GUIDE / "undos.md").read_text()
@@ -139,6 +140,8 @@ async def test_the_counter_is_exact(page, tmp_path, free, refused):
 
     async def scenario(sim):
         ledger = Ledger(page, refused)
+        if free:
+            strike_calls(sim, page, "charge", "refund")
         with engine.begin() as connection:
             connection.execute(text("DROP TABLE IF EXISTS stock"))
             connection.execute(text(f"CREATE TABLE stock AS SELECT 'van' AS item, {free} AS free"))
