@@ -8,7 +8,7 @@ from contextlib import suppress
 from durable_console._service.reading.screening import may_have_record
 from durable_console._service.text.formatting import grouped
 from durable_core import NotParsed, Store
-from durable_core.contract import Catalog, Listed, RecordSearch, offers
+from durable_core.contract import Listed, RecordSearch, offers
 from durable_flow._history.sagas import FIRST_DECISION, left_out_in
 
 _LATEST = 1_000  # workflows that are searched
@@ -32,7 +32,7 @@ async def describe_left_out(store: Store, workflows: Sequence[Listed]) -> str:
 
 async def describe_latest_left_out(store: Store) -> str:
     """Returns that sentence for the workflows that have run last."""
-    if not offers(store, Catalog):
+    if not hasattr(store, "recent"):  # which no other check of the doctor needs
         return ""
     return await describe_left_out(store, await store.recent(limit=_LATEST))
 
