@@ -125,7 +125,8 @@ async def each_write_races_a_delete(bench: Bench) -> None:
         await bench.durable.delete(trial.target.workflow)
 
     removal = _Removal(bench, await bench.open(), "delete", delete, bench.allow(_SECONDS))
-    await removal.race_all(writes_of(bench))
+    # The delete frees the slot, and one that the deleted pass then gets has ended already.
+    await removal.race_all([one for one in writes_of(bench) if one.name != "enter of a full limit"])
 
 
 @shows("ANY-RACE", when=lists)

@@ -56,6 +56,7 @@ class Freedoms:
         return (
             self._is_open_wakeup(call)
             or self._is_open_heartbeat(call)
+            or self._is_open_report(call)
             or self._is_open_for_waiters(call)
             or self._is_open_when_split(call)
         )
@@ -92,6 +93,12 @@ class Freedoms:
             return False
         # The call may bring an expired claim back, with or without its slots.
         return call.workflow in self._has_slots or not self._is_heartbeat(call, claim)
+
+    def _is_open_report(self, call: Call) -> bool:
+        """After STA-ENDING a turn has its delivery and no claim. Its report may be kept or not."""
+        if call.method not in ("pause", "fail") or call.args[0].back:
+            return False
+        return self.model.is_taken(call.workflow) and self._claim_of(call) is None
 
     def _is_open_for_waiters(self, call: Call) -> bool:
         """A waiter does what the engine does: it asks in one list, sleeps, and asks again."""
