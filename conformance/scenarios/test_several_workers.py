@@ -5,6 +5,8 @@ from contextlib import AsyncExitStack, asynccontextmanager
 from datetime import timedelta
 from itertools import count
 
+import pytest
+
 from durable_core import Finished, Worker, WorkflowCache, result, send, start
 from durable_core.events import PassEnded
 
@@ -14,7 +16,8 @@ MESSAGES = 20
 class Fleet:
     """Workers with a store each, and the worker of each replay."""
 
-    def __init__(self):
+    def __init__(self, queues):
+        self.queues = queues
         self.workers = {}
         self.replays = []
         self.passes = asyncio.Queue()
@@ -33,7 +36,9 @@ class Fleet:
                     return total
                 after, total = message.key, total + message.value
 
-        worker = Worker(store, cache=WorkflowCache(min_records=0), observer=self.observe)
+        worker = Worker(
+            store, cache=WorkflowCache(min_records=0), observer=self.observe, queues=self.queues
+        )
         self.workers[name] = worker
         return worker.running(chat)
 
@@ -44,8 +49,8 @@ class Fleet:
 
 
 @asynccontextmanager
-async def fleet_at(place):
-    fleet = Fleet()
+async def fleet_at(place, queues=None):
+    fleet = Fleet(queues)
     async with AsyncExitStack() as stack:
         for name in "abc":
             store = await stack.enter_async_context(place.open())
@@ -53,9 +58,10 @@ async def fleet_at(place):
         yield fleet
 
 
-async def test_a_chat_stays_with_its_worker_and_moves_when_that_stops(shared_place):
-    async with shared_place.open() as client, fleet_at(shared_place) as fleet:
-        await start(client, "chat/1")
+@pytest.mark.parametrize("queues", [None, ["idle", "chats"]], ids=["one queue", "several"])
+async def test_a_chat_stays_with_its_worker_and_moves_when_that_stops(shared_place, queues):
+    async with shared_place.open() as client, fleet_at(shared_place, queues) as fleet:
+        await start(client, "chat/1", queue=queues and queues[-1])
         await fleet.passes.get()
         await fleet.talk(client)
         stopped = fleet.replays[-1]

@@ -102,7 +102,11 @@ class GaveUp(Event):
 
 
 class Serving(Event):
-    """A worker with `queues` begins to serve them. No other worker emits this."""
+    """A worker with `queues=` begins. No other worker emits this.
+
+    Attributes:
+        queues: The names of its queues.
+    """
 
     queues: tuple[str, ...]
 

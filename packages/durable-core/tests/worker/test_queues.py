@@ -7,9 +7,10 @@ import pytest
 
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable
-from durable_core import Finished, Run, Worker, result, serve, start
+from durable_core import Finished, Run, Worker, WorkflowCache, result, serve, start
 from durable_core.contract import Start
 from durable_core.errors import Misconfigured
+from durable_core.events import PassEnded
 from durable_core.worker.supervision import Control
 
 HOUR = timedelta(hours=1)
@@ -154,6 +155,28 @@ async def test_a_worker_announces_itself_in_each_queue(office):
         await office.next(1)
     roster = [(one.worker, one.queue) for one in await office.store.roster()]
     assert roster == [("w", "b"), ("w", "default")]
+
+
+async def test_a_cached_workflow_that_changes_its_queue_is_replayed_there(office):
+    """RUN-QUEUES"""
+    endings = asyncio.Queue()
+
+    def observe(event):
+        if isinstance(event, PassEnded):
+            endings.put_nowait(event)
+
+    async def order(run: Run) -> None:
+        await run.awaiting("paid", bool)
+        await run.child("thank", "mail/1", None, returns=None)
+
+    store, cache = office.store, WorkflowCache(min_records=0)
+    async with Worker(store, queues=["a", "b"], cache=cache, observer=observe).running([order]):
+        await start(store, "order/1", None, queue="a")
+        await endings.get()
+        await store.checkpointer.supply("order/1", "paid", True)
+        await store.in_queue("b").scheduler.make_due("order/1")
+        await endings.get()
+    assert (await store.locate("mail/1")).other_queue == "b"
 
 
 async def test_serve_starts_workflows_in_its_first_queue(office, tmp_path):

@@ -106,7 +106,7 @@ class SharedSlots(Generic[E]):
                 continue
             # A store may return fewer turns than it has, so a backlog ends with an empty reply.
             has_more = bool(taken) if is_competing else len(taken) == limit
-            wanted = max(wanted, 2 * len(taken)) if has_more else equal_share
+            wanted = max(2 * len(taken), wanted if has_more else equal_share)
             if not has_more:
                 self._release(queue)
                 if is_starting:
