@@ -36,6 +36,11 @@ _LAYOUT_OPTIONS = {
     "separate_signature",
     "show_bases",
     "show_root_toc_entry",
+    "show_overloads",
+    "overloads_only",
+    "show_signature",
+    "show_symbol_type_heading",
+    "show_symbol_type_toc",
 }
 _NO_DUNDERS = 'filters: ["!^_"]'  # hides no public name
 _ONLY_CLAUSES = '--8<-- ".ci/clauses.yml"'  # includes options that hide the heading

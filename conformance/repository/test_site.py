@@ -1,0 +1,125 @@
+"""In a real browser, the built manual shows all its code, and its menu and search find things."""
+
+import re
+import shutil
+import subprocess
+import threading
+from functools import partial
+from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
+
+import pytest
+
+from browser import MISSING, chromium
+
+ROOT = Path(__file__).parents[2]
+
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.skipif(bool(MISSING), reason=MISSING),
+    pytest.mark.skipif(not shutil.which("uv"), reason="`.ci/docs` needs uv on the PATH"),
+    pytest.mark.skipif(not shutil.which("flock"), reason="the build takes a lock with flock"),
+]
+
+# The ranking counts only headings, menu entries and text, so those are what to change.
+FIRST_PAGES = {
+    "rate limit": "/how-to/rate-limits/",
+    "cron": "/how-to/starting/",
+    "saga": "/how-to/sagas/",
+    "retry": "/how-to/retries/",
+    "timeout": "/how-to/steps/",
+    "signal": "/how-to/signals/",
+    "approval": "/how-to/signals/",
+    "idempotency": "/concepts/",
+    "exactly-once": "/how-to/exactly-once/",
+    "versioning": "/how-to/versioning/",
+    "Django": "/how-to/django/",
+    "CLI": "/reference/cli/",
+}
+
+# The theme draws its search dialog in a shadow root.
+DIALOG = "[...document.body.children].find(element => element.shadowRoot)?.shadowRoot"
+HAS_FOCUS = f"return {DIALOG}?.activeElement?.tagName === 'INPUT'"
+FIRST_PAGE = f"return {DIALOG}.querySelector('a[role=option]')?.pathname"
+BACKSPACE = "\ue003"
+
+# With the wrapping of `docs/site.css` turned off for Python, whose lines have to fit as they are.
+CUT_OFF = """
+    document.querySelectorAll('article details').forEach(details => details.open = true)
+    document.querySelectorAll('.language-python:not(.doc-signature) pre > code')
+        .forEach(code => code.style.whiteSpace = 'pre')
+    const edge = document.querySelector('article').getBoundingClientRect().right + 1
+    return [...document.querySelectorAll('article pre > code')]
+        .filter(code => code.scrollWidth > code.clientWidth
+            || code.getBoundingClientRect().right > edge)
+        .map(code => code.textContent.slice(0, 60))
+"""
+MENU = """
+    const links = [...document.querySelectorAll('.md-nav--primary a')]
+    return links.find(link => link.textContent.trim() === arguments[0]).href
+"""
+OPENING = "return document.querySelector('.doc-object').innerText"
+HEADINGS = "return [...document.querySelectorAll('.doc-heading')].map(heading => heading.id)"
+
+
+@pytest.fixture(scope="module")
+def site(tmp_path_factory):
+    built = tmp_path_factory.mktemp("site")
+    # Every process of the test run builds in the same folder.
+    command = ["flock", ".ci", "sh", "-c", '.ci/docs && cp -R site/. "$0"', built]
+    subprocess.run(command, cwd=ROOT, check=True)
+    handler = partial(SimpleHTTPRequestHandler, directory=built)
+    with ThreadingHTTPServer(("127.0.0.1", 0), handler) as server:
+        threading.Thread(target=server.serve_forever).start()
+        yield f"http://127.0.0.1:{server.server_port}/"
+        server.shutdown()
+
+
+def first_page(browser, term):
+    """Search for a term, and return the path of its first result.
+
+    Results stay until the next ones arrive, and nothing tells which query they are for. So this
+    waits for an empty list, and then pastes the term: typing would search for each prefix.
+    """
+    browser.run(f"{DIALOG}.querySelector('input').select()")
+    browser.press(BACKSPACE)
+    browser.wait(lambda: not browser.run(FIRST_PAGE), lambda: "an empty list of results")
+    browser.run("document.execCommand('insertText', false, arguments[0])", term)
+    browser.wait(lambda: browser.run(FIRST_PAGE), lambda: f"results for {term!r}")
+    return browser.run(FIRST_PAGE)
+
+
+def test_the_usual_terms_find_their_pages_first(site):
+    with chromium() as browser:
+        browser.look(1300, 900, "light")
+        browser.open(site)
+        browser.wait(
+            lambda: browser.run(f"return !!{DIALOG}?.querySelector('input')"), lambda: "the dialog"
+        )
+        browser.click(".md-search__button")
+        browser.wait(lambda: browser.run(HAS_FOCUS), lambda: "the focus in the search field")
+        found = {term: first_page(browser, term) for term in FIRST_PAGES}
+    assert found == FIRST_PAGES
+
+
+def test_no_block_of_code_is_cut_off_at_1400_pixels(site):
+    cut_off = []
+    with chromium() as browser:
+        browser.look(1400, 900, "light")
+        for page in sorted((ROOT / "docs").rglob("*.md")):
+            path = page.relative_to(ROOT / "docs").with_suffix("").as_posix()
+            browser.open(site if path == "index" else f"{site}{path}/")
+            cut_off += [(path, code) for code in browser.run(CUT_OFF)]
+    assert cut_off == []
+
+
+def test_the_menu_leads_from_a_task_to_its_reference(site):
+    with chromium() as browser:
+        browser.look(1400, 900, "light")
+        browser.open(f"{site}reference/api/")
+        for kind in ("job", "workflow"):
+            browser.open(browser.run(MENU, f"Write a {kind}"))
+            assert re.match(rf"@{kind}\W+Declares a {kind}", browser.run(OPENING))
+        assert "durable_flow.saga.Saga" in browser.run(HEADINGS)
+        browser.open(browser.run(MENU, "Write a step"))
+        assert "durable_core.Retry" in browser.run(HEADINGS)

@@ -1,0 +1,176 @@
+"""The small engine of "Where the guarantee lives" does what the page says, beside the real one."""
+
+import asyncio
+import inspect
+import itertools
+import re
+from contextlib import suppress
+from datetime import timedelta
+
+import pytest
+
+import durable_core
+from durable_core import Completed, cancel, contract, resume, start
+from durable_core.errors import Fenced
+from examples.tests.pages import GUIDE, Page, blocks_of, settled
+
+NAME = "../explanation/where-the-guarantee-lives"
+TEXT = (GUIDE / f"{NAME}.md").read_text("utf-8")
+ID = "story/1"
+ENGINES = ("small", "real")
+
+
+class Service:
+    """Takes the place of the page's `do`. The first call of an action may be disturbed."""
+
+    def __init__(self):
+        self.calls = []
+        self.disturbances = {}
+
+    async def do(self, action: str) -> str:
+        self.calls.append(action)
+        if disturbance := self.disturbances.pop(action, None):
+            await disturbance()
+        return action
+
+
+@pytest.fixture
+def service():
+    return Service()
+
+
+@pytest.fixture
+def page(service):
+    page = Page(NAME)
+    page["do"] = service.do
+    return page
+
+
+async def real_pass(checkpointer, workflow, function):
+    holder = await checkpointer.claim(workflow, timedelta(minutes=1), timedelta(minutes=1))
+    outcome = await resume(checkpointer, holder, function, monotonic=lambda: 0.0)
+    await checkpointer.release(holder)
+    return outcome.value if isinstance(outcome, Completed) else None
+
+
+@pytest.mark.parametrize("turns", list(itertools.product(ENGINES, repeat=3)), ids="-".join)
+async def test_the_engines_take_turns_on_one_history(turns, page, service, durable, clock):
+    passes = {"small": page["small_pass"], "real": real_pass}
+    first, second, third = (passes[engine] for engine in turns)
+    checkpointer = durable.checkpointer
+
+    assert await first(checkpointer, ID, page["article"]) is None
+    clock.advance(timedelta(days=1))
+    assert await second(checkpointer, ID, page["article"]) is None
+    await checkpointer.supply(ID, "approved", True)
+    assert await third(checkpointer, ID, page["article"]) == "publish"
+
+    assert service.calls == ["draft", "publish"]
+    assert list((await checkpointer.load(ID)).items()) == [
+        ("draft", "draft"),
+        ("sleep:embargo", "2026-10-24T12:00:00+00:00"),
+        ("approved", True),
+        ("publish", "publish"),
+    ]
+
+
+async def test_the_small_engine_keeps_the_real_ones_deadline_on_sqlite(page, service, store):
+    async with durable_core.open(store) as opened:
+        await opened.checkpointer.supply(ID, "approved", True)
+        for one_pass in (real_pass, page["small_pass"]):
+            assert await one_pass(opened.checkpointer, ID, page["article"]) is None
+    assert service.calls == ["draft"]
+
+
+async def test_the_store_fences_a_small_engine_that_has_stalled(page, service, durable, clock):
+    async def stall():
+        clock.advance(2 * page["LEASE"])
+        await real_pass(durable.checkpointer, ID, page["article"])
+
+    service.disturbances["draft"] = stall
+    with pytest.raises(Fenced):
+        await page["small_pass"](durable.checkpointer, ID, page["article"])
+
+
+def test_the_clauses_of_the_page_are_in_the_contract():
+    clauses = re.findall(r"CKP-[A-Z-]+", TEXT)
+    source = inspect.getsource(contract)
+    assert clauses
+    assert [clause for clause in clauses if f"[{clause}]" not in source] == []
+
+
+def tables():
+    """Returns the calls that the page promises, by program and engine."""
+    promised = {}
+    for section in TEXT.split("\n### ")[1:]:
+        if program := re.search(r"^async def (\w+)\(run\)", section, re.MULTILINE):
+            cells = re.search(r"^\| (`.*) \| (`.*) \|$", section, re.MULTILINE).groups()
+            for engine, cell in zip(ENGINES, cells, strict=True):
+                promised[program[1], engine] = re.findall(r"`(.*?)`", cell)
+    return promised
+
+
+async def fail():
+    raise ConnectionError("the service hung up")
+
+
+async def hang():
+    await asyncio.Event().wait()
+
+
+async def lag():
+    """Outlasts what the other branches do, since the memory store waits for no I/O."""
+    for _ in range(500):
+        await asyncio.sleep(0)
+
+
+DISTURBANCES = {
+    "typed": {},
+    "beside": {"upload": lag},
+    "race": {"ask Ann": lag},
+    "impatient": {"taxi": hang},
+    "fallback": {"email": fail},
+    "cleanup": {"copy": fail},
+    "cancelled": {},
+    "changed": {"audit": fail},
+}
+PROGRAMS = [
+    pytest.param(name, marks=pytest.mark.slow if name == "impatient" else ())
+    for name in DISTURBANCES
+]
+
+
+def test_each_program_of_the_page_is_run():
+    assert set(tables()) == set(itertools.product(DISTURBANCES, ENGINES))
+
+
+def before_the_deploy(page, program):
+    """Returns a program without the line that a deploy adds, if it has one."""
+    blocks = blocks_of(GUIDE / f"{NAME}.md")
+    block = next(one for one in blocks if f"def {program}(" in one)
+    names = dict(page)
+    exec(re.sub(r".*# added by the deploy\n", "", block), names)
+    return names[program]
+
+
+@pytest.mark.parametrize("engine", ENGINES)
+@pytest.mark.parametrize("program", PROGRAMS)
+async def test_a_program_makes_the_calls_of_its_table(
+    program, engine, page, service, durable, clock
+):
+    async def work(function):
+        if engine == "real":
+            await settled(durable, clock, {"story": function})
+        else:
+            with suppress(ConnectionError):
+                await page["small_pass"](durable.checkpointer, ID, function)
+
+    service.disturbances.update(DISTURBANCES[program])
+    await start(durable, ID)
+    await work(before_the_deploy(page, program))
+    if program == "cancelled":
+        await cancel(durable, ID)
+    await durable.arrive(ID, "approved", True)
+    await work(page[program])
+
+    assert service.calls == tables()[program, engine]
