@@ -71,6 +71,12 @@ async def test_a_full_worker_keeps_no_job_from_an_idle_one(durable, place):
         gate.opened.set()
 
 
+async def test_the_store_lists_a_worker_of_other_queues_once(durable):
+    await Worker(durable, queues=["a", "b"], name="w").settle([where])
+    assert [one.worker for one in await durable.workers()] == ["w"]
+    assert [one.queue for one in await durable.queues() if one.asked] == ["a", "b"]
+
+
 async def test_a_pause_stops_one_queue(durable):
     await durable.pause_queue("a")
     async with Worker(durable, queues=["a", "b"], limit=1).running([where]):
