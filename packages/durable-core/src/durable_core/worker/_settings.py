@@ -1,6 +1,7 @@
 """The configuration shared by a worker's parts, and the types of workflow functions."""
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextvars import ContextVar
 from datetime import timedelta
 from typing import Protocol, TypeAlias
 
@@ -18,6 +19,9 @@ WorkflowFunctions: TypeAlias = (
     Mapping[str, WorkflowFunction[E]] | Sequence[WorkflowFunction[E]] | WorkflowFunction[E]
 )
 """Workflow functions by name, a list of functions with names, or one function for all ids."""
+
+queue_of_pass: ContextVar[str | None] = ContextVar("durable_queue_of_pass", default=None)
+"""The queue of the current turn, if its store says which that is."""
 
 
 class WorkerSettings(Protocol[E_contra]):
