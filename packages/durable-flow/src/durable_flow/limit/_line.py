@@ -1,11 +1,10 @@
 """The steps of one pass that wait for the same limit."""
 
 from collections import OrderedDict
-from datetime import datetime
+from datetime import datetime, timedelta
 
 from durable_core.contract import Wait
 from durable_core.execution.limits import Call
-from durable_flow.limit._slots import MINUTE
 
 
 class Line:
@@ -17,8 +16,9 @@ class Line:
     A woken call either asks the store or leaves, and each of these moves the line on.
     """
 
-    def __init__(self, now: datetime) -> None:
+    def __init__(self, now: datetime, *, patience: timedelta) -> None:
         self.first: Call | None = None
+        self._patience = patience  # how long after the first a follower wakes by itself
         self._first_due = now
         self._followers: OrderedDict[Call, None] = OrderedDict()
 
@@ -30,7 +30,7 @@ class Line:
         self._followers[call] = None
         call.poll = None
         # With a deadline in the past, the call would come back without yielding to the event loop.
-        wait = slot_wait(call, max(self._first_due, now) + MINUTE)
+        wait = slot_wait(call, max(self._first_due, now) + self._patience)
         call._following = wait  # pyright: ignore[reportPrivateUsage]
         return wait
 
