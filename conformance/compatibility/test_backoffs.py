@@ -10,7 +10,7 @@ from conformance.compatibility.cases import case_in_turn
 from conformance.compatibility.layouts import LAYOUTS
 from conformance.compatibility.releases import OF_CURRENT_FORMAT, ROOT
 from durable_core import Finished, result, start, status
-from durable_core.history._backoffs import REPEATED_START
+from durable_core.history._backoffs import REPEATED
 
 W = "poll/1"
 CASES = [
@@ -39,7 +39,7 @@ async def test_only_the_old_worker_counts_each_arrival(release, store, checkout)
                 await work(store, url, "down")
                 attempts.append((await status(durable, W)).attempt)
             assert attempts == [2, 3, 3, 4, 4, 4]
-            await durable.checkpointer.supply(W, REPEATED_START, None)
+            await durable.checkpointer.supply(W, REPEATED, None)
             await durable.arrive(W, "vote 6", 1)
             await old(store, url, "up")
             assert await result(durable, W) == Finished(backoffs.VOTES)
