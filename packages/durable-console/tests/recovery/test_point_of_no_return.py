@@ -1,5 +1,6 @@
 """The advice for a saga with `finish` depends on the side of that step on which the run stands."""
 
+import asyncio
 import json
 from contextlib import suppress
 from datetime import timedelta
@@ -202,3 +203,31 @@ async def test_a_retry_after_the_deadline_does_as_said(monkeypatch, side, said, 
     checkout.bug = ""
     await shop.do(retry)
     assert shop.done == done
+
+
+@pytest.mark.parametrize("is_in_flight", [False, True])
+async def test_a_converted_saga_names_no_side_for_a_run_that_keeps_its_shield(outage, is_in_flight):
+    async def ship_in_shield(run):
+        await asyncio.shield(run.step("ship", outage.call, "ship"))
+
+    @workflow
+    async def checkout(run) -> None:
+        is_new = is_converted and await run.patched("finish")
+        async with Saga(run) as saga:
+            saga.undo("refund", outage.call, "refund")
+            await run.step("charge", outage.call, "charge")
+            if has_bug:
+                raise KeyError("address")
+            await (saga.finish("ship", outage.call, "ship") if is_new else ship_in_shield(run))
+
+    outage.functions["checkout"], outage.down = checkout, set()
+    is_converted, has_bug = not is_in_flight, True
+    await outage.fail("checkout/1")
+    is_converted = True
+    await outage.do("retry checkout/1")
+    shown = await outage.cli("show checkout/1")
+    assert ("a cancellation undoes it" in shown) != is_in_flight
+    assert ("--give-up" in shown) == is_in_flight
+    has_bug = False
+    await outage.do(f"cancel checkout/1 --yes {'--give-up ship' if is_in_flight else ''}")
+    assert outage.done == ["charge", "refund"]

@@ -5,7 +5,15 @@ from functools import lru_cache
 from itertools import pairwise
 from types import CodeType
 
+from durable_core import keys
+from durable_core.history import History
+
 _AFTER_ENTRY = ("STORE_", "POP_TOP")  # what a `with` does with its value
+
+
+def takes_old_path(records: History) -> bool:
+    """Returns whether a patch has said no, so that the run may have a shield for a `finish`."""
+    return any(key.startswith(keys.PATCH) and not records[key] for key in records)
 
 
 @lru_cache(maxsize=256)
