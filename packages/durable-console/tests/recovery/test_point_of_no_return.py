@@ -201,7 +201,7 @@ async def test_a_retry_after_the_deadline_does_as_said(monkeypatch, side, said, 
     *_, retry = await advice(shop, side)
     assert f"a retry {said}" in await shop.cli("show checkout/1")
     checkout.bug = ""
-    await shop.do(retry)
+    assert "saga.finish has begun goes on to its end" in await shop.do(retry)
     assert shop.done == done
 
 
@@ -231,3 +231,21 @@ async def test_a_converted_saga_names_no_side_for_a_run_that_keeps_its_shield(ou
     has_bug = False
     await outage.do(f"cancel checkout/1 --yes {'--give-up ship' if is_in_flight else ''}")
     assert outage.done == ["charge", "refund"]
+
+
+async def test_cancel_says_that_the_rest_of_the_block_comes_first(outage):
+    Checkout(outage, "invoice", retry=HOURLY)
+    await outage.fail("checkout/1")
+    assert "remain in its block come first" in await outage.do("cancel checkout/1 --yes")
+    outage.down.clear()
+    await outage.do("retry checkout/1")
+    assert outage.done == COMPLETE
+
+
+@pytest.mark.parametrize("is_refused", [False, True])
+async def test_cancel_refers_to_a_retry_only_if_that_can_help(outage, is_refused):
+    Checkout(outage, "invoice", failures=(ConnectionError,) if is_refused else ())
+    await outage.fail("checkout/1")
+    said = await outage.cli("cancel checkout/1 --dry-run")
+    assert "without its remaining steps" in said
+    assert ("retry it instead" in said) != is_refused
