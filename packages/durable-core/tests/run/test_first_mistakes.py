@@ -14,6 +14,7 @@ from durable_core import (
     Client,
     Failed,
     Finished,
+    Retry,
     Run,
     Worker,
     optional,
@@ -61,6 +62,7 @@ async def test_a_set_has_no_order_that_lasts(cakes: set[int]) -> None:
     ("key", "effect", "options", "said"),
     [
         ("bake", bake, {"retry": 5}, "write retry=Retry()"),
+        ("bake", bake, {"retry": Retry.forever}, "retry=Retry.forever()"),
         (
             "bake",
             bake,

@@ -76,6 +76,7 @@ def test_what_cannot_be_a_job_is_refused_where_it_is_defined():
     ("options", "message"),
     [
         ({"retry": 3}, "write retry=Retry"),
+        ({"retry": Retry.forever}, r"retry=Retry.forever\(\)"),
         ({"max_retries": 3}, "'max_retries' is not an option of job"),
         ({"limit": "10/m"}, "write limit=Limit"),
         ({"limit": lambda tenant: None}, "takes 'tenant', and gets the job's arguments by name"),
