@@ -112,3 +112,17 @@ async def test_one_carrier_ships_or_the_order_is_refunded(page, refusals):
         assert is_shipped or refusals == len(carriers) or sim.cancelled
 
     await simulate(scenario, [order])
+
+
+async def test_a_sleep_below_finish_ends_when_it_is_given_up(page, durable):
+    async def shipping(run, saga):
+        await page["ship_by_any"](run, saga, ["ship"])
+        await run.sleep("returns", 24 * HOUR)
+
+    ledger, order = provide(page), order_with(page, shipping)
+    await order.start(durable, 1)
+    await skip_time(durable, [order], until=HOUR)
+    await order.cancel(durable, 1, give_up="returns")
+    await skip_time(durable, [order], until=HOUR)
+    assert (await order.result(durable, 1)).cancelled
+    assert list(ledger.values()) == ["charge", "ship"]
