@@ -107,6 +107,8 @@ def test_no_block_of_code_is_cut_off_at_1400_pixels(site):
     with chromium() as browser:
         browser.look(1400, 900, "light")
         for page in sorted((ROOT / "docs").rglob("*.md")):
+            if not re.search("```|:::", page.read_text("utf-8")):
+                continue
             path = page.relative_to(ROOT / "docs").with_suffix("").as_posix()
             browser.open(site if path == "index" else f"{site}{path}/")
             cut_off += [(path, code) for code in browser.run(CUT_OFF)]
