@@ -33,6 +33,12 @@ async def test_one_that_an_older_client_has_started_is_deleted(durable, mail):
     assert await mail.begin(NOW, HOUR) == []
 
 
+async def test_one_that_has_only_a_wakeup_is_deleted(durable, mail):
+    await mail.scheduler.make_due("w")
+    await durable.delete("w")
+    assert await mail.begin(NOW, HOUR) == []
+
+
 async def test_one_that_an_older_client_has_started_stays_in_its_queue(durable, mail):
     await start_without_noting_the_queue(mail)
     await durable.arrive("w", "approved", True)

@@ -10,7 +10,7 @@
 --@include tags
 --@include discard
 --@include wakeups
-go_home(ARGV[1])
+go_home(ARGV[1], true)
 local count, repeated = discard(ARGV[1], ARGV[2])
 if not repeated then
   cancel(ARGV[1])
