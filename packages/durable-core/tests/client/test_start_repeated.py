@@ -1,7 +1,7 @@
 """A repeated start does not use up the attempts of a failing workflow."""
 
 import sys
-from functools import partial
+from functools import partial, wraps
 from unittest import mock
 
 import pytest
@@ -94,3 +94,13 @@ async def test_twin_a_patched_arrive_gets_the_starts():
     store = MemoryDurable()
     with mock.patch.object(store, "arrive", side_effect=OSError), pytest.raises(OSError):
         await start(store, W)
+
+
+async def test_twin_a_decorator_on_arrive_gets_the_starts(monkeypatch):
+    @wraps(MemoryDurable.arrive)
+    async def refuse(*arguments, **options):
+        raise PermissionError
+
+    monkeypatch.setattr(MemoryDurable, "arrive", refuse)
+    with pytest.raises(PermissionError):
+        await start(MemoryDurable(), W)
