@@ -113,12 +113,17 @@ class Order:
         return ended
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("pace", [QUICK, SLOW])
 @pytest.mark.parametrize("loss", ["crash", "stop"])
 @pytest.mark.parametrize("event", ["cancel", "deadline"])
 @pytest.mark.parametrize(
-    ("name", "refused"), [("checkout", ""), ("checkout", "ship"), ("invoiced_order", "")]
+    ("name", "refused"),
+    [
+        pytest.param("invoiced_order", "", marks=pytest.mark.slow),
+        # the checkout has more places, so its pairs take minutes
+        pytest.param("checkout", "", marks=pytest.mark.nightly),
+        pytest.param("checkout", "ship", marks=pytest.mark.nightly),
+    ],
 )
 def test_the_books_are_right_under_each_pair(name, refused, event, loss, pace, caplog):
     caplog.set_level(logging.CRITICAL)

@@ -63,5 +63,5 @@ def test_the_tutorial_from_its_first_file_to_the_recovery():
 def test_its_test_finds_a_refund_below_the_charge():
     for kind, block in BLOCKS:
         if kind == "python":
-            save(re.sub(r'( +saga\.undo\("refund".*\n)(.*\n.*\n)', r"\2\1", block))
+            save(re.sub(r'( +saga\.undo\("refund".*\n)((?: {12}.*\n)+)', r"\2\1", block))
     assert "step 'charge' has its effect, the reply is lost" in output_of("pytest -k Ada")
