@@ -1,4 +1,4 @@
-"""The agent's page in a real browser, while its server is killed."""
+"""The agent's page in a real browser, while its server is killed or a step is retried."""
 
 import asyncio
 from pathlib import Path
@@ -49,3 +49,19 @@ async def test_a_page_shows_an_answer_once_though_the_server_is_killed_in_the_mi
         assert "Your tea was lost. You have 4.50 back.".startswith(half)
         assert half != "Your tea was lost. You have 4.50 back."
     assert bank.refunds() == [(7, 450, 1)]
+
+
+@pytest.mark.slow
+@pytest.mark.skipif(bool(MISSING), reason=MISSING)
+async def test_a_page_drops_the_text_of_a_failed_attempt_with_the_same_token(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    port = str(free_port())
+    monkeypatch.setenv("BANK", str(tmp_path / "bank.db"))
+    with chromium() as browser:
+        async with program("examples.tests.retrying_agent", port, f"sqlite:///{tmp_path}/a.db"):
+            await listening(port)
+            await asyncio.to_thread(browser.open, f"http://127.0.0.1:{port}")
+            await asyncio.to_thread(browser.click, "#ask button")
+            await asyncio.to_thread(browser.wait_for, "main", "It depends.")
+            assert "Perhaps" not in browser.text("main")
