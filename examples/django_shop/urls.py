@@ -18,9 +18,10 @@ from examples.django_shop.workflows import subscription
 @transaction.atomic
 def signup(request: HttpRequest) -> JsonResponse:
     """The account and its workflow are one commit."""
-    account, is_new = Account.objects.get_or_create(email=request.POST["email"])
-    if is_new:
-        client.start(subscription, account.pk, account.pk)
+    account, _ = Account.objects.get_or_create(email=request.POST["email"])
+    # `start` would ignore a subscriber who returns. After a cancel, this message begins a new run,
+    # which waits for the cleanup of the last one.
+    client.send(subscription, account.pk, "signup", start=account.pk)
     return JsonResponse({"id": account.pk})
 
 

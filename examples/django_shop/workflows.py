@@ -9,6 +9,7 @@ from examples.django_shop.models import Account, Invoice
 
 @atomic
 def create_invoice(account: int) -> int:
+    Account.objects.filter(pk=account).update(is_active=True)
     number: int = Invoice.objects.create(account_id=account).pk
     return number
 
@@ -37,6 +38,7 @@ def subscription(run: BlockingRun, account: int) -> Again[int]:
         run.awaiting(f"paid {invoice}", bool)
         run.step("mark paid", mark_paid, invoice)
         run.sleep("month", timedelta(days=30))
+        run.pending("signups", str, after=None)  # or they would pile up in the inbox
     except Cancelled:
         run.step("deactivate", deactivate, account)
         raise

@@ -77,6 +77,9 @@ def subscribe_pay_and_cancel(site):
     site.shows("/accounts/1", {"is_active": True, "invoices": [{"id": 1, "is_paid": True}]})
     site.ask("/accounts/1/cancel", {})
     site.shows("/accounts/1", {"is_active": False, "invoices": [{"id": 1, "is_paid": True}]})
+    assert site.ask("/accounts", {"email": "ada@example.com"}) == {"id": 1}  # she returns
+    invoices = [{"id": 1, "is_paid": True}, {"id": 2, "is_paid": False}]
+    site.shows("/accounts/1", {"is_active": True, "invoices": invoices})
 
 
 def order_and_pay(site):
