@@ -150,3 +150,26 @@ async def test_an_agent_refunds_once_after_the_approval(module, name, value):
         assert effects.standing == {"send_refund": 1} or (sim.cancelled and not effects.standing)
 
     await simulate(scenario, [agent])
+
+
+@pytest.mark.usefixtures("load")
+@pytest.mark.parametrize(("hours", "is_in_time"), [(46, True), (49, False)])
+async def test_the_deadline_of_an_approval_holds_without_workers(hours, is_in_time):
+    page = await asyncio.to_thread(Page, "agents")
+    support = page["support"]
+
+    async def scenario(sim):
+        effects = Effects(page, keyed=["send_refund"])
+        await support.start(sim.store, 1, "cold")
+        await sim.run(until=HOUR)
+        asked = await page["questions"](sim.store, support.id(1))
+        assert asked or sim.cancelled
+        sim.clock.advance(hours * HOUR)
+        for question in asked:
+            assert await page["approve"](sim.store, 1, question.key) == is_in_time
+        sim.clock.advance(24 * HOUR)
+        await sim.run(until=support.id(1))
+        refunds = effects.standing["send_refund"]
+        assert refunds == is_in_time or (sim.cancelled and not refunds)
+
+    await simulate(scenario, [support])

@@ -230,7 +230,7 @@ async def test_money_without_a_key_is_never_sent_twice(name):
         await page[name].start(sim.store, 1, "ada")
         ended = await sim.run(until=page[name].id(1))
         assert sent == ["ada"] or (not sent and not isinstance(ended, Finished))
-        if name == "wire" and "send" in await sim.store.checkpointer.load("wire/1"):
+        if name == "wire" and "send 0" in await sim.store.checkpointer.load("wire/1"):
             assert effects.standing == {"save_receipt": 1}
 
     await simulate(scenario, [page[name]])

@@ -106,18 +106,108 @@ def project_for(request, tmp_path, tmp_path_factory):
         yield make
 
 
+JOB_RECIPES = """# shop/tests.py, at the end
+from asgiref.sync import sync_to_async
+
+from shop.tasks import collect_all, remind, set_reminder
+
+DAY = timedelta(days=1)
+
+
+class RecipeTest(TestCase):
+    def check_move(self, first, second):
+        user = User.objects.create(username="ada", email="ada@example.com")
+
+        async def scenario(sim):
+            began = sim.clock.now()
+            for days in first, second:
+                await sync_to_async(set_reminder)(user.pk, began + days * DAY)
+                await sim.run(until=DAY)
+            await sim.run(until=(second - 2.1) * DAY)
+            assert not mail.outbox
+            await sim.run(until=0.2 * DAY)
+            assert mail.outbox or sim.cancelled
+            mail.outbox.clear()
+            await sim.run(until=9 * DAY)
+            assert not mail.outbox
+            await sync_to_async(set_reminder)(user.pk, sim.clock.now() + DAY)
+            await sim.run(until=2 * DAY)
+            assert mail.outbox or sim.cancelled
+
+        simulate(scenario, [remind])
+
+    def test_a_reminder_is_put_off(self):
+        self.check_move(3, 5)
+
+    def test_a_reminder_is_brought_forward(self):
+        self.check_move(5, 3)
+
+    def test_a_repeated_batch_collects_each_invoice_once(self):
+        async def scenario(sim):
+            charged = {}
+            bank = sim.service(lambda one, key: charged.update({key: one}), raises=TimeoutError)
+            with mock.patch("shop.tasks.charge", bank):
+                for invoices in [1], [1, 2]:
+                    await sync_to_async(collect_all)(invoices)
+                    await sim.run(until=DAY)
+            assert sorted(charged.values()) == [1, 2] or (sim.cancelled and len(charged) == 1)
+
+        simulate(scenario, [collect])
+"""
+MOVE_IN_THE_DATABASE = """# move.py
+from datetime import timedelta
+
+from django.contrib.auth.models import User
+from django.utils.timezone import now
+
+from durable_flow import Finished
+from shop.tasks import remind, set_reminder
+
+user = User.objects.create(username="ada")  # without an address, so no mail is sent
+for days in 3, 5, 0:
+    set_reminder(user.pk, now() + timedelta(days=days))
+ended = remind.handle(f"waiting:{user.pk}").result(wait=timedelta(minutes=1))
+assert ended == Finished(None), ended
+"""
+RETURNING_SUBSCRIBER = """# shop/tests.py, at the end
+from mysite.urls import unsubscribe
+
+
+class RecipeTest(TestCase):
+    def test_each_subscription_is_billed_once(self):
+        async def scenario(sim):
+            for _subscription in range(2):
+                for _click in range(2):
+                    await self.async_client.post("/signup", {"email": "ada@example.com"})
+                await sim.run(until=timedelta(days=1))
+                await sync_to_async(unsubscribe)("ada@example.com")
+            await sim.run(until=timedelta(days=40))
+            invoices = await Invoice.objects.acount()
+            assert invoices == 2 or (sim.cancelled and invoices == 1)
+
+        simulate(scenario, [subscription])
+"""
+
+
 def test_the_guide_to_jobs_works_in_an_existing_project(project_for):
     project = project_for("Django")
     project.execute("python -m django startproject mysite .")
     project.execute("python manage.py startapp shop")
     write(project.folder, "# mysite/settings.py, at the end\nINSTALLED_APPS += ['shop']\n")
     project.follow("jobs")
+    write(project.folder, JOB_RECIPES)
+    project.execute("python manage.py test shop.tests.RecipeTest")
+    write(project.folder, MOVE_IN_THE_DATABASE)
+    project.execute("python manage.py durable_worker &")
+    project.execute("python manage.py shell -c 'import move'")
 
 
 def test_the_guide_to_django_works_as_it_stands(project_for):
     project = project_for("Django")
     project.follow("django")
     project.execute("python manage.py check")  # the console was added last
+    write(project.folder, RETURNING_SUBSCRIBER)
+    project.execute("python manage.py test shop.tests.RecipeTest")
 
 
 def test_the_guide_to_fastapi_works_as_it_stands(project_for):
