@@ -16,6 +16,9 @@ from durable_conformance.testing._simulation.frames import is_own, is_standard
 OF_MOCKS = "assert_called_once_with"
 OF_ASYNC_MOCKS = "assert_awaited"
 
+# How the methods of a reply begin, which may take arguments too.
+_READING = "get", "json", "read", "iter_", "aiter_", "is_", "has_", "to_", "as_", "model_"
+
 _DEEPEST = 4  # levels of namespaces above a client, which may form a cycle
 
 
@@ -64,8 +67,26 @@ def is_session(result: object) -> bool:
 
 
 def is_bare_client(result: object) -> bool:
-    """Returns whether a result looks like a fake of the test's own, and not like a reply."""
+    """Returns whether a result looks like a client, and not like a reply."""
+    if type(result).__name__.endswith("Client"):  # also one of a library
+        return True
     return _has_own_class(result) and not is_dataclass(result) and is_client(result)
+
+
+def takes_requests(result: object) -> bool:
+    """Tells the result of `storage.bucket(name)` from a reply, whose methods need no argument."""
+    kind = type(result)
+    if kind is SimpleNamespace:
+        functions, bound = vars(result), 0
+    elif _has_own_class(result) and not _is_value_type(kind) and not _is_frozen(kind):
+        functions, bound = {name: inspect.getattr_static(kind, name, None) for name in dir(kind)}, 1
+    else:
+        return False
+    return any(
+        type(function) is FunctionType and _needs_more_arguments(function, bound)
+        for name, function in functions.items()
+        if not name.startswith(("_", *_READING))
+    )
 
 
 def name_of_fake(fake: object) -> str:
@@ -82,6 +103,18 @@ def name_of_fake(fake: object) -> str:
         return "" if kind in (SimpleNamespace, dict) else kind.__name__
     has_class = kind is not type(fake) and kind.__module__ != "builtins"
     return kind.__name__ if has_class else vars(fake).get("_mock_name") or ""
+
+
+def _needs_more_arguments(function: FunctionType, given: int) -> bool:
+    """Counts `*args` and `**kwargs`, with which many fakes take a request."""
+    code = function.__code__
+    optional = len(function.__defaults__ or ()) + len(function.__kwdefaults__ or ())
+    takes_any = bool(code.co_flags & (inspect.CO_VARARGS | inspect.CO_VARKEYWORDS))
+    return takes_any or code.co_argcount + code.co_kwonlyargcount - optional > given
+
+
+def _is_frozen(kind: type) -> bool:
+    return getattr(getattr(kind, "__dataclass_params__", None), "frozen", False)
 
 
 def _has_own_class(value: object) -> bool:
