@@ -162,3 +162,21 @@ async def test_a_transaction_that_a_crash_leaves_open_is_named(sessions):
     assert "idempotency" not in str(raised.value)
     for session in opened:
         session.close()
+
+
+@pytest.mark.parametrize(("event", "calls"), [("before_commit", {1, 2}), ("after_commit", {0, 1})])
+async def test_a_crash_in_a_listener_leaves_one_row(sessions, event, calls):
+    found = set()
+
+    @transactional(sessions)
+    def pay(session) -> None:
+        sa.event.listen(session, event, lambda _: bank.charge(500))
+        session.add(Row())
+
+    def has_one_row(charged):
+        found.add(len(charged))
+        with sessions() as session:
+            return session.scalar(COUNT) == 1
+
+    await check(pay, sessions, rule=has_one_row)
+    assert found == calls
