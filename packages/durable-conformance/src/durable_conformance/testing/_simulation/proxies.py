@@ -2,6 +2,7 @@
 
 from collections.abc import Awaitable, Callable
 from functools import cache, partial
+from types import FunctionType, MethodType
 from typing import NamedTuple, cast
 
 from durable_conformance.testing._simulation.shapes import OF_ASYNC_MOCKS, OF_MOCKS
@@ -50,6 +51,8 @@ def proxy_for(target: Target) -> object:
     members = _members_for(frozenset(dir(type(target.fake))))
     if target.call is not None:  # as it is, so that the engine sees whether it is async
         members = members | {"__call__": staticmethod(target.call)}
+    if type(target.fake) is FunctionType:  # of `create_autospec`
+        members = members | {"__get__": _bind}
     return type(type(target.fake).__name__, (_Proxy,), members)(target)
 
 
@@ -88,6 +91,10 @@ def _operator(name: str, *, returns_part: bool = False) -> Callable[..., object]
         return wrap(value, "") if returns_part else value
 
     return forward
+
+
+def _bind(proxy: Callable[..., object], instance: object, _owner: object = None) -> object:
+    return proxy if instance is None else MethodType(proxy, instance)
 
 
 async def _enter_async(proxy: object) -> object:
