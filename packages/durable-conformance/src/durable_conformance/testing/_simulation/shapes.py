@@ -126,7 +126,8 @@ def _is_value_type(kind: type) -> bool:
     if is_standard(kind.__module__) or issubclass(kind, (BaseException, Enum)):
         return True
     has_equality = inspect.getattr_static(kind, "__eq__") is not object.__eq__
-    return has_equality and not is_dataclass(kind)  # many fakes are dataclasses
+    is_generated = is_dataclass(kind) or hasattr(kind, "__attrs_attrs__")  # as many fakes are
+    return has_equality and not is_generated
 
 
 def _has_methods(kind: type) -> bool:
