@@ -16,7 +16,7 @@ from durable_core.errors import Fenced
 from mutants.edges import changing
 from mutants.harness import Codec, LabHarness
 from mutants.registry import Mutant, claimed, then
-from mutants.store import Checkpointer, Durable
+from mutants.store import Checkpointer, Durable, Link
 from mutants.tables import MUTANTS
 from mutants.together import change
 
@@ -113,6 +113,28 @@ TWINS = {
 def test_twin_a_store_may_use_its_freedoms(twin):
     result = result_of(TWINS[twin])
     assert result.verdict == "held", str(result)
+
+
+@pytest.mark.parametrize(("reruns", "verdict"), [(True, "broken"), (False, "held")])
+def test_a_wire_with_nth_loses_a_reply_that_no_wait_precedes(reruns, verdict, monkeypatch):
+    def lose_reply(self, nth=1):
+        self.losing = nth
+
+    def again(self):
+        self.losing -= 1
+        self.lost += self.losing == 0
+        return False
+
+    def transaction(self, *arguments):
+        again(self)  # BEGIN
+        answer = self.store.change(*arguments)
+        again(self)  # COMMIT
+        return self.store.change(*arguments) if reruns and self.losing == 0 else answer
+
+    for name, method in {"lose_reply": lose_reply, "again": again, "change": transaction}.items():
+        monkeypatch.setattr(Link, name, method)
+    (result,) = check(LabHarness, only="a_lost_reply_changes").results
+    assert result.verdict == verdict, str(result)
 
 
 def test_twin_a_store_may_raise_after_a_lost_reply():

@@ -10,6 +10,7 @@ from durable_conformance._support.context import Bench
 from durable_conformance._support.expect import Broken, NotShown, answers
 from durable_conformance._support.suspensions import MOST_WAITS, act_at
 from durable_conformance.harness import Wire, durable_of
+from durable_core.contract import Durable
 from durable_core.parsing import signature_of
 
 T = TypeVar("T")
@@ -26,10 +27,9 @@ class Line:
         has_lost: Whether the last call has lost a reply. If not, it has no later one either.
     """
 
-    def __init__(self, bench: Bench, wire: Wire) -> None:
-        self.durable = durable_of(wire.stores, bench.at)
+    def __init__(self, durable: Durable[object], wire: Wire) -> None:
+        self.durable = durable
         self.has_lost = False
-        self._bench = bench
         self._wire = wire
         self._lose_reply: Callable[..., None] = wire.lose_reply
         self._counts_requests = "nth" in signature_of(wire.lose_reply).parameters
@@ -99,7 +99,7 @@ class Line:
         """Spends a loss that the call has not met, so that it does not hit the next call."""
         for _ in range(requests):
             with suppress(Exception):  # nothing is asked of this call
-                await self.durable.checkpointer.append(self._bench.workflow(), None)
+                await self.durable.checkpointer.append("spare", None)
             if self._wire.lost > lost:
                 return
 
@@ -108,4 +108,4 @@ class Line:
 async def line(bench: Bench) -> AsyncGenerator[Line]:
     """Opens the datastore through a connection that loses replies."""
     async with bench.harness.wire(bench.at) as wire:
-        yield Line(bench, wire)
+        yield Line(durable_of(wire.stores, bench.at), wire)

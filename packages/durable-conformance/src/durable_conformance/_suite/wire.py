@@ -8,6 +8,7 @@ from dataclasses import replace
 
 from durable_conformance._suite._common import started, transacts
 from durable_conformance._suite._line import Line, Unanswered, line
+from durable_conformance._suite._line import T as T  # releases had the name here
 from durable_conformance._suite._trials import Controls, observe, prepare_trials
 from durable_conformance._suite._writes import OF_SCHEDULER, Target, Write, writes_of
 from durable_conformance._support.case import shows

@@ -1,6 +1,7 @@
 """A codec that no value gets around unnoticed."""
 
 import ast
+import json
 
 from durable_core.errors import NotEncodable
 
@@ -18,14 +19,14 @@ class Marking:
     """Set while `UNREADABLE` is written, because a store refuses what it cannot read back."""
 
     def encode(self, value: object, /) -> str:
-        """Returns a text that is not JSON."""
+        """Returns it as a JSON string, so that a JSON column fails only ANY-DICT."""
         if value is REFUSED:
             raise NotEncodable("an ellipsis")
-        return ascii(value)[::-1] + "~"
+        return json.dumps(ascii(value)[::-1])
 
     def decode(self, encoded: str, /) -> object:
         """Returns the value."""
-        value = ast.literal_eval(encoded[-2::-1])
+        value = ast.literal_eval(json.loads(encoded)[::-1])
         if value == UNREADABLE and not self.reads_all:
             raise ValueError("its key is gone")
         return value
