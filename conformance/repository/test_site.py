@@ -43,6 +43,14 @@ HAS_FOCUS = f"return {DIALOG}?.activeElement?.tagName === 'INPUT'"
 FIRST_PAGE = f"return {DIALOG}.querySelector('a[role=option]')?.pathname"
 BACKSPACE = "\ue003"
 
+# Puts another page's article into the column. Opening the page would build the search index again.
+SHOW = """
+    const request = new XMLHttpRequest()
+    request.open('GET', arguments[0], false)
+    request.send()
+    const page = new DOMParser().parseFromString(request.responseText, 'text/html')
+    document.querySelector('article').innerHTML = page.querySelector('article').innerHTML
+"""
 # With the wrapping of `docs/site.css` turned off for Python, whose lines have to fit as they are.
 CUT_OFF = """
     document.querySelectorAll('article details').forEach(details => details.open = true)
@@ -106,11 +114,12 @@ def test_no_block_of_code_is_cut_off_at_1400_pixels(site):
     cut_off = []
     with chromium() as browser:
         browser.look(1400, 900, "light")
+        browser.open(f"{site}concepts/")  # a page with both sidebars
         for page in sorted((ROOT / "docs").rglob("*.md")):
             if not re.search("```|:::", page.read_text("utf-8")):
                 continue
             path = page.relative_to(ROOT / "docs").with_suffix("").as_posix()
-            browser.open(site if path == "index" else f"{site}{path}/")
+            browser.run(SHOW, site if path == "index" else f"{site}{path}/")
             cut_off += [(path, code) for code in browser.run(CUT_OFF)]
     assert cut_off == []
 
