@@ -268,6 +268,14 @@ def test_a_child_snoozes(bench):
     assert bench.result(report, 1) == Finished("done")
 
 
+def test_a_job_that_returns_it_has_not_finished(either):
+    @either.declare(retry=Retry())
+    async def poll():
+        return Snooze(MINUTE)
+
+    assert "write `raise Snooze(...)`" in end_of(either, poll).reason
+
+
 def test_with_count_lost_it_is_a_failure(either):
     poll, calls = scripted(either, Snooze(MINUTE), retry=Retry(count_lost=True))
     assert "poll in another job" in end_of(either, poll).reason
