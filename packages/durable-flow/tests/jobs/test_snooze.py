@@ -276,6 +276,13 @@ def test_a_job_that_returns_it_has_not_finished(either):
     assert "write `raise Snooze(...)`" in end_of(either, poll).reason
 
 
+def test_a_group_with_another_error_does_not_advise_to_write_a_job(bench):
+    poll, _ = scripted(bench, ExceptionGroup("", [Snooze(HOUR), OSError("no disk")]))
+    reason = end_of(bench, poll).reason
+    assert "the group has another error" in reason
+    assert "no disk" in reason
+
+
 def test_with_count_lost_it_is_a_failure(either):
     poll, calls = scripted(either, Snooze(MINUTE), retry=Retry(count_lost=True))
     assert "poll in another job" in end_of(either, poll).reason
