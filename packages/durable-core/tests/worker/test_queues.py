@@ -199,7 +199,7 @@ def test_a_store_without_views_serves_only_its_own_queue(office):
     assert Worker(Wrapper(), queues=["default"]).queues == ["default"]
 
 
-@pytest.mark.parametrize("queues", ["a,b", [], [""], [None], 2])
+@pytest.mark.parametrize("queues", ["a,b", [], [""], [None], 2, {"a": 3, "b": 1}])
 def test_wrong_queues_are_refused(office, queues):
     with pytest.raises((TypeError, ValueError), match="queue"):
         Worker(office.store, queues=queues)
