@@ -12,6 +12,7 @@ from supervised import PATIENCE, supervised
 from durable_core import Finished
 from durable_core.errors import Misconfigured
 from durable_flow import BlockingClient, worker
+from durable_flow.worker._queues import choose_queues
 
 WAIT = timedelta(seconds=PATIENCE)
 on_posix = pytest.mark.skipif(os.name != "posix", reason="the supervisor needs Linux or macOS")
@@ -84,6 +85,14 @@ def test_the_last_of_several_flags_wins_with_a_warning(capsys):
     assert parse("-Q a -Q b -Q c").queue == "c"
     advice = capsys.readouterr().err.rpartition("write ")[2]
     assert parse(advice).queues == ["a", "b", "c"]
+
+
+@pytest.mark.parametrize("name", ["mail reports", "mail,reports", "*", "mail:3"])
+def test_a_name_like_a_list_a_pattern_or_a_weight_is_served_with_a_warning(name, capsys):
+    names = ["shard-1", "shop:mail", name]
+    assert choose_queues(None, names) == names
+    (warning,) = capsys.readouterr().err.splitlines()
+    assert f"a queue with the name {name!r}" in warning
 
 
 def test_lists_add_up():
