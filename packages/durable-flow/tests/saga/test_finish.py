@@ -374,3 +374,36 @@ async def test_a_shutdown_ends_a_step_that_it_holds_in_an_aborting_group():
     async with shop.worker():
         assert await shop.repair() == Finished(None)
     assert shop.books[-2:] == ("ship", "invoice")
+
+
+@each_cache
+@pytest.mark.parametrize("is_cancelled", [False, True])
+@pytest.mark.parametrize("has_wait_beside", [False, True])
+@pytest.mark.parametrize("end", ["refusal", "error", "timeout"])
+@in_virtual_time
+async def test_a_result_that_is_supplied_during_an_attempt_outranks_its_failure(
+    end, has_wait_beside, is_cancelled, cache
+):
+    shop = Checkout(down=["ship"])
+    labels, beside = [], []
+
+    async def ship() -> object:
+        await shop.do("ship")
+        await asyncio.sleep(60 if end == "timeout" else 20)
+        raise GiveUp("already collected") if end == "refusal" else ConnectionError()
+
+    async def dispatch(run, saga):
+        if has_wait_beside:  # whose signal makes the pass read the supplied record
+            beside.append(asyncio.create_task(run.awaiting("note", bool)))
+        labels.append(await saga.finish("ship", ship, timeout=seconds(30)))
+
+    shop.dispatch = dispatch
+    async with shop.worker(cache=cache):
+        await shop.start(2)
+        shop.down.clear()
+        await shop.after(10)
+        await shop.store.checkpointer.supply(ORDER, "ship", "parcel 7")
+        await signal(shop.store, ORDER, "note", True)
+        assert await (shop.cancel(60) if is_cancelled else shop.after(60)) == Finished(None)
+    assert labels[0] == labels[-1] == "parcel 7"
+    assert shop.books == shop.SHIPPED
