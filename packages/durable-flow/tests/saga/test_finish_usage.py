@@ -156,6 +156,8 @@ async def with_held_limit(run, saga):
         (with_options(at_most_once=True), "asyncio.shield"),
         (with_options(cancellable=True), "remove the option"),
         (with_options(failures="Refused"), "with classes"),
+        (with_options(timeout=seconds(5), failures=(TimeoutError,)), "list only the refusals"),
+        (with_options(timeout=seconds(5), failures=OSError), "list only the refusals"),
         (with_options(timeout=5), "must be a timedelta"),
         (with_options(carrier="post"), "no option of a step"),
         (lambda run, saga: saga.finish(ship, "key"), "without a name"),
