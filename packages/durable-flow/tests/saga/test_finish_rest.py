@@ -10,7 +10,7 @@ from timed_family import ORDER
 from timed_world import in_virtual_time, seconds
 
 from durable_core import Failed, Finished, GiveUp, Retry
-from durable_flow._history.sagas import open_undos
+from durable_flow._history.sagas import describe_kept, open_undos
 from durable_flow.limit import Limit
 from durable_flow.saga import Saga, Undone
 
@@ -137,6 +137,8 @@ async def test_a_cancel_ends_a_wait_below_it_with_a_warning(wait, after, cache, 
         assert (await shop.cancel()).cancelled
     assert shop.books == ("charge", "ship")
     assert "Cancelled ends its saga's block after 'ship' has succeeded" in caplog.text
+    (kept,) = describe_kept(await shop.records())
+    assert kept.startswith("The cancellation runs neither 'undo: refund'")
 
 
 @pytest.mark.slow
