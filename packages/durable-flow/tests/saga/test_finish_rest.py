@@ -255,3 +255,24 @@ async def test_a_cancel_reaches_the_wait_of_each_finished_block():
         assert (await shop.cancel()).cancelled
     assert shop.books[-1] == "invoice c"
     assert len(shop.books) == 9
+
+
+@pytest.mark.parametrize("is_parent_charging", [False, True])
+@in_virtual_time
+async def test_a_bug_below_it_in_a_child_runs_only_the_undos_of_the_parent(is_parent_charging):
+    shop = Checkout()
+
+    @shop.define
+    async def delivery(run):
+        async with Saga(run) if is_parent_charging else shop.paid(run) as saga:
+            await shop.finish(saga)
+            raise KeyError("address")
+
+    @shop.define
+    async def order(run):
+        async with shop.paid(run) if is_parent_charging else Saga(run):
+            await asyncio.shield(run.child("deliver", "delivery/1", returns=object))
+
+    await shop.run_order()
+    assert shop.books[:2] == ("charge", "ship")
+    assert ("refund" in shop.books) == is_parent_charging
