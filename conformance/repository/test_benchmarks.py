@@ -141,6 +141,13 @@ def test_the_benchmark_of_processes_prints_its_ratio() -> None:
 
 
 @pytest.mark.slow
+def test_the_benchmark_of_queues_prints_a_row_for_each_load() -> None:
+    options = ["sqlite", "--rounds=1", "--jobs=40"]
+    command = [sys.executable, "-m", "conformance.benchmarks.queues", *options]
+    assert subprocess.check_output(command, text=True).count("| sqlite |") == 3
+
+
+@pytest.mark.slow
 def test_the_benchmark_of_takeovers_prints_its_delay() -> None:
     command = [sys.executable, "-m", "conformance.benchmarks.takeover", "redis", "--rounds=1"]
     assert re.search(r"began \d+\.\d\d s after", subprocess.check_output(command, text=True))
