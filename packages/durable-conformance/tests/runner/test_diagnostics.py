@@ -31,6 +31,13 @@ def test_each_report_names_the_faults_that_were_not_injected(render):
     assert report.exit_code == 0
 
 
+def test_a_codec_that_is_not_offered_is_not_tested():
+    class WithoutCodec(LabHarness):
+        offers = LabHarness.offers - {"codec"}
+
+    assert "(codec)" in terminal(check(WithoutCodec, only="CKP-LOAD-EMPTY"))
+
+
 def test_a_kill_that_the_data_need_not_survive_is_not_tested(monkeypatch):
     said = replace(Says().build_description(), survives_kill="unknown")
     monkeypatch.setattr(Says, "build_description", lambda _: said)
