@@ -9,7 +9,7 @@ import pytest
 from ledgers import FAULTS, HOUR, failure_of, judged
 
 from durable_conformance.testing import simulate
-from durable_flow import Finished, GiveUp, Retry, Saga, StepFailed, workflow
+from durable_flow import BlockingClient, Finished, GiveUp, Retry, Saga, Snooze, StepFailed, workflow
 
 RETRY = Retry(first=HOUR / 6)
 
@@ -195,3 +195,40 @@ async def test_a_last_step_that_cannot_be_undone_is_advised_to_finish_its_saga()
 
     assert "with `saga.finish`" in await failure_of(*checkout(finishes=False))
     await simulate(*checkout(finishes=True))
+
+
+def enqueuing(pay):
+    """Returns the arguments of `simulate` for a job that has charged exactly if it finishes."""
+    job = BlockingClient("memory://").job(name="pay", retry=RETRY)(pay)
+
+    async def scenario(sim):
+        bank = Bank()
+        shop.bank, shop.polls = sim.service(bank, raises=TimeoutError), 0
+        is_done = await sim.run(until=(await job.adelay()).id) == Finished(None)
+        assert is_done or sim.cancelled
+        assert len(bank.charges) == is_done
+
+    return scenario, [job]
+
+
+async def test_a_charge_of_a_cancelled_job_needs_a_saga():
+    skip = {"crash", "outage"}
+    with pytest.raises(AssertionError, match="make the job a workflow, with a `Saga`"):
+        await simulate(*enqueuing(charge), skip=skip)
+    await simulate(*ordering(charge), skip=skip)
+
+
+async def test_give_up_after_has_to_outlast_an_outage():
+    def polling(give_up_after):
+        def pay() -> None:
+            shop.polls += 1
+            if shop.polls < 3:
+                raise Snooze(HOUR / 60, give_up_after)
+            charge()
+
+        return enqueuing(pay)
+
+    skip = FAULTS - {"outage"}
+    with pytest.raises(AssertionError, match="Raise it to an hour"):
+        await simulate(*polling(HOUR / 12), skip=skip)
+    await simulate(*polling(HOUR), skip=skip)
