@@ -407,3 +407,29 @@ async def test_a_result_that_is_supplied_during_an_attempt_outranks_its_failure(
         assert await (shop.cancel(60) if is_cancelled else shop.after(60)) == Finished(None)
     assert labels[0] == labels[-1] == "parcel 7"
     assert shop.books == shop.SHIPPED
+
+
+@pytest.mark.parametrize("reads", [False, True])
+@in_virtual_time
+async def test_no_second_carrier_is_asked_after_a_cancel_during_the_refused_attempt(reads):
+    """RUN-SAGA-BEGIN"""
+    shop = Checkout()
+
+    async def express() -> None:
+        await asyncio.sleep(20)
+        raise GiveUp("too heavy")
+
+    async def dispatch(run, saga):
+        try:
+            await saga.finish("express", express)
+        except StepFailed:
+            if reads:
+                await run.awaiting("post", bool)
+            await shop.finish(saga)
+
+    shop.dispatch = dispatch
+    async with shop.worker():
+        await shop.start(15)
+        await signal(shop.store, ORDER, "post", True)
+        assert (await shop.cancel()).cancelled
+    assert shop.books == shop.REFUNDED
