@@ -119,6 +119,20 @@ async def test_a_step_that_several_arrivals_lead_to_runs_once():
     assert calls == {"first": 1, "second": 1, "react": 1}
 
 
+@pytest.mark.parametrize("during_steps", [False, True])
+@pytest.mark.parametrize("has_step", [False, True])
+async def test_messages_that_never_come_get_a_warning(recwarn, has_step, during_steps):
+    async def tender(run: Run) -> int:
+        (opening,) = await run.receive("opening", int, after=None)
+        await (run.step("announce", do) if has_step else run.sleep("bidding", DAY))
+        return len(await run.pending("bids", int, after=opening.key))
+
+    answers = {"opening": Messages(1), "bids": Messages(5)}
+    await crash_everywhere(tender, answers, during_steps=during_steps)
+    warned = ["'bids' of workflow 'workflow/1' were not" in str(one.message) for one in recwarn]
+    assert warned == ([] if has_step and during_steps else [True])
+
+
 async def test_an_answer_also_arrives_during_a_step_that_only_a_timeout_leads_to():
     """RUN-SETTLE-DURING: and is not sent a second time."""
 
