@@ -109,7 +109,7 @@ def project_for(request, tmp_path, tmp_path_factory):
 JOB_RECIPES = """# shop/tests.py, at the end
 from asgiref.sync import sync_to_async
 
-from shop.tasks import collect_all, remind, set_reminder
+from shop.tasks import collect_all, remind, set_reminder, verify
 
 DAY = timedelta(days=1)
 
@@ -153,6 +153,28 @@ class RecipeTest(TestCase):
             assert sorted(charged.values()) == [1, 2] or (sim.cancelled and len(charged) == 1)
 
         simulate(scenario, [collect])
+
+    def check_review(self, without_workers):
+        async def scenario(sim):
+            documents, review = {}, mock.Mock()
+            with mock.patch.multiple(
+                "shop.tasks",
+                submit=sim.service(lambda user, one: documents.update({user: one}), raises=OSError),
+                is_submitted=lambda user: user in documents,
+                mail_admins=review,
+            ):
+                await verify.options(deadline=DAY).adelay(7, "passport")
+                sim.clock.advance(without_workers)
+                await sim.run(until=DAY)
+            assert review.called != bool(documents)
+
+        simulate(scenario, [verify])
+
+    def test_a_document_is_submitted_or_reviewed(self):
+        self.check_review(without_workers=DAY / 2)
+
+    def test_a_missed_deadline_is_reviewed(self):
+        self.check_review(without_workers=2 * DAY)
 """
 MOVE_IN_THE_DATABASE = """# move.py
 from datetime import timedelta
