@@ -2,6 +2,7 @@
 
 import asyncio
 from datetime import timedelta
+from signal import SIGTERM, getsignal
 
 import pytest
 
@@ -203,3 +204,19 @@ def test_a_store_without_views_serves_only_its_own_queue(office):
 def test_wrong_queues_are_refused(office, queues):
     with pytest.raises((TypeError, ValueError), match="queue"):
         Worker(office.store, queues=queues)
+
+
+async def test_it_handles_its_signals_when_it_reports_its_queues():
+    """An observer may take the first event for readiness."""
+    handlers = []
+
+    def observe(_event):
+        handlers.append(getsignal(SIGTERM))
+        worker.drain()
+
+    async def idle(_run):
+        pass
+
+    worker = Worker(MemoryDurable(), queues=["a", "b"], observer=observe)
+    await worker.run({"idle": idle}, signals=[SIGTERM])
+    assert handlers[0] is not getsignal(SIGTERM)
