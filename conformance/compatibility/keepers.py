@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Never, cast
 from conformance.compatibility.layouts import Layout
 from conformance.compatibility.writing import die, run_command
 from durable_console._service.recovery.supplying import find_target, supply
-from durable_core import Durable, GiveUp, Retry, Run, Store, Worker, cancel, send, start, status
+from durable_core import GiveUp, Retry, Run, Store, Worker, cancel, send, start, status
 from durable_flow import Saga, Undone, workflow
 
 if TYPE_CHECKING:
@@ -91,11 +91,11 @@ class _Bug(Exception):
     durable_final = True
 
 
-async def _settle(store: Durable[Never], shop: Shop) -> None:
+async def _settle(store: Store, shop: Shop) -> None:
     await Worker(store, name="old worker").settle(shop.bodies)
 
 
-async def _leave_sagas(store: Durable[Never], shop: Shop) -> None:
+async def _leave_sagas(store: Store, shop: Shop) -> None:
     shop.errors |= {(one, "ship"): _Bug() for one in OWING}
     shop.errors[LEFT_OUT, "ship"] = LookupError("no such address")
     shop.errors[LEFT_OUT, "void"] = ConnectionError("the printer is unavailable")
@@ -104,7 +104,7 @@ async def _leave_sagas(store: Durable[Never], shop: Shop) -> None:
     await _settle(store, shop)
 
 
-async def _leave_supplied_child(store: Durable[Never], shop: Shop) -> None:
+async def _leave_supplied_child(store: Store, shop: Shop) -> None:
     shop.errors[CHILD, "upload"] = GiveUp("no bucket")
     await start(store, PARENT)
     await _settle(store, shop)
@@ -112,12 +112,11 @@ async def _leave_supplied_child(store: Durable[Never], shop: Shop) -> None:
     await _settle(store, shop)
     parent = await status(store, PARENT)
     assert parent is not None
-    catalog = cast("Store", store)  # each layout with a URL has a catalog
-    target = await find_target(catalog, parent, "archive", is_safe=True)
-    await supply(catalog, target, "by hand", is_safe=True, in_shell=True)
+    target = await find_target(store, parent, "archive", is_safe=True)
+    await supply(store, target, "by hand", is_safe=True, in_shell=True)
 
 
-async def _leave_kept_wakeups(store: Durable[Never], shop: Shop) -> None:
+async def _leave_kept_wakeups(store: Store, shop: Shop) -> None:
     """Asks the store directly, because the hints of a worker would soon expire."""
     for one in KEPT_DUE, KEPT_WAITING:
         await start(store, one)
@@ -134,7 +133,8 @@ async def _leave_kept_wakeups(store: Durable[Never], shop: Shop) -> None:
 async def work(layout: Layout, url: str) -> None:
     """Runs the workflows into their states, and kills this process."""
     shop = Shop()
-    async with layout.open(url) as store:
+    async with layout.open(url) as opened:
+        store = cast("Store", opened)  # each layout with a URL has a catalog
         await _leave_sagas(store, shop)
         await _leave_supplied_child(store, shop)
         await _leave_kept_wakeups(store, shop)

@@ -119,7 +119,7 @@ async def test_the_frame_of_a_workflow_is_three_commits(
     hop. The trace shows a statement once more for its trigger.
     """
     assert await costs.of(start(durable, "w", 1)) == (
-        "BEGIN INSERT INSERT SELECT INSERT INSERT COMMIT",
+        "BEGIN SELECT INSERT INSERT INSERT INSERT COMMIT",
         1,
     )
     turns: list[Turn] = []
