@@ -156,7 +156,7 @@ async def test_messages_do_not_use_up_the_attempts_of_a_step(failing, option):
 
 @pytest.mark.parametrize(("is_caught", "result"), [(False, "no opinion"), (True, "late")])
 async def test_a_repeated_call_has_the_end_of_a_cancelled_child(durable, is_caught, result):
-    shop = ReferenceShop("children", durable)
+    shop = ReferenceShop("../how-to/children", durable)
     if is_caught:
         wait = 'return await run.awaiting("opinion", str)'
         shop.deploy(wait, f"try: {wait}\n    except Cancelled: return 'late'")
