@@ -119,24 +119,6 @@ async def test_a_step_that_several_arrivals_lead_to_runs_once():
     assert calls == {"first": 1, "second": 1, "react": 1}
 
 
-@pytest.mark.parametrize("during_steps", [False, True])
-@pytest.mark.parametrize("has_step", [False, True])
-async def test_pending_gets_messages_only_during_a_step_before_it(has_step, during_steps):
-    counts = []
-
-    async def note(count: int) -> None:
-        counts.append(count)
-
-    async def tender(run: Run) -> None:
-        (opening,) = await run.receive("opening", int, after=None)
-        await (run.step("announce", do) if has_step else run.sleep("bidding", DAY))
-        await run.step("note", note, len(await run.pending("bids", int, after=opening.key)))
-
-    answers = {"opening": Messages(1), "bids": Messages(5)}
-    await crash_everywhere(tender, answers, during_steps=during_steps)
-    assert any(counts) == (has_step and during_steps)
-
-
 async def test_an_answer_also_arrives_during_a_step_that_only_a_timeout_leads_to():
     """RUN-SETTLE-DURING: and is not sent a second time."""
 

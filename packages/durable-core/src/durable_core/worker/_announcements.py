@@ -40,7 +40,7 @@ class Announcer:
     @staticmethod
     async def close(announcers: Iterable["Announcer"]) -> None:
         """Waits briefly for their last announcements."""
-        tasks = [one._task for one in announcers if one._task is not None]
+        tasks: list[asyncio.Task[None]] = [one._task for one in announcers if one._task is not None]
         while tasks:  # a driver may answer a cancellation by waiting
             await asyncio.wait(tasks, timeout=_LAST)
             tasks = [task for task in tasks if task.cancel()]

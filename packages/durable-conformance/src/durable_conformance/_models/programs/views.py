@@ -36,10 +36,10 @@ def view(freedoms: Freedoms, call: Call, answer: Dynamic) -> object:
             entries = [replace(one, number=0) for one in answer]
             kept = len(freedoms.model.state(call.workflow).ledger.stream)
             return entries[-kept:] if call.workflow in freedoms.trimmed else entries
-        case "checkpointer.enter" if answer is not None and answer > ZERO:
-            return "a positive duration"
-        case "acquire" if answer is not None:
-            return "a Standing"
+        case "checkpointer.enter":
+            return "a positive duration" if answer is not None and answer > ZERO else answer
+        case "acquire":
+            return None if answer is None else "a Standing"
         case "limits":
             return [
                 (one.name, one.taken, one.waiting, sorted(one.holders), one.waiters)

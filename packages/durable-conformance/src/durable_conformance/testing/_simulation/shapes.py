@@ -3,7 +3,6 @@
 import inspect
 import sys
 from collections.abc import Callable
-from contextlib import AbstractAsyncContextManager, AbstractContextManager
 from dataclasses import fields, is_dataclass
 from enum import Enum
 from functools import partial
@@ -62,7 +61,7 @@ def is_client(value: object, depth: int = _DEEPEST) -> bool:
 
 def is_session(result: object) -> bool:
     """Tells the result of `client.session()` from a file, or from a response of a library."""
-    is_manager = issubclass(type(result), (AbstractContextManager, AbstractAsyncContextManager))
+    is_manager = hasattr(type(result), "__enter__") or hasattr(type(result), "__aenter__")
     return is_manager and (_has_own_class(result) or type(result).__module__ == "contextlib")
 
 
@@ -122,7 +121,7 @@ def _has_own_class(value: object) -> bool:
     return is_own(module, getattr(sys.modules.get(module), "__file__", None) or "")
 
 
-def _is_value_type(kind: type) -> bool:
+def _is_value_type(kind: type[object]) -> bool:
     if is_standard(kind.__module__) or issubclass(kind, (BaseException, Enum)):
         return True
     has_equality = inspect.getattr_static(kind, "__eq__") is not object.__eq__
