@@ -4,11 +4,12 @@ import asyncio
 import signal
 import sys
 from dataclasses import replace
+from datetime import timedelta
 from xml.etree import ElementTree
 
 import pytest
 
-from durable_conformance import check
+from durable_conformance import Harness, check
 from durable_conformance.__main__ import main
 from durable_conformance._runner.report import terminal, to_junit, to_markdown
 from mutants.harness import LabHarness
@@ -36,6 +37,27 @@ def test_a_codec_that_is_not_offered_is_not_tested():
         offers = LabHarness.offers - {"codec"}
 
     assert "(codec)" in terminal(check(WithoutCodec, only="CKP-LOAD-EMPTY"))
+
+
+@pytest.mark.parametrize(("method", "only"), [("opener", "ANY-OPENER"), ("wire", "nor_a_wakeup")])
+def test_a_hook_that_is_offered_without_its_method_is_named(method, only, monkeypatch):
+    monkeypatch.setattr(LabHarness, method, getattr(Harness, method))
+    report = check(LabHarness, only=only)
+    assert report.exit_code == 1
+    assert f"LabHarness must define the method `{method}`" in terminal(report)
+
+
+@pytest.mark.parametrize(
+    ("duration", "only", "message"),
+    [
+        (1800, "", "duration must be a timedelta, not int"),
+        (timedelta(0), "", "duration must be more than zero"),
+        (timedelta(hours=1), "any-together", "'any-together' selects none"),
+    ],
+)
+def test_a_duration_that_cannot_be_used_is_refused_at_once(duration, only, message):
+    with pytest.raises((TypeError, ValueError), match=message):
+        check(LabHarness, only=only, duration=duration, told=pytest.fail)
 
 
 def test_a_kill_that_the_data_need_not_survive_is_not_tested(monkeypatch):
