@@ -100,6 +100,13 @@ def test_a_gap_that_holds_fails_the_run() -> None:
         assert "remove it" in closed.seen
 
 
+def test_a_case_that_was_cut_short_closes_no_gap() -> None:
+    """Or a slow machine would demand the removal of a gap that a fast one needs."""
+    case = cases()[0]
+    applied = Gaps({case.name: "not yet"}).applied(Result(case, "held", left_out="46 programs"))
+    assert (applied.verdict, applied.seen) == ("gap", "not tested: 46 programs")
+
+
 def test_a_gaps_file_with_an_unknown_name_or_no_reason_is_refused(tmp_path: Path) -> None:
     """A name that means nothing would hide nothing, and nobody would know."""
     path = tmp_path / "gaps.toml"

@@ -8,6 +8,9 @@ import pytest
 
 from durable_conformance import check
 from durable_conformance.__main__ import main
+from durable_conformance._models.programs import table
+from durable_conformance._models.programs.calls import Call, Ref
+from durable_conformance._models.programs.program import Program
 from durable_conformance._runner import search
 from durable_conformance._runner.report import terminal
 from durable_conformance._support.context import Bench
@@ -113,6 +116,21 @@ TWINS = {
 def test_twin_a_store_may_use_its_freedoms(twin):
     result = result_of(TWINS[twin])
     assert result.verdict == "held", str(result)
+
+
+def test_no_scheduler_of_another_queue_wakes_a_finished_workflow(monkeypatch):
+    rows = {row.method: row for row in table.EVERYTHING.writes}
+    calls = [
+        Call("away", table.START, ("a/1", "input", 1)),
+        Call("away", table.BEGIN, (table.ZERO, table.LEASE)),
+        Call("away", rows["finish"], (Ref("turn", "a/1"), 1)),
+        Call("away", rows["scheduler.make_due"], ("a/1",)),
+        Call("one", rows["scheduler.make_due"], ("a/1",)),
+    ]
+    program = Program(table.EVERYTHING, "0", is_ordered=False, given=calls)
+    monkeypatch.setattr(search, "Program", lambda *_: program)
+    assert check(LabHarness, only="ANY-TOGETHER", long=False).exit_code == 0
+    assert program.made == calls[:-1]
 
 
 @pytest.mark.parametrize(("reruns", "verdict"), [(True, "broken"), (False, "held")])

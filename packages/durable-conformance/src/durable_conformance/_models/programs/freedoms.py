@@ -6,7 +6,7 @@ from datetime import datetime, timedelta
 
 from durable_conformance import reference
 from durable_conformance._models.programs.calls import IDS, Call
-from durable_conformance._models.programs.model import Abilities, Model
+from durable_conformance._models.programs.model import CLIENTS, Abilities, Model
 from durable_conformance._models.programs.table import BRIEF, DAY, LATE, SLEEP, WRITES
 from durable_conformance._support.marking import REFUSED, UNREADABLE
 from durable_conformance.reference import Claim
@@ -40,6 +40,7 @@ class Freedoms:
         self.must_ask = set[str]()
         self.expiries: dict[str, tuple[datetime, datetime]] = {}
         self._has_slots = set[str]()
+        self._finished_in: dict[str, str] = {}  # the queue, which the model forgets then
         self._last_moment = model.now + DAY - LATE  # DUR-RESTART-ONCE holds for a day
 
     # ----------------------------------------------------------------------------------- open calls
@@ -68,7 +69,7 @@ class Freedoms:
 
     def _is_open_wakeup(self, call: Call) -> bool:
         """A wakeup before the start has no queue and no delay."""
-        if call.method == "scheduler.make_due" and self.model.is_foreign(call, call.workflow):
+        if call.method == "scheduler.make_due" and self._is_from_another_queue(call):
             return True
         if call.method not in ("arrive", "deliver", "scheduler.make_due"):
             return False
@@ -78,6 +79,11 @@ class Freedoms:
             state = self.model.state(call.workflow)
             return reference.listed(state, self.model.now) is not None
         return self.abilities.has_queues or "start_many" in self.abilities.methods
+
+    def _is_from_another_queue(self, call: Call) -> bool:
+        if self.model.has(call.workflow, OUTCOME):
+            return self._finished_in.get(call.workflow) != CLIENTS[call.client].queue
+        return self.model.is_foreign(call, call.workflow)
 
     def _is_open_heartbeat(self, call: Call) -> bool:
         claim = self._claim_of(call)
@@ -173,6 +179,8 @@ class Freedoms:
         workflow = call.workflow
         if claim := self._claim_of(call):
             self._note_pass(call, claim)
+        if call.method == "finish" and not self.model.has(workflow, OUTCOME):
+            self._finished_in[workflow] = CLIENTS[call.client].queue
         if call.method == "checkpointer.publish" and "keep" in call.options:
             self.trimmed.add(workflow)
         if call.method == "prioritize" and not self.model.is_held(workflow):
