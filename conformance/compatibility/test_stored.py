@@ -84,6 +84,13 @@ def without_mark(records):
     return [record for record in records if record[0] != FORMAT_MARK]
 
 
+def due_times(workflow, shown):
+    """Up to 0.10, Postgres has shown a workflow as due earlier by its priority."""
+    if workflow != "simple/ahead" or shown is None:
+        return [shown]
+    return [shown, (datetime.fromisoformat(shown) + timedelta(hours=1)).isoformat()]
+
+
 async def check_unchanged(durable, release, workflow, before):
     """Records with their order and times, the failure, the attempt, and a state that the clock does
     not change.
@@ -95,7 +102,8 @@ async def check_unchanged(durable, release, workflow, before):
     assert now["failed"] == before["failed"], workflow
     if "state" not in before or before["state"] == "running":
         return
-    assert (now["attempt"], now["due"]) == (before["attempt"], before["due"]), workflow
+    assert now["attempt"] == before["attempt"], workflow
+    assert now["due"] in due_times(workflow, before["due"]), workflow
     states = {STATES_OF_FORMAT_1.get(before["state"], before["state"])}
     if before["due"] and datetime.fromisoformat(before["due"]) < datetime.now(UTC):
         states = {"due"}

@@ -83,6 +83,7 @@ class Trial:
         self.page = page = Page("parallel", "../reference/by-hand")
         page["timedelta"] = lambda minutes=0, days=0: (minutes + days) * TICK
         page["Retry"] = lambda attempts=0: Retry(TICK, attempts=2)
+        page["Retry"].forever = Retry.forever
         for name in STEPS:
             page[name] = self.observed(name, page[name])
         self.order = page[form] if form in SAGAS else self.order_around(page[form])

@@ -188,6 +188,7 @@ class Filler:
                 partial(store.fail, renewed, "declined", None, trace="line 1"),
                 partial(store.fail, renewed, "busy", HOUR),
                 partial(store.hand_back, renewed, self.pick(NOW, HOUR)),
+                partial(store.put_back, renewed),
             )
             await store.checkpointer.release(turn.holder)
 

@@ -11,7 +11,7 @@ from durable_conformance._models.programs.model import find
 from durable_conformance._support.expect import holds
 from durable_core.errors import Fenced, NotAsked, NotEncodable, NotParsed, Unread
 
-REFUSALS: tuple[type[Exception], ...] = (Fenced, NotAsked, NotEncodable, NotParsed, Unread)
+REFUSALS: tuple[type[BaseException], ...] = (Fenced, NotAsked, NotEncodable, NotParsed, Unread)
 
 _ENDLESS = 1_000  # more entries than a program writes
 _CURSORS: Mapping[str, Callable[[Dynamic], dict[str, object]]] = {
