@@ -17,6 +17,7 @@ from functools import partial
 from typing import Literal, TypeAlias, TypeVar, cast
 
 from durable_conformance._support.context import LONG, NOW, Bench
+from durable_conformance._support.protocols import QueueViews
 from durable_core import contract
 from durable_core.contract import (
     Delivery,
@@ -361,6 +362,7 @@ _BY_PROTOCOL: Mapping[type, Sequence[Write]] = {
         Write("pause_queue", _pause_queue, inspect=_is_paused),
         Write("resume_queue", _resume_queue, [_pause_queue], _is_paused),
     ),
+    QueueViews: [_transition("put_back", lambda on: on.as_a(QueueViews).put_back(on.turn))],
     contract.Roster: [Write("announce", partial(_announce, concurrency=2), [_announce], _profile)],
     contract.WaitList: (
         Write("acquire", _acquire, inspect=_limit),
