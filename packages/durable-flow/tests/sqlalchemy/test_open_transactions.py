@@ -275,13 +275,13 @@ async def test_steps_take_turns_at_the_write_lock(database):
 # A client's call inside an open transaction
 
 CALLS = {
-    "start": lambda store: start(store, "w"),
     "send": lambda store: send(store, "w", "hello"),
     "ask": lambda store: ask(store, "w", "hello"),
     "delete": lambda store: delete(store, "w"),
     "in a task": lambda store: asyncio.create_task(delete(store, "w")),
 }
 ON_SQLITE = {
+    "start": lambda store: start(store, "w"),
     "revive": lambda store: revive(store, "w"),
     "schedule": lambda store: schedule(store, "report", "@daily"),
     "pause_queue": lambda store: store.pause_queue("default"),
@@ -297,6 +297,10 @@ async def test_no_call_waits_for_the_lock_of_its_caller(database):
         if "sqlite" not in database.url:
             await signal(joined(store, session), "w", "paid", True)
             await start(store, "unrelated")
+            await start(store, "w")  # a repeat takes no lock
+            await start(joined(store, session), "new")
+            with pytest.raises(Misconfigured, match="your own open transaction"):
+                await start(store, "new")
         for call in (CALLS | ON_SQLITE if "sqlite" in database.url else CALLS).values():
             with pytest.raises(Misconfigured, match="your own open transaction"):
                 await call(store)
