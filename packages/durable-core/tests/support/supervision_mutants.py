@@ -67,7 +67,7 @@ def _(real, observer, event):
         real(observer, event)
 
 
-@breaks("RUN-WORK-RETIRE", "durable_core.worker._drain:StepGate.admits", "further steps begin")
+@breaks("RUN-WORK-RETIRE", "durable_core.worker._drain:PassShutdown.admits", "further steps begin")
 def _(_real, *_arguments):
     return True
 

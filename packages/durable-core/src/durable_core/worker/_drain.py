@@ -44,7 +44,7 @@ class Grace:
         return now < self._last_begin and now + seconds < self.ends
 
 
-class StepGate:
+class PassShutdown:
     """Stops one pass at a step boundary when the grace period could cut off the next step.
 
     `is_busy` says whether other steps of the pass are running, and `hand_back` ends the pass.

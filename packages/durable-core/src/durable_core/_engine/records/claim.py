@@ -19,12 +19,8 @@ _LATER_CLAIM = 1.0  # seconds that a refused write waits for its worker to bring
 _LATER_CLAIM_POLL = 0.02
 
 
-class ShutdownGate(Protocol):
-    """Lets a worker that shuts down stop a pass between two steps. [RUN-WORK-BOUNDARY]
-
-    This is not the gate of a cancelled workflow. The class has this name because `Claim.gate` is
-    public.
-    """
+class Shutdown(Protocol):
+    """Lets a worker that shuts down stop a pass between two steps. [RUN-WORK-BOUNDARY]"""
 
     def admits(self, within: timedelta | None) -> bool:
         """Returns whether a step that declares to take `within` may begin now."""
@@ -79,9 +75,18 @@ class Claim:
         self._step_began: float = sent  # when the step that began last did
         self._long_timeouts: dict[str, float] = {}  # by running step: when its timeout expires
         self._asking = asyncio.Lock()
-        # of the worker that holds the claim, which may be shutting down
-        self.gate: ShutdownGate | None = None
+        self.shutdown: Shutdown | None = None
+        """Stops the pass between two steps if its worker shuts down. `None` without a worker."""
         self.store: object = None  # the whole store, where the pass has more than a checkpointer
+
+    @property
+    def gate(self) -> Shutdown | None:
+        """The former name of `shutdown`."""
+        return self.shutdown
+
+    @gate.setter
+    def gate(self, shutdown: Shutdown | None) -> None:
+        self.shutdown = shutdown
 
     def continue_as(self, later: "Claim") -> None:
         """Becomes a later claim of the same workflow, for all that refer to this claim."""
@@ -103,7 +108,7 @@ class Claim:
         Test: `test_it_is_kept_if_it_comes_before_the_reply_with_the_later_turn`. [RUN-WORK-OVERRUN]
         """
         loop = asyncio.get_running_loop()
-        may_follow = self.gate is not None and (self.spent or self.window_left <= 0)
+        may_follow = self.shutdown is not None and (self.spent or self.window_left <= 0)
         until = loop.time() + _LATER_CLAIM
         if may_follow:
             while self.holder is refused and loop.time() < until:
@@ -153,7 +158,7 @@ class Claim:
 
     async def ready(self, checkpointer: Checkpointer, key: str, within: timedelta | None) -> None:
         """Extends the claim if needed, to cover the step that is about to run."""
-        if within is not None and self.gate is not None:
+        if within is not None and self.shutdown is not None:
             self._leave_to_heartbeat(within)
         while self._is_short(within):
             async with self._asking:  # concurrent branches share one request

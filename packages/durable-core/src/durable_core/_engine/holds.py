@@ -8,7 +8,7 @@ from durable_core.history._holds import Held
 
 
 class Guard(Protocol):
-    """Keeps new calls waiting until the enclosing blocks have the slots."""
+    """The holds of a pass. They keep new calls waiting until the enclosing blocks have slots."""
 
     async def admit(self, call: Call, /) -> Wait | None:
         """Returns what a new call or attempt has to wait for, or `None` if the call may begin."""
@@ -35,7 +35,7 @@ class Guard(Protocol):
 
 
 class Enclosing(Protocol):
-    """A guard's description of the blocks, for the children inside. [RUN-HOLD-CHILDREN]"""
+    """Describes the blocks of `run.hold`, for the children inside. [RUN-HOLD-CHILDREN]"""
 
     def holds_around(self) -> list[Held]:
         """Returns the holds of the blocks around the caller."""
@@ -46,6 +46,6 @@ class Enclosing(Protocol):
         ...
 
 
-def as_enclosing(guard: object) -> Enclosing | None:
-    """Returns the guard of a pass, if there is one that knows its blocks."""
-    return guard if offers(guard, Enclosing) else None
+def as_enclosing(holds: object) -> Enclosing | None:
+    """Returns the holds of a pass, if it has any and they know their blocks."""
+    return holds if offers(holds, Enclosing) else None
