@@ -81,6 +81,7 @@ jobs:
       fail-fast: false
       matrix:
         python: ["3.11", "3.14"]
+        shard: [0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17] # each turn
     steps:
       - uses: actions/checkout@v7.0.1
         with:
@@ -91,8 +92,9 @@ jobs:
       - run: sudo .ci/system_packages
       # As root, because the faults `power` and `disk` mount a disk. sudo would reset the PATH.
       # The job `tests` is not root, and skips the tests of the second step.
-      - run: sudo --preserve-env env "PATH=$PATH" .ci/slow --turn="$(git rev-list --count HEAD)"
+      - run: sudo --preserve-env env "PATH=$PATH" .ci/slow --turn=${{ matrix.shard }}
       - run: sudo --preserve-env env "PATH=$PATH" uv run pytest packages/durable-sqlite/tests/test_hosting.py packages/durable-conformance/tests/servers/test_disk.py packages/durable-postgres/tests/test_disk.py
+        if: matrix.shard == 0
 
   readme: # the two commands, on a machine that has Python and pip and no uv
     runs-on: ubuntu-latest
@@ -127,6 +129,10 @@ jobs:
   compatibility:
     runs-on: ubuntu-latest
     timeout-minutes: 60
+    strategy:
+      fail-fast: false
+      matrix:
+        shard: [0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17] # each turn
     steps:
       - uses: actions/checkout@v7.0.1
         with:
@@ -134,4 +140,4 @@ jobs:
       - uses: astral-sh/setup-uv@v8.2.0
         with:
           python-version: "3.11"
-      - run: .ci/compatibility --turn="$(git rev-list --count HEAD)"
+      - run: .ci/compatibility --turn=${{ matrix.shard }}

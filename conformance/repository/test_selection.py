@@ -88,3 +88,12 @@ def test_every_python_and_script_runs_within_six_turns(kind):
     by_turn = [due(turn) for turn in range(TURNS + 6)]
     for first in range(TURNS):
         assert set().union(*by_turn[first : first + 6]) == set(due("all"))
+
+
+@pytest.mark.every_turn
+@pytest.mark.parametrize("script", ["slow", "compatibility"])
+def test_github_runs_each_turn_as_a_shard(script):
+    jobs = (ROOT / ".github/workflows/ci.yml").read_text().split("\n\n")
+    [job] = [job for job in jobs if job.startswith(f"  {script}:")]
+    assert f"shard: {list(range(TURNS))}" in job
+    assert f".ci/{script} --turn=" + "${{ matrix.shard }}" in job
