@@ -1,0 +1,122 @@
+"""Runs all tests of the folders that a change touches, with the slow ones of every turn."""
+
+import argparse
+import re
+import subprocess
+import sys
+from collections.abc import Iterable
+from pathlib import Path
+
+ROOT = Path(__file__).parents[2]
+
+_ALL = tuple(map(Path, ["packages", "conformance", "examples", "docs"]))
+_REPOSITORY = Path("conformance/repository")
+_GUIDES = Path("examples/tests")
+# Its subfolders are projects, whose tests run only through this folder's own.
+_DJANGO = Path("packages/durable-flow/tests/django")
+
+# The contract on a package's store, which is tested outside the package
+_CONTRACT = {
+    "durable-conformance": Path("conformance/test_memory.py"),
+    "durable-postgres": Path("conformance/test_postgres.py"),
+    "durable-redis": Path("conformance/test_redis.py"),
+    "durable-sqlite": Path("conformance/test_sqlite.py"),
+}
+
+
+def select(changed: Iterable[Path]) -> list[Path]:
+    """Returns the files and folders for pytest. All paths are relative to the root."""
+    found = {path for file in changed for path in _tests_of(file) if (ROOT / path).exists()}
+    return sorted(path for path in found if found.isdisjoint(path.parents))
+
+
+def _tests_of(file: Path) -> Iterable[Path]:
+    match file.parts:
+        case ["conftest.py" | "pyproject.toml" | "uv.lock"]:
+            return _ALL
+        case _ if _DJANGO in file.parents:
+            return [_DJANGO]
+        case _ if file.match("test_*.py"):
+            return _find(file.parent, "test_*.py")
+        case ["docs", *_] if file.suffix == ".md":
+            return file, _GUIDES, _REPOSITORY
+        case ["docs", *_]:
+            return file.parent, _GUIDES, _REPOSITORY
+        case ["README.md"] | ["examples", *_]:
+            return _GUIDES, _REPOSITORY
+        case ["packages" | "conformance", *_] if file.suffix == ".md":
+            return file, _REPOSITORY
+        case ["packages", package, "src", root_module, part, *_]:
+            return _tests_of_source(package, root_module, Path(part).stem)
+        case ["packages" | "conformance", *_]:
+            return [next(folder for folder in file.parents if _find(folder, "**/test_*.py"))]
+        case _:
+            return [_REPOSITORY]
+
+
+def _tests_of_source(package: str, root_module: str, part: str) -> list[Path]:
+    """A public part may have a test folder of its name. Any other part serves the whole package."""
+    tests = Path("packages", package, "tests")
+    contract = [_CONTRACT[package]] if package in _CONTRACT else []
+    if not _find(tests / part, "**/test_*.py"):
+        return [tests, *contract]
+    return [tests / part, *contract, *_tests_that_name(f"{root_module}.{part}")]
+
+
+def _tests_that_name(module: str) -> list[Path]:
+    name = re.compile(rf"{re.escape(module)}\b")
+    files = [file for folder in _ALL for file in _find(folder, "**/test_*.py")]
+    naming = [file for file in files if name.search((ROOT / file).read_text("utf-8"))]
+    return [_DJANGO if _DJANGO in file.parent.parents else file for file in naming]
+
+
+def _find(folder: Path, pattern: str) -> list[Path]:
+    return [file.relative_to(ROOT) for file in (ROOT / folder).glob(pattern)]
+
+
+def changed_since(commit: str) -> list[Path]:
+    """Returns the files that differ from where this work left `commit`, committed or not."""
+    base = _git("merge-base", commit, "HEAD").strip()
+    tracked = _git("diff", "--name-only", "--no-renames", "-z", base, "--")
+    new = _git("ls-files", "--others", "--exclude-standard", "-z")
+    return [Path(name) for name in (tracked + new).split("\0") if name]
+
+
+def default_base() -> str:
+    """Returns the main branch: as it is published, if the clone knows that."""
+    branches = _git("branch", "--all", "--format=%(refname:short)").split()
+    return next((name for name in ("origin/main", "main") if name in branches), "HEAD")
+
+
+def _git(*arguments: str) -> str:
+    ran = subprocess.run(["git", *arguments], cwd=ROOT, capture_output=True, encoding="utf-8")
+    if ran.returncode:
+        sys.exit(f"git {' '.join(arguments)} failed. {ran.stderr.strip()}")
+    return ran.stdout
+
+
+def main(argv: list[str]) -> int:
+    """Returns pytest's exit code."""
+    parser = argparse.ArgumentParser(
+        prog=".ci/touched",
+        description=__doc__,
+        epilog="Other arguments, such as -x, go to pytest.",
+        allow_abbrev=False,
+    )
+    parser.add_argument("--since", metavar="COMMIT", help="default: origin/main, or else main")
+    parser.add_argument("--list", action="store_true", help="only print the paths of the tests")
+    options, for_pytest = parser.parse_known_args(argv)
+
+    base = options.since or default_base()
+    paths = [path.as_posix() for path in select(changed_since(base))]
+    if not paths:
+        sys.exit(f"No test is touched since {base}. For the last commit, add --since=HEAD~1.")
+    print(*paths, sep="\n", flush=True)
+    if options.list:
+        return 0
+    pytest = [sys.executable, "-m", "pytest", "-m", "not nightly", "-n", "4"]
+    return subprocess.call([*pytest, *paths, *for_pytest], cwd=ROOT)
+
+
+if __name__ == "__main__":
+    sys.exit(main(sys.argv[1:]))
