@@ -176,3 +176,15 @@ def test_a_package_is_imported_before_a_module_that_it_loads() -> None:
                 too_early.append(f"{importer} -> {module}")
             complete |= loaded_by(module)
     assert too_early == []
+
+
+def test_the_errors_load_a_parser_only_for_details() -> None:
+    program = "from durable_core.errors import GiveUp"
+    assert "durable_core.parsing" not in loaded(program)
+    modules = loaded(f"{program}; assert GiveUp('no', details=5).details_as(int) == 5")
+    assert "durable_core.history" not in modules
+
+
+def test_each_exception_names_its_public_module() -> None:
+    exported = [getattr(durable_core.errors, name) for name in durable_core.errors.__all__]
+    assert {one.__module__ for one in exported if isinstance(one, type)} == {"durable_core.errors"}

@@ -31,7 +31,7 @@ def _(*_):
 @breaks("RUN-SIGNAL-STRAY", f"{FLOW}._stray_signals:StraySignals.watch", "a chat waits in silence")
 @breaks(
     "RUN-DETAILS-CODEC",
-    "durable_core.history._details:_Undecoded.read",
+    "durable_core._details:_Undecoded.read",
     "there seem to be no details",
 )
 @breaks(

@@ -265,6 +265,12 @@ def test_the_classes_are_as_before() -> None:
         assert (copied.args, copied.details_as(Rows)) == (("no",), ROWS)
 
 
+def test_a_pickled_failure_names_only_modules_that_earlier_releases_have():
+    failed = with_details(Failed("no"), 5)
+    assert b"durable_core._details" not in pickle.dumps(failed)
+    assert pickle.loads(pickle.dumps(failed)).details_as(int) == 5
+
+
 def test_a_subclass_of_give_up_keeps_its_field():
     class Own(GiveUp):
         details: str

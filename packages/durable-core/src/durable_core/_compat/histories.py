@@ -7,9 +7,9 @@ from collections.abc import Mapping, Set
 from itertools import takewhile
 
 from durable_core import keys
+from durable_core._exceptions import ReservedKey
 from durable_core.backend._excerpts import load_at_least
 from durable_core.contract import Checkpointer, Client, Listed
-from durable_core.errors import ReservedKey
 
 # the engine acts on a record with exactly this key
 _MISREAD = (keys.CANCEL, keys.CANCELLED, keys.PARENT, keys.LIFE)

@@ -11,6 +11,7 @@ from datetime import datetime, time, timezone
 from enum import Enum
 from typing import TYPE_CHECKING, NamedTuple, TypeVar, cast
 
+from durable_core._exceptions import NotEncodable
 from durable_core._log import log
 from durable_core._values.classes import (
     SCALARS,
@@ -26,7 +27,6 @@ from durable_core._values.hints import class_of, members_of
 from durable_core._values.plain_form import is_dict, is_list, is_plain, plain
 from durable_core._values.subclasses import as_base
 from durable_core._values.zones import zone_name
-from durable_core.errors import NotEncodable
 
 if TYPE_CHECKING:
     from pydantic import BaseModel

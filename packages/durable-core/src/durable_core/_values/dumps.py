@@ -10,6 +10,7 @@ from collections.abc import Collection, Iterable, Mapping
 from datetime import datetime, time
 from typing import TYPE_CHECKING, cast
 
+from durable_core._exceptions import NotEncodable
 from durable_core._values.classes import (
     SCALARS,
     fields_of,
@@ -24,7 +25,6 @@ from durable_core._values.notes import with_metadata
 from durable_core._values.rows import check_loaded, is_row, note_plain_fields
 from durable_core._values.subclasses import as_base
 from durable_core._values.zones import with_zone
-from durable_core.errors import NotEncodable
 
 if TYPE_CHECKING:
     from pydantic import BaseModel

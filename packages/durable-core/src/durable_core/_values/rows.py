@@ -11,6 +11,7 @@ import sys
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Protocol, cast
 
+from durable_core._exceptions import NotEncodable
 from durable_core._values.classes import (
     SCALARS,
     cached_by_class,
@@ -21,7 +22,6 @@ from durable_core._values.classes import (
     set_field,
 )
 from durable_core._values.notes import with_metadata
-from durable_core.errors import NotEncodable
 
 if TYPE_CHECKING:
     from pydantic import TypeAdapter

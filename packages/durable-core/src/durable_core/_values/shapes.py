@@ -25,12 +25,12 @@ from typing import (
     get_origin,
 )
 
+from durable_core._exceptions import Misconfigured, NotEncodable
 from durable_core._values import classes, hints
 from durable_core._values.aliases import computed_keys, config_of, input_paths
 from durable_core._values.declared_forms import BASE64, DICTS, SETS, declared_keys, is_path_class
 from durable_core._values.plain_form import plain
 from durable_core._values.readers import LISTS, field_types
-from durable_core.errors import Misconfigured, NotEncodable
 
 if TYPE_CHECKING:
     from msgspec import Struct

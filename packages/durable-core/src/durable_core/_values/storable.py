@@ -11,10 +11,10 @@ from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from typing import TypeAlias, cast, get_args
 
+from durable_core._exceptions import INSTEAD, Misconfigured
 from durable_core._values import classes, hints
 from durable_core._values.declared_forms import is_path_class
 from durable_core._values.readers import OrNone, field_types, form_of, is_type
-from durable_core.errors import INSTEAD, Misconfigured
 
 _Schema: TypeAlias = Mapping[str, object]  # a part of pydantic's core schema
 _Seen: TypeAlias = tuple[object, ...]  # the types around a part: a class may contain itself

@@ -4,7 +4,7 @@ import os
 from collections.abc import Mapping, Sequence
 from typing import Protocol, TypeAlias, cast
 
-from durable_core.errors import Misconfigured
+from durable_core._exceptions import Misconfigured
 
 ENTRY_POINTS = "durable.stores"
 

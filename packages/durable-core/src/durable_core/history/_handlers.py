@@ -4,9 +4,10 @@ from collections.abc import Mapping
 from typing import Generic, NotRequired, TypedDict, TypeVar, cast
 
 from durable_core import keys
+from durable_core._details import details_of
 from durable_core._values.plain_form import is_dict
 from durable_core.contract import Failed
-from durable_core.history._details import as_noted, details_of
+from durable_core.history._details import as_noted
 from durable_core.history._records import History
 from durable_core.history.bad_ends import BadEnd, bad_end_key, count_bad_ends
 

@@ -1,0 +1,388 @@
+"""The exceptions that need only the contract.
+
+`errors` exports them, and adds the two that take details. Details need the parsers, so the parsers
+and the modules below them import from here. All others import from `errors`.
+"""
+
+from dataclasses import dataclass
+from datetime import datetime
+from typing import ClassVar, dataclass_transform
+
+from durable_core.contract import HasDetails, Wait
+
+# advice for a type that cannot be saved
+INSTEAD = "use text, a list, a dict with str keys, a dataclass or a pydantic model"
+
+
+def shortened(value: object, limit: int = 200) -> str:
+    """Renders a value for a message in at most `limit` characters, whatever the `repr` does."""
+    try:
+        text = repr(value[:limit] if isinstance(value, str) else value)
+    except Exception as broken:
+        text = f"<{type(value).__name__} whose repr raises {type(broken).__name__}>"
+    return text if len(text) <= limit else f"{text[: limit - 3]}..."
+
+
+@dataclass_transform(eq_default=False)
+class WithAttributes(BaseException):
+    """An exception that is a dataclass, and whose message names the attributes."""
+
+    _text: ClassVar[str]
+
+    def __init_subclass__(cls) -> None:
+        # Since Python 3.14 `__annotations__` evaluates them, and they may name a later class.
+        has_own_attributes = getattr(cls, "__annotate__", None) or cls.__annotations__
+        if has_own_attributes:
+            dataclass(eq=False, repr=False)(cls)
+
+    def __post_init__(self) -> None:
+        # pickle and copy make it from these: Python leaves out those given by name
+        super().__init__(*vars(self).values())
+
+    def __str__(self) -> str:
+        return self._text.format_map(vars(self))
+
+
+class _AtKey(WithAttributes):
+    """An exception about one key of one workflow."""
+
+    workflow: str
+    key: str
+
+
+class Interruption(BaseException):
+    """Ends the current pass. Not a failure, and not caught by `except Exception`.
+
+    Clauses: [RUN-SUSPEND-BASE]
+    """
+
+
+class Fenced(WithAttributes, Interruption):
+    """The pass no longer holds the workflow: the token was superseded, or the claim is gone.
+
+    `reason` is the store's last error, if the pass stopped because the store was closed, or was
+    unavailable for a whole lease duration. [RUN-STORE]
+    """
+
+    workflow: str
+    token: int
+    key: str | None = None
+    reason: str | None = None
+
+    def __str__(self) -> str:
+        what = "" if self.key is None else f", writing {self.key!r}"
+        if self.reason is not None:
+            return (
+                f"workflow {self.workflow!r} could not continue{what}: the store did not answer, "
+                f"or refused: {self.reason}"
+            )
+        return f"the pass with token {self.token} no longer holds workflow {self.workflow!r}{what}"
+
+
+class Contended(_AtKey, Interruption):
+    """Another pass recorded this node of a graph first, and is advancing the workflow.
+
+    Clauses: [RUN-GRAPH-CONTENDED]
+    """
+
+    _text = "another pass of workflow {workflow!r} recorded {key!r} first"
+
+
+class Suspended(_AtKey, Interruption):
+    """The pass waits for something that is not there yet: a value, a message or a time."""
+
+    _text = "workflow {workflow!r} waits for {key!r}"
+
+
+class AwaitingValue(Suspended):
+    """The pass waits for a signal or an answer."""
+
+
+class AwaitingMessage(Suspended):
+    """The pass waits for a message."""
+
+
+class AwaitingTime(Suspended):
+    """The pass waits until `due`."""
+
+    due: datetime
+
+
+def suspension(workflow: str, wait: Wait) -> Suspended:
+    """Returns the exception that a wait raises when the pass suspends."""
+    if wait.kind == "time" and wait.due is not None:
+        return AwaitingTime(workflow, wait.key, wait.due)
+    if wait.kind == "value":
+        return AwaitingValue(workflow, wait.key)
+    if wait.kind == "message":
+        return AwaitingMessage(workflow, wait.key)
+    return Suspended(workflow, wait.key)
+
+
+class Cancelled(_AtKey):
+    """The workflow was cancelled, with this reason.
+
+    `except Exception` does not catch `Cancelled`. [RUN-CANCEL]
+    """
+
+    reason: str
+
+    def __str__(self) -> str:
+        return (
+            f"workflow {self.workflow!r} was cancelled at {self.key!r}: "
+            f"{self.reason or 'no reason was given'}"
+        )
+
+
+class DurableError(Exception):
+    """The base class of errors in the workflow's data, code or configuration."""
+
+
+class Unread(WithAttributes, DurableError):
+    """The workflow cannot finish, because the inbox holds messages that the pass has not seen.
+
+    Clauses: [DUR-FINISH-UNREAD]
+    """
+
+    workflow: str
+
+    _text = "workflow {workflow!r} cannot finish yet: a message arrived that this pass has not seen"
+
+
+class NotAsked(WithAttributes, DurableError):
+    """A workflow does not wait for the value or message that was sent; nothing was changed.
+
+    Clauses: [DUR-ARRIVE-ASKED]
+
+    `key` is `None` for a message, `state` is `None` for an unknown workflow, and `waiting` are the
+    keys of the values that the workflow waits for. `wanted` is the required type, as in
+    `Wait.type`, when the value had another type, and `given` is the value. `problem` says which
+    fields or formats are wrong.
+    """
+
+    workflow: str
+    key: str | None = None
+    state: str | None = None
+    waiting: tuple[str, ...] = ()
+    wanted: str = ""
+    given: str = ""
+    problem: str = ""
+
+    def __str__(self) -> str:
+        if self.problem and self.key is None:
+            return f"the request to workflow {self.workflow!r} is refused: {self.problem}"
+        if self.problem:
+            return (
+                f"the answer to {self.key!r} of workflow {self.workflow!r} is refused: "
+                f"{self.problem}"
+            )
+        if self.wanted:
+            kind = "of type " if self.wanted.replace("|", "").isalpha() else ""
+            wanted = kind + self.wanted.replace("|", " or ").replace(r"\u0020", " ")
+            # an enum may have all time zones
+            wanted = wanted if len(wanted) <= 500 else f"{wanted[:500]}..."
+            return (
+                f"{self.key!r} of workflow {self.workflow!r} has to be {wanted}, and was answered "
+                f"with {self.given}"
+            )
+        what = "a message" if self.key is None else repr(self.key)
+        if self.key == "cancel:":
+            why = "there is none" if self.state is None else f"its state is {self.state}"
+            return f"workflow {self.workflow!r} cannot be cancelled: {why}"
+        if self.state is None:
+            return f"nobody waits for {what}: there is no workflow {self.workflow!r}"
+        names = "" if self.state == "failed" else ", ".join(repr(key) for key in self.waiting)
+        waits = f", and it waits for {names}" if names else ""
+        return (
+            f"workflow {self.workflow!r} does not wait for {what}: its state is {self.state}{waits}"
+        )
+
+
+class NoReply(WithAttributes, DurableError):
+    """The workflow ended or continued as new without replying to an `ask`. `end` says how.
+
+    Clauses: [RUN-ASK] [RUN-ASK-DROPPED]
+    """
+
+    workflow: str
+    end: str
+
+    _text = "workflow {workflow!r} {end} without replying"
+
+
+class Swallowed(WithAttributes, DurableError):
+    """The workflow function swallowed a suspension, and returned.
+
+    `keys` are all that the pass waits for. [RUN-RESUME-SWALLOWED]
+    """
+
+    workflow: str
+    keys: tuple[str, ...]
+    hidden: str = "the wait for"
+
+    def __str__(self) -> str:
+        names = ", ".join(map(repr, self.keys))
+        advice = (
+            "let `Suspended` propagate, also out of `asyncio.wait` and "
+            "`gather(return_exceptions=True)`"
+        )
+        return f"workflow {self.workflow!r} ended and swallowed {self.hidden} {names}: {advice}"
+
+
+class DuplicateStep(_AtKey, DurableError):
+    """One name was used twice in a pass. [RUN-STEP-NAME]"""
+
+    _text = (
+        "workflow {workflow!r} uses the name {key!r} for two calls: give each a unique name, for "
+        "example with the index in a loop. To repeat a call after a failure, pass the same "
+        "function and equal arguments, and no lambda. A wait can be made again only after it has "
+        "returned its default: for many values, use run.receive"
+    )
+
+
+class ReservedKey(_AtKey, DurableError, ValueError):
+    """The key is reserved by the library. [CKP-KEY-RESERVED]"""
+
+    def __str__(self) -> str:
+        why = (
+            "the library uses names that begin with 'start:', 'sleep:' and some other words with "
+            "a colon"
+        )
+        if self.key == "input":
+            why = "it is what the workflow was started with, and `await run.input(...)` gives it"
+        return f"{self.key!r} of workflow {self.workflow!r} is reserved: {why}. Use another name"
+
+
+def describe_key(key: str | None) -> str:
+    """Returns the words that a message uses for the value under a key."""
+    # these are `keys.OUTCOME` and `keys.INBOX`, and `keys` imports this module
+    if key == "outcome:":
+        return "the result"
+    if key is not None and key.startswith("inbox:"):
+        return "a message"
+    return repr(key)
+
+
+class NotEncodable(WithAttributes, DurableError):
+    """The codec cannot encode a value; nothing was written. [CDC-REFUSE] [CKP-RECORD-REFUSED]"""
+
+    reason: str
+    workflow: str | None = None
+    key: str | None = None
+
+    def __str__(self) -> str:
+        if self.key is None:
+            return self.reason
+        what = describe_key(self.key)
+        return f"{what} of workflow {self.workflow!r} cannot be stored: {self.reason}"
+
+
+class TooLarge(NotEncodable):
+    """A value, an `each`, a history or an inbox exceeds the size limit; nothing was written.
+
+    Clauses: [RUN-SIZE]
+    """
+
+
+class NotParsed(_AtKey, DurableError):
+    """A stored value was refused by the codec or by the step's parser. [RUN-PARSE]
+
+    `fresh` says whether this pass wrote the value; `stored` is a short rendering of the value, left
+    out of the message because the message goes to the log and the store. `advice` is the remedy, if
+    known. [RUN-PARSE-QUIET]
+    """
+
+    stored: str
+    reason: str
+    fresh: bool = False
+    advice: str = ""
+
+    def __str__(self) -> str:
+        what = "the result" if self.key == "outcome:" else repr(self.key)
+        held = "None, which" if self.stored == "None" else "a value that"
+        said = (
+            f"{what} of workflow {self.workflow!r} holds {held} is not what the workflow expects: "
+            f"{self.reason}"
+        )
+        advice = self.advice
+        if self.stored == "None" and self.key != "input":
+            advice = f"Has the function no `return`? {advice}"
+        return f"{said}. {advice}".rstrip() if advice else said
+
+    def __repr__(self) -> str:
+        return f"{type(self).__name__}({str(self)!r})"
+
+
+class StepFailed(_AtKey, DurableError, HasDetails):
+    """A step or a child has failed permanently, on this pass or an earlier pass.
+
+    Clauses: [RUN-STEP-FAILURES] [RUN-STEP-RETRY] [RUN-CHILD]
+    """
+
+    kind: str
+    message: str
+
+    _text = "step {key!r} of workflow {workflow!r} failed: {kind}: {message}"
+
+
+class OutcomeUnknown(_AtKey, DurableError):
+    """An `at_most_once` step started, and recorded neither result nor failure. [RUN-STEP-MAYBE]"""
+
+    _text = (
+        "step {key!r} of workflow {workflow!r} started, and its outcome is unknown. Check "
+        "whether it took effect, and if it did not, do its work by hand. Then record its result "
+        "with `durable supply --safe`: `durable show` has the whole command"
+    )
+
+
+class AttemptLost(Exception):
+    """An attempt with `Retry(count_lost=True)` began, and its end was not recorded.
+
+    The workflow sees the name as the `kind` of `StepFailed`. The class is for `Retry(on=...)`.
+
+    Clauses: [RUN-STEP-LOST]
+    """
+
+
+class EffectTorn(_AtKey, DurableError):
+    """A transactional step failed after a write that cannot be rolled back. [CKP-TRANSACT-TORN]"""
+
+    reason: str
+
+    _text = (
+        "transactional step {key!r} of workflow {workflow!r} is torn: {reason}: check which "
+        "writes were applied, then repair them and record its result with `durable supply --safe`, "
+        "or discard the workflow"
+    )
+
+
+class Nondeterministic(_AtKey, DurableError):
+    """A replay cannot repeat a decision made outside the run, as by a thread or a removed timer.
+
+    The pass ends before beginning anything on the other path. [RUN-ORDER-TIMER]
+    """
+
+    reason: str
+
+    _text = (
+        "workflow {workflow!r} cannot take the same path as before at {key!r}: {reason}. "
+        "Workflow code must be deterministic, so branch only on calls of the run: write "
+        "`timeout=` at the call, or race it against `run.sleep`. For this workflow, restore the "
+        "code that it ran with, fork it before that call and delete the original, or cancel it. "
+        "Do not fork inside a saga"
+    )
+
+
+class Misconfigured(DurableError):
+    """The library is used or configured in a way that cannot work. The message has the remedy."""
+
+
+class SchemaMismatch(DurableError):
+    """The store's schema is missing, older or newer than this code."""
+
+
+# Tracebacks, pickles and recorded failures name the public module.
+_ROOTS = Interruption, Cancelled, DurableError, AttemptLost
+for _defined in list(globals().values()):
+    if isinstance(_defined, type) and issubclass(_defined, _ROOTS):
+        _defined.__module__ = "durable_core.errors"
