@@ -27,7 +27,7 @@ def test_an_integration_selects_its_folder_and_not_the_whole_package():
         (f"{CORE}/src/durable_core/deleted/module.py", [f"{CORE}/tests"]),
         (f"{FLOW}/tests/saga/conftest.py", [f"{FLOW}/tests/saga"]),
         (f"{FLOW}/tests/support/details_mutants.py", [f"{FLOW}/tests"]),
-        (f"{FLOW}/tests/django/units/test_new.py", [f"{FLOW}/tests/django"]),
+        (f"{FLOW}/tests/django/project/settings.py", [f"{FLOW}/tests/django"]),
         (f"{FLOW}/pyproject.toml", [FLOW]),
         (
             "packages/durable-redis/src/durable_redis/lua/new.lua",

@@ -12,8 +12,6 @@ ROOT = Path(__file__).parents[2]
 _ALL = tuple(map(Path, ["packages", "conformance", "examples", "docs"]))
 _REPOSITORY = Path("conformance/repository")
 _GUIDES = Path("examples/tests")
-# Its subfolders are projects, whose tests run only through this folder's own.
-_DJANGO = Path("packages/durable-flow/tests/django")
 
 # The contract on a package's store, which is tested outside the package
 _CONTRACT = {
@@ -34,8 +32,6 @@ def _tests_of(file: Path) -> Iterable[Path]:
     match file.parts:
         case ["conftest.py" | "pyproject.toml" | "uv.lock"]:
             return _ALL
-        case _ if _DJANGO in file.parents:
-            return [_DJANGO]
         case _ if file.match("test_*.py"):
             return _find(file.parent, "test_*.py")
         case ["docs", *_] if file.suffix == ".md":
@@ -66,8 +62,7 @@ def _tests_of_source(package: str, root_module: str, part: str) -> list[Path]:
 def _tests_that_name(module: str) -> list[Path]:
     name = re.compile(rf"{re.escape(module)}\b")
     files = [file for folder in _ALL for file in _find(folder, "**/test_*.py")]
-    naming = [file for file in files if name.search((ROOT / file).read_text("utf-8"))]
-    return [_DJANGO if _DJANGO in file.parent.parents else file for file in naming]
+    return [file for file in files if name.search((ROOT / file).read_text("utf-8"))]
 
 
 def _find(folder: Path, pattern: str) -> list[Path]:
