@@ -43,7 +43,7 @@ def test_no_run_breaks_a_rule_that_it_kept_under_the_previous_release(released, 
     assert_no_regression(released, find_breaks(names, pairs))
 
 
-def test_nor_does_a_run_whose_steps_take_time(released):
+def test_no_run_whose_steps_take_time_breaks_a_rule_that_it_kept(released):
     """For those without a known break, `test_applications.py` fails at any break."""
     names = [one.name for one in (*APPLICATIONS, *INTERACTIVE) if one.break_when_timed]
     assert_no_regression(released, find_timed_breaks(names, 10))

@@ -169,7 +169,7 @@ async def test_the_records_of_programs_that_note_no_codec_count(
     assert_refused(operator, "has a codec", ["status('secret/1')"])
 
 
-async def test_so_do_those_of_a_workflow_that_has_not_run(durable, operator, pool):
+async def test_the_records_of_a_workflow_that_has_not_run_reveal_its_codec(durable, operator, pool):
     async with PostgresDurable.on(pool, codec=Hiding()) as old:
         await start(old, "secret/1")
     operator.execute("DELETE FROM workflow_codec WHERE NOT is_json")

@@ -109,7 +109,7 @@ async def test_an_added_tell_does_not_replace_a_newer_state(shop, added, positio
     assert await shop.stream() == ["shipped", "done"]
 
 
-async def test_nor_does_one_of_a_plain_workflow(shop):
+async def test_an_added_tell_of_a_plain_workflow_does_not_replace_a_newer_state(shop):
     @workflow
     def order(run: BlockingRun) -> None:
         run.tell("state: placed", "placed")
@@ -122,7 +122,7 @@ async def test_nor_does_one_of_a_plain_workflow(shop):
 
 
 @pytest.mark.parametrize("outages", [0, 1])
-async def test_nor_does_it_replace_what_a_later_step_has_published(shop, outages):
+async def test_an_added_tell_does_not_replace_what_a_later_step_has_published(shop, outages):
     await shop.run(shop.program("report ship", "await delivered"), ship=outages)
     await shop.deploy(shop.program("tell placed", "report ship", "await delivered"))
     assert await shop.stream() == ["ship"]
@@ -197,7 +197,7 @@ async def test_a_branch_publishes_although_another_has_got_further(shop, late):
 
 
 @pytest.mark.parametrize("late", ["a", "b"])
-async def test_so_does_one_whose_tell_a_crash_has_interrupted(shop, late):
+async def test_a_branch_publishes_a_tell_that_a_crash_has_interrupted(shop, late):
     async def order(run: Run) -> None:
         await asyncio.gather(*(shop.perform(run, f"tell {name}", f"tell {name}2") for name in "ab"))
 
@@ -216,7 +216,7 @@ async def test_a_removed_tell_does_not_hide_the_later_ones(shop, then):
     assert await shop.stream() == ["packed", "shipped", "billed", *done]
 
 
-async def test_nor_does_it_put_one_behind_what_a_step_has_published_since(shop):
+async def test_a_removed_tell_does_not_put_another_behind_what_a_step_has_published(shop):
     await shop.interrupt_shipping()
     await shop.work(shop.program("step ship", "tell shipped", "report bill"))
     assert await shop.stream() == ["packed", "shipped", "bill"]

@@ -70,7 +70,7 @@ async def test_a_renamed_wait_is_reported(shop, state, options):
     ],
     ids=["a wait", "a sleep", "a step"],
 )
-async def test_so_is_one_beside_another_call(shop, state, beside):
+async def test_a_renamed_wait_beside_another_call_is_reported(shop, state, beside):
     await shop.run(version(shop, beside=beside))
     await state(shop.store)
     assert await replay(shop.store, ORDER, version(shop, beside=beside))
@@ -115,7 +115,7 @@ async def test_a_change_that_keeps_the_open_wait_fits(shop, state, change):
 
 
 @STATES
-async def test_so_does_a_step_in_place_of_the_wait(shop, state):
+async def test_a_step_in_place_of_the_open_wait_fits(shop, state):
     await shop.run(version(shop))
     await state(shop.store)
     assert await replay(shop.store, ORDER, version(shop, ""))

@@ -220,7 +220,7 @@ async def test_a_value_that_nearly_fits_fares_the_same_with_and_without_a_plan(s
     assert 0.3 < await compare_drawn(lambda seed: NearMisses(seed).draw(), seeds, caplog) < 0.8
 
 
-async def test_so_does_a_value_of_any_supported_type(caplog):
+async def test_a_plan_changes_nothing_for_a_value_of_any_supported_type(caplog):
     def draw(seed):
         return Types(seed, hazards=seed % 2).draw(2)
 
@@ -228,7 +228,7 @@ async def test_so_does_a_value_of_any_supported_type(caplog):
 
 
 @pytest.mark.parametrize("order", [ORDER, ORDER_MODEL], ids=type)
-async def test_so_does_each_wrong_value_in_each_field(order, caplog):
+async def test_a_plan_changes_nothing_for_a_wrong_value_in_any_field(order, caplog):
     for name in OrderModel.model_fields:
         for stray in STRAYS:
             if order is ORDER:
@@ -240,7 +240,7 @@ async def test_so_does_each_wrong_value_in_each_field(order, caplog):
 
 
 @pytest.mark.parametrize("case", SPECIAL_CLASSES, ids=lambda case: case.__name__)
-async def test_so_does_a_class_with_code_or_state_of_its_own(case, caplog):
+async def test_a_plan_changes_nothing_for_a_class_with_its_own_code_or_state(case, caplog):
     declared, value = case()
     await assert_same(declared, value, caplog)
 

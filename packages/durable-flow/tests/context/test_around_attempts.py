@@ -119,7 +119,7 @@ def test_a_decorator_tells_a_direct_call_from_its_own_job(either):
     assert seen == [(is_own, "walk/1") for is_own in (True, False, False, True)]
 
 
-def test_so_does_async_code_also_in_a_task(either):
+def test_async_code_tells_a_direct_call_from_its_own_job_also_in_a_task(either):
     @either.declare
     async def inner() -> bool:
         await asyncio.sleep(0)

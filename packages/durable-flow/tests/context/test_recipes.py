@@ -160,7 +160,7 @@ def test_a_job_that_switches_tenant_enqueues_for_the_new_one(page, shop, mode, i
     assert sorted(billed) == TENANTS
 
 
-def test_so_does_a_step_of_a_workflow(page, shop):
+def test_a_step_sees_the_tenant_that_started_its_workflow(page, shop):
     @workflow
     def bill(run) -> str:
         return run.step("whose", whose)

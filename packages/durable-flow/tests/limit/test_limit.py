@@ -96,7 +96,7 @@ async def test_without_a_place_the_pass_sleeps(store_of) -> None:
     assert await result(durable, "doc/1", int) == Finished(1)
 
 
-async def test_so_many_a_minute(store_of) -> None:
+async def test_a_step_over_the_rate_waits_for_the_next_minute(store_of) -> None:
     """RUN-STEP-LIMIT: what is over the limit waits for the next minute, every attempt counts, and
     so does whoever names it.
     """

@@ -85,7 +85,7 @@ async def test_a_cancel_stops_nothing_below_it(rest, after, cache):
 
 @pytest.mark.parametrize("rest", [sleep, child])
 @in_virtual_time
-async def test_nor_does_the_deadline(rest):
+async def test_the_deadline_stops_nothing_below_it(rest):
     shop = with_rest(rest)
     async with shop.worker():
         assert await shop.start(90, deadline=seconds(15)) == Finished(None)

@@ -274,7 +274,7 @@ async def test_a_workflow_does_not_finish_without_the_skipped_step(shop):
     assert shop.done == ["charge", "undo audit charge"]
 
 
-async def test_nor_does_one_whose_last_step_is_recorded(shop, caplog):
+async def test_a_recorded_last_step_does_not_excuse_the_skipped_one(shop, caplog):
     """RUN-ADDED-SKIP"""
 
     async def new(run: Run):
@@ -463,7 +463,7 @@ async def test_a_cleanup_that_a_deploy_ends_is_reported(shop, added, unseen, cap
 
 
 @pytest.mark.parametrize("changed", ["", " a", " b"])
-async def test_so_is_that_of_one_branch(shop, changed, caplog):
+async def test_a_deploy_that_ends_the_cleanup_of_one_branch_is_reported(shop, changed, caplog):
     """RUN-ADDED-UNSEEN"""
 
     def version(changed):

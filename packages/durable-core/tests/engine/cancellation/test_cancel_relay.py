@@ -36,7 +36,7 @@ async def test_a_child_is_cancelled_while_its_parent_runs_a_step(is_gathered, cr
 
 
 @in_virtual_time
-async def test_so_it_is_at_the_deadline():
+async def test_the_deadline_cancels_a_child_while_its_parent_runs_a_step():
     """RUN-CANCEL-RELAY"""
     shop = TimedOrders()
 
@@ -48,7 +48,7 @@ async def test_so_it_is_at_the_deadline():
 
 
 @in_virtual_time
-async def test_so_it_is_in_a_pass_that_begins_with_the_cancellation():
+async def test_a_child_is_cancelled_while_its_parent_runs_a_cleanup():
     """RUN-CANCEL-RELAY: only the step of a cleanup can run there."""
     shop = TimedOrders()
 
@@ -66,7 +66,7 @@ async def test_so_it_is_in_a_pass_that_begins_with_the_cancellation():
 
 
 @in_virtual_time
-async def test_so_is_a_revived_child():
+async def test_a_revived_child_is_cancelled_while_its_parent_runs_a_step():
     """RUN-CANCEL-RELAY"""
     shop = TimedOrders()
 

@@ -117,7 +117,7 @@ def end_of_another(run):
     ("work", "crash_at"), [(child, None), (child, 6), (acknowledged, None), (end_of_another, None)]
 )
 @in_virtual_time
-async def test_so_it_does_in_a_cleanup(work, crash_at, is_told_first):
+async def test_a_cleanup_waits_no_longer_than_the_timeout(work, crash_at, is_told_first):
     """RUN-CANCEL-SHIELD-TIMEOUT"""
     shop = TimedOrders()
 

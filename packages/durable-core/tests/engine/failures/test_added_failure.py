@@ -336,13 +336,13 @@ async def test_a_step_that_is_gone_does_not_hold_up_a_failure_after_the_wait(sho
 
 
 @KINDS
-async def test_nor_does_a_removed_step_before_a_recorded_one(shop, kind):
+async def test_a_removed_step_before_a_recorded_one_does_not_hold_up_a_failure(shop, kind):
     """RUN-ADDED-FAILURE"""
     ended = await deploy(shop, kind(shop, "pack", "ship"), kind(shop, "ship", "thank"), thank=1)
     assert (ended, shop.done) == (Finished("refunded"), ["refund"])
 
 
-async def test_nor_does_a_removed_sleep(shop):
+async def test_a_removed_sleep_does_not_hold_up_a_failure(shop):
     async def old(run: Run):
         await shop.step(run, "charge")
         await run.sleep("pack", 100 * HOUR)
@@ -350,7 +350,7 @@ async def test_nor_does_a_removed_sleep(shop):
     assert await deploy(shop, old, saga(shop, "ship"), ship=1) == Finished("refunded")
 
 
-async def test_nor_does_an_answer_that_came_early(shop):
+async def test_an_early_answer_does_not_hold_up_a_failure(shop):
     await start(shop.store, ORDER)
     await shop.store.checkpointer.supply(ORDER, "delivered", True)
     shop.outages["charge"] = shop.outages["ship"] = 1

@@ -54,7 +54,7 @@ async def test_the_next_branch_at_a_semaphore_does_not_prevent_the_retry(combine
     assert shop.done == ["ship", "letter", "invoice"]
 
 
-async def test_nor_does_it_while_the_exception_passes_through_a_plain_function():
+async def test_the_next_branch_does_not_prevent_the_retry_in_a_plain_function():
     """RUN-CAUGHT RUN-BLOCKING"""
     shop = Orders()
 

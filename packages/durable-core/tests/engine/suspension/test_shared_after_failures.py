@@ -141,7 +141,7 @@ async def test_a_failed_step_does_not_make_a_queue_look_shared(failing, make_wai
 
 
 @pytest.mark.parametrize("failing", [in_a_thread, timed_out])
-async def test_nor_does_a_step_that_is_still_referred_to_for_a_moment(failing):
+async def test_a_brief_reference_to_a_step_does_not_make_a_queue_look_shared(failing):
     """RUN-SUSPEND-REPORTS: the pass may search the heap, but does not wait for a lease duration."""
     ended = asyncio.Event()
     async with working(partial(beside_a_failure, failing, at_queue, ended)):
