@@ -9,7 +9,7 @@ from timed_family import ORDER, fanned_out, gathered, grouped, one_parcel, send
 from timed_world import in_virtual_time, seconds
 
 from durable_core import Finished, GiveUp, NotParsed, Retry, Worker, keys, revive
-from durable_core._flow.engine import branches
+from durable_core._engine import branches
 from durable_flow.saga import Undone
 
 each_store = pytest.mark.parametrize("is_split", [False, True])

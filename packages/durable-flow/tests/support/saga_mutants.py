@@ -10,6 +10,7 @@ breaks = MUTANTS.breaks
 CHECKED_UNDO = "durable_flow.saga:checked_undo"
 FINISHING = "durable_flow._saga.finishing:Finishing"
 LOG_UNDO = "durable_core._engine.steps.attempt:StepAttempt._log_undo"
+PASS = "durable_core.execution._saga_pass:SagaPass"
 SAGAS = "durable_flow._saga.sagas:Sagas"
 UNDOING = "durable_flow._saga.undoing:Undoing"
 
@@ -84,14 +85,12 @@ def _(*_):
     pass
 
 
-@breaks("RUN-SAGA-BEGIN", "durable_flow._saga.engine:SagaPass.leave_handlers", "except protects it")
+@breaks("RUN-SAGA-BEGIN", f"{PASS}.leave_handlers", "except protects it")
 def _(*_):
     pass
 
 
-@breaks(
-    "RUN-SAGA-FINISH", "durable_flow._saga.engine:SagaPass.protect", "a cancel ends its retries"
-)
+@breaks("RUN-SAGA-FINISH", f"{PASS}.protect", "a cancel ends its retries")
 def _(*_):
     pass
 

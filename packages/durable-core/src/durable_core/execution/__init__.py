@@ -7,6 +7,7 @@
 | `ends` | waits for the end of a workflow that is no child |
 | `limits`, `_guarded` | the interface of a step's `limit=` and of `run.hold` |
 | `_holds` | frees the slots of `run.hold` after a pass |
+| `_saga_pass` | the interface of flow's `Saga` |
 | `transactional` | for ORMs: steps whose writes commit with their record |
 """
 

@@ -13,13 +13,12 @@ from collections.abc import Sequence
 from typing import NoReturn
 
 from durable_core import history, keys
-from durable_core._flow.engine import list_names
+from durable_core._flow.engine import SagaPass, list_names
 from durable_core._flow.history import WAITING_PREFIXES
 from durable_core.errors import Nondeterministic
 from durable_core.events import log
 from durable_flow._history.sagas import COMPLETED, Decision, decision_key, decisions_in
 from durable_flow._saga.block import Block
-from durable_flow._saga.engine import SagaPass
 
 _KNOWN_BY = 20  # calls of a block that its decision names
 

@@ -4,6 +4,7 @@ from collections.abc import Collection
 from contextlib import suppress
 
 from durable_core import keys
+from durable_core._flow.engine import SagaPass
 from durable_core._flow.history import command_line
 from durable_core.errors import DurableError
 from durable_flow._history.sagas import (
@@ -14,7 +15,6 @@ from durable_flow._history.sagas import (
     noted_open,
     open_changes,
 )
-from durable_flow._saga.engine import SagaPass
 
 
 async def report_owed(

@@ -41,7 +41,7 @@ class PassHooks:
     """
 
     at_end_of_turn: Callable[[bool], Awaitable[None]] | None = None
-    """Runs when a worker ends a turn. Gets whether the turn ends at a wait.
+    """Runs after a turn that does not finish the workflow. Gets whether the turn ends at a wait.
 
     The first use of `log_once` or `is_repeat` sets it, to record which lines were new.
     """

@@ -8,11 +8,11 @@ from concurrent.futures import Future
 from dataclasses import dataclass
 from functools import partial
 
+from durable_core._flow.introspection import futures_in_executors
 from durable_core.events import log
 from durable_flow.worker._preload.checks import list_unshareable
 from durable_flow.worker._preload.descriptors import list_connections
 from durable_flow.worker._preload.heap import find_instances
-from durable_flow.worker._preload.threads import list_frames
 
 FUTURES_PATIENCE = 30.0  # seconds
 SENTRY_PATIENCE = 10.0
@@ -69,7 +69,7 @@ def _list_unfinished() -> list[Callable[[], bool]]:
     # First, or a future could end in between, and its callbacks would be missed.
     futures = [one for one in find_instances("concurrent.futures:Future") if _is_pending(one)]
     unfinished = {id(future): future.done for future in futures}
-    unfinished |= {future: partial(_has_left_executor, future) for future in _list_in_executors()}
+    unfinished |= {future: partial(_has_left_executor, future) for future in futures_in_executors()}
     return list(unfinished.values())
 
 
@@ -77,20 +77,8 @@ def _is_pending(future: Future[object]) -> bool:
     return hasattr(future, "_state") and not future.done()  # a thread may still be making it
 
 
-def _list_in_executors() -> set[int]:
-    """Returns the ids of the futures whose function or callbacks a thread is running."""
-    items = [
-        frame.f_locals.get("self")
-        for thread in threading.enumerate()
-        if thread is not threading.current_thread()
-        for frame in list_frames(thread)
-        if frame.f_code.co_qualname == "_WorkItem.run"
-    ]
-    return {id(getattr(item, "future", None)) for item in items}
-
-
 def _has_left_executor(future: int) -> bool:
-    return future not in _list_in_executors()
+    return future not in futures_in_executors()
 
 
 def warn_of_futures(unfinished: int) -> None:

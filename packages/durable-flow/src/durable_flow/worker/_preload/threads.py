@@ -2,14 +2,12 @@
 
 import os
 import socket
-import sys
 import threading
-import traceback
 from collections.abc import Collection
 from contextlib import suppress
 from pathlib import Path
-from types import FrameType
 
+from durable_core._flow.introspection import values_on_stack
 from durable_core.events import log
 from durable_flow.worker._preload.heap import attributes_of, is_tied_to_process, unfrozen
 
@@ -47,17 +45,10 @@ def find_busy_sockets() -> dict[int, threading.Thread]:
     return busy
 
 
-def list_frames(thread: threading.Thread) -> list[FrameType]:
-    """Returns the stack of another thread, which is empty unless the thread is running."""
-    innermost = sys._current_frames().get(thread.ident or 0)  # pyright: ignore[reportPrivateUsage]
-    return [frame for frame, _ in traceback.walk_stack(innermost)] if innermost else []
-
-
 def _list_sockets_on_stack(thread: threading.Thread) -> list[int]:
     values: list[object] = []
-    for frame in list_frames(thread):
-        for local in list(frame.f_locals.values()):
-            values += [local, *attributes_of(local).values()]
+    for local in values_on_stack(thread):
+        values += [local, *attributes_of(local).values()]
     # First by `type`, because `isinstance` would evaluate a lazy object.
     sockets = [one for one in values if issubclass(type(one), socket.SocketType)]
     return [one.fileno() for one in sockets if isinstance(one, socket.SocketType)]

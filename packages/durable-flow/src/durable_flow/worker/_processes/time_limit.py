@@ -17,7 +17,8 @@ from contextvars import ContextVar
 from typing import Never
 
 from durable_core import Worker
-from durable_core._flow.engine import bare_traceback, scope_of_turn, step_factories
+from durable_core._flow.engine import scope_of_turn, step_factories
+from durable_core._flow.introspection import bare_traceback
 from durable_core._flow.worker import left_threads_of, name_step
 from durable_core.events import PassBegan, StepBegan, StepRecorded, log
 from durable_core.keys import call_of

@@ -1,47 +1,48 @@
-"""`SagaPass`: all that a saga asks of the engine, apart from ordinary steps."""
+"""All that the sagas of a pass know of it, apart from ordinary steps.
+
+Flow has the rules of a saga. It calls the engine through `SagaPass`, and the engine calls back
+through `SagaHooks`.
+"""
 
 import asyncio
 from asyncio.tasks import sleep
 from collections.abc import Awaitable, Callable, Collection
 from contextlib import suppress
 from contextvars import Context
-from typing import Never, NoReturn
+from typing import Never, NoReturn, TypeVar, cast
 
-from durable_core import Run, keys
-from durable_core._flow import engine as hooks
-from durable_core._flow.engine import Records, Task, cleanup_blocks, is_gate
-from durable_core._flow.history import cancel_reason
+from durable_core._engine.branches import branch, scope
+from durable_core._engine.records.records import Records
+from durable_core._engine.suspension.call import Call, SagaHooks, is_gate
+from durable_core._introspection.cleanup_blocks import cleanup_in, first_line_of
+from durable_core._introspection.tasks import (
+    Task,
+    context_of,
+    errors_in_task_groups,
+    errors_of_group_body,
+    tasks_below,
+)
 from durable_core.contract import Recorded, Wait
 from durable_core.errors import Cancelled, Nondeterministic
-from durable_core.execution.limits import Call
+from durable_core.run import Run
+
+SagasT = TypeVar("SagasT", bound=SagaHooks)
 
 
-def _tasks_below(top: Task) -> set[Task]:
-    """Returns a task, and all tasks that its cancellation reaches."""
-    found: set[Task] = set()
-    pending = [top]
-    while pending:
-        for task in hooks.tasks.tasks_awaited_by(pending.pop()) - found:
-            found.add(task)
-            pending += hooks.tasks.members_of_groups(task)
-    return found
-
-
-def _errors_of_group_body(task: Task) -> list[BaseException]:
-    """Returns the exception, if any, with which a task is leaving a group of asyncio or anyio."""
-    for frame in hooks.tasks.frames_of(task):
-        if frame.f_code.co_qualname == "TaskGroup.__aexit__":
-            error = frame.f_locals.get("exc", frame.f_locals.get("exc_val"))
-            if isinstance(error, (Exception, Cancelled)):
-                return [error]
-    return []
+def sagas_of(run: Run[Never], create: Callable[["SagaPass"], SagasT]) -> SagasT:
+    """Returns the sagas of a pass. The first call creates them, and gives them to the engine."""
+    calls = run._pass.calls  # pyright: ignore[reportPrivateUsage]
+    calls.check_caller()
+    if calls.sagas is None:
+        calls.sagas = create(SagaPass(run))
+    return cast("SagasT", calls.sagas)  # flow always passes the same class
 
 
 class SagaPass:
     """The pass of a run, as seen by its sagas."""
 
     def __init__(self, run: Run[Never]) -> None:
-        self._replay = hooks.replay_of(run)
+        self._replay = run._pass.replay  # pyright: ignore[reportPrivateUsage]
         self._calls = self._replay.calls
         self.records: Records = self._replay.records
         self.workflow = run.workflow
@@ -81,25 +82,23 @@ class SagaPass:
 
     def is_in_step(self, call: Call | None = None) -> bool:
         """Returns whether a step function has made a call, or else is the caller."""
-        return (
-            hooks.branches.scope.get() if call is None else call.made_in
-        ) is not self._calls.mark
+        return (scope.get() if call is None else call.made_in) is not self._calls.mark
 
     def line_of_caller(self) -> str:
-        """Returns the application's line that has called the saga."""
+        """Returns the application's line that has called flow, or `""`."""
         frames = self._replay.cancellation.cleanups.frames_of_caller()
         own = [
             one
             for one in frames
             if not one.f_globals.get("__name__", "").startswith("durable_flow.")
         ]
-        return cleanup_blocks.first_line_of(own) or "a saga"
+        return first_line_of(own)
 
     def handlers_around_caller(self) -> frozenset[object]:
         """Returns the `except` blocks that the caller is in, or its task was created in."""
         cleanups = self._replay.cancellation.cleanups
-        own = cleanup_blocks.cleanup_in(cleanups.frames_of_caller())
-        cleanup = own or cleanups.around_task(self.current_task())
+        own = cleanup_in(cleanups.frames_of_caller())
+        cleanup = own or cleanups.around_task(self._calls.current_task())
         return frozenset() if cleanup is None else cleanup.handlers
 
     # Tasks
@@ -108,6 +107,10 @@ class SagaPass:
         """Returns the calling task."""
         return self._calls.current_task()
 
+    def current_branch(self) -> str:
+        """Returns the path of the calling branch, which is the same in each replay."""
+        return branch.get().path
+
     def callers(self) -> list[Task]:
         """Returns the branches that are in a call."""
         return self._replay.order.callers()
@@ -115,24 +118,8 @@ class SagaPass:
     def tasks(self) -> dict[Task, Context]:
         """Returns the unfinished branches, the oldest first, with their context variables."""
         tasks = dict.fromkeys([*self._calls.lane.branches(), *self.callers()])
-        contexts = [(task, hooks.tasks.context_of(task)) for task in tasks]
-        return dict(sorted(contexts, key=lambda pair: pair[1][hooks.branches.branch].created_at))
-
-    def in_cleanups(self, tasks: Collection[Task], *, only_unwinding: bool) -> set[Task]:
-        """Returns the tasks in `finally`, `except` or `__exit__`, and all that these await.
-
-        With `only_unwinding`, an exception has to be passing through the cleanup.
-        """
-        is_in_cleanup = cleanup_blocks.is_unwinding if only_unwinding else cleanup_blocks.cleanup_in
-        found: set[Task] = set()
-        for task in tasks:
-            if task is asyncio.current_task():
-                frames = cleanup_blocks.running_frames(task)
-            else:
-                frames = cleanup_blocks.waiting_frames(task)
-            if is_in_cleanup(frames):
-                found |= hooks.tasks.tasks_awaited_by(task)
-        return found
+        contexts = [(task, context_of(task)) for task in tasks]
+        return dict(sorted(contexts, key=lambda pair: pair[1][branch].created_at))
 
     async def errors_of_groups_around(self) -> list[BaseException]:
         """Returns the exceptions for which task groups have cancelled the calling task."""
@@ -141,8 +128,9 @@ class SagaPass:
 
         def search() -> None:
             for task in {caller, self._calls.main_task or caller, *self._calls.lane.branches()}:
-                errors = [*hooks.tasks.errors_in_task_groups(task), *_errors_of_group_body(task)]
-                if errors and caller in _tasks_below(task):
+                errors = list(errors_in_task_groups(task))
+                errors += errors_of_group_body(task, (Exception, Cancelled))
+                if errors and caller in tasks_below(task):
                     found.extend(errors)
 
         # a task shows its own groups only while it is paused
@@ -225,13 +213,11 @@ class SagaPass:
 
     def protect(self, line: str | None) -> None:
         """Makes the calling task's next steps a cleanup at that line, or else ordinary steps."""
-        none: frozenset[Never] = frozenset()
-        cleanup = cleanup_blocks.Cleanup(line, none, none, none, False, line) if line else None
-        hooks.declare_cleanup(self._replay, cleanup)
+        self._replay.cancellation.cleanups.declare(self._calls.current_task(), line)
 
     def leave_handlers(self) -> None:
         """Ends the protection of the calling task, if only `except` blocks have given it."""
-        cleanup = self._replay.cancellation.cleanups.around_task(self.current_task())
+        cleanup = self._replay.cancellation.cleanups.around_task(self._calls.current_task())
         if cleanup is not None and cleanup.handlers.issuperset(cleanup.blocks):
             self.protect(None)
 
@@ -240,7 +226,3 @@ class SagaPass:
         """Whether the pass knows of a cancellation, and has not raised `Cancelled` yet."""
         cancellation = self._replay.cancellation
         return cancellation.is_noticed and not cancellation.is_delivered
-
-    def cancellation(self) -> Cancelled:
-        """Returns the exception that ends a cancelled workflow."""
-        return Cancelled(self.workflow, keys.CANCEL, cancel_reason(self.records))
