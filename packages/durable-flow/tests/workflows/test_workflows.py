@@ -235,3 +235,13 @@ async def test_an_id_in_place_of_a_key_is_warned_of_once(method, caplog):
         assert await read(store, "order/42") is None
     [warning] = caplog.messages
     assert f"{method}() takes a key and not an id, so pass '42'" in warning
+
+
+@pytest.mark.parametrize("call", ["start", "start_next"])
+@pytest.mark.parametrize("value", [5, ["book"]])
+async def test_a_start_without_its_store_shows_the_call(call, value):
+    @workflow
+    async def order(run: Run, cart: object) -> None: ...
+
+    with pytest.raises(Misconfigured, match=rf"42 for a store: write order.{call}\(store, key"):
+        await getattr(order, call)(42, value)
