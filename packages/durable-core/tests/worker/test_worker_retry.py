@@ -394,3 +394,19 @@ async def test_work_retry_progress_begins_the_count_of_attempts_anew() -> None:
     assert failed == set(range(26))
     assert isinstance(await durable.result("job/1"), Failed)
     assert len(await durable.checkpointer.load("job/1")) == 26
+
+
+@pytest.mark.parametrize(
+    ("call", "lacks_name"),
+    [
+        (lambda run: run.step(print), True),
+        (lambda run: run.sleep(timedelta(days=1)), True),
+        (lambda run: run.input(), False),
+    ],
+)
+async def test_the_log_says_that_a_call_begins_with_its_name(call, lacks_name, caplog):
+    async def order(run: Run) -> None:
+        await call(run)
+
+    assert "missing 1 required" in await reason_after(order)
+    assert ("the first argument is the call's name" in caplog.text) == lacks_name
