@@ -1,9 +1,13 @@
 """The paths on the Architecture page exist, and neither the worker nor flow reaches into a pass."""
 
+import inspect
 import re
 from pathlib import Path
 
+import pytest
+
 ROOT = Path(__file__).parents[2]
+FLOW = ROOT / "packages/durable-flow/src/durable_flow"
 PAGE = (ROOT / "docs/explanation/architecture.md").read_text("utf-8")
 PATH = r"[\w/]+(?:/|\.py|\.sql|\.lua)"
 
@@ -28,8 +32,44 @@ def test_the_worker_reaches_into_no_part_of_a_pass():
     ] == []
 
 
-def test_flow_reaches_into_no_pass():
-    """What flow needs of a pass becomes a function of `durable_core._flow.engine`."""
-    part = re.compile(r"(?<!\bself)\._(?:pass|records)\b")
-    files = files_in(ROOT / "packages/durable-flow/src/durable_flow")
-    assert [file.name for file in files if part.search(file.read_text("utf-8"))] == []
+@pytest.fixture(scope="module")
+def hooks():
+    """What flow imports from `durable_core._flow`, by name."""
+    pattern = re.compile(r"from durable_core\._flow\S* import (?:\([^)]*\)|.*)")
+    found = {}
+    for file in files_in(FLOW):
+        for statement in pattern.findall(file.read_text("utf-8")):
+            exec(statement, {}, found)
+    assert "records_of" in found
+    return found
+
+
+def results_of(hook):
+    """Returns the result type of a function, or those of the public members of a class."""
+    if inspect.isclass(hook):
+        return [results_of(one) for name, one in vars(hook).items() if not name.startswith("_")]
+    function = hook.fget if isinstance(hook, property) else hook
+    return function.__annotations__.get("return") if inspect.isfunction(function) else None
+
+
+def files_of_flow_with(pattern):
+    return [file.name for file in files_in(FLOW) if re.search(pattern, file.read_text("utf-8"))]
+
+
+def test_flow_gets_no_whole_module_of_core(hooks):
+    assert [name for name, hook in hooks.items() if inspect.ismodule(hook)] == []
+
+
+def test_no_hook_gives_flow_a_part_of_a_pass(hooks):
+    """What flow needs of a part becomes a member of `SagaPass`, or a hook of its own."""
+    part = re.compile(r"\b(?:ActivePass|WorkerPass|Replay|Calls|Steps|Waits|Cancellation|Lane)\b")
+    assert [name for name, hook in hooks.items() if part.search(str(results_of(hook)))] == []
+
+
+def test_flow_takes_no_part_of_a_pass_by_itself():
+    assert files_of_flow_with(r"\._replay\b|(?<!\bself)\._(?:pass\b|records\b|calls\.)") == []
+
+
+def test_flow_reads_neither_locals_nor_bytecode():
+    """Such code belongs in `durable_core._introspection`."""
+    assert files_of_flow_with(r"\b(?:f_locals|f_lasti|cr_frame|import dis|from dis)\b") == []
