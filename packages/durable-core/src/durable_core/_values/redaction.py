@@ -9,8 +9,8 @@ from collections.abc import Iterator, Mapping
 from typing import TYPE_CHECKING, cast
 
 from durable_core._introspection.tracebacks import entry_into_application
+from durable_core._marks import path_of
 from durable_core._values.classes import fields_of
-from durable_core._values.plain_form import path_of
 
 if TYPE_CHECKING:
     from pydantic import ValidationError

@@ -4,7 +4,7 @@ from collections.abc import Collection
 from contextlib import suppress
 
 from durable_core import keys
-from durable_core._flow.engine import SagaPass
+from durable_core._flow.engine import SagaPass, mark_caution
 from durable_core._flow.history import command_line
 from durable_core.errors import DurableError
 from durable_flow._history.sagas import (
@@ -40,7 +40,7 @@ async def report_owed(
     changes = open_changes(noted, owed | unreached, [*declared, *unreached])
     if undos := [*owed, *unreached]:
         advice = _advice(active, owed.values(), is_reached=not unreached)
-        vars(error)["_durable_open_saga"] = f"{describe_open(undos[::-1])}. {advice}"
+        mark_caution(error, f"{describe_open(undos[::-1])}. {advice}")
     if changes and not active.is_run_by_tool:
         with suppress(DurableError):  # a store's size limit must not replace the error
             await records.note(next_open_key(records), changes)

@@ -13,6 +13,7 @@ from typing import Protocol
 
 from durable_core import keys
 from durable_core._engine.records.claim import Claim
+from durable_core._marks import is_by_own_class
 from durable_core._operations.store_calls import has_json_codec, plain_form_in
 from durable_core._values.classes import fields_of
 from durable_core._values.comparison import Changed, Comparison, Path, difference_from_record
@@ -22,7 +23,7 @@ from durable_core._values.notes import Refusal, metadata_of, with_metadata
 from durable_core._values.plain_form import is_plain
 from durable_core._values.plans import planned_form
 from durable_core._values.readers import declared_type, form_of
-from durable_core._values.verification import is_by_own_class, warn_of_losses
+from durable_core._values.verification import warn_of_losses
 from durable_core.backend import sizes
 from durable_core.codec import as_sent
 from durable_core.contract import Checkpointer, Recorded

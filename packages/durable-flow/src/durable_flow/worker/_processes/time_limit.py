@@ -17,7 +17,7 @@ from contextvars import ContextVar
 from typing import Never
 
 from durable_core import Worker
-from durable_core._flow.engine import scope_of_turn, step_factories
+from durable_core._flow.engine import mark_killed, scope_of_turn, step_factories
 from durable_core._flow.introspection import bare_traceback
 from durable_core._flow.worker import left_threads_of, name_step
 from durable_core.events import PassBegan, StepBegan, StepRecorded, log
@@ -169,7 +169,7 @@ def _error_of(step: Overdue) -> TimeoutError:
         f"step {step.key!r} of workflow {step.workflow!r} took longer than its timeout, and "
         "--kill-after has killed its process"
     )
-    vars(error)["durable_killed"] = True  # so that its record has no duration
+    mark_killed(error)  # so that its record has no duration
     stacks = take_stacks(step)
     if len(stacks) == 1:
         return error.with_traceback(bare_traceback(stacks[0]))

@@ -1,0 +1,25 @@
+"""`durable_core._marks` alone sets and reads the attributes that the library adds to exceptions."""
+
+import re
+from pathlib import Path
+
+PACKAGES = Path(__file__).parents[2] / "packages"
+MARKS = PACKAGES / "durable-core/src/durable_core/_marks.py"
+# It runs on cores without that module, and sets only the public marks, as an application does.
+OF_AI = PACKAGES / "durable-ai/src/durable_ai/_provider_errors.py"
+
+
+def files_with(pattern):
+    sources = PACKAGES.glob("*/src/**/*.py")
+    return {path for path in sources if re.search(pattern, path.read_text("utf-8"))}
+
+
+def test_only_one_module_knows_the_marks():
+    names = set(re.findall(r'"(_?durable_\w+)"', MARKS.read_text("utf-8")))
+    assert files_with(rf'[".]({"|".join(names)})\b') == {MARKS, OF_AI}
+
+
+def test_no_other_module_adds_a_mark():
+    exception = "(error|raised|refused|refusal|leaf)"
+    access = rf"(vars\({exception}\)|{exception}\.__dict__|attr\({exception},)"
+    assert files_with(rf"{access}.*durable_") == {MARKS, OF_AI}
