@@ -32,7 +32,7 @@ def _(real):
 
 
 @breaks(
-    "RUN-WORK-TRACKER", "durable_core._engine.failure_report:log_failure", "no record has its error"
+    "RUN-WORK-TRACKER", "durable_core.worker._failure_line:log_failure", "no record has its error"
 )
 def _(real, *arguments, **options):
     return real(*arguments, **{**options, "messages": False})

@@ -9,7 +9,7 @@ breaks = MUTANTS.breaks
 
 CHECKED_UNDO = "durable_flow.saga:checked_undo"
 FINISHING = "durable_flow._saga.finishing:Finishing"
-LOG_UNDO = "durable_core._engine.steps.attempt:StepAttempt._log_undo"
+LOG_UNDO = "durable_flow._saga.undo_policy:_log_error"
 PASS = "durable_core.execution._saga_pass:SagaPass"
 SAGAS = "durable_flow._saga.sagas:Sagas"
 UNDOING = "durable_flow._saga.undoing:Undoing"

@@ -13,6 +13,7 @@ from multiprocessing.shared_memory import SharedMemory
 from pathlib import Path
 
 from durable_core import Retry
+from durable_flow import Run, workflow
 from durable_flow.blocking import BlockingClient
 
 SHORT = timedelta(seconds=0.2)
@@ -75,6 +76,14 @@ def freezes(name: str) -> None:
     note(name)
     while True:
         ctypes.PyDLL(None).sleep(600)  # with the GIL
+
+
+@workflow
+async def freezes_in_step(run: Run, given: dict[str, str]) -> None:
+    def freeze() -> None:
+        freezes(given["name"])
+
+    await run.step("run", freeze, timeout=SHORT, retry=Retry(attempts=1))
 
 
 @client.job(name="freezes_once", timeout=SHORT, retry=Retry(attempts=1, count_lost=True))

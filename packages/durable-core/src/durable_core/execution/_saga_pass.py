@@ -13,6 +13,7 @@ from typing import Never, NoReturn, TypeVar, cast
 
 from durable_core._engine.branches import branch, scope
 from durable_core._engine.records.records import Records
+from durable_core._engine.steps.policy import StepPolicies
 from durable_core._engine.suspension.call import Call, SagaHooks, is_gate
 from durable_core._introspection.cleanup_blocks import cleanup_in, first_line_of
 from durable_core._introspection.tasks import (
@@ -42,9 +43,11 @@ class SagaPass:
     """The pass of a run, as seen by its sagas."""
 
     def __init__(self, run: Run[Never]) -> None:
-        self._replay = run._pass.replay  # pyright: ignore[reportPrivateUsage]
+        active = run._pass  # pyright: ignore[reportPrivateUsage]
+        self._replay = active.replay
         self._calls = self._replay.calls
         self.records: Records = self._replay.records
+        self.policies: StepPolicies = active.steps.policies
         self.workflow = run.workflow
 
     # Where the workflow is

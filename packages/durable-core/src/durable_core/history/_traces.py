@@ -5,6 +5,8 @@
 
 import re
 
+from durable_core.history.reasons import JOB_STEP
+
 POSTPONED = "no function called"
 """Begins the reason that a worker stores if it lacks the function of a workflow.
 
@@ -33,6 +35,16 @@ def trace_without_step(trace: str, step: str) -> str:
     """Returns a traceback without that line, and without the `StepFailed` of the step."""
     ending = f"{_STEP_FAILED}|{_STEP_LINE}".format(step=re.escape(step))
     return re.sub(ending, "", trace, flags=re.M | re.S)
+
+
+def in_words_of_jobs(message: str, *, except_for: str = "") -> str:
+    """Returns a stored message with "job 'a/1'" in place of "step 'run' of workflow 'a/1'".
+
+    That is a guess. `except_for` is a workflow that is known to be no job.
+    """
+    of_step = f"step {JOB_STEP!r} of workflow "
+    kept = f"{of_step}{except_for!r}"
+    return kept.join(part.replace(of_step, "job ") for part in message.split(kept))
 
 
 def is_about_unparsed(reason: str, key: str) -> bool:

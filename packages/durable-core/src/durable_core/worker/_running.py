@@ -10,6 +10,7 @@
 import math
 import time
 from collections.abc import Sequence
+from dataclasses import field
 
 from durable_core._engine.failure_report import name_step
 from durable_core.contract import Value
@@ -37,11 +38,19 @@ class RunningStep(Value):
     """When the step was asked to stop because the workflow is cancelled."""
     is_past_budget: bool
     """Whether the step has outlasted its `within` or the worker's budget."""
+    _label: str = field(default="", repr=False)
+
+
+def label_of(step: RunningStep) -> str:
+    """Returns the `label` of a step's policy."""
+    return step._label  # pyright: ignore[reportPrivateUsage]
 
 
 def describe(steps: Sequence[RunningStep]) -> str:
     """Returns the workflows and keys of steps, for the log."""
-    names = [f"{step.workflow} ({name_step(step.key)})" for step in steps[:_MAX_NAMES]]
+    names = [
+        f"{step.workflow} ({name_step(step.key, label_of(step))})" for step in steps[:_MAX_NAMES]
+    ]
     if len(steps) > _MAX_NAMES:
         names.append(f"and {len(steps) - _MAX_NAMES} more")
     return ", ".join(names)

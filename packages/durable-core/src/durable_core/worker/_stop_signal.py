@@ -19,6 +19,7 @@ from durable_core import history, keys
 from durable_core._engine.failure_report import is_marked_final, leaves, name_step
 from durable_core._engine.records.records import Records
 from durable_core._engine.retry import is_retryable
+from durable_core._engine.steps.policy import StepPolicies
 from durable_core.events import log
 from durable_core.worker._settings import WorkerSettings
 
@@ -39,9 +40,16 @@ class StopSignal:
 class InterruptedAttempts:
     """Decides for the failed attempts of one pass. See `test_worker_stop_signal.py`."""
 
-    def __init__(self, stop_signal: StopSignal, records: Records, settings: WorkerSettings) -> None:
+    def __init__(
+        self,
+        stop_signal: StopSignal,
+        records: Records,
+        policies: StepPolicies,
+        settings: WorkerSettings,
+    ) -> None:
         self._stop_signal = stop_signal
         self._records = records
+        self._policies = policies
         self._settings = settings
 
     def would_excuse(self, step: str, error: BaseException) -> bool:
@@ -64,7 +72,7 @@ class InterruptedAttempts:
             "%s: %s raised %s after the signal to stop, which may be the cause: the attempt "
             "does not count, and runs again",
             self._records.workflow,
-            name_step(step),
+            name_step(step, self._policies.label_of(step)),
             type(error).__name__,
         )
         return True

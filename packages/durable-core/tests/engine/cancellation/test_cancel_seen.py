@@ -254,7 +254,7 @@ async def test_a_choice_that_an_older_worker_has_recorded_replays_as_it_did(shop
 
 async def test_no_warning_names_a_wait_of_the_engine(shop, caplog, monkeypatch):
     """RUN-RESUME-SWALLOWED"""
-    monkeypatch.setattr("durable_core._engine.failure_report.is_first", lambda *_: True)
+    monkeypatch.setattr("durable_core._engine.pass_warnings.is_first", lambda *_: True)
 
     async def body(run):
         await asyncio.wait(racers(run))

@@ -5,7 +5,7 @@ import time
 from typing import Never
 
 from durable_core import Worker
-from durable_core._flow.worker import left_threads_of, name_step
+from durable_core._flow.worker import label_of, left_threads_of, name_step
 from durable_core.events import log
 from durable_core.worker.supervision import RunningStep
 from durable_flow.worker._exit import exit_now
@@ -36,7 +36,9 @@ def exit_if_threads_hang(worker: Worker[Never], kill_after: float | None) -> Non
     while hung := hung_threads(worker):
         killed_at = math.inf if kill_after is None else min(map(hung_at, hung)) + kill_after
         if time.monotonic() >= min(until, killed_at):
-            names = ", ".join(f"{step.workflow} ({name_step(step.key)})" for step in hung)
+            names = ", ".join(
+                f"{step.workflow} ({name_step(step.key, label_of(step))})" for step in hung
+            )
             log.warning("the process ends with hung threads, left behind by %s", names)
             exit_now(0)
         time.sleep(_POLL)

@@ -19,7 +19,7 @@ from typing import Never
 from durable_core import Worker
 from durable_core._flow.engine import mark_killed, scope_of_turn, step_factories
 from durable_core._flow.introspection import bare_traceback
-from durable_core._flow.worker import left_threads_of, name_step
+from durable_core._flow.worker import label_of, left_threads_of, name_step
 from durable_core.events import PassBegan, StepBegan, StepRecorded, log
 from durable_core.keys import call_of
 from durable_core.worker.supervision import Control, RunningStep
@@ -81,7 +81,7 @@ class TimeLimit:
                     "%s: %s is still running %g s after its %s: this process is killed once "
                     "its other steps have ended, in %g s at the latest",
                     step.workflow,
-                    name_step(step.key),
+                    name_step(step.key, label_of(step)),
                     self._kill_after,
                     "timeout" if step.timeout_at <= step.cancelled_at else "cancellation",
                     self._grace,
@@ -116,7 +116,10 @@ class TimeLimit:
         return Deadline(first + grace), self._as_message(limited[0])
 
     def _as_message(self, step: RunningStep) -> Overdue:
-        return Overdue(step.workflow, step.key, step.token, step.lapses, self._limit_of(step))
+        label = label_of(step) if self._channel.takes_labels else ""
+        return Overdue(
+            step.workflow, step.key, step.token, step.lapses, self._limit_of(step), label
+        )
 
 
 class KilledSteps:

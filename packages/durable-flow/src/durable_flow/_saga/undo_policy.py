@@ -1,0 +1,41 @@
+"""How the step of an undo differs from an ordinary step."""
+
+from durable_core import Retry
+from durable_core._flow.engine import STUCK_AT, StepPolicy
+from durable_core._flow.history import command_line
+from durable_core.events import log
+from durable_core.history import Attempt
+from durable_flow._history.sagas import LEFT_OUT
+
+
+class UndoPolicy(StepPolicy):
+    """Each exception is retried, and no result is stored."""
+
+    keeps_result = False
+    retries_library_errors = True
+
+    def fallback_result(self, workflow: str, key: str, last: Attempt, /) -> object:
+        """Makes the last attempt the result. Only an optional undo has a last one.
+
+        So no replay raises the failure, and no revival renews the attempts, even on a worker that
+        knows no optional undos. Test: `test_an_optional_undo_is_left_out_for_good`.
+        """
+        what = "is optional and has failed permanently, so its saga goes on without it"
+        _log_error(workflow, key, what)
+        return {LEFT_OUT: last.as_record()}
+
+    def report_retry(self, workflow: str, key: str, retry: Retry, failed: Attempt, /) -> None:
+        if failed.number == STUCK_AT:
+            _log_error(workflow, key, f"has failed {failed.number} times, and holds up its saga")
+        else:
+            super().report_retry(workflow, key, retry, failed)
+
+
+def ignore_result(_: object) -> None:
+    """The parser of an undo, whose function may return anything."""
+
+
+def _log_error(workflow: str, key: str, what: str) -> None:
+    show = command_line("show", workflow)
+    extra = {"durable_workflow": workflow}
+    log.error("%s: %r %s; for details: %s", workflow, key, what, show, extra=extra)
