@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from datetime import timedelta
@@ -10,13 +11,15 @@ from datetime import timedelta
 from durable_conformance._models.programs.calls import Call
 from durable_conformance._models.programs.program import Program
 from durable_conformance._models.programs.shrinking import shrink
+from durable_conformance._models.programs.situations import Situation
 from durable_conformance._models.programs.table import EVERYTHING, MIXES
 from durable_conformance._runner.verdicts import Judged
 
 _OF_EVERYTHING = 50  # programs
+_BRISK = 35  # of those come first and make fewer reads, so that a slow store gets more writes
 _OF_A_PART = 4  # and so many run however slow the store is
 _LONG = 20  # times as many
-_SEARCH = 20.0  # seconds, after which a slow store gets no more programs
+_SEARCH = 30.0  # seconds, after which a slow store gets no more programs
 _SHRINK = 20.0  # seconds, which change the length of the report and not the verdict
 
 
@@ -37,8 +40,10 @@ class Search:
         is_ordered = mix is EVERYTHING
         began = time.monotonic()
         count = calls = 0
+        tried = Counter[Situation]()
         while self._goes_on(count, planned, time.monotonic() - began):
-            program = Program(mix, f"{self.seed}/{count}", is_ordered)
+            is_thorough = mix is not EVERYTHING or count % _OF_EVERYTHING >= _BRISK
+            program = Program(mix, f"{self.seed}/{count}", is_ordered, is_thorough, tried)
             judged = self.run(program)
             if program.overtaken and not self._is_confirmed(program):
                 is_ordered = False  # the store uses the tolerance of SCH-NEXT-OLDEST
@@ -46,6 +51,7 @@ class Search:
                 return self._report(program, judged)
             elif judged.verdict != "held":
                 return judged
+            tried = program.tried
             count += 1
             calls += len(program.made)
         left_out = f"{planned - count} of {planned} random programs, for lack of time (--long)"

@@ -78,6 +78,10 @@ def by_its_name(old, self, turn, *rest, **options):
     return old(self, turn, *rest, **options)
 
 
+async def put_back_forgets_attempts(old, self, turn):
+    await old(self, replace(turn, delivery=replace(turn.delivery, attempt=1, lapses=0)))
+
+
 def together(text, owner, **functions):
     mutant("ANY-TOGETHER", text, owner, **functions)
 
@@ -93,6 +97,7 @@ together("a renewal with waits is no heartbeat", Durable, renew=waits_are_no_hea
 together("a step frees the slots of its namesakes", Checkpointer, leave=leaves_for_all_of_that_name)
 together("a message removes a waiter from its list", Durable, deliver=message_ends_the_wait)
 together("a worker's name counts as its token", Durable, pause=by_its_name)
+together("put_back forgets the attempts", Durable, put_back=put_back_forgets_attempts)
 mutant(
     "CKP-RECORD-ONCE",
     "the loser's client returns its own value",

@@ -103,10 +103,16 @@ class Row:
         self.args = args
         self.options = options
         self.required: Mapping[str, Pool] = {}
+        self.sources: tuple[str, ...] = ()
 
     def always(self, **required: Pool) -> Row:
         """Adds keyword arguments that every call has."""
         self.required = required
+        return self
+
+    def after(self, *sources: str) -> Row:
+        """Names the writes of which one must come first, or the read has nothing to find."""
+        self.sources = sources
         return self
 
     def call(self, client: str, draw: Draw) -> Call:

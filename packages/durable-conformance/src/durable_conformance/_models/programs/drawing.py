@@ -12,21 +12,38 @@ from durable_conformance._models.programs import table
 from durable_conformance._models.programs.calls import DRAWN_IDS, RIVAL, Call, Draw, Ref, Row
 from durable_conformance._models.programs.machine import Machine
 from durable_conformance._models.programs.model import CLIENTS
+from durable_conformance._models.programs.situations import Situation, situations_of
 from durable_conformance._models.programs.table import Mix
 from durable_core.keys import INPUT, LIFE, OUTCOME
 
 _WRITES = 80
-_SAMPLE = 0.08  # of the reads, after each write: all would cost thirty times the write
+_SAMPLE = 0.03  # the chance of a watched read after a write, for each unit of its weight
+_WATCHED = 1 / 3  # the chance that a program watches a read, for each unit of its weight
 _AIMED = 0.85  # of the writes
+_EXPLORING = 0.3  # of the writes are the least tried of some candidates
+_CANDIDATES = 12
 
 
 class Drawing:
-    """One program. It stresses some writes and omits others, which reaches rarer states."""
+    """One program. It stresses some writes and omits others, which reaches rarer states.
 
-    def __init__(self, machine: Machine, mix: Mix, random: Random) -> None:
+    Reads cost most, and a wrong state mostly lasts. So a program watches some reads throughout,
+    and makes the others only at its end. A thorough one watches all, twice as often.
+    """
+
+    def __init__(
+        self,
+        machine: Machine,
+        mix: Mix,
+        random: Random,
+        tried: Counter[Situation],
+        *,
+        is_thorough: bool,
+    ) -> None:
         self._machine = machine
         self._model = machine.model
         self._random = random
+        self._tried = tried
         self._ids = random.sample(DRAWN_IDS, random.choice((2, 3, 4)))
         self._ever_urgent = set[str]()
         self._writes, self._reads, self._lists = (
@@ -38,6 +55,13 @@ class Drawing:
         away = ["away"] if machine.abilities.has_queues else []
         self._writers = ["one", "two"] * 2 + random.choices(["one", "dying", *away], k=2)
         self._readers = ["one", "two", "reader", *away]
+        self._sample = _SAMPLE * (2 if is_thorough else 1)
+        self._watched = [
+            row
+            for row in (*self._reads, *self._lists)
+            if is_thorough or random.random() < _WATCHED * row.weight
+        ]
+        self._written = set[tuple[str, str]]()  # methods, with their workflow and with none
 
     def __iter__(self) -> Iterator[Call]:
         """Yields calls. Each must be made before the next is drawn."""
@@ -45,22 +69,51 @@ class Drawing:
             write = self._draw_write()
             if write is None:
                 break
-            before = {one: self._phase(one) for one in DRAWN_IDS}
-            slots = self._taken_slots()
-            if write.row is table.BEGIN:
-                yield from self._show_priority(write)
-            yield write
-            self._ever_urgent.update(one for one in DRAWN_IDS if self._model.see(one).ledger.ahead)
-            yield from self._show_slots(write, slots)
-            for workflow in DRAWN_IDS:
-                if self._phase(workflow) != before[workflow]:
-                    yield from (self._draw(row, "reader", workflow) for row in self._reads)
-            is_stale = write.grant is not None and write.grant.back > 0
-            for row in (*self._reads, *self._lists):
-                if self._random.random() < _SAMPLE * row.weight * (2 if is_stale else 1):
-                    yield self._draw(row, self._random.choice(self._readers), write.workflow)
-        yield from (self._draw(row, "reader", one) for row in self._reads for one in DRAWN_IDS)
-        yield from (self._draw(row, "reader") for row in self._lists)
+            yield from self._observe(write)
+        for workflow in DRAWN_IDS:
+            yield from self._read(self._reads, "reader", workflow)
+        yield from self._read(self._lists, "reader", "")
+
+    def _observe(self, write: Call) -> Iterator[Call]:
+        """Yields a write among the calls that show its effect."""
+        is_new = self._times_tried(write) == 0
+        self._tried.update(situations_of(write, self._model))
+        before = {one: self._phase(one) for one in DRAWN_IDS}
+        slots = self._taken_slots()
+        if write.row is table.BEGIN:
+            yield from self._show_priority(write)
+        yield write
+        self._written |= {(write.method, write.workflow), (write.method, "")}
+        self._ever_urgent.update(one for one in DRAWN_IDS if self._model.see(one).ledger.ahead)
+        yield from self._show_slots(write, slots)
+
+        changed = [one for one in DRAWN_IDS if self._phase(one) != before[one]]
+        for workflow in changed:
+            rows = [row for row in self._watched if row in self._reads]
+            yield from self._read(rows, "reader", workflow)
+        begins_a_run = bool(changed) and write.method in ("restart", "deliver_or_start")
+        rows = self._sample_reads(write, is_new=is_new or begins_a_run)
+        yield from self._read(rows, self._random.choice(self._readers), write.workflow)
+        if begins_a_run:
+            yield from self._show_priority(self._draw(table.BEGIN, write.client))
+
+    def _sample_reads(self, write: Call, *, is_new: bool) -> list[Row]:
+        """Returns the reads that follow a write. A new situation gets those that show most."""
+        is_stale = write.grant is not None and write.grant.back > 0
+        chance = self._sample * (2 if is_stale else 1)
+        return [
+            row
+            for row in self._watched
+            if (is_new and _WATCHED * row.weight >= 1)
+            or self._random.random() < chance * row.weight
+        ]
+
+    def _read(self, rows: Sequence[Row], client: str, workflow: str) -> Iterator[Call]:
+        """Yields those reads that may have something to find."""
+        for row in rows:
+            call = self._draw(row, client, workflow)
+            if not row.sources or any((one, call.workflow) in self._written for one in row.sources):
+                yield call
 
     def _show_priority(self, begin: Call) -> Iterator[Call]:
         """No read shows a priority, so a rival competes for the next turn."""
@@ -107,11 +160,23 @@ class Drawing:
         return row.call(client, draw)
 
     def _draw_write(self) -> Call | None:
-        for _ in range(100):
-            call = self._propose()
-            if call is not None and self._machine.place(call) is not None:
-                return call
-        return None
+        if self._random.random() < _EXPLORING:
+            rows = self._random.choices(
+                self._writes, [row.weight for row in self._writes], k=_CANDIDATES
+            )
+            aimed = (self._aim(row, self._random.choice(self._writers)) for row in rows)
+            if candidates := list(self._placed(aimed)):
+                return min(candidates, key=self._times_tried)
+        return next(self._placed(self._propose() for _ in range(100)), None)
+
+    def _placed(self, calls: Iterator[Call | None]) -> Iterator[Call]:
+        """Yields those calls that can be made now."""
+        for call in calls:
+            if call is not None and (placed := self._machine.place(call)):
+                yield placed
+
+    def _times_tried(self, write: Call) -> int:
+        return min(self._tried[one] for one in situations_of(write, self._model))
 
     def _propose(self) -> Call | None:
         random = self._random
@@ -123,10 +188,24 @@ class Drawing:
             if random.random() < 0.5:
                 must_ask = waiter in self._machine.freedoms.must_ask
                 return self._draw(table.ACQUIRE if must_ask else table.SLEEP, client, waiter)
+        if random.random() < 0.3 and self._may_compete_for_slots():
+            row = random.choice((table.ENTER, table.ENTER, table.LEAVE))
+        elif random.random() < 0.15 and self._may_start_again():
+            row = table.DELIVER_OR_START
+        return self._aim(row, client)
+
+    def _may_start_again(self) -> bool:
+        has_finished = any(self._model.has(one, OUTCOME) for one in self._ids)
+        return has_finished and table.DELIVER_OR_START in self._writes
+
+    def _may_compete_for_slots(self) -> bool:
+        return sum(map(self._model.is_held, DRAWN_IDS)) > 1 and bool(self._taken_slots())
+
+    def _aim(self, row: Row, client: str) -> Call | None:
         targets = self._targets(row)
         if not targets:
             return None
-        workflow = random.choice(targets)
+        workflow = self._random.choice(targets)
         call = self._draw(row, client, workflow)
         if row is table.BEGIN and self._model.is_foreign(call, workflow):
             return replace(call, client="two" if client == "away" else "away")
@@ -141,7 +220,7 @@ class Drawing:
             return [one for one in DRAWN_IDS if model.is_held(one) or model.is_taken(one)]
         if row.method in ("sweep", "revive"):
             return [one for one in self._ids if reference.result(model.state(one))]
-        if row.method == "deliver_or_start":  # mostly for STA-AGAIN
+        if row is table.DELIVER_OR_START:  # mostly for STA-AGAIN
             return self._ids + [one for one in self._ids if model.has(one, OUTCOME)] * 4
         if row.method == "withdraw":
             return list(model.waiters())

@@ -12,7 +12,7 @@ from durable_conformance._support.marking import REFUSED, UNREADABLE
 from durable_conformance.reference import Claim
 from durable_core.keys import INPUT, LIFE, OUTCOME
 
-_ENDS = ("finish", "restart", "pause", "fail", "hand_back")
+_ENDS = ("finish", "restart", "pause", "fail", "hand_back", "put_back")
 _RENEWALS = ("renew", "checkpointer.renew", "checkpointer.extend")
 _SLOT_TAKERS = ("checkpointer.enter", "acquire")
 _MARGIN = timedelta(minutes=1)  # more than the ticks of a whole program
@@ -184,6 +184,8 @@ class Freedoms:
         if call.method == "checkpointer.publish" and "keep" in call.options:
             self.trimmed.add(workflow)
         if call.method == "prioritize" and not self.model.is_held(workflow):
+            self.unranked.add(workflow)
+        if call.method == "put_back":  # to a position that may have been open
             self.unranked.add(workflow)
         if call.options.get("ahead") and self.model.state(workflow).ledger.ahead:
             self.unranked.add(workflow)  # by their sum, or by the greater

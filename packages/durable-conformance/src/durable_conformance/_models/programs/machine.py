@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from asyncio.tasks import sleep
 from collections import defaultdict
 from dataclasses import replace
@@ -13,10 +14,10 @@ from durable_conformance import reference
 from durable_conformance._models.programs.asking import REFUSALS, ask
 from durable_conformance._models.programs.calls import IDS, Call, Dynamic, FromNow, Ref
 from durable_conformance._models.programs.freedoms import Freedoms
-from durable_conformance._models.programs.model import CLIENTS, Abilities, Model
+from durable_conformance._models.programs.model import CLIENTS, Abilities, Model, find
 from durable_conformance._models.programs.order import check_order, ranks_of
 from durable_conformance._models.programs.table import BRIEF, WRITES, ZERO, Mix
-from durable_conformance._models.programs.views import agree, in_order, view
+from durable_conformance._models.programs.views import ROUNDING, agree, in_order, view
 from durable_conformance._support.context import Bench
 from durable_conformance._support.expect import answers, holds
 from durable_conformance._support.marking import UNREADABLE, Marking
@@ -54,6 +55,7 @@ class Machine:
         self._known = defaultdict[Ref, list[Known]](list)
         self._highest: dict[tuple[str, str], int] = {}
         self._written = now
+        self._answered = time.monotonic()
         self._longest_write = ZERO
         self._remember(Ref("instant"), now - BRIEF)
         self._forget_messages()
@@ -65,6 +67,11 @@ class Machine:
             opened = await self._bench.open(queue=queue, lease=lease, codec=self.codec)
             self._stores[client] = opened
         return self._stores[client]
+
+    async def use_a_view(self) -> None:
+        """Makes the store object of the other queue a view, if the store has views."""
+        if self.abilities.has_queues and "put_back" in self.abilities.methods:
+            self._stores["away"] = find(await self.store("one"), "in_queue")("away")
 
     def place(self, call: Call) -> Call | None:
         """Returns a call as it can be made now, or `None` if it cannot."""
@@ -88,7 +95,7 @@ class Machine:
         else:
             await answers(self._compare(await self.store(call.client), call), call.method, times=4)
         if call.method in WRITES:
-            await self._tick()
+            await (self._tick() if self._needs_a_tick(call) else self._pass_rounding())
             self.freedoms.after_write()
             self._forget_messages()
 
@@ -99,6 +106,7 @@ class Machine:
             self.freedoms.before_write(call)
         seen = await ask(store, self._resolve(call, for_model=False))
         if call.method in WRITES:
+            self._answered = time.monotonic()
             self._written = await store.scheduler.now()
             self._longest_write = max(self._longest_write, self._written - self.model.now)
         match call.method:
@@ -113,6 +121,9 @@ class Machine:
                     self._follow_delivery(call, seen)
             case "checkpointer.mentioning":
                 await self._check_mentions(call, seen)
+            case "is_listed":  # which the memory store does not need
+                row = reference.listed(self.model.state(call.workflow), self.model.now)
+                self._agree(seen, row is not None, call.method)
             case _:
                 await self._ask_model(store, call, seen)
 
@@ -143,6 +154,24 @@ class Machine:
 
     def _agree(self, seen: object, promised: object, what: str) -> None:
         agree(seen, promised, what, None if self.abilities.has_two_clocks else self._longest_write)
+
+    def _needs_a_tick(self, write: Call) -> bool:
+        """Returns whether a write may have begun something `BRIEF`, or `sweep` needs its time."""
+        if self._bench.manual or write.client == "dying" or self.model.waiters():
+            return True
+        state = self.model.state(write.workflow)
+        claim = state.ledger.claim
+        if reference.result(state) or (claim is not None and claim.alive == BRIEF):
+            return True
+        arguments = write.args[0] if write.method == "start_many" else write.args
+        return BRIEF in [
+            getattr(one, "delay", one) for one in (*arguments, *write.options.values())
+        ]
+
+    async def _pass_rounding(self) -> None:
+        """Lets a wakeup become due whose time the store has rounded up."""
+        await sleep(max(0, self._answered + ROUNDING.total_seconds() - time.monotonic()))
+        self.model.set_clock(self._written)
 
     async def _tick(self) -> None:
         """Lets what is `BRIEF` end, and remembers an instant between this write and the next."""

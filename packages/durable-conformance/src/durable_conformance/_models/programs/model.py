@@ -73,6 +73,8 @@ def _has(bench: Bench, method: str) -> bool:
     missing = set(bench.harness.absent)
     for hook in _HOOKS.keys() - bench.harness.offers:
         missing.update(_HOOKS[hook])
+    if find(type(bench.durable), "in_queue") is None:  # only the class counts
+        missing.add("put_back")
     if not bench.description.lists:
         missing.update(_CATALOG)
     return method.rpartition(".")[2] not in missing and callable(find(bench.durable, method))

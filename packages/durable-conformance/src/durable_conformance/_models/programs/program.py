@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from random import Random
@@ -11,10 +12,12 @@ from durable_conformance._models.programs.drawing import Drawing
 from durable_conformance._models.programs.machine import Machine
 from durable_conformance._models.programs.model import CLIENTS
 from durable_conformance._models.programs.order import Overtaken, confirm, ranks_of
+from durable_conformance._models.programs.situations import Situation
 from durable_conformance._models.programs.table import Mix
 from durable_conformance._support.context import Bench
 
 _MARKED = 0.6  # of the programs use another codec
+_WITH_A_VIEW = 0.5  # of the programs reach the other queue through `in_queue`
 
 
 @dataclass
@@ -23,19 +26,25 @@ class Program:
 
     Attributes:
         is_ordered: Whether the order of deliveries is checked.
+        is_thorough: Whether it makes many reads.
+        earlier: What the programs before it have tried.
         given: The calls, unless they are drawn.
         suspicion: What to confirm in place of the last given call.
         made: The calls of the last run. After a failure, the last of them has failed.
         overtaken: That failure, if it is a matter of order.
+        tried: `earlier`, and what the last run has tried.
     """
 
     mix: Mix
     seed: str
     is_ordered: bool
+    is_thorough: bool = False
+    earlier: Counter[Situation] = field(default_factory=Counter[Situation])
     given: Sequence[Call] = ()
     suspicion: Overtaken | None = None
     made: list[Call] = field(default_factory=list[Call], init=False)
     overtaken: Overtaken | None = field(default=None, init=False)
+    tried: Counter[Situation] = field(default_factory=Counter[Situation], init=False)
 
     async def __call__(self, bench: Bench) -> None:
         """Raises `Broken` at the first wrong answer."""
@@ -44,7 +53,11 @@ class Program:
         now = await bench.scheduler.now()
         is_marked = random.random() < _MARKED
         machine = Machine(bench, self.mix, now, is_marked=is_marked, is_ordered=self.is_ordered)
-        for drawn in self.given or Drawing(machine, self.mix, random):
+        if random.random() < _WITH_A_VIEW:
+            await machine.use_a_view()
+        self.tried = self.earlier.copy()
+        drawing = Drawing(machine, self.mix, random, self.tried, is_thorough=self.is_thorough)
+        for drawn in self.given or drawing:
             call = machine.place(drawn)
             if call is None:
                 continue

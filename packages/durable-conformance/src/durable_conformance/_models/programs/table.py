@@ -115,6 +115,7 @@ DELETE = Row(2, "DUR-DELETE", "delete", _id)
 ENTER = Row(5, "PLC-MOST", "checkpointer.enter", _holder, NAME, NAME).always(most=FEW)
 LEAVE = Row(3, "PLC-END", "checkpointer.leave", _holder, NAME, NAME + KEPT_STEP)
 ACQUIRE = Row(6, "LIM-ORDER", "acquire", _holder, _slots, (DAY,))
+DELIVER_OR_START = Row(4, "STA-DELIVER", "deliver_or_start", _start, _value, once=NAME)
 _MAKE_DUE = Row(2, "SCH-READY-EVENTUALLY", "scheduler.make_due", _id, revive=YES, ahead=AHEAD)
 
 _RECORDS = (
@@ -164,7 +165,7 @@ _OPTIONAL = (
     Row(1, "CKP-LOAD-ISOLATED", "checkpointer.supply", _id, (UNREADABLE,), (UNREADABLE,)),
     Row(4, "STA-ATOMIC", "start_many", _some(lambda draw: _start(draw, draw(DRAWN_IDS)))),
     Row(1, "STA-NEW", "start_if_new", _start),
-    Row(4, "STA-DELIVER", "deliver_or_start", _start, _value, once=NAME),
+    DELIVER_OR_START,
     Row(1, "STA-ENDING", "checkpointer.record", _holder, _ending, YES),
     Row(1, "STA-PRIORITIZE", "prioritize", _id, AHEAD),
     Row(2, "DUR-REVIVE", "revive", _id),
@@ -180,6 +181,7 @@ _OPTIONAL = (
     ACQUIRE,
     Row(4, "LIM-WAKE", "vacate", _holder, _slots, (DAY,)),
     Row(1, "LIM-WITHDRAW", "withdraw", _id, ("m", *WAIT_LISTS)),
+    Row(2, "QUE-PUT-BACK", "put_back", _turn),
     Row(1, "QUE-PAUSE", "pause_queue", QUEUE),
     Row(2, "QUE-RESUME", "resume_queue", QUEUE),
     Row(1, "CAT-ANNOUNCE", "announce", NAME, FEW, (None, (), ("a", "ba")), (ZERO, SOON)),
@@ -193,14 +195,15 @@ _HISTORY = (
     Row(3, "CKP-HISTORY-SAME", "checkpointer.history", _id),
 )
 _GIVEN_UP = Row(5, "SCH-BURY-KEEPS", "scheduler.given_up", _id)
-_RESULT = Row(1, "DUR-RESULT", "result", _id)
+_RESULT = Row(2, "DUR-RESULT", "result", _id)
 _DETAILS = (
     Row(1, "CKP-EXCERPT", "checkpointer.excerpt", _id, _some(KEY), last=FEW),
-    Row(1, "STR-READ", "checkpointer.published", _id, limit=FEW),
-    Row(1, "STR-END", "checkpointer.last_number", _id),
-    Row(1, "DUR-FAIL-SAID", "failure", _id),
-    Row(1, "TAG-KEPT", "tags_of", _id),
+    Row(3, "STR-READ", "checkpointer.published", _id, limit=FEW).after("checkpointer.publish"),
+    Row(2, "STR-END", "checkpointer.last_number", _id).after("checkpointer.publish"),
+    Row(2, "DUR-FAIL-SAID", "failure", _id).after("fail", "pause"),
+    Row(2, "TAG-KEPT", "tags_of", _id),
     Row(1, "CAT-QUEUE", "locate", _id),
+    Row(1, "CAT-LIST", "is_listed", _id),
 )
 _LISTS = (
     Row(4, "CAT-LIST", "workflows"),
@@ -213,14 +216,14 @@ _LISTS = (
     Row(1, "CAT-RECENT", "recent", limit=FEW),
     Row(1, "CAT-DUE", "due", DUE),
     Row(1, "CAT-NEWEST", "newest", ("a/", "a/1"), TAGS, (None,), FEW),
-    Row(1, "CAT-ENDED", "ended", PAST),
+    Row(1, "CAT-ENDED", "ended", PAST).after("finish", "fail", "restart"),
     Row(1, "CAT-COUNTS", "counts"),
     Row(1, "CAT-NAMES", "counts_by_name"),
     Row(1, "CAT-WORKERS", "workers"),
-    Row(1, "CAT-ROSTER", "roster"),
+    Row(1, "CAT-ROSTER", "roster").after("announce"),
     Row(1, "QUE-LIST", "queues"),
-    Row(1, "PLC-KEPT", "kept", NAME, ("", "", "", *DRAWN_IDS)),
-    Row(2, "LIM-LIST", "limits"),
+    Row(2, "PLC-KEPT", "kept", NAME, ("", "", "", *DRAWN_IDS)).after("checkpointer.enter"),
+    Row(3, "LIM-LIST", "limits").after("acquire"),
     Row(1, "CKP-HAVING", "checkpointer.having", (*KEY, "outcome:"), (DRAWN_IDS, DRAWN_IDS[1:])),
     Row(1, "CKP-MENTIONING", "checkpointer.mentioning", (*KEY, "outcome:"), NAME, (DRAWN_IDS,)),
 )

@@ -138,7 +138,10 @@ def agree(seen: object, promised: object, what: str, slack: timedelta | None) ->
 
     An instant may be up to `slack` later than promised, and with `None` anywhere.
     """
-    parts, promised_parts = _parts(seen, promised), _parts(promised, promised)
+    if seen is promised:
+        return
+    parts = None if isinstance(promised, (str, int, datetime)) else _parts(seen, promised)
+    promised_parts = None if parts is None else _parts(promised, promised)
     if parts is not None and promised_parts is not None:
         for name, part in promised_parts.items():
             if name in parts:
