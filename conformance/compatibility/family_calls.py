@@ -13,6 +13,7 @@ from contextvars import ContextVar
 from datetime import timedelta
 from functools import wraps
 from itertools import product
+from unittest import mock
 
 from durable_conformance.testing import ManualClock, MemoryDurable
 from durable_core import Retry, Run, StepFailed, Worker, cancel, start
@@ -70,15 +71,12 @@ async def main() -> None:
                 setattr(part, name, counted(method))
     ends = "finished", "failed", "counted", "caught", "cancelled"
     for end, deadline in product(ends, (None, timedelta(days=1))):
-        family = f"{end}, deadline {deadline}"
-        FAMILY.set(family)
-        counts: list[int] = []
-        for _ in range(3):  # heartbeats follow real time, so a stalled run may have one more
-            await run_family(end, deadline)
-            counts.append(CALLS.pop(family))
-        CALLS[family] = min(counts)
+        FAMILY.set(f"{end}, deadline {deadline}")
+        await run_family(end, deadline)
     print(json.dumps(CALLS))
 
 
 if __name__ == "__main__":
-    asyncio.run(main())
+    # The heartbeat ticks by real time, so a stalled run would have more calls.
+    with mock.patch("durable_core.worker._loop._MOVED_CLOCK", 3600):
+        asyncio.run(main())
