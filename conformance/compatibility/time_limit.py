@@ -50,7 +50,7 @@ def watched(
     with tempfile.TemporaryDirectory() as room:
         output, stacks = Path(room, "output"), Path(room, "stacks")
         stacks.touch()
-        path = os.pathsep.join(filter(None, [environment.get("PYTHONPATH"), str(_WATCHED)]))
+        path = os.pathsep.join(filter(None, [str(_WATCHED), environment.get("PYTHONPATH")]))
         variables = {**environment, "PYTHONPATH": path, "DURABLE_TEST_STACKS": str(stacks)}
         with output.open("w") as file:  # a pipe would stay open for as long as any orphan lives
             process = subprocess.Popen(
