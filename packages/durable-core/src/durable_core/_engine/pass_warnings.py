@@ -1,5 +1,7 @@
 """Warnings about what a workflow function has done in a pass. A process logs each only once."""
 
+# The package comes before its modules, or two threads that import them can deadlock.
+from durable_core import history as history
 from durable_core._log import is_first, log
 from durable_core.errors import Swallowed
 from durable_core.history._cancellation import UNDOING
