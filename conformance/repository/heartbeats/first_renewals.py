@@ -5,6 +5,7 @@ from datetime import timedelta
 
 from durable_conformance.testing import ManualClock, MemoryDurable
 from durable_core import Run, Worker, start
+from durable_core.contract import Turn, Wait
 
 _LEASE = timedelta(seconds=30)
 _RENEWALS = 10
@@ -18,8 +19,8 @@ async def first_renewals() -> list[int]:
     renewals: list[int] = []
     iteration = 0
 
-    async def note_renewal(turn, **options):
-        renewed = await renew(turn, **options)
+    async def note_renewal(turn: Turn, waiting: tuple[Wait, ...] | None = None) -> Turn | None:
+        renewed = await renew(turn, waiting=waiting)
         renewals.append(iteration)
         clock.advance(_LEASE / 2)
         return renewed
@@ -34,8 +35,8 @@ async def first_renewals() -> list[int]:
     async def busy(run: Run) -> None:
         await run.step("spin", spin)
 
-    store.renew = note_renewal
-    asyncio.get_running_loop().time = lambda: iteration / 1000
+    vars(store)["renew"] = note_renewal
+    vars(asyncio.get_running_loop())["time"] = lambda: iteration / 1000
     await start(store, "busy/1")
     await Worker(store).settle({"busy": busy})
     return renewals[:_RENEWALS]

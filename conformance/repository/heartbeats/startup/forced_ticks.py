@@ -21,20 +21,20 @@ _DELAY = 0.1  # seconds by which a late tick is late
 _MOST_MISSED = 4  # ticks; from five on, a worker with a short lease takes its loop for blocked
 _LONGEST_GAP = 8  # iterations between two seeded ticks
 
-_run_once = BaseEventLoop._run_once
+_run_once = vars(BaseEventLoop)["_run_once"]
 _iterations_left: dict[asyncio.Future[None], int] = {}  # by the tick that a worker waits for
 _gaps: ContextVar[Random] = ContextVar("gaps")  # of one worker, so that a test fails alone too
 
 
 def install(worker_loop: ModuleType) -> None:
     """Has the workers of `durable_core.worker._loop` follow the environment variable."""
-    worker_loop.sleep = _sleep
-    BaseEventLoop._run_once = _run_once_with_ticks
+    vars(worker_loop)["sleep"] = _sleep
+    BaseEventLoop._run_once = _run_once_with_ticks  # type: ignore[attr-defined]  # pyright: ignore[reportAttributeAccessIssue]
 
 
 def _sleep(seconds: float) -> Awaitable[None]:
     mode = os.environ.get(MODE)
-    is_tick = sys._getframe(1).f_code.co_name == "_send_heartbeats"
+    is_tick = sys._getframe(1).f_code.co_name == "_send_heartbeats"  # pyright: ignore[reportPrivateUsage]
     has_real_time = type(asyncio.get_running_loop()).time is BaseEventLoop.time
     is_up_to_chance = has_real_time and 0 < seconds <= _LONGEST_TICK
     if not (mode and is_tick and is_up_to_chance):
@@ -70,7 +70,7 @@ def _wake(tick: asyncio.Future[None]) -> None:
 def _run_once_with_ticks(loop: BaseEventLoop) -> None:
     """Counts only the iterations that have other work, so that an idle loop still sleeps."""
     for tick in _iterations_left.copy():
-        if tick.get_loop() is loop and loop._ready:
+        if tick.get_loop() is loop and vars(loop)["_ready"]:
             _iterations_left[tick] -= 1
             if _iterations_left[tick] == 0:
                 _wake(tick)

@@ -4,21 +4,24 @@ It waits until the process imports the worker, because some tests check what a p
 """
 
 import sys
-from importlib.machinery import PathFinder, SourceFileLoader
+from collections.abc import Sequence
+from importlib import import_module
+from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
+from types import ModuleType
 
 
 class _Loader(SourceFileLoader):
-    def exec_module(self, module):
-        import forced_ticks
-
+    def exec_module(self, module: ModuleType) -> None:
         super().exec_module(module)
-        forced_ticks.install(module)
+        import_module("forced_ticks").install(module)
 
 
 class _Finder:
-    def find_spec(self, name, path, target=None):
+    def find_spec(
+        self, name: str, path: Sequence[str] | None, _: object = None, /
+    ) -> ModuleSpec | None:
         if name == "durable_core.worker._loop" and (spec := PathFinder.find_spec(name, path)):
-            spec.loader = _Loader(name, spec.origin)
+            spec.loader = _Loader(name, str(spec.origin))
             return spec
         return None
 
