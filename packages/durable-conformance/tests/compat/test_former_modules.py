@@ -3,10 +3,15 @@
 import importlib
 import subprocess
 import sys
+from datetime import timedelta
 
 import pytest
+from hypothesis.stateful import rule
 
+from durable_conformance import Harness, Opening
 from durable_conformance._runner.discovery import cases
+from durable_conformance._support.context import Bench
+from durable_conformance.memory import MemoryDurable
 
 FORMER = {
     "bench": "Bench",
@@ -80,3 +85,30 @@ def test_each_case_is_registered_once_whichever_path_is_imported_first(first):
     )
     names = subprocess.check_output([sys.executable, "-W", "error", "-c", program], text=True)
     assert names.split() == [case.name for case in cases()]
+
+
+@pytest.mark.slow
+def test_a_subclass_of_a_former_state_machine_adds_its_own_rule(tmp_path):
+    machine = importlib.import_module("durable_conformance.machine")
+    minute = timedelta(minutes=1)
+    released = []
+
+    class InMemory(Harness):
+        def open(self, at):
+            return MemoryDurable()
+
+    class Mine(machine.Ledgers):
+        @rule(holder=machine.Ledgers.passes)
+        def release_twice(self, holder):
+            self.release(holder)
+            self.ask(self.bench.checkpointer.release(holder), "release")
+            released.append(self.states[holder.workflow])
+
+    async def opened(exits):
+        at = Opening(tmp_path, "name", "", "default", minute)
+        bench = Bench(InMemory(), at, "0", minute, exits, long=False)
+        await bench.begin()
+        return bench
+
+    machine.driven(Mine, opened, "0", minute, programs=20)
+    assert released

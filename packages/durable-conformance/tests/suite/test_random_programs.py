@@ -155,15 +155,26 @@ def test_a_wire_with_nth_loses_a_reply_that_no_wait_precedes(reruns, verdict, mo
     assert result.verdict == verdict, str(result)
 
 
-def test_twin_a_store_may_raise_after_a_lost_reply():
-    async def raises(old, self, *rest, **options):
-        lost = self.memory.lost
-        entry = await old(self, *rest, **options)
-        if self.memory.lost > lost:
-            raise ConnectionError("the outcome of the commit is unknown")
-        return entry
+async def raises_after_a_lost_reply(old, self, *rest, **options):
+    lost = self.memory.lost
+    answer = await old(self, *rest, **options)
+    if self.memory.lost > lost:
+        raise ConnectionError("the outcome of the commit is unknown")
+    return answer
 
-    assert result_of(changed(Durable, deliver=raises), "a_lost_reply_changes").verdict == "held"
+
+def test_twin_a_store_may_raise_after_a_lost_reply():
+    raising = changed(Durable, deliver=raises_after_a_lost_reply)
+    assert result_of(raising, "a_lost_reply_changes").verdict == "held"
+
+
+@pytest.mark.parametrize(
+    ("absent", "verdict"), [({}, "broken"), ({"repeat": "it raises"}, "not applicable")]
+)
+def test_a_harness_says_that_its_store_does_not_repeat(absent, verdict, monkeypatch):
+    monkeypatch.setattr(LabHarness, "absent", absent)
+    raising = changed(Durable, begin=raises_after_a_lost_reply)
+    assert result_of(raising, "DUR-BEGIN-REPEAT").verdict == verdict
 
 
 def test_twin_a_store_may_refuse_a_long_history():

@@ -1,4 +1,9 @@
-"""The state machines that releases offered as `machine`. The suite does not use them."""
+"""The state machines that releases offered as `machine`. The suite does not use them.
+
+They cannot be forms of `_models.programs`. In 0.1 each rule and helper was public, so a subclass
+may add Hypothesis rules that take real passes from the bundles, and change `states`. Random
+programs have neither. Add nothing here.
+"""
 
 from __future__ import annotations
 

@@ -19,7 +19,7 @@ _OF_EVERYTHING = 50  # programs
 _BRISK = 35  # of those come first and make fewer reads, so that a slow store gets more writes
 _OF_A_PART = 4  # and so many run however slow the store is
 _LONG = 20  # times as many
-_SEARCH = 30.0  # seconds, after which a slow store gets no more programs
+_SEARCH = 25.0  # seconds, after which a slow store gets no more programs
 _SHRINK = 20.0  # seconds, which change the length of the report and not the verdict
 
 

@@ -7,7 +7,7 @@ from contextlib import asynccontextmanager, suppress
 from typing import TypeVar
 
 from durable_conformance._support.context import Bench
-from durable_conformance._support.expect import Broken, NotShown, answers
+from durable_conformance._support.expect import Broken, NotApplicable, NotShown, answers
 from durable_conformance._support.suspensions import MOST_WAITS, act_at
 from durable_conformance.harness import Wire, durable_of
 from durable_core.contract import Durable
@@ -27,10 +27,11 @@ class Line:
         has_lost: Whether the last call has lost a reply. If not, it has no later one either.
     """
 
-    def __init__(self, durable: Durable[object], wire: Wire) -> None:
+    def __init__(self, durable: Durable[object], wire: Wire, why_no_repeat: str | None) -> None:
         self.durable = durable
         self.has_lost = False
         self._wire = wire
+        self._why_no_repeat = why_no_repeat
         self._lose_reply: Callable[..., None] = wire.lose_reply
         self._counts_requests = "nth" in signature_of(wire.lose_reply).parameters
 
@@ -51,6 +52,8 @@ class Line:
         except Unanswered as raised:
             if position:
                 raise
+            if self._why_no_repeat is not None:
+                raise NotApplicable(self._why_no_repeat) from raised
             promised = f"{what}, whose first reply was lost: answers"
             raise Broken(promised, repr(raised.__cause__)) from raised.__cause__
         if not (self.has_lost or position):
@@ -108,4 +111,4 @@ class Line:
 async def line(bench: Bench) -> AsyncGenerator[Line]:
     """Opens the datastore through a connection that loses replies."""
     async with bench.harness.wire(bench.at) as wire:
-        yield Line(durable_of(wire.stores, bench.at), wire)
+        yield Line(durable_of(wire.stores, bench.at), wire, bench.harness.absent.get("repeat"))

@@ -10,11 +10,13 @@ from dataclasses import dataclass, field, replace
 from datetime import timedelta
 from typing import cast
 
+from durable_conformance._models.programs.examples import AT_ONCE
 from durable_conformance._suite._common import (
     for_each,
     started,
 )
-from durable_conformance._suite._writes import SOON, Target, Write
+from durable_conformance._suite._scenes import SCENES, Target
+from durable_conformance._suite._writes import Write
 from durable_conformance._support.context import LONG, NOW, Bench
 from durable_conformance._support.expect import (
     good_time,
@@ -94,7 +96,7 @@ async def prepare_trials(bench: Bench, writes: Sequence[Write]) -> list[Trial]:
     ]
 
     async def prepare(trial: Trial) -> None:
-        for action in trial.write.prepare:
+        for action in SCENES[trial.write.scene]:
             await action(trial.target)
 
     await for_each(trials, prepare)
@@ -109,7 +111,7 @@ async def observe(
     `is_settled` says that every call has returned, so that no late commit is waited for.
     """
     store, scheduler = through.checkpointer, through.scheduler
-    await bench.elapse(SOON)
+    await bench.elapse(AT_ONCE)
 
     async def read(trial: Trial) -> None:
         target = replace(trial.target, durable=through)

@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+from asyncio.tasks import sleep
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 
 from durable_conformance._suite._common import for_each, lists
+from durable_conformance._suite._scenes import Target
 from durable_conformance._suite._trials import Trial, observe, prepare_trials
-from durable_conformance._suite._writes import Target, Write, writes_of
+from durable_conformance._suite._writes import TAKES, Write, all_writes_of
 from durable_conformance._support.case import shows
 from durable_conformance._support.context import LONG, Bench
 from durable_conformance._support.expect import answers, holds
@@ -32,12 +34,14 @@ class _Removal:
 
     async def race_all(self, writes: Sequence[Write]) -> None:
         """Races each write. Starts come first, because a lost one does most harm."""
-        starts = [one for one in writes if "start" in one.name]
-        others = [one for one in writes if one not in starts]
+        starts = [one for one in writes if "start" in one.method]
+        takes = [one for one in writes if one.method in TAKES]
+        others = [one for one in writes if one not in starts + takes]
         groups = [starts, *(others[index : index + 10] for index in range(0, len(others), 10))]
-        for group in groups:
-            if group is not starts and self.is_time_up():
-                left = len(others) - others.index(group[0])
+        groups += [[take] for take in takes]  # alone, or it would take the workflow of another
+        for done, group in enumerate(groups):
+            if done and self.is_time_up():
+                left = sum(map(len, groups[done:]))
                 self.bench.leave_out(f"{left} of {len(writes)} writes against {self.name}")
                 return
             await self._race_group(group)
@@ -117,6 +121,14 @@ async def _start_again(on: Target) -> None:
     await on.durable.arrive(on.workflow, INPUT, 2)
 
 
+async def _take_a_new_run(take: Write, on: Target) -> None:
+    await _start_again(on)
+    for _ in range(100):  # a take may skip a workflow that the sweep has locked
+        if await take.call(on):
+            return
+        await sleep(0.02)
+
+
 @shows("ANY-RACE")
 async def each_write_races_a_delete(bench: Bench) -> None:
     """Wherever a write and a delete meet, they leave what one after the other leaves."""
@@ -126,7 +138,10 @@ async def each_write_races_a_delete(bench: Bench) -> None:
 
     removal = _Removal(bench, await bench.open(), "delete", delete, bench.allow(_SECONDS))
     # The delete frees the slot, and one that the deleted pass then gets has ended already.
-    await removal.race_all([one for one in writes_of(bench) if one.name != "enter of a full limit"])
+    writes = [one for one in all_writes_of(bench) if one.scene != "at a full limit"]
+    if not bench.description.co_commits:  # its claim may follow the delete, and then expires
+        writes = [one for one in writes if one.method != "begin"]
+    await removal.race_all(writes)
 
 
 @shows("ANY-RACE", when=lists)
@@ -137,10 +152,11 @@ async def each_write_races_a_sweep(bench: Bench) -> None:
     async def sweep(_trial: Trial) -> None:
         await bench.catalog.sweep(before)
 
-    writes = {one.call: replace(one, prepare=()) for one in reversed(writes_of(bench))}
+    writes = [Write("delete and start", "id", _start_again)]
+    for write in {(one.method, one.arguments): one for one in all_writes_of(bench)}.values():
+        call = partial(_take_a_new_run, write) if write.method in TAKES else write.call
+        writes.append(replace(write, call=call, scene="running"))
     removal = _Removal(
         bench, await bench.open(), "sweep", sweep, bench.allow(_SECONDS), needs_an_end=True
     )
-    await removal.race_all(
-        [Write("a start after delete", _start_again), *reversed(writes.values())]
-    )
+    await removal.race_all(writes)

@@ -6,6 +6,7 @@ from datetime import timedelta
 
 from durable_conformance._suite._common import begun, firsts, joins, together, unencodable
 from durable_conformance._suite._edges import in_batches
+from durable_conformance._suite._lost_replies import lose_each_reply, writes_named
 from durable_conformance._support.case import shows
 from durable_conformance._support.context import EVENTUALLY, LONG, NOW, Bench
 from durable_conformance._support.expect import Broken, answers, fenced, holds, raises, same
@@ -322,13 +323,7 @@ async def also_after_the_end_and_in_the_next_run(bench: Bench) -> None:
 @shows("STA-REPEAT", "wire", of=Starter)
 async def after_a_lost_reply(bench: Bench) -> None:
     """The store's own repeat of a call without `once` adds no second message."""
-    workflow = bench.workflow()
-    async with bench.harness.wire(bench.at) as wire:
-        store = bench.as_a(Starter, wire.stores)
-        await store.deliver_or_start(Start(bench.workflow()), "opens the connection")
-        wire.lose_reply()
-        entry = await answers(store.deliver_or_start(Start(workflow), "a"), "deliver_or_start")
-    same(await bench.checkpointer.load(workflow), {INPUT: None, entry.key: "a"}, "load")
+    await lose_each_reply(bench, writes_named(bench, "deliver_or_start"))
 
 
 @shows("STA-NEW", of=StartReporter)

@@ -2,70 +2,38 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
 
+from durable_conformance._models.programs.model import has_method
 from durable_conformance._suite._common import started, transacts
-from durable_conformance._suite._line import Line, Unanswered, line
+from durable_conformance._suite._line import Line as Line
 from durable_conformance._suite._line import T as T  # releases had the name here
-from durable_conformance._suite._trials import Controls, observe, prepare_trials
-from durable_conformance._suite._writes import OF_SCHEDULER, Target, Write, writes_of
+from durable_conformance._suite._line import Unanswered, line
+from durable_conformance._suite._lost_replies import (
+    lose_each_reply,
+    lose_replies_of_sweep,
+    writes_named,
+)
+from durable_conformance._suite._scenes import Target
+from durable_conformance._suite._writes import writes_of
 from durable_conformance._support.case import shows
 from durable_conformance._support.context import LONG, NOW, Bench
-from durable_conformance._support.expect import NotShown, answers, holds, same
-from durable_conformance._support.suspensions import MOST_WAITS
+from durable_conformance._support.expect import answers, holds, same
 from durable_core.contract import Recorded, Streams
-
-_SECONDS = 7
-_GROUP = 8  # writes, which are observed together
-
-
-async def _lose_each_reply(bench: Bench, writes: Sequence[Write]) -> None:
-    """Checks each write at each reply. Those that a repeat would double come first."""
-    writes = sorted(writes, key=lambda write: write.is_repeatable)
-    is_time_up = bench.allow(_SECONDS)
-    lost = 0
-    async with line(bench) as wire:
-        for done in range(0, len(writes), _GROUP):
-            if done and is_time_up():
-                bench.leave_out(f"the lost replies of {len(writes) - done} writes")
-                break
-            lost += await _lose_in_group(bench, wire, writes[done : done + _GROUP])
-    if not lost:
-        raise NotShown("no reply was lost")
-
-
-async def _lose_in_group(bench: Bench, wire: Line, writes: Sequence[Write]) -> int:
-    """Returns how many replies were lost."""
-    controls = await Controls.measure(bench, writes)
-    lost = 0
-    for position in range(MOST_WAITS):
-        trials = await prepare_trials(bench, writes)
-        writes = list[Write]()
-        for trial in trials:
-            with suppress(Unanswered):
-                await wire.attempt(trial.run(wire.durable), trial.write.name, position)
-            if wire.has_lost:
-                writes.append(trial.write)
-        await observe(bench, trials, bench.durable)
-        for trial in trials:
-            controls.judge(trial, f"with a reply lost at position {position}")
-        lost += len(writes)
-        if not writes:
-            break
-    return lost
-
-
-def _named(bench: Bench, *names: str) -> list[Write]:
-    return [write for write in writes_of(bench) if write.name in names]
 
 
 @shows("ANY-REPEAT", "wire")
 async def a_lost_reply_changes_no_answer(bench: Bench) -> None:
     """Whichever reply a write loses, it answers and writes as it does otherwise, or raises."""
-    elsewhere = [*OF_SCHEDULER, *_named(bench, "publish", "transact")]
-    await _lose_each_reply(bench, [one for one in writes_of(bench) if one not in elsewhere])
+    if has_method(bench, "sweep"):
+        async with line(bench) as wire:
+            await lose_replies_of_sweep(bench, wire)
+    elsewhere = ("scheduler.", "checkpointer.publish", "checkpointer.transact", "deliver_or_start")
+    writes = [one for one in writes_of(bench) if not one.method.startswith(elsewhere)]
+    await lose_each_reply(bench, writes)
+    if "repeat" in bench.harness.absent:
+        return
     async with line(bench) as wire:  # the table omits the counts, which a caller's repeat changes
         for remove in (wire.durable.checkpointer.discard, wire.durable.delete):
             count = await wire.lossy(remove(await started(bench)), "a removal")
@@ -75,7 +43,7 @@ async def a_lost_reply_changes_no_answer(bench: Bench) -> None:
 @shows("ANY-REPEAT", "wire")
 async def nor_a_wakeup(bench: Bench) -> None:
     """Whichever reply a write of the scheduler loses, it leaves the same wakeup."""
-    await _lose_each_reply(bench, OF_SCHEDULER)
+    await lose_each_reply(bench, writes_named(bench, "scheduler."))
 
 
 @shows("ANY-REPEAT", "wire", "streams")
@@ -88,14 +56,14 @@ async def nor_publishes_twice(bench: Bench) -> None:
         same([one.value for one in entries], [1, 2], "what is published")
         return number == entries[-1].number
 
-    (publish,) = _named(bench, "publish")
-    await _lose_each_reply(bench, [replace(publish, call=returns_the_last_number)])
+    writes = writes_named(bench, "checkpointer.publish")
+    await lose_each_reply(bench, [replace(one, call=returns_the_last_number) for one in writes])
 
 
 @shows("ANY-REPEAT", "wire", "effects", when=transacts)
 async def nor_applies_an_effect_twice(bench: Bench) -> None:
     """Whichever reply transact loses, it applies its effect once and returns its value."""
-    await _lose_each_reply(bench, _named(bench, "transact"))
+    await lose_each_reply(bench, writes_named(bench, "checkpointer.transact"))
 
 
 @shows("CKP-CLAIM-REPEAT", "wire")

@@ -220,7 +220,8 @@ class Bench:
 
     def leave_out(self, what: str, why: str = "for lack of time (--long)") -> None:
         """Has the summary list a part of the case as not tested."""
-        self.left_out = f"{what}, {why}"
+        earlier = f"{self.left_out}; " if self.left_out else ""
+        self.left_out = f"{earlier}{what}, {why}"
 
     def stopwatch(self) -> Callable[[], timedelta]:
         """Returns a function that gives an upper bound of the store's time since now."""

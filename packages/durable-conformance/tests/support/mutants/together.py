@@ -1,6 +1,7 @@
 """Mutants that show only with two features, two clients, a later request or a URL."""
 # mypy: ignore-errors
 
+import asyncio
 from dataclasses import replace
 from datetime import timedelta
 from itertools import islice
@@ -141,6 +142,24 @@ async def checks_and_then_writes(old, self, holder, key, value, **took):
     return await old(self, holder, key, value, **took)
 
 
+async def repeats_without_the_cutoff(old, self, before):
+    lost = self.memory.lost
+    self.memory.again()
+    return await old(self, before + timedelta(days=self.memory.lost - lost))
+
+
+async def writes_back_what_it_took(old, self, *rest, **options):
+    turns = await old(self, *rest, **options)
+    states = [self.memory.see(one.holder.workflow, self._queue) for one in turns]
+    await asyncio.sleep(0)
+    for state in states:
+        if not self.memory.see(state.workflow).ledger.records:
+            self.memory.put(state, self._queue)
+    return turns
+
+
+mutant("ANY-REPEAT", "a repeated sweep has no cutoff", Durable, sweep=repeats_without_the_cutoff)
+mutant("ANY-RACE", "a take brings a deleted workflow back", Durable, begin=writes_back_what_it_took)
 mutant("ANY-REPEAT", "a lost COMMIT is run again", Durable, deliver=reruns_its_transaction)
 mutant("ANY-RACE", "sweep deletes a new run", Durable, sweep=lists_and_then_deletes)
 mutant("ANY-RACE", "a record outlives a delete", Checkpointer, record=checks_and_then_writes)

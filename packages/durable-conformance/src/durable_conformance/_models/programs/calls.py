@@ -8,6 +8,7 @@ from datetime import timedelta
 from random import Random
 from typing import Any, Literal, TypeAlias  # noqa: TID251
 
+from durable_conformance._models.programs.examples import Example, Scene
 from durable_conformance._support.expect import sequence
 from durable_core.contract import Start
 
@@ -88,7 +89,7 @@ class Call:
         return first if isinstance(first, Ref) and first.kind in GRANTS else None
 
     def __str__(self) -> str:
-        return f"{self.client}.{self.method}({_arguments(self.args, self.options)})"
+        return f"{self.client}.{self.method}({format_arguments(self.args, self.options)})"
 
 
 class Row:
@@ -104,6 +105,7 @@ class Row:
         self.options = options
         self.required: Mapping[str, Pool] = {}
         self.sources: tuple[str, ...] = ()
+        self.examples: list[Example] = []
 
     def always(self, **required: Pool) -> Row:
         """Adds keyword arguments that every call has."""
@@ -113,6 +115,13 @@ class Row:
     def after(self, *sources: str) -> Row:
         """Names the writes of which one must come first, or the read has nothing to find."""
         self.sources = sources
+        return self
+
+    def example(
+        self, *args: object, on: tuple[Scene, ...] = ("running",), **options: object
+    ) -> Row:
+        """Adds a fixed call of a write, for the tests that disturb it."""
+        self.examples.append(Example(args, options, on))
         return self
 
     def call(self, client: str, draw: Draw) -> Call:
@@ -128,14 +137,15 @@ def options_of(start: Start) -> dict[str, Dynamic]:
     return {name: value for name, value in vars(start).items() if value != defaults[name]}
 
 
-def _arguments(args: tuple[object, ...], options: Mapping[str, object]) -> str:
+def format_arguments(args: tuple[object, ...], options: Mapping[str, object]) -> str:
+    """Returns the arguments of a call as source code."""
     named = (f"{name}={_source(value)}" for name, value in options.items())
     return ", ".join([*map(_source, args), *named])
 
 
 def _source(value: object) -> str:
     if isinstance(value, Start):
-        return f"Start({_arguments((value.workflow,), options_of(value))})"
+        return f"Start({format_arguments((value.workflow,), options_of(value))})"
     if issubclass(type(value), list):
         return f"[{', '.join(map(_source, sequence(value)))}]"
     if isinstance(value, timedelta) and value >= timedelta(minutes=1):

@@ -61,13 +61,16 @@ class Abilities:
     def of(cls, bench: Bench, mix: Mix) -> Abilities:
         """Asks the store and its harness."""
         rows = (*mix.writes, *mix.reads, *mix.lists)
-        methods = frozenset(row.method for row in rows if _has(bench, row.method))
+        methods = frozenset(row.method for row in rows if has_method(bench, row.method))
         is_split = not bench.description.co_commits
         has_queues = "queues" in bench.harness.offers and "revive" in methods and not is_split
         return cls(methods, has_queues, is_split, is_split and not bench.manual)
 
 
-def _has(bench: Bench, method: str) -> bool:
+def has_method(bench: Bench, method: str) -> bool:
+    """Returns whether the store and its harness allow a method of the table."""
+    if method == "checkpointer.transact":
+        return "effects" in bench.harness.offers and bench.description.transacts
     if method == "advance":
         return bench.manual
     missing = set(bench.harness.absent)

@@ -1,4 +1,8 @@
-"""The calls of random programs. The pools are small and shared, so that arguments collide."""
+"""The table of a store's calls.
+
+Random programs draw a row's arguments from its pools, which are small and shared so that they
+collide. The tests of lost replies, races, cancellations and outages make its examples.
+"""
 
 from __future__ import annotations
 
@@ -7,6 +11,7 @@ from dataclasses import dataclass
 from datetime import timedelta
 
 from durable_conformance._models.programs.calls import DRAWN_IDS, Draw, FromNow, Pool, Ref, Row
+from durable_conformance._models.programs.examples import AT_ONCE, Own
 from durable_conformance._support.marking import REFUSED, UNREADABLE, UNUSUAL
 from durable_conformance.reference import STATES
 from durable_core.contract import Slot, Start, Wait
@@ -108,85 +113,150 @@ GRANTED = (_turn, _holder, _delivery)
 # ------------------------------------------------------------------------------------------- writes
 
 ADVANCE = Row(3, "ANY-CLOCK", "advance", (SOON / 10, SOON * 1.1, *[LEASE * 0.6] * 2, LEASE + LATE))
-BEGIN = Row(9, "DUR-BEGIN", "begin", (ZERO,), BUDGET, limit=FEW).always(worker=("", "k", *NAME))
+BEGIN = (
+    Row(9, "DUR-BEGIN", "begin", (ZERO,), BUDGET, limit=FEW)
+    .always(worker=("", "k", *NAME))
+    .example(ZERO, LATE, on=("due",))
+)
 START = Row(2, "DUR-ARRIVE", "arrive", _id, ("input",), _value, ahead=AHEAD)
 SLEEP = Row(1, "DUR-PAUSE", "pause", _turn, (FromNow(300),))
-DELETE = Row(2, "DUR-DELETE", "delete", _id)
-ENTER = Row(5, "PLC-MOST", "checkpointer.enter", _holder, NAME, NAME).always(most=FEW)
-LEAVE = Row(3, "PLC-END", "checkpointer.leave", _holder, NAME, NAME + KEPT_STEP)
-ACQUIRE = Row(6, "LIM-ORDER", "acquire", _holder, _slots, (DAY,))
-DELIVER_OR_START = Row(4, "STA-DELIVER", "deliver_or_start", _start, _value, once=NAME)
-_MAKE_DUE = Row(2, "SCH-READY-EVENTUALLY", "scheduler.make_due", _id, revive=YES, ahead=AHEAD)
+DELETE = Row(2, "DUR-DELETE", "delete", _id).example(Own.ID, on=("filled",))
+ENTER = (
+    Row(5, "PLC-MOST", "checkpointer.enter", _holder, NAME, NAME)
+    .always(most=FEW)
+    .example(Own.HOLDER, Own.ID, "step", most=1, on=("running", "at a full limit"))
+)
+LEAVE = Row(3, "PLC-END", "checkpointer.leave", _holder, NAME, NAME + KEPT_STEP).example(
+    Own.HOLDER, Own.ID, "step", on=("in a slot",)
+)
+ACQUIRE = Row(6, "LIM-ORDER", "acquire", _holder, _slots, (DAY,)).example(
+    Own.HOLDER, Own.SLOTS, LATE
+)
+DELIVER_OR_START = (
+    Row(4, "STA-DELIVER", "deliver_or_start", _start, _value, once=NAME)
+    .example(Own.START, 3, once="once", on=("deleted", "finished"))
+    .example(Own.START, 3, on=("waiting",))
+)
+_MAKE_DUE = (
+    Row(2, "SCH-READY-EVENTUALLY", "scheduler.make_due", _id, revive=YES, ahead=AHEAD)
+    .example(Own.ID, on=("waiting",))
+    .example(Own.ID, revive=True, on=("failed",))
+)
 
 _RECORDS = (
-    Row(3, "CKP-RECORD-ONCE", "checkpointer.record", _holder, NAME, _value, took=(ZERO, SOON)),
+    Row(
+        3, "CKP-RECORD-ONCE", "checkpointer.record", _holder, NAME, _value, took=(ZERO, SOON)
+    ).example(Own.HOLDER, "k", 2, on=("running", "filled", "taken over")),
     Row(1, "CKP-RECORD-ONCE", "checkpointer.record", _holder, ("cancelled:",), YES),
-    Row(1, "CKP-SUPPLY-ONCE", "checkpointer.supply", _id, KEPT_KEY, _value),
-    Row(1, "CKP-APPEND-ONCE", "checkpointer.append", _id, _value, once=NAME),
+    Row(1, "CKP-SUPPLY-ONCE", "checkpointer.supply", _id, KEPT_KEY, _value).example(Own.ID, "k", 2),
+    Row(1, "CKP-APPEND-ONCE", "checkpointer.append", _id, _value, once=NAME)
+    .example(Own.ID, 2)
+    .example(Own.ID, 2, once="once"),
     ADVANCE,
 )
 _CLAIMS = (
-    Row(4, "CKP-CLAIM-ONE", "checkpointer.claim", _id, WINDOW, WINDOW, worker=NAME),
-    Row(2, "CKP-RENEW-LIVE", "checkpointer.renew", _holder, WINDOW),
-    Row(2, "CKP-EXTEND-GRANT", "checkpointer.extend", _holder, WINDOW, WINDOW),
-    Row(2, "CKP-RELEASE-FREE", "checkpointer.release", _holder),
-    Row(1, "CKP-RESTART", "checkpointer.restart", _holder, _value, after=_message),
-    Row(1, "CKP-DISCARD-ALL", "checkpointer.discard", _id),
+    Row(4, "CKP-CLAIM-ONE", "checkpointer.claim", _id, WINDOW, WINDOW, worker=NAME).example(
+        Own.ID, LATE, LATE, on=("released",)
+    ),
+    Row(2, "CKP-RENEW-LIVE", "checkpointer.renew", _holder, WINDOW).example(
+        Own.HOLDER, LATE, on=("running", "released")
+    ),
+    Row(2, "CKP-EXTEND-GRANT", "checkpointer.extend", _holder, WINDOW, WINDOW).example(
+        Own.HOLDER, LATE, LATE, on=("running", "released")
+    ),
+    Row(2, "CKP-RELEASE-FREE", "checkpointer.release", _holder).example(Own.HOLDER),
+    Row(1, "CKP-RESTART", "checkpointer.restart", _holder, _value, after=_message).example(
+        Own.HOLDER, 2, on=("filled",)
+    ),
+    Row(1, "CKP-DISCARD-ALL", "checkpointer.discard", _id).example(Own.ID, on=("filled",)),
 )
 _WAKEUPS = (
-    Row(4, "SCH-NEXT-ONE", "scheduler.next_delivery", (ZERO,)),
+    Row(4, "SCH-NEXT-ONE", "scheduler.next_delivery", (ZERO,)).example(ZERO, on=("due",)),
     _MAKE_DUE,
-    Row(2, "SCH-RENEW-NAME", "scheduler.renew", _delivery),
-    Row(2, "SCH-WAKE-COUNT", "scheduler.wake_at", _delivery, DUE, attempt=(3, 4), lapses=(1, 2)),
-    Row(1, "SCH-DONE-ANSWERS", "scheduler.done", _delivery),
-    Row(1, "SCH-BURY-KEEPS", "scheduler.give_up", _delivery, NAME),
-    Row(1, "SCH-CANCEL-ALL", "scheduler.cancel", _id),
+    Row(2, "SCH-RENEW-NAME", "scheduler.renew", _delivery).example(Own.DELIVERY),
+    Row(
+        2, "SCH-WAKE-COUNT", "scheduler.wake_at", _delivery, DUE, attempt=(3, 4), lapses=(1, 2)
+    ).example(Own.DELIVERY, Own.DUE, attempt=5),
+    Row(1, "SCH-DONE-ANSWERS", "scheduler.done", _delivery).example(
+        Own.DELIVERY, on=("running", "woken")
+    ),
+    Row(1, "SCH-BURY-KEEPS", "scheduler.give_up", _delivery, NAME).example(Own.DELIVERY, "reason"),
+    Row(1, "SCH-CANCEL-ALL", "scheduler.cancel", _id).example(Own.ID),
     ADVANCE,
 )
 _TURNS = (
     BEGIN,
     START,
-    Row(3, "DUR-ARRIVE", "arrive", _id, KEY, _value, asked=YES, ahead=AHEAD),
-    Row(3, "DUR-DELIVER", "deliver", _id, _value, once=NAME, asked=YES),
+    Row(3, "DUR-ARRIVE", "arrive", _id, KEY, _value, asked=YES, ahead=AHEAD).example(
+        Own.ID, "k", 2, on=("waiting",)
+    ),
+    Row(3, "DUR-DELIVER", "deliver", _id, _value, once=NAME, asked=YES)
+    .example(Own.ID, 2, once="once", on=("waiting",))
+    .example(Own.ID, 2, on=("waiting",)),
     DELETE,
-    Row(3, "DUR-KEEP", "renew", _turn, waiting=_some(WAIT)),
+    Row(3, "DUR-KEEP", "renew", _turn, waiting=_some(WAIT)).example(Own.TURN),
     Row(1, "CKP-EXTEND-GRANT", "checkpointer.extend", _holder, BUDGET, (LEASE,)),
-    Row(4, "DUR-FINISH", "finish", _turn, _value, seen=_message),
-    Row(3, "DUR-RESTART", "restart", _turn, _value, after=_message),
-    Row(3, "DUR-PAUSE", "pause", _turn, (None, None, *DUE), waiting=_some(WAIT)),
+    Row(4, "DUR-FINISH", "finish", _turn, _value, seen=_message).example(Own.TURN, 2),
+    Row(3, "DUR-RESTART", "restart", _turn, _value, after=_message).example(
+        Own.TURN, 2, on=("filled",)
+    ),
+    Row(3, "DUR-PAUSE", "pause", _turn, (None, None, *DUE), waiting=_some(WAIT)).example(
+        Own.TURN, Own.CLAIMED_AT
+    ),
     Row(1, "DUR-PAUSE-SAID", "pause", _turn, DUE, waiting=_some(WAIT), reason=NAME, trace=NAME),
-    Row(3, "DUR-FAIL", "fail", _turn, NAME, (None, None, BRIEF, SOON), trace=NAME, attempt=(1, 5)),
-    Row(1, "DUR-HAND-BACK", "hand_back", _turn, (ZERO, SOON)),
+    Row(3, "DUR-FAIL", "fail", _turn, NAME, (None, None, BRIEF, SOON), trace=NAME, attempt=(1, 5))
+    .example(Own.TURN, "reason", AT_ONCE)
+    .example(Own.TURN, "reason", None),
+    Row(1, "DUR-HAND-BACK", "hand_back", _turn, (ZERO, SOON)).example(Own.TURN, ZERO),
     SLEEP,
     _MAKE_DUE,
     *_RECORDS,
 )
 _OPTIONAL = (
     Row(1, "CKP-LOAD-ISOLATED", "checkpointer.supply", _id, (UNREADABLE,), (UNREADABLE,)),
-    Row(4, "STA-ATOMIC", "start_many", _some(lambda draw: _start(draw, draw(DRAWN_IDS)))),
-    Row(1, "STA-NEW", "start_if_new", _start),
+    Row(4, "STA-ATOMIC", "start_many", _some(lambda draw: _start(draw, draw(DRAWN_IDS)))).example(
+        Own.STARTS, on=("deleted",)
+    ),
+    Row(1, "STA-NEW", "start_if_new", _start).example(Own.START, on=("deleted",)),
     DELIVER_OR_START,
     Row(1, "STA-ENDING", "checkpointer.record", _holder, _ending, YES),
-    Row(1, "STA-PRIORITIZE", "prioritize", _id, AHEAD),
-    Row(2, "DUR-REVIVE", "revive", _id),
+    Row(1, "STA-PRIORITIZE", "prioritize", _id, AHEAD).example(Own.ID, LATE),
+    Row(2, "DUR-REVIVE", "revive", _id).example(Own.ID, on=("failed",)),
     Row(2, "CAT-SWEEP", "sweep", PAST),
-    Row(3, "TAG-SET", "tag", _holder, TAGS + UNTAG),
-    Row(3, "STR-PUBLISH-RISING", "checkpointer.publish", _holder, NAME, _some(_value), keep=FEW),
+    Row(3, "TAG-SET", "tag", _holder, TAGS + UNTAG).example(
+        Own.HOLDER, {"a": "1", "b": None}, on=("tagged",)
+    ),
+    Row(
+        3, "STR-PUBLISH-RISING", "checkpointer.publish", _holder, NAME, _some(_value), keep=FEW
+    ).example(Own.HOLDER, "step", [1, 2, 3]),
     ENTER,
     Row(3, "PLC-END", "checkpointer.enter", _holder, NAME, KEPT_STEP).always(
         most=FEW, keep=(BRIEF, SOON, LATE)
     ),
     LEAVE,
-    Row(2, "PLC-DROP", "drop", NAME, _kept_slot),
+    Row(2, "PLC-DROP", "drop", NAME, _kept_slot).example(
+        Own.ID, Own.KEPT_SLOT, on=("in a kept slot",)
+    ),
     ACQUIRE,
-    Row(4, "LIM-WAKE", "vacate", _holder, _slots, (DAY,)),
-    Row(1, "LIM-WITHDRAW", "withdraw", _id, ("m", *WAIT_LISTS)),
-    Row(2, "QUE-PUT-BACK", "put_back", _turn),
-    Row(1, "QUE-PAUSE", "pause_queue", QUEUE),
-    Row(2, "QUE-RESUME", "resume_queue", QUEUE),
-    Row(1, "CAT-ANNOUNCE", "announce", NAME, FEW, (None, (), ("a", "ba")), (ZERO, SOON)),
+    Row(4, "LIM-WAKE", "vacate", _holder, _slots, (DAY,)).example(
+        Own.HOLDER, Own.SLOTS, LATE, on=("admitted",)
+    ),
+    Row(1, "LIM-WITHDRAW", "withdraw", _id, ("m", *WAIT_LISTS)).example(
+        Own.ID, Own.ID, on=("in a wait list",)
+    ),
+    Row(2, "QUE-PUT-BACK", "put_back", _turn).example(Own.TURN),
+    Row(1, "QUE-PAUSE", "pause_queue", QUEUE).example(Own.ID),
+    Row(2, "QUE-RESUME", "resume_queue", QUEUE).example(Own.ID, on=("paused",)),
+    Row(1, "CAT-ANNOUNCE", "announce", NAME, FEW, (None, (), ("a", "ba")), (ZERO, SOON)).example(
+        Own.ID, 2, ["name"], LATE, on=("announced",)
+    ),
 )
-WRITES = frozenset(row.method for row in (*_CLAIMS, *_WAKEUPS, *_TURNS, *_OPTIONAL))
+# No program draws it: only the harness can make an effect, and the model cannot apply that.
+_TRANSACT = Row(0, "CKP-TRANSACT-ONCE", "checkpointer.transact").example(
+    Own.HOLDER, "k", Own.EFFECT
+)
+WRITE_ROWS = tuple(dict.fromkeys((*_RECORDS, *_CLAIMS, *_WAKEUPS, *_TURNS, *_OPTIONAL, _TRANSACT)))
+WRITES = frozenset(row.method for row in WRITE_ROWS)
 
 # -------------------------------------------------------------------------------------------- reads
 

@@ -1,0 +1,64 @@
+"""The fixed calls of a row, which the suite cancels, races and deprives of their replies."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from datetime import timedelta
+from enum import Enum, auto
+from typing import Literal, TypeAlias
+
+AT_ONCE = timedelta(milliseconds=1)  # a delay that is over when the workflow is observed
+
+Scene: TypeAlias = Literal[
+    "running",
+    "filled",
+    "released",
+    "taken over",
+    "woken",
+    "due",
+    "waiting",
+    "failed",
+    "finished",
+    "deleted",
+    "tagged",
+    "paused",
+    "announced",
+    "in a slot",
+    "in a kept slot",
+    "at a full limit",
+    "admitted",
+    "in a wait list",
+]
+"""The state of the workflow before the call."""
+
+
+class Own(Enum):
+    """An argument that belongs to the workflow on which an example is tried.
+
+    Its id is also the name of its limit, counter, worker and paused queue.
+    """
+
+    ID = auto()
+    TURN = auto()
+    HOLDER = auto()
+    DELIVERY = auto()
+    DUE = auto()
+    CLAIMED_AT = auto()
+    START = auto()
+    STARTS = auto()
+    SLOTS = auto()
+    KEPT_SLOT = auto()
+    EFFECT = auto()
+
+    def __repr__(self) -> str:
+        return self.name.lower()
+
+
+@dataclass(frozen=True)
+class Example:
+    """The arguments of a call, and the scenes in which it is made."""
+
+    args: tuple[object, ...]
+    options: Mapping[str, object]
+    scenes: tuple[Scene, ...]

@@ -1,0 +1,165 @@
+"""Prepares a workflow for an example of the table, and reads what the call has changed."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from dataclasses import dataclass
+from datetime import timedelta
+from functools import partial
+from typing import TypeAlias, TypeVar, cast
+
+from durable_conformance._models.programs.examples import AT_ONCE, Own, Scene
+from durable_conformance._support.context import LONG, NOW, Bench
+from durable_core import contract
+from durable_core.contract import Delivery, Durable, KeptSlot, Pass, Slot, Start, Turn, offers
+
+T = TypeVar("T")
+
+
+@dataclass(frozen=True)
+class Target:
+    """A workflow in a turn, and the instance through which it is written or read."""
+
+    bench: Bench
+    durable: Durable[object]
+    turn: Turn
+
+    @property
+    def workflow(self) -> str:
+        """The id."""
+        return self.turn.holder.workflow
+
+    @property
+    def holder(self) -> Pass:
+        """The turn's pass."""
+        return self.turn.holder
+
+    @property
+    def delivery(self) -> Delivery:
+        """The turn's delivery."""
+        return self.turn.delivery
+
+    @property
+    def records(self) -> contract.Checkpointer[object]:
+        """The instance's checkpointer."""
+        return self.durable.checkpointer
+
+    def as_a(self, protocol: Callable[..., T]) -> T:
+        """Returns the part of the instance that has an optional protocol."""
+        of_records = protocol in (contract.Streams, contract.Places)
+        return cast("T", self.records if of_records else self.durable)  # see `has_method`
+
+    def resolve(self, argument: object) -> object:
+        """Returns an argument of an example as it is for this workflow."""
+        if not isinstance(argument, Own):
+            return argument
+        if argument is Own.EFFECT:
+            return self.bench.effects.add(self.workflow, 1)
+        start = Start(self.workflow, 2, tags={"a": "1"}, note="note")
+        values: dict[Own, object] = {
+            Own.ID: self.workflow,
+            Own.TURN: self.turn,
+            Own.HOLDER: self.holder,
+            Own.DELIVERY: self.delivery,
+            Own.DUE: self.delivery.due,
+            Own.CLAIMED_AT: self.holder.at,
+            Own.START: start,
+            Own.STARTS: [start],
+            Own.SLOTS: [Slot(self.workflow, "step", 1)],
+            Own.KEPT_SLOT: KeptSlot(self.workflow, "step", self.holder.token),
+        }
+        return values[argument]
+
+
+Action: TypeAlias = Callable[[Target], Awaitable[object]]
+
+
+async def _fill(on: Target) -> None:
+    await on.records.record(on.holder, "k", "first")
+    await on.records.append(on.workflow, "unread")
+
+
+async def _release(on: Target) -> None:
+    await on.records.release(on.holder)
+
+
+async def _enter(on: Target, step: str = "step", keep: timedelta | None = None) -> None:
+    await on.as_a(contract.Places).enter(on.holder, on.workflow, step, most=1, keep=keep)
+
+
+async def _acquire(on: Target, step: str = "step") -> None:
+    await on.as_a(contract.WaitList).acquire(on.holder, [Slot(on.workflow, step, 1)], LONG)
+
+
+SCENES: Mapping[Scene, Sequence[Action]] = {
+    "running": [],
+    "filled": [_fill],
+    "released": [_release],
+    "taken over": [_release, lambda on: on.bench.claim(on.workflow)],
+    "woken": [lambda on: on.durable.scheduler.make_due(on.workflow)],
+    "due": [lambda on: on.durable.hand_back(on.turn, NOW), lambda on: on.bench.elapse(AT_ONCE)],
+    "waiting": [lambda on: on.durable.pause(on.turn, None)],
+    "failed": [lambda on: on.durable.fail(on.turn, "reason", None)],
+    "finished": [lambda on: on.durable.finish(on.turn, 2)],
+    "deleted": [lambda on: on.durable.delete(on.workflow)],
+    "tagged": [lambda on: on.as_a(contract.Tags).tag(on.holder, {"a": "0", "b": "0"})],
+    "paused": [lambda on: on.as_a(contract.Queues).pause_queue(on.workflow)],
+    "announced": [lambda on: on.as_a(contract.Roster).announce(on.workflow, 1, ["name"], LONG)],
+    "in a slot": [_enter],
+    "in a kept slot": [partial(_enter, keep=LONG)],
+    "at a full limit": [partial(_enter, step="other")],
+    "admitted": [_acquire],
+    "in a wait list": [_acquire, partial(_acquire, step="other")],
+}
+
+
+async def _applied(on: Target) -> int:
+    return await on.bench.effects.applied(on.workflow)
+
+
+async def _stream(on: Target) -> object:
+    return [one.value for one in await on.as_a(contract.Streams).published(on.workflow)]
+
+
+async def _tags(on: Target) -> object:
+    if not offers(store := on.durable, contract.Tags):
+        return None
+    found = await store.workflows(prefix=on.workflow, tags={"a": "1"})
+    return {"tags": dict(await store.tags_of(on.workflow)), "is found": bool(found)}
+
+
+async def _is_paused(on: Target) -> bool:
+    return any(
+        one.paused for one in await on.as_a(contract.Queues).queues() if one.queue == on.workflow
+    )
+
+
+async def _profile(on: Target) -> object:
+    roster = await on.as_a(contract.Roster).roster()
+    return [(one.concurrency, one.names) for one in roster if one.worker == on.workflow]
+
+
+async def _is_full(on: Target) -> bool:
+    rival = await on.bench.claim(on.bench.workflow(), by=on.records)
+    return await on.as_a(contract.Places).enter(rival, on.workflow, "step", most=1) is not None
+
+
+async def _limit(on: Target) -> object:
+    limits = await on.as_a(contract.WaitList).limits(limit=1_000)
+    return [(one.taken, one.waiting) for one in limits if one.name == on.workflow]
+
+
+_INSPECTIONS: Mapping[tuple[str, ...], Action] = {
+    ("CKP-TRANSACT",): _applied,
+    ("STR-",): _stream,
+    ("STA-", "TAG-"): _tags,
+    ("QUE-PAUSE", "QUE-RESUME"): _is_paused,
+    ("CAT-ANNOUNCE",): _profile,
+    ("PLC-",): _is_full,
+    ("LIM-",): _limit,
+}
+
+
+def inspection_for(clause: str) -> Action | None:
+    """Returns the read of what a write of a clause changes besides records, claim and wakeup."""
+    return next((read for family, read in _INSPECTIONS.items() if clause.startswith(family)), None)

@@ -1,0 +1,62 @@
+"""A new method of the contract enters the table of calls, or says here why it does not."""
+
+from typing import Protocol, get_args
+
+from durable_conformance._models.programs import table
+from durable_conformance._models.programs.examples import Scene
+from durable_conformance._suite._scenes import SCENES
+from durable_conformance.clauses import clauses
+from durable_core import contract
+
+ROWS = {*table.WRITE_ROWS}.union(*((*mix.reads, *mix.lists) for mix in table.MIXES.values()))
+OF_THE_CHECKPOINTER = "Checkpointer Excerpts Streams StreamEnd Places RecordSearch ValueSearch"
+HALVES = dict.fromkeys(OF_THE_CHECKPOINTER.split(), "checkpointer.") | {"Scheduler": "scheduler."}
+EXCLUDED = {
+    "it is a codec's, and programs run with two codecs": """
+        CheckpointCodec.encode CheckpointCodec.decode HidingCodec.hides_values
+    """,
+    "no other call changes its answer": """
+        Checkpointer.roundtrip Checkpointer.describe Scheduler.lease Scheduler.describe
+        Durable.describe StandIn.is_test_double NamedQueue.queue Coded.coding OwnClock.monotonic
+    """,
+    "the machine itself calls it": """
+        Durable.checkpointer Durable.scheduler Scheduler.now QueueViews.in_queue
+    """,
+    "it decides only how long a caller waits": """
+        Durable.watch Watcher.watch Watchable.watching Affinity.prefer
+    """,
+    "an estimate has no one right value": """
+        CountEstimator.estimate_counts QueueEstimator.estimate_queues
+    """,
+    "it needs a transaction of the application, which the model cannot join": """
+        Host.guest Host.wait_for_guests Guest.joined Guest.apply GuestPublisher.publish_in
+        Joiner.joined JoinedReader.last_records JoinedAge.age_of CommitExplainer.explain_commit
+        SingleWriter.step_turn SingleWriter.is_locked_by_caller WorkflowLocks.refuse_callers_lock
+    """,
+}
+
+
+def test_every_method_of_every_protocol_has_a_row_or_a_reason():
+    in_the_table = {row.method for row in ROWS}
+    without_a_row = {
+        f"{name}.{method}"
+        for name, kind in vars(contract).items()
+        if isinstance(kind, type) and Protocol in kind.__bases__
+        for method in vars(kind)
+        if not method.startswith("_") and HALVES.get(name, "") + method not in in_the_table
+    }
+    assert without_a_row == {name for names in EXCLUDED.values() for name in names.split()}
+
+
+def test_every_write_has_an_example():
+    """`advance` is the clock's. `sweep` names no workflow, so `Purge` judges it."""
+    assert table.WRITES - {row.method for row in ROWS if row.examples} == {"advance", "sweep"}
+
+
+def test_every_scene_is_prepared_and_used():
+    used = {scene for row in ROWS for example in row.examples for scene in example.scenes}
+    assert used == set(SCENES) == set(get_args(Scene))
+
+
+def test_every_row_names_a_clause():
+    assert {row.clause for row in ROWS} <= clauses().keys()
