@@ -4,17 +4,24 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
-from contextlib import AbstractContextManager, ExitStack, asynccontextmanager
-from dataclasses import dataclass
+from contextlib import (
+    AbstractAsyncContextManager,
+    AbstractContextManager,
+    ExitStack,
+    asynccontextmanager,
+)
 from datetime import timedelta
+from functools import partial
 from typing import ClassVar
 
 from redis.asyncio import Redis
 from redis.asyncio.cluster import RedisCluster
 from redis.asyncio.sentinel import Sentinel
 
+import durable_core
+from conformance.harnesses.wires import LossyWire
 from durable_conformance import Effects, Harness, Hook, Meter, Opening, Wire
-from durable_conformance.proxy import Fault, Proxy
+from durable_conformance.proxy import Proxy
 from durable_conformance.servers import Flavour, RedisServer, redis, redis_cluster, sentinel
 from durable_core.contract import Durable
 from durable_redis import (
@@ -66,22 +73,6 @@ class RedisEffects(Effects[LuaEffect]):
 
     async def applied(self, counter: str, /) -> int:
         return int(await self._harness.observer.get(self._key(counter)) or 0)
-
-
-@dataclass
-class LossyWire:
-    """The store behind a proxy that loses replies."""
-
-    stores: object
-    proxy: Proxy
-    faults: list[Fault]
-
-    def lose_reply(self) -> None:
-        self.faults.append(self.proxy.lose_reply(b"EVAL"))
-
-    @property
-    def lost(self) -> int:
-        return sum(fault.struck for fault in self.faults)
 
 
 class RedisMeter:
@@ -137,6 +128,7 @@ class RedisHarness(Harness[LuaEffect]):
             "skew",
             "streams",
             "places",
+            "opener",
         }
     )
     lacks: ClassVar[Mapping[Hook, str]] = {
@@ -144,6 +136,7 @@ class RedisHarness(Harness[LuaEffect]):
         "joined": "a transaction of Redis gives nothing back before its end",
         "halves": "it makes its halves itself, on one client",
     }
+    absent: ClassVar[Mapping[str, str]] = {"create": "it has no schema"}
     window = timedelta(milliseconds=500)
     cluster: ClassVar[bool] = False
     partitions: ClassVar[int] = 1
@@ -192,6 +185,19 @@ class RedisHarness(Harness[LuaEffect]):
             scheduler=self.scheduler,
         )
 
+    def url(self, at: Opening) -> str:
+        """Give the URL by which an application opens the store."""
+        return at.address
+
+    def opener(self, at: Opening, /) -> Callable[..., AbstractAsyncContextManager[object]]:
+        return partial(
+            durable_core.open,
+            self.url(at),
+            namespace=at.name,
+            partitions=self.partitions,
+            stream=self.scheduler is RedisStreamScheduler,
+        )
+
     def effects(self, at: Opening, /) -> RedisEffects:
         return RedisEffects(self, at)
 
@@ -224,7 +230,7 @@ class RedisHarness(Harness[LuaEffect]):
                 connected(proxy.url, self.cluster, self.options) as client,
                 self.built(client, at) as durable,
             ):
-                yield LossyWire(durable, proxy, [])
+                yield LossyWire(durable, proxy, b"EVAL")
 
     @asynccontextmanager
     async def meter(self, at: Opening, stores: Durable[LuaEffect], /) -> AsyncGenerator[Meter]:
@@ -265,7 +271,7 @@ class SplitRedisHarness(RedisHarness):
     """A bare checkpointer and a bare scheduler, as a stranger would give them, put together."""
 
     name = "Redis, split"
-    offers = RedisHarness.offers - {"retention"}
+    offers = RedisHarness.offers - {"retention", "opener"}
     lacks: ClassVar[Mapping[Hook, str]] = {
         "clock": RedisHarness.lacks["clock"],
         "joined": RedisHarness.lacks["joined"],
@@ -304,7 +310,7 @@ class SplitRedisHarness(RedisHarness):
                 connected(proxy.url, self.cluster, self.options) as client,
                 self._split(client, at) as durable,
             ):
-                yield LossyWire(durable, proxy, [])
+                yield LossyWire(durable, proxy, b"EVAL")
 
 
 class RedisClusterHarness(RedisHarness):
@@ -320,6 +326,9 @@ class RedisClusterHarness(RedisHarness):
         self._exits = ExitStack()
         self._cluster = self._exits.enter_context(redis_cluster(self.flavour))
         return self._cluster.url
+
+    def url(self, at: Opening) -> str:
+        return at.address.replace("redis://", "redis+cluster://")
 
     async def restart(self, at: Opening, /) -> None:
         await asyncio.to_thread(self._away, [node.stop for node in self._cluster.nodes])
@@ -348,7 +357,7 @@ class RedisClusterHarness(RedisHarness):
                 connected(at.address, True, options) as client,
                 self.built(client, at) as durable,
             ):
-                yield LossyWire(durable, proxy, [])
+                yield LossyWire(durable, proxy, b"EVAL")
 
     @asynccontextmanager
     async def meter(self, at: Opening, stores: Durable[LuaEffect], /) -> AsyncGenerator[Meter]:
@@ -411,6 +420,11 @@ class SentinelRedisHarness(RedisHarness):
         watched = self._exits.enter_context(sentinel())
         self._server = watched.primary
         return f"{watched.name} {' '.join(str(port) for _, port in watched.addresses)}"
+
+    def url(self, at: Opening) -> str:
+        name, *ports = at.address.split()
+        hosts = ",".join(f"127.0.0.1:{port}" for port in ports)
+        return f"redis+sentinel://{hosts}/{name}/0"
 
     @asynccontextmanager
     async def connected(

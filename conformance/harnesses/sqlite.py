@@ -4,11 +4,18 @@ from __future__ import annotations
 
 import sqlite3
 from collections.abc import AsyncGenerator, Callable, Mapping
-from contextlib import AbstractContextManager, asynccontextmanager, closing
+from contextlib import (
+    AbstractAsyncContextManager,
+    AbstractContextManager,
+    asynccontextmanager,
+    closing,
+)
 from datetime import timedelta
+from functools import partial
 from pathlib import Path
 from typing import ClassVar
 
+import durable_core
 from conformance.harnesses.applications import on_sqlite
 from durable_conformance import Application, Effects, Harness, Hook, Meter, Opening
 from durable_conformance.harness import BlockingApplication
@@ -154,6 +161,7 @@ class SqliteHarness(Harness[SqliteEffect]):
             "stall",
             "streams",
             "places",
+            "opener",
             "retention",
         }
     )
@@ -190,6 +198,9 @@ class SqliteHarness(Harness[SqliteEffect]):
     def given(self, durable: SqliteDurable) -> Durable[SqliteEffect]:
         """Give what `open` gives of an instance."""
         return durable
+
+    def opener(self, at: Opening, /) -> Callable[..., AbstractAsyncContextManager[object]]:
+        return partial(durable_core.open, at.folder / f"{at.name}.db")
 
     def effects(self, at: Opening, /) -> SqliteEffects:
         return SqliteEffects(path_of(at))
@@ -231,7 +242,7 @@ class SplitSqliteHarness(SqliteHarness):
     """Two halves on one file, each by itself, as a stranger would give them, put together."""
 
     name = "Sqlite, split"
-    offers = SqliteHarness.offers - {"joined", "halves", "retention"}
+    offers = SqliteHarness.offers - {"joined", "halves", "retention", "opener"}
     lacks: ClassVar[Mapping[Hook, str]] = {**SqliteHarness.lacks, "retention": "nothing expires"}
 
     def given(self, durable: SqliteDurable) -> Durable[SqliteEffect]:
