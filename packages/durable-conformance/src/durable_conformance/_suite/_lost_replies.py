@@ -17,6 +17,7 @@ from durable_conformance._support.suspensions import MOST_WAITS
 from durable_core.contract import Finished
 
 _SECONDS = 7
+_SECONDS_OF_SWEEP = 2
 _GROUP = 8  # writes, which are observed together
 
 
@@ -58,7 +59,7 @@ async def _lose_in_group(bench: Bench, wire: Line, writes: Sequence[Write]) -> i
 
 async def lose_replies_of_sweep(bench: Bench, wire: Line) -> None:
     """Checks `sweep` at each reply. Its count is not compared, since it may do a part."""
-    is_time_up = bench.allow(_SECONDS / 4)
+    is_time_up = bench.allow(_SECONDS_OF_SWEEP)
     for position in wire.positions():
         if position and is_time_up():
             bench.leave_out("the later lost replies of sweep")
