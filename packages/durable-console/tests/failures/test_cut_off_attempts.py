@@ -14,6 +14,7 @@ from asking import ask
 from durable_console import console
 from durable_console._cli import workflow_text
 from durable_console._service.run_history.run_times import times_of
+from durable_console._service.run_view import RunView
 from durable_core import GiveUp, Retry, Run, Worker, cancel, raise_if_cancelled, revive, status
 from durable_flow import workflow
 from durable_flow._timeline.timeline import build_timeline
@@ -67,7 +68,7 @@ class Desk(World):
         one, now = await status(store, "w/1"), await store.scheduler.now()
         failure, history = await store.failure("w/1"), await store.checkpointer.history("w/1")
         timeline = build_timeline(one, history, failure, now, store.scheduler.lease)
-        text = workflow_text.workflow(one, timeline, failure, now, values=False)
+        text = workflow_text.workflow(RunView(one, {}, failure=failure, now=now, timeline=timeline))
         self.rows = text.partition("WORKER")[2].strip().split("\n\n")[0].splitlines()
         self.times = times_of(one, timeline, now)
         self.page = (await ask(console(store), "/workflow?id=w/1")).text

@@ -9,6 +9,7 @@ from workbench import Workbench
 from asking import ask
 from durable_console import console
 from durable_console._cli import workflow_text
+from durable_console._service.run_view import RunView
 from durable_core import Retry, Run, start, status
 from durable_flow._timeline.timeline import build_timeline
 from durable_flow.blocking import BlockingClient
@@ -32,7 +33,7 @@ class Desk(Workbench):
         one, now = await status(store, "ingest/1"), await store.scheduler.now()
         failure = await store.failure("ingest/1")
         timeline = build_timeline(one, await store.checkpointer.history("ingest/1"), failure, now)
-        text = workflow_text.workflow(one, timeline, failure, now, values=False)
+        text = workflow_text.workflow(RunView(one, {}, failure=failure, now=now, timeline=timeline))
         page = (await ask(console(store), "/workflow?id=ingest/1")).text
         assert page.count(">worker lost<") == text.count(LOST)
         rows = text.partition("WORKER")[2].strip().split("\n\n")[0].splitlines()
@@ -88,4 +89,4 @@ async def test_the_cause_of_an_interrupted_pass_is_not_guessed_beside_a_lost_wor
     one, now = await status(store, "ingest/1"), await store.scheduler.now()
     timeline = build_timeline(one, await store.checkpointer.history("ingest/1"), None, now)
     assert timeline.passes[0].was_cut
-    assert "interrupted" not in workflow_text.workflow(one, timeline, None, now, values=False)
+    assert "interrupted" not in workflow_text.workflow(RunView(one, {}, now=now, timeline=timeline))

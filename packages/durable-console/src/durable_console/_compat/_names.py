@@ -5,7 +5,7 @@ _STATE = {"State": ("durable_core.contract:State", None)}
 FORMER = {
     "durable_console._cli.tables": {
         "Failure": ("durable_core.contract:Failure", None),
-        "workflow": ("durable_console._cli.workflow_text:workflow", None),
+        "workflow": ("durable_console._compat._workflow_text:workflow", None),
     },
     "durable_console._cli.without_catalog": {
         **_STATE,

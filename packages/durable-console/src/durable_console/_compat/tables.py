@@ -14,7 +14,7 @@ from durable_console._cli.tables import (
 from durable_console._cli.tables import (
     stream_entry as told,
 )
-from durable_console._cli.workflow_text import workflow
+from durable_console._compat._workflow_text import workflow
 
 __all__ = [
     "doing",

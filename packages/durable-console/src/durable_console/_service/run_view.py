@@ -1,0 +1,219 @@
+"""The one reading of a run, from which its text, its JSON and its page are made.
+
+To show something new, add a field to `RunView`, and collect it in `_read`.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from datetime import UTC, datetime
+
+from durable_console._service.reading import other_queues
+from durable_console._service.reading.encoded import read_history
+from durable_console._service.reading.search import tags_of
+from durable_console._service.recovery.advice import advise
+from durable_console._service.recovery.consequences import consequences_of
+from durable_console._service.recovery.families import Families
+from durable_console._service.recovery.offers import Recovery
+from durable_console._service.recovery.pivots import Pivot
+from durable_console._service.recovery.stuck_parents import StuckParent, search_among
+from durable_console._service.run_history.numbered_runs import is_numbered
+from durable_console._service.status.holdings import Holding, holdings_of
+from durable_console._service.status.last_entry import read_last_entry
+from durable_console._service.status.nouns import Noun, noun_of_run
+from durable_console._service.status.obstacles import Obstacle
+from durable_console._service.status.remarks import Remarks, read_remarks
+from durable_console._service.status.tree import Tree, read_tree
+from durable_console._service.status.unknown_outcomes import with_unknown_outcomes
+from durable_core import Store
+from durable_core.contract import Failure, Listed, Published, Written
+from durable_flow._timeline.status import status_from_history
+from durable_flow._timeline.timeline import Row, Timeline, build_timeline
+
+_NO_TIME = datetime.min.replace(tzinfo=UTC)
+_NO_TIMELINE = Timeline(
+    rows=(),
+    passes=(),
+    messages=(),
+    input=None,
+    outcome=None,
+    cancelled=None,
+    parent="",
+    failed_step="",
+)
+
+
+@dataclass(frozen=True, slots=True)
+class Scope:
+    """The parts that cost calls to the store, and that not every output shows.
+
+    Attributes:
+        timeline: Whether to read `now`, `timeline` and `noun`.
+        last_entry: Whether to read the last entry of the run's stream.
+        consequences: Whether to read what to know before a cancellation, a deletion or a fork.
+        most_descendants: How many descendants to read. They need the timeline.
+        most_relatives: How many histories of the run's family to read for the advice.
+    """
+
+    timeline: bool = True
+    last_entry: bool = True
+    consequences: bool = False
+    most_descendants: int = 0
+    most_relatives: float = math.inf
+
+
+@dataclass(frozen=True, slots=True)
+class Descendants:
+    """The tree of a run, the remarks on its members, and those that wait for a child in vain."""
+
+    tree: Tree
+    remarks: Remarks
+    stuck: Sequence[StuckParent]
+
+
+@dataclass(slots=True)
+class RunView:
+    """What is known of a run. A field keeps its default if the scope or the store lacks it.
+
+    Attributes:
+        has_catalog: Without a catalog, the state "waiting" stands for any that is not an end.
+        own_queue: The queue that the store was opened for.
+        is_numbered: Whether it is one of the runs of `start_next`.
+    """
+
+    listed: Listed
+    history: Mapping[str, Written]
+    has_catalog: bool = True
+    own_queue: str = ""
+    failure: Failure | None = None
+    tags: Mapping[str, str] = field(default_factory=dict[str, str])
+    holdings: Sequence[Holding] = ()
+    remarks: Remarks = field(default_factory=Remarks)
+    recovery: Recovery = field(default_factory=Recovery)
+    last_entry: Published[object] | None = None
+    now: datetime = _NO_TIME
+    timeline: Timeline = field(default_factory=lambda: _NO_TIMELINE)
+    noun: Noun = "workflow"
+    descendants: Descendants | None = None
+    before_cancel: Sequence[str] = ()
+    before_delete: Sequence[str] = ()
+    is_numbered: bool = False
+
+    @property
+    def workflow(self) -> str:
+        """Its id."""
+        return self.listed.workflow
+
+    @property
+    def is_finished(self) -> bool:
+        """Whether it has a result, or has ended as cancelled."""
+        return self.listed.state == "finished"
+
+    @property
+    def is_state_known(self) -> bool:
+        """Whether more is known than that it has not ended."""
+        return self.has_catalog or self.listed.state != "waiting"
+
+    @property
+    def obstacle(self) -> Obstacle | None:
+        """What keeps it from running."""
+        return self.remarks.obstacles.get(self.workflow)
+
+    @property
+    def outlives_cancellation(self) -> bool:
+        """Whether a step still runs that its cancellation should have stopped."""
+        return self.workflow in self.remarks.outliving
+
+    @property
+    def cancellation_request(self) -> Written | None:
+        """A request to cancel it that has not ended it."""
+        return None if self.timeline.was_cancelled else self.timeline.cancelled
+
+    @property
+    def current_failure(self) -> Failure | None:
+        """Its last failure, unless it has finished since."""
+        return None if self.is_finished else self.failure
+
+    @property
+    def result(self) -> Written | None:
+        """What it has returned."""
+        return None if self.timeline.was_cancelled else self.timeline.outcome
+
+    @property
+    def point_of_no_return(self) -> Pivot | None:
+        """On which side of `Saga.finish` it stands, as long as that explains something."""
+        if self.is_finished and self.timeline.cancelled is None:
+            return None
+        return self.recovery.point_of_no_return
+
+    @property
+    def open_questions(self) -> list[Row]:
+        """Its waits for a signal."""
+        return [row for row in self.timeline.rows if row.kind == "answer" and row.ended is None]
+
+
+async def read_run(store: Store, one: Listed, scope: Scope) -> RunView:
+    """Reads a run that the store's catalog lists."""
+    one = await other_queues.in_own_queue(store, one)
+    return await _read(store, RunView(one, await read_history(store, one.workflow)), scope)
+
+
+async def read_run_without_catalog(store: Store, workflow: str, scope: Scope) -> RunView | None:
+    """Reads what the records and the scheduler show. Returns `None` for an unknown id."""
+    history = await read_history(store, workflow)
+    one = await status_from_history(store, workflow, history)
+    if one is None:
+        return None
+    return await _read(store, RunView(one, history, has_catalog=False), scope)
+
+
+async def _read(store: Store, view: RunView, scope: Scope) -> RunView:
+    """Completes a view that has only its status and its history."""
+    view.own_queue = other_queues.own_queue(store)
+    if view.has_catalog:
+        view.failure = await store.failure(view.workflow)
+        view.tags = await tags_of(store, view.workflow)
+        view.holdings = await holdings_of(store, view.listed, view.history)
+    if scope.last_entry:
+        view.last_entry = await read_last_entry(store, view.workflow)
+    if scope.timeline:
+        await _read_timeline(store, view)
+    if scope.most_descendants:
+        view.descendants = await read_descendants(store, view, scope.most_descendants)
+    if view.descendants is not None:  # the tree includes the run itself
+        view.remarks = view.descendants.remarks
+    elif view.has_catalog:
+        view.remarks = await read_remarks(store, [view.listed])
+    await _read_advice(store, view, scope)
+    return view
+
+
+async def _read_timeline(store: Store, view: RunView) -> None:
+    view.now = await store.scheduler.now()
+    lease = store.scheduler.lease if view.has_catalog else None
+    recorded = build_timeline(view.listed, view.history, view.failure, view.now, lease)
+    view.timeline = with_unknown_outcomes(recorded, view.listed, view.history, view.now)
+    if view.has_catalog:
+        view.noun = await noun_of_run(store, view.listed, view.timeline)
+
+
+async def _read_advice(store: Store, view: RunView, scope: Scope) -> None:
+    families = Families(store, most=scope.most_relatives)
+    families.include(view.listed, view.history)
+    view.recovery = await advise(families, view.listed)
+    if scope.consequences:
+        view.before_cancel = await consequences_of(families, "cancel", [view.listed])
+        view.before_delete = await consequences_of(families, "delete", [view.listed])
+        view.is_numbered = await is_numbered(store, view.workflow)
+
+
+async def read_descendants(store: Store, view: RunView, most: int) -> Descendants | None:
+    """Reads the first descendants of a run. Returns `None` without children, or a catalog."""
+    if not (view.has_catalog and view.timeline.children):
+        return None
+    tree = await read_tree(store, view.workflow, most)
+    remarks = await read_remarks(store, tree.listed)
+    stuck = await search_among(store, tree.listed)
+    return Descendants(tree, remarks, stuck.found)
