@@ -8,6 +8,7 @@ from itertools import count
 from typing import NamedTuple
 
 from durable_console._service.run_history.run_details import Run
+from durable_console._service.text.formatting import length
 
 _LEAST_PLACES = 30  # so that few runs do not make wide bars
 _LEAST_HEIGHT = 2.0  # percent
@@ -27,12 +28,28 @@ class RunBar(NamedTuple):
     width: float
     height: float
 
+    @property
+    def y(self) -> float:
+        """Its upper edge."""
+        return round(100 - self.height, 1)
+
+    @property
+    def label(self) -> str:
+        """How its run ended, and how long it took."""
+        took = self.run.took
+        return self.run.state if took is None else f"{self.run.state}, {length(took)}"
+
 
 class DurationChart(NamedTuple):
     """The bars from the first run to the last, and the duration at the top of the scale."""
 
     bars: Sequence[RunBar]
     top: timedelta
+
+    @property
+    def middle(self) -> timedelta:
+        """The duration at half the height."""
+        return self.top / 2
 
 
 def duration_chart(latest_first: Sequence[Run]) -> DurationChart:

@@ -42,6 +42,11 @@ class Typed(NamedTuple):
     label: str
     text: str
 
+    @property
+    def has_lines(self) -> bool:
+        """Whether an input for one line would lose something."""
+        return "\n" in self.text
+
 
 @dataclass(frozen=True, slots=True)
 class RefusedForm:

@@ -1,0 +1,120 @@
+"""The box "What you can do" on the page of a run."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from itertools import groupby
+from operator import attrgetter
+from typing import Literal, NamedTuple, TypeAlias
+
+from durable_console._service.recovery.cautions import Caution
+from durable_console._service.recovery.offers import Action, first_of_each_kind
+from durable_console._service.run_view import RunView
+from durable_console._service.status import attempts
+from durable_console._web.pages import visible
+from durable_console._web.presenters.shortlist import Shortlist
+
+_MOST_OF_KIND = 10  # cautions or actions
+
+Control: TypeAlias = Literal[
+    "other page", "supply", "retry", "end", "give up", "fork", "cancel", "command"
+]
+
+
+class RetryButton(NamedTuple):
+    """The button of a retry, and the sentences beside it."""
+
+    label: str
+    is_primary: bool
+    note: str
+
+
+class AdviceBox:
+    """Offers each action as a form if this console may take it, and else as a command."""
+
+    def __init__(self, view: RunView, may_write: bool, may_change: bool) -> None:
+        self._view = view
+        self._recovery = view.recovery
+        self._may_write = may_write
+        self._may_change = may_change
+        self.advised = _first_actions(view.recovery.advised)
+        self.alternatives = _first_actions(view.recovery.alternatives)
+
+    @property
+    def is_shown(self) -> bool:
+        """Whether there is any advice."""
+        recovery = self._recovery
+        return any((recovery.cautions, recovery.actions, recovery.futility, recovery.notes))
+
+    @property
+    def cautions_by_kind(self) -> list[Shortlist[Caution]]:
+        """The first cautions of each kind."""
+        kind = attrgetter("kind")
+        groups = groupby(sorted(self._recovery.cautions, key=kind), key=kind)
+        return [Shortlist(list(cautions), _MOST_OF_KIND) for _, cautions in groups]
+
+    @property
+    def may_have_compensated(self) -> bool:
+        """Whether giving up a step could run a cleanup for the second time."""
+        hold_up = self._recovery.hold_up
+        return hold_up is not None and hold_up.cause == "raised"
+
+    def control_for(self, action: Action) -> Control:
+        """Returns how to offer an action."""
+        is_own = action.workflow == self._view.workflow
+        if not self._may_write:
+            return "command"
+        if action.kind == "give up":
+            return "give up"
+        if action.kind == "cancel" and is_own and self._recovery.hold_up:
+            return "end"
+        if not self._may_change:
+            return "command"
+        match action.kind:
+            case "supply" | "cancel" | "show" if not is_own:
+                return "other page"
+            case "supply" | "retry" | "cancel":
+                return action.kind
+            case "fork" if is_own and not self._view.listed.other_queue:
+                return "fork"
+            case _:
+                return "command"
+
+    def settles_caution(self, action: Action) -> bool:
+        """Returns whether a caution waits for the result that an action supplies."""
+        return any(one.takes_result and one.call == action.step for one in self._recovery.cautions)
+
+    def retry_button(self, action: Action) -> RetryButton:
+        """Describes a retry. After a run's deadline, that only lets it be cancelled."""
+        recovery = self._recovery
+        is_overdue = action.workflow in recovery.overdue and not self._is_finishing()
+        label = "Retry"
+        if is_overdue:
+            label = "Let its deadline cancel it" if recovery.owed_undos else "End it as cancelled"
+            effect = "Its cleanup runs, and only protected steps resume."
+        elif attempts.has_steps(self._view.timeline):
+            effect = "It keeps its records, and resumes where it stopped. " + visible(action.effect)
+        else:
+            effect = "It runs again, with all its attempts."
+        if recovery.hold_up:
+            label += " the step"
+        if action.workflow != self._view.workflow:
+            label += " its parent"
+        is_primary = action.is_safe and not (action.is_alternative or is_overdue)
+        return RetryButton(label, is_primary, self._condition_of(action) + effect)
+
+    def _condition_of(self, retry: Action) -> str:
+        if retry.has_condition or self._recovery.futility:
+            return f"{retry.said}. "
+        if self._recovery.hold_up and not self._is_finishing():
+            return "Do that if it is still needed, as a refund is. "
+        return ""
+
+    def _is_finishing(self) -> bool:
+        pivot = self._recovery.point_of_no_return
+        return pivot is not None and pivot.side != "before"
+
+
+def _first_actions(actions: Sequence[Action]) -> Shortlist[Action]:
+    shown = first_of_each_kind(actions, _MOST_OF_KIND)
+    return Shortlist(shown, len(shown), total=len(actions))

@@ -1,0 +1,39 @@
+"""A run and its descendants, on its own page or on that of its tree."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from durable_console._service.status.remarks import Remarks
+from durable_console._service.status.tree import Node, Tree
+from durable_console._service.text.formatting import grouped
+
+_DEEPEST = 8  # levels that are indented
+
+
+@dataclass(frozen=True, slots=True)
+class Family:
+    """A tree, and the remarks on its members."""
+
+    tree: Tree
+    remarks: Remarks
+
+    @property
+    def root(self) -> str:
+        """The id of the run."""
+        return self.tree.nodes[0].workflow
+
+    @property
+    def descendants(self) -> int:
+        """How many are shown."""
+        return len(self.tree.nodes) - 1
+
+    @property
+    def totals(self) -> str:
+        """How many of them are in each state."""
+        return ", ".join(f"{grouped(number)} {state}" for state, number in self.tree.states)
+
+    @property
+    def branches(self) -> list[tuple[Node, int]]:
+        """Each member, and how far it is indented."""
+        return [(node, min(node.depth, _DEEPEST)) for node in self.tree.nodes]

@@ -1,0 +1,166 @@
+"""The overview: whether anything needs attention, and the current activity."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from functools import cached_property
+
+from markupsafe import Markup
+
+from durable_console._service.fleet.queues import QueueReport
+from durable_console._service.reading.estimates import about
+from durable_console._service.summaries.overview import Overview
+from durable_console._service.text.formatting import count, grouped
+from durable_console._web.presenters.frame import Frame
+from durable_console._web.presenters.names import NamesTable, other_names
+from durable_console._web.presenters.shortlist import Shortlist
+from durable_console._web.presenters.workers import present_and_gone
+from durable_core.contract import Listed
+
+FEW = 8
+MOST_LATE = 50
+_MOST_OTHER_NAMES = 24
+_MOST_WORKERS = 10
+
+
+class OverviewPage:
+    """`only_queue` is set for a store that finds only the late runs of that queue."""
+
+    def __init__(
+        self, frame: Frame, found: Overview, retrying: Sequence[Listed], only_queue: str | None
+    ) -> None:
+        self._noun = frame.noun
+        self._about = about(found.counts.is_estimate)
+        self._only_queue = only_queue
+        self.found = found
+        self.retrying = retrying
+        self.asking = Shortlist(found.asking.workflows, FEW)
+        self.overdue = Shortlist(found.hung.overdue, FEW)
+        self.outliving = Shortlist(found.hung.outliving, FEW)
+
+        schedules = found.troubled_schedules
+        self.missed = Shortlist([one for one in schedules if one.is_overdue], FEW)
+        self.skipping = Shortlist([one for one in schedules if not one.is_overdue], FEW)
+
+        self.names = NamesTable(found.names, FEW)
+        self.other_names = Shortlist(other_names(found.names, found.known), _MOST_OTHER_NAMES)
+        self.backed_up = [row for row in found.names.rows if row.is_late]
+
+        present, self.gone = present_and_gone(found.conditions.fleet.workers)
+        self.workers = Shortlist(present, _MOST_WORKERS)
+
+    @cached_property
+    def alarm(self) -> str:
+        """The most urgent trouble, or "" if there is none."""
+        counts, conditions = self.found.counts, self.found.conditions
+        late, missed = self._count_late(), self.missed.total
+        needing = counts["failed"] + late + self.overdue.total + self.outliving.total
+        stalled = sum(queue.is_stalled for queue in conditions.queues)
+        if counts["due"] and not conditions.fleet.workers:
+            return f"No worker is running, and {self._about}{self.are_due(counts['due'])}"
+        if missed and not counts["failed"] and needing <= missed:
+            return f"{count(missed, 'schedule is', 'schedules are')} overdue"
+        if stalled and not needing:
+            return f"{count(stalled, 'queue has', 'queues have')} no worker"
+        if self.full_queues and needing == late and not stalled:
+            return f"The workers of {count(len(self.full_queues), 'queue')} are full"
+        if needing:
+            roughly = "At least " if self._misses_late() else self._about.capitalize()
+            need = count(needing, f"{self._noun} needs", f"{self._noun}s need")
+            return f"{roughly}{need} attention"
+        return self._lesser_alarm()
+
+    def _lesser_alarm(self) -> str:
+        if self.skipping:
+            return f"{count(self.skipping.total, 'schedule keeps', 'schedules keep')} skipping runs"
+        obstacles = [row.obstacle.kind for row in self.found.names.rows if row.obstacle]
+        if unknown := obstacles.count("unknown name"):
+            return f"{count(unknown, 'name is', 'names are')} known to no worker"
+        if self.backed_up:
+            return f"{count(len(self.backed_up), 'name is', 'names are')} backed up"
+        return ""
+
+    @property
+    def title(self) -> str:
+        """The state of the store in one sentence."""
+        if self.alarm:
+            return self.alarm
+        if self.asking:
+            return str(self.found.asking).capitalize()
+        if self.found.asking.are_all:
+            return "Nothing needs attention"
+        return "Nothing failed, and nothing is late"
+
+    @property
+    def are_late(self) -> str:
+        """Says how many runs have waited too long for a worker."""
+        said = f"{count(self._count_late(), 'is', 'are')} late"
+        if self._misses_late():
+            return f"at least {said}"
+        return said if len(self.found.late) < MOST_LATE else self._about + said
+
+    def _count_late(self) -> int:
+        listed = len(self.found.late)
+        return listed if listed < MOST_LATE else self.found.counts["due"]
+
+    def _misses_late(self) -> bool:
+        if self._only_queue is None:
+            return False
+        return any(row.seen.queue != self._only_queue for row in self.backed_up)
+
+    @property
+    def clause_on_signals(self) -> str:
+        """Says how many runs wait for a signal, unless the title does."""
+        asking = self.found.asking
+        if asking.workflows:
+            some = Markup(', <a href="#answers">{} for a signal</a>')
+            return some.format(asking.number()) if self.alarm else ""
+        if not asking.are_all:
+            unknown = Markup(', {}: <span class="id">durable list --asking</span> shows which')
+            return unknown.format(asking)
+        return "" if self._noun == "job" else ", none waits for a signal"
+
+    @property
+    def halted_queues(self) -> list[QueueReport]:
+        """Those that are paused, or have work and no worker."""
+        return [one for one in self.found.conditions.queues if one.paused or one.is_stalled]
+
+    @property
+    def full_queues(self) -> list[QueueReport]:
+        """Those whose workers are full. That is no trouble while nothing in them is late."""
+        late = {row.seen.queue for row in self.backed_up}
+        queues = self.found.conditions.queues
+        return [one for one in queues if one.status == "full" and one.queue in late]
+
+    def backlog_of(self, queue: QueueReport) -> str:
+        """Says how many runs are due in a halted queue."""
+        return about(queue.is_estimate and queue.due > 0) + self.are_due(queue.due)
+
+    def are_due(self, number: int) -> str:
+        """Returns "3 jobs are due"."""
+        return count(number, f"{self._noun} is due", f"{self._noun}s are due")
+
+    @property
+    def has_names(self) -> bool:
+        """Whether the store has any."""
+        return bool(self.names.rows or self.other_names)
+
+    @property
+    def all_names_label(self) -> str:
+        """The text of the link to all names, or "" if all are here."""
+        are_all_known = self.found.known.are_all
+        if are_all_known and not (self.names.rows.omitted or self.other_names.omitted):
+            return ""
+        if are_all_known and not self.other_names:
+            return f"Show all {grouped(self.names.rows.total)} names"
+        return "Show all names"
+
+    @property
+    def has_waits(self) -> bool:
+        """Whether a run waits for a signal, or for its next attempt."""
+        return bool(self.asking or self.retrying)
+
+    @staticmethod
+    def next_attempt(one: Listed) -> str:
+        """Returns the words before the time of a retry."""
+        return "again" if one.attempt == 1 else f"attempt {one.attempt},"

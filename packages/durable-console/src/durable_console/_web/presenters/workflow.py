@@ -1,0 +1,155 @@
+"""The page of one run."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from markupsafe import Markup
+
+from durable_console._service.reading import queries
+from durable_console._service.run_view import RunView
+from durable_console._service.status import activity, attempts
+from durable_console._service.text.formatting import as_text, count
+from durable_console._web.pages import breakable, facts, page_of_name
+from durable_console._web.presenters.advice import AdviceBox
+from durable_console._web.presenters.family import Family
+from durable_console._web.presenters.inline import ago, badge, clipped, link, span
+from durable_console._web.presenters.phrases import awaits, running
+from durable_console._web.presenters.steps import StepChart
+from durable_core.contract import Written
+from durable_flow._timeline.waits import overdue_steps, snoozes_until
+from durable_flow._timeline.wording import error_first
+
+_MOST_HANDLERS = 5
+_MOST_MESSAGES = 20
+
+
+class WorkflowPage:
+    """`may_change` is `may_write` for a run that this console can also retry and delete."""
+
+    def __init__(self, view: RunView, may_write: bool, may_change: bool) -> None:
+        self.view = view
+        self.may_change = may_change
+        self.timeline = attempts.by_attempts(view.timeline)
+        self.has_steps = attempts.has_steps(view.timeline)
+        self.handlers = view.timeline.handlers[-_MOST_HANDLERS:]
+        self.messages = view.timeline.messages[-_MOST_MESSAGES:]
+        self.facts = facts(view.listed, view.timeline, is_job=view.noun == "job", now=view.now)
+        self.chart = StepChart(view, may_change)
+        self.advice = AdviceBox(view, may_write, may_change)
+
+    @property
+    def title(self) -> Markup:
+        """Its id, in which the name links to the other runs."""
+        name, slash, key = self.view.workflow.partition("/")
+        shown = breakable(name)
+        if not slash:
+            return shown
+        if name:
+            shown = Markup('<a href="{}">{}</a>').format(page_of_name(name), shown)
+        return Markup("{}/<wbr>{}").format(shown, breakable(key))
+
+    @property
+    def lead(self) -> Markup:
+        """The line under the title: its state, what it does, and what has happened to it."""
+        state = self.view.remarks.state_of(self.view.workflow, self.view.listed.state)
+        status = badge("cancelled" if self.timeline.was_cancelled else state) + self._activity()
+        return Markup("; ").join([status, *self._events()])
+
+    def _activity(self) -> Markup:
+        """Continues the sentence that the state begins."""
+        one, now = self.view.listed, self.view.now
+        is_cancelling = one.workflow in self.view.remarks.cancelling
+        if one.state == "running":
+            return (", " if is_cancelling else " ") + running(one, now, is_cancelling=is_cancelling)
+        if one.state == "finished" and self.timeline.outcome:
+            reason = self._reason_to_cancel() if self.timeline.was_cancelled else ""
+            return " " + ago(self.timeline.outcome.at, now) + reason
+        if one.state == "failed":
+            return " " + ago(one.failed_at, now)
+        if one.state == "retrying":
+            attempt = "next attempt" if one.attempt == 1 else f"attempt {one.attempt}"
+            return f", {attempt} " + ago(one.due, now)
+        if one.state == "due":
+            return (", due " if is_cancelling else " ") + ago(one.due, now)
+        if snoozes_until(one):
+            return ": " + awaits(one, now)
+        also_waits = one.state == "sleeping" and (
+            queries.awaited(one) or activity.limited_step(one)
+        )
+        return (", waits " if also_waits else " ") + awaits(one, now, self.timeline.awaited)
+
+    def _events(self) -> Iterator[str]:
+        if request := self.view.cancellation_request:
+            when = ago(request.at, self.view.now)
+            yield "cancellation requested " + when + self._reason_to_cancel()
+        if note := activity.crash_note(self.view.listed):
+            yield span("alarm-text", note)
+        elif self.timeline.crashes:
+            yield f"earlier, its worker crashed or stalled {self.timeline.crashes} times in a row"
+        if interrupted := sum(seen.was_cut for seen in self.timeline.passes):
+            causes = span("dim", Markup("(by an error, a worker's crash or shutdown, or a limit)"))
+            yield f"{count(interrupted, 'pass was', 'passes were')} interrupted " + causes
+        if self.timeline.parent:
+            yield "started by " + link(self.timeline.parent)
+
+    def _reason_to_cancel(self) -> Markup:
+        request = self.timeline.cancelled
+        if request is None or not request.value:
+            return Markup()
+        return ": " + clipped(as_text(request.value, lines=True), 200)
+
+    @property
+    def overdue_advice(self) -> str:
+        """What to do about a step that is past its timeout, if there is one."""
+        return activity.OVERDUE_ADVICE if overdue_steps(self.view.listed) else ""
+
+    @property
+    def failed_step(self) -> str:
+        """The step that has failed, unless the heading of the failure names it."""
+        failure = self.view.current_failure
+        if failure is None or error_first(failure.reason) != failure.reason:
+            return ""
+        return self.timeline.failed_step
+
+    @property
+    def trace(self) -> str:
+        """The traceback of its failure, if there is one."""
+        failure = self.view.current_failure
+        return "" if failure is None else attempts.own_trace(failure.trace)
+
+    @property
+    def queue(self) -> str:
+        """Its queue, as far as that is known."""
+        return self.view.listed.other_queue or (
+            "" if self.view.is_finished else self.view.own_queue
+        )
+
+    @property
+    def family(self) -> Family | None:
+        """Its descendants, if it has any."""
+        found = self.view.descendants
+        return None if found is None else Family(found.tree, found.remarks)
+
+    @property
+    def input(self) -> Written | None:
+        """Its input, unless it was started without one."""
+        written = self.timeline.input
+        return None if written is None or written.value is None else written
+
+    @property
+    def has_values(self) -> bool:
+        """Whether there is an input, a context or a result to show."""
+        return bool(self.input or self.timeline.context or self.view.result)
+
+    @property
+    def may_end_snooze(self) -> bool:
+        """Whether to offer "Run now"."""
+        return self.may_change and snoozes_until(self.view.listed) is not None
+
+    @property
+    def is_cancellable(self) -> bool:
+        """Whether a cancellation would do anything. A failed run has to be woken for it."""
+        if self.view.listed.state == "failed":
+            return self.may_change
+        return not (self.view.is_finished or self.timeline.cancelled)

@@ -1,0 +1,48 @@
+"""The templates stay readable: their lines are short, and Python makes the decisions."""
+
+import tomllib
+from pathlib import Path
+
+import pytest
+from jinja2 import TemplateSyntaxError, nodes
+
+from durable_console._web.pages import environment
+
+SETTINGS = tomllib.loads((Path(__file__).parents[4] / "pyproject.toml").read_text("utf-8"))
+JINJA = environment()
+SOURCES = {name: JINJA.loader.get_source(JINJA, name)[0] for name in JINJA.list_templates()}
+QUERIES = {"select", "selectattr", "reject", "rejectattr", "map", "groupby"}
+
+
+def is_decision(node):
+    """A template may ask for a flag, or compare with a constant."""
+    match node:
+        case nodes.Operand():
+            return node.op not in ("eq", "ne") or not isinstance(node.expr, nodes.Const)
+        case nodes.Filter():
+            return node.name in QUERIES
+        case _:
+            return isinstance(node, nodes.BinExpr | nodes.Slice)
+
+
+@pytest.mark.parametrize("name", SOURCES)
+def test_no_line_is_longer_than_one_of_python(name):
+    most = SETTINGS["tool"]["ruff"]["line-length"]
+    assert [line for line in SOURCES[name].splitlines() if len(line) > most] == []
+
+
+@pytest.mark.parametrize("name", SOURCES)
+def test_a_template_neither_computes_nor_combines_conditions(name):
+    found = filter(is_decision, JINJA.parse(SOURCES[name]).find_all(nodes.Node))
+    assert list(found) == [], "move these to _web/presenters/"
+
+
+def test_indentation_and_joined_lines_add_nothing_to_a_page_and_take_nothing_from_a_value():
+    template = JINJA.from_string("<pre>\\\n  {{ value }}\\\n</pre>\n  <p>")
+    assert template.render(value=" a\\\n  <b>") == "<pre> a\\\n  &lt;b&gt;</pre>\n<p>"
+
+
+def test_an_error_after_joined_lines_has_its_own_line_number():
+    with pytest.raises(TemplateSyntaxError) as raised:
+        JINJA.from_string("a\\\nb\\\n{{ ) }}")
+    assert raised.value.lineno == 3
