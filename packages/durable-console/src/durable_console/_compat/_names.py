@@ -15,7 +15,10 @@ FORMER = {
         "keys": ("durable_core.keys", None),
         "tables": ("durable_console._cli.tables", None),
     },
-    "durable_console._web": _STATE,
+    "durable_console._web": {**_STATE, "Axis": ("durable_console._web.axis:Axis", None)},
+    "durable_console._web.pages": {
+        "answer_type": ("durable_core.client.answer_types:answer_type", None),
+    },
     "durable_console.doctor": _STATE,
     "durable_console.telemetry": {"Queues": ("durable_core.contract:Queues", None)},
 }
