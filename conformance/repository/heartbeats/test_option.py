@@ -19,7 +19,10 @@ from conformance.repository.heartbeats import first_renewals as program
 {marker}
 def test_renewals():
     here = str(asyncio.run(program.first_renewals()))
-    assert subprocess.check_output([sys.executable, program.__file__], text=True).strip() == here
+    # The child takes its parent's path, as with `multiprocessing`.
+    child = "import runpy, sys; _, file, *sys.path = sys.argv; runpy.run_path(file, None, __name__)"
+    command = [sys.executable, "-c", child, program.__file__, *sys.path]
+    assert subprocess.check_output(command, text=True).strip() == here
     pathlib.Path(__file__).with_name("renewals.json").write_text(here)
 """
 

@@ -3,6 +3,7 @@
 It waits until the process imports the worker, because some tests check what a program imports.
 """
 
+import os
 import sys
 from collections.abc import Sequence
 from importlib import import_module
@@ -13,6 +14,7 @@ from types import ModuleType
 class _Loader(SourceFileLoader):
     def exec_module(self, module: ModuleType) -> None:
         super().exec_module(module)
+        sys.path.append(os.path.dirname(__file__))  # `multiprocessing` replaces a child's path
         import_module("forced_ticks").install(module)
 
 
