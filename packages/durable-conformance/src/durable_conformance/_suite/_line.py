@@ -27,7 +27,9 @@ class Line:
         has_lost: Whether the last call has lost a reply. If not, it has no later one either.
     """
 
-    def __init__(self, durable: Durable[object], wire: Wire, why_no_repeat: str | None) -> None:
+    def __init__(
+        self, durable: Durable[object], wire: Wire, why_no_repeat: str | None = None
+    ) -> None:
         self.durable = durable
         self.has_lost = False
         self._wire = wire
