@@ -13,6 +13,7 @@ FORMER = {
         "Sealer": ("durable_core.history.sealing:Sealer", None),
         "Written": ("durable_core.contract:Written", None),
         "keys": ("durable_core.keys", None),
+        "print_json": ("durable_console._cli.options:print_json", None),
         "tables": ("durable_console._cli.tables", None),
     },
     "durable_console._web": {**_STATE, "Axis": ("durable_console._web.axis:Axis", None)},
