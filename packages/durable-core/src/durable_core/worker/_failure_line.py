@@ -11,9 +11,9 @@ from durable_core._introspection.stacks import keep_bare
 from durable_core._introspection.tracebacks import location_of
 from durable_core._log import enable_loggers, is_first, log
 from durable_core._marks import step_of, take_caution, why_retry_is_futile
+from durable_core._operations.cautions import command_line
 from durable_core.contract import Delivery
 from durable_core.errors import GiveUp, StepFailed
-from durable_core.history._cautions import command_line
 from durable_core.history._traces import in_words_of_jobs
 from durable_core.history.reasons import split_reason
 

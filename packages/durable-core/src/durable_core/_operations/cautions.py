@@ -5,6 +5,8 @@ from collections.abc import Collection, Sequence
 from contextlib import suppress
 from itertools import dropwhile
 
+# The package comes before its modules, or two threads that import them can deadlock.
+from durable_core import history as history
 from durable_core import keys
 from durable_core.errors import NotParsed
 from durable_core.history._children import child_end_key
