@@ -33,6 +33,10 @@ def test_an_integration_selects_its_folder_and_not_the_whole_package():
             "packages/durable-redis/src/durable_redis/lua/new.lua",
             ["conformance/test_redis.py", "packages/durable-redis/tests"],
         ),
+        (
+            "packages/durable-split/src/durable_split/durable.py",
+            ["conformance/test_memory.py", "packages/durable-split/tests"],
+        ),
         ("conformance/faults/worker.py", ["conformance/faults"]),
         ("docs/concepts.md", ["conformance/repository", "docs/concepts.md", "examples/tests"]),
         (".ci/run", ["conformance/repository"]),

@@ -18,6 +18,7 @@ _CONTRACT = {
     "durable-conformance": Path("conformance/test_memory.py"),
     "durable-postgres": Path("conformance/test_postgres.py"),
     "durable-redis": Path("conformance/test_redis.py"),
+    "durable-split": Path("conformance/test_memory.py"),
     "durable-sqlite": Path("conformance/test_sqlite.py"),
 }
 
