@@ -1,6 +1,8 @@
 """The one reading of a run, from which its text, its JSON and its page are made.
 
-To show something new, add a field to `RunView`, and collect it in `_read`.
+To show something new, add a field to `RunView`, and collect it in `_read`. Then show it in
+`_cli/workflow_text.py`, `_cli/json_fields.py` and `_web/presenters/workflow.py`. The page reads
+only the run's whole stream and the suggested answers by itself.
 """
 
 from __future__ import annotations
