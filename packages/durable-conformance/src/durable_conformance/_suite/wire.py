@@ -20,6 +20,9 @@ from durable_conformance._suite._writes import writes_of
 from durable_conformance._support.case import shows
 from durable_conformance._support.context import LONG, NOW, Bench
 from durable_conformance._support.expect import answers, holds, same
+from durable_conformance.harness import Wire as Wire  # releases had the name here
+from durable_conformance.harness import durable_of as durable_of  # releases had the name here
+from durable_core.contract import Durable as Durable  # releases had the name here
 from durable_core.contract import Recorded, Streams
 
 
