@@ -187,4 +187,5 @@ def test_the_errors_load_a_parser_only_for_details() -> None:
 
 def test_each_exception_names_its_public_module() -> None:
     exported = [getattr(durable_core.errors, name) for name in durable_core.errors.__all__]
-    assert {one.__module__ for one in exported if isinstance(one, type)} == {"durable_core.errors"}
+    errors = [one for one in exported if isinstance(one, type) and issubclass(one, BaseException)]
+    assert {error.__module__ for error in errors} == {"durable_core.errors"}
