@@ -135,7 +135,7 @@ ACQUIRE = Row(6, "LIM-ORDER", "acquire", _holder, _slots, (DAY,)).example(
 DELIVER_OR_START = (
     Row(4, "STA-DELIVER", "deliver_or_start", _start, _value, once=NAME)
     .example(Own.START, 3, once="once", on=("deleted", "finished"))
-    .example(Own.START, 3, on=("waiting",))
+    .example(Own.START, 3, on=("waiting", "deleted"))
 )
 _MAKE_DUE = (
     Row(2, "SCH-READY-EVENTUALLY", "scheduler.make_due", _id, revive=YES, ahead=AHEAD)
