@@ -177,6 +177,43 @@ def test_a_harness_says_that_its_store_does_not_repeat(absent, verdict, monkeypa
     assert result_of(raising, "DUR-BEGIN-REPEAT").verdict == verdict
 
 
+def test_a_store_that_does_not_repeat_still_loses_its_later_replies(monkeypatch):
+    def lose_reply(self, nth=1):
+        self.nth = nth
+
+    async def reruns_after_its_commit(old, self, *rest, **options):
+        nth = vars(self.memory).pop("nth", None)
+        self.memory.lost += nth in (1, 2)
+        if nth == 1:
+            raise ConnectionError("no reply to BEGIN")
+        if nth == 2:
+            await old(self, *rest, **options)
+        return await old(self, *rest, **options)
+
+    monkeypatch.setattr(Link, "lose_reply", lose_reply)
+    monkeypatch.setattr(LabHarness, "absent", {"repeat": "it raises"})
+    result = result_of(changed(Durable, begin=reruns_after_its_commit), "DUR-BEGIN-REPEAT")
+    assert result.verdict == "broken"
+    assert "this turn and the next" in result.promised
+
+
+def test_twin_an_absent_write_has_no_reply_to_lose(monkeypatch):
+    monkeypatch.setattr(LabHarness, "absent", {"deliver_or_start": "it has no inbox"})
+    (result,) = check(LabHarness, only="STA_REPEAT_after_a_lost_reply").results
+    assert result.verdict == "not applicable", str(result)
+
+
+def test_twin_a_helper_may_have_a_name_from_a_protocol_that_the_store_lacks(monkeypatch):
+    async def acquire(self):
+        return "a connection"
+
+    monkeypatch.setattr(Durable, "acquire", acquire)
+    for method in ("vacate", "limits", "withdraw"):
+        monkeypatch.setattr(Durable, method, None)
+    (result,) = check(LabHarness, only="a_lost_reply_changes", long=True).results
+    assert result.verdict == "held", str(result)
+
+
 def test_twin_a_store_may_refuse_a_long_history():
     def refuses(old, self, holder, key, *rest):
         if key == "small100":

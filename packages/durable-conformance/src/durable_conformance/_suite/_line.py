@@ -25,15 +25,15 @@ class Line:
 
     Attributes:
         has_lost: Whether the last call has lost a reply. If not, it has no later one either.
+        has_declined: Whether the store has raised at a first reply, as its harness allows.
     """
 
-    def __init__(
-        self, durable: Durable[object], wire: Wire, why_no_repeat: str | None = None
-    ) -> None:
+    def __init__(self, durable: Durable[object], wire: Wire, *, must_repeat: bool = True) -> None:
         self.durable = durable
         self.has_lost = False
+        self.has_declined = False
         self._wire = wire
-        self._why_no_repeat = why_no_repeat
+        self._must_repeat = must_repeat
         self._lose_reply: Callable[..., None] = wire.lose_reply
         self._counts_requests = "nth" in signature_of(wire.lose_reply).parameters
 
@@ -47,15 +47,16 @@ class Line:
     async def lossy(self, call: Awaitable[T], what: str, position: int = 0) -> T:
         """Makes a call that the store must repeat if its first reply is lost.
 
-        Raises: `Unanswered`, for a later position only.
+        Raises: `Unanswered`, for a later position, or if the store need not repeat.
         """
         try:
             answer = await self.attempt(call, what, position)
         except Unanswered as raised:
             if position:
                 raise
-            if self._why_no_repeat is not None:
-                raise NotApplicable(self._why_no_repeat) from raised
+            if not self._must_repeat:
+                self.has_declined = True
+                raise
             promised = f"{what}, whose first reply was lost: answers"
             raise Broken(promised, repr(raised.__cause__)) from raised.__cause__
         if not (self.has_lost or position):
@@ -111,6 +112,18 @@ class Line:
 
 @asynccontextmanager
 async def line(bench: Bench) -> AsyncGenerator[Line]:
-    """Opens the datastore through a connection that loses replies."""
+    """Opens the datastore through a connection that loses replies.
+
+    Raises: `NotApplicable`, if the store has declined a repeat. That comes last, because such a
+        store may still repeat a commit, and do it wrong.
+    """
+    absent = bench.harness.absent
     async with bench.harness.wire(bench.at) as wire:
-        yield Line(durable_of(wire.stores, bench.at), wire, bench.harness.absent.get("repeat"))
+        opened = Line(durable_of(wire.stores, bench.at), wire, must_repeat="repeat" not in absent)
+        try:
+            yield opened
+        except Unanswered:
+            if not opened.has_declined:
+                raise
+    if opened.has_declined:
+        raise NotApplicable(absent["repeat"])

@@ -12,7 +12,7 @@ from durable_conformance._suite._line import Line, Unanswered, line
 from durable_conformance._suite._trials import Controls, observe, prepare_trials
 from durable_conformance._suite._writes import Write, writes_of
 from durable_conformance._support.context import Bench
-from durable_conformance._support.expect import NotShown, same
+from durable_conformance._support.expect import NotApplicable, NotShown, same
 from durable_conformance._support.suspensions import MOST_WAITS
 from durable_core.contract import Finished
 
@@ -23,6 +23,8 @@ _GROUP = 8  # writes, which are observed together
 
 async def lose_each_reply(bench: Bench, writes: Sequence[Write]) -> None:
     """Checks each write at each reply. Those that a repeat would double come first."""
+    if not writes:
+        raise NotApplicable("it has no such write")
     writes = sorted(writes, key=lambda write: write.is_repeatable)
     is_time_up = bench.allow(_SECONDS)
     lost = 0

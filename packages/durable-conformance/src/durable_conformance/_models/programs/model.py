@@ -14,6 +14,7 @@ from durable_conformance._support.context import Bench
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import Memory
 from durable_conformance.reference import State
+from durable_core.contract import KeptSlots, Queues, Roster, Tags, WaitList, offers
 
 T = TypeVar("T")
 
@@ -38,6 +39,14 @@ _HOOKS = {
     "streams": ("publish", "published", "last_number"),
     "places": ("enter", "leave", "kept", "drop"),
     "queues": ("pause_queue", "resume_queue", "queues", "counts_by_name", "workflows_by_name"),
+}
+# A store without the protocol may use one of these names for a method of its own.
+_PROTOCOLS: dict[type, tuple[str, ...]] = {
+    KeptSlots: ("kept", "drop"),
+    Queues: ("queues", "pause_queue", "resume_queue"),
+    Roster: ("announce", "roster"),
+    Tags: ("tag", "tags_of"),
+    WaitList: ("acquire", "vacate", "limits", "withdraw"),
 }
 
 
@@ -76,6 +85,9 @@ def has_method(bench: Bench, method: str) -> bool:
     missing = set(bench.harness.absent)
     for hook in _HOOKS.keys() - bench.harness.offers:
         missing.update(_HOOKS[hook])
+    for protocol, methods in _PROTOCOLS.items():
+        if not offers(bench.durable, protocol):
+            missing.update(methods)
     if find(type(bench.durable), "in_queue") is None:  # only the class counts
         missing.add("put_back")
     if not bench.description.lists:
