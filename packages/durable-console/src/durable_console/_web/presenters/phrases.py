@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from datetime import datetime
 from types import MappingProxyType
 
-from markupsafe import Markup
+from markupsafe import Markup, escape
 
 from durable_console._service.reading import queries
 from durable_console._service.reading.awaited_ends import is_for_end, own_due
@@ -63,7 +63,7 @@ def awaits(
 ) -> Markup:
     """Says what a run waits for, and until when. `children` has their ids by call."""
     wait = queries.awaited(one)
-    said = Markup() if wait is None else "for " + _awaited(one, wait, children)
+    said = Markup() if wait is None else escape("for ") + _awaited(one, wait, children)
     comma = "" if wait is None else ", "
     if step := activity.limited_step(one):
         if is_limit_named:
@@ -85,7 +85,7 @@ def _awaited(one: Listed, wait: Wait, children: Mapping[str, str]) -> Markup:
         return call
     first = link(children[wait.key]) if wait.key in children else call
     others = sum(map(is_for_end, one.waiting)) - 1
-    return "the end of " + first + (f" and {others} more" if others else "")
+    return escape("the end of ") + first + (f" and {others} more" if others else "")
 
 
 def doing(
@@ -134,7 +134,7 @@ def _activity(one: Listed, remarks: Remarks, children: Mapping[str, str], now: d
         return running(one, now, is_cancelling=one.workflow in remarks.cancelling)
     if one.state == "due":
         is_explained = one.lapses or obstacle
-        return "due " + ago(one.due, now) + ("" if is_explained else ", waits for a worker")
+        return escape("due ") + ago(one.due, now) + ("" if is_explained else ", waits for a worker")
     return awaits(one, now, children, is_limit_named=bool(obstacle and obstacle.subject))
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from markupsafe import Markup
+from markupsafe import Markup, escape
 
 from durable_console._service.reading import queries
 from durable_console._service.run_view import RunView
@@ -61,23 +61,24 @@ class WorkflowPage:
         one, now = self.view.listed, self.view.now
         is_cancelling = one.workflow in self.view.remarks.cancelling
         if one.state == "running":
-            return (", " if is_cancelling else " ") + running(one, now, is_cancelling=is_cancelling)
+            separator = escape(", " if is_cancelling else " ")
+            return separator + running(one, now, is_cancelling=is_cancelling)
         if one.state == "finished" and self.timeline.outcome:
             reason = self._reason_to_cancel() if self.timeline.was_cancelled else ""
-            return " " + ago(self.timeline.outcome.at, now) + reason
+            return escape(" ") + ago(self.timeline.outcome.at, now) + reason
         if one.state == "failed":
-            return " " + ago(one.failed_at, now)
+            return escape(" ") + ago(one.failed_at, now)
         if one.state == "retrying":
             attempt = "next attempt" if one.attempt == 1 else f"attempt {one.attempt}"
-            return f", {attempt} " + ago(one.due, now)
+            return escape(f", {attempt} ") + ago(one.due, now)
         if one.state == "due":
-            return (", due " if is_cancelling else " ") + ago(one.due, now)
+            return escape(", due " if is_cancelling else " ") + ago(one.due, now)
         if snoozes_until(one):
-            return ": " + awaits(one, now)
+            return escape(": ") + awaits(one, now)
         also_waits = one.state == "sleeping" and (
             queries.awaited(one) or activity.limited_step(one)
         )
-        return (", waits " if also_waits else " ") + awaits(one, now, self.timeline.awaited)
+        return escape(", waits " if also_waits else " ") + awaits(one, now, self.timeline.awaited)
 
     def _events(self) -> Iterator[str]:
         if request := self.view.cancellation_request:
@@ -97,7 +98,7 @@ class WorkflowPage:
         request = self.timeline.cancelled
         if request is None or not request.value:
             return Markup()
-        return ": " + clipped(as_text(request.value, lines=True), 200)
+        return escape(": ") + clipped(as_text(request.value, lines=True), 200)
 
     @property
     def overdue_advice(self) -> str:
