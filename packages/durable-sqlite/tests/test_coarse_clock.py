@@ -38,3 +38,18 @@ def test_the_estimate_follows_a_clock_that_is_set(machine, seconds):
     _transaction.clock()
     machine.now += seconds * 10**9
     assert _transaction.clock() == machine.now // 1_000
+
+
+@pytest.mark.parametrize("stalled_at", range(20))
+def test_a_thread_that_stalls_between_two_readings_does_not_get_ahead(machine, stalled_at):
+    """What it made due would lie in the future for every other connection."""
+    readings = itertools.count()
+
+    def precise():
+        machine.now += 20_000_000 if next(readings) == stalled_at else 5_000
+        return machine.now
+
+    machine.time_ns = machine.perf_counter_ns = precise
+    clock = _transaction.Clock()
+    for _ in range(8):
+        assert clock.read() <= machine.now // 1_000

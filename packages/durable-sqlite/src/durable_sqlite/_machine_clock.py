@@ -12,7 +12,8 @@ _TWO_TICKS = 32_000_000  # nanoseconds
 class MachineClock:
     """Fills the time between two ticks from `perf_counter`, which is precise on every system.
 
-    The estimate runs a thousandth slow, so that a precise clock always overtakes it.
+    The estimate runs a thousandth slow, so that a precise clock always overtakes it. It counts only
+    the time between two readings of that clock, so a thread that stalls cannot put it ahead.
     """
 
     def __init__(self) -> None:
@@ -21,10 +22,9 @@ class MachineClock:
     def read(self) -> int:
         """Returns the microseconds since 1970."""
         last, then = self._last
+        estimate = last + (time.perf_counter_ns() - then) * 999 // 1_000
         now = time.time_ns()
-        steady = time.perf_counter_ns()
-        estimate = last + (steady - then) * 999 // 1_000
         if now < estimate < now + _TWO_TICKS:  # beyond that, the clock was set back
             return estimate // 1_000
-        self._last = (now, steady)
+        self._last = (now, time.perf_counter_ns())
         return now // 1_000

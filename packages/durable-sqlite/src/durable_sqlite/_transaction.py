@@ -36,8 +36,12 @@ class Clock:
         """Returns the time."""
         last, then = self._last
         steady = time.perf_counter_ns()
-        now = max(clock(), last + (steady - then) * 9 // 10_000)
-        self._last = (now, steady)
+        continued = last + (steady - then) * 9 // 10_000
+        now = clock()
+        if now < continued:
+            self._last = (continued, steady)
+            return continued
+        self._last = (now, time.perf_counter_ns())  # `steady` would count a stall twice
         return now
 
     def resume_from(self, last: int) -> None:
