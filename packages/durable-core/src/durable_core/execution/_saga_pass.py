@@ -15,7 +15,7 @@ from durable_core._engine.branches import branch, scope
 from durable_core._engine.records.records import Records
 from durable_core._engine.steps.policy import StepPolicies
 from durable_core._engine.suspension import Call, SagaHooks, is_gate
-from durable_core._introspection.cleanup_blocks import cleanup_in, first_line_of
+from durable_core._introspection.cleanup_blocks import cleanup_in, first_line_outside
 from durable_core._introspection.tasks import (
     Task,
     context_of,
@@ -90,12 +90,7 @@ class SagaPass:
     def line_of_caller(self) -> str:
         """Returns the application's line that has called flow, or `""`."""
         frames = self._replay.cancellation.cleanups.frames_of_caller()
-        own = [
-            one
-            for one in frames
-            if not one.f_globals.get("__name__", "").startswith("durable_flow.")
-        ]
-        return first_line_of(own)
+        return first_line_outside("durable_flow", frames)
 
     def handlers_around_caller(self) -> frozenset[object]:
         """Returns the `except` blocks that the caller is in, or its task was created in."""
