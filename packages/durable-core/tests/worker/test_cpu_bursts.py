@@ -150,13 +150,15 @@ async def test_a_burst_of_steps_that_use_the_cpu_does_not_all_begin(monkeypatch)
     monkeypatch.setattr(pacing, "_LEAST_PATIENCE", 3600)
     numbers, is_over = count(1), threading.Event()
     begun, at_the_end = [], []
-    delay_since = pacing._Clocks.delay_since
+    count_admissible = pacing.Pacer._count_admissible
 
-    def probe(clocks, earlier):
+    def probe(pacer, since_last):
+        if len(begun) < len(pacer._running):  # a busy machine has yet to start their threads
+            return 0
         if next(numbers) == 30:
             at_the_end.append(len(begun))
             is_over.set()
-        return delay_since(clocks, earlier)
+        return count_admissible(pacer, since_last)
 
     def compute() -> None:
         begun.append(1)
@@ -165,7 +167,7 @@ async def test_a_burst_of_steps_that_use_the_cpu_does_not_all_begin(monkeypatch)
         while not is_over.is_set():
             sum(range(1000))
 
-    monkeypatch.setattr(pacing._Clocks, "delay_since", probe)
+    monkeypatch.setattr(pacing.Pacer, "_count_admissible", probe)
     await run_all(compute, 50)
     assert at_the_end
     assert at_the_end[0] < 50
