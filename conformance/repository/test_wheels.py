@@ -71,7 +71,7 @@ def test_the_starter_store_fails_as_the_page_shows(python: Path, tmp_path: Path)
     done = ran(python, "-m", "pytest", "-q", "-k", "CKP_RECORD or CKP_LOAD", within=tmp_path)
     assert done.returncode == 1, done.stdout + done.stderr
     assert counts(done.stdout).keys() == {"failed", "passed", "skipped", "deselected"}, done.stdout
-    (failure,) = blocks("text")
+    failure, *_ = blocks("text")
     assert failure in done.stdout
 
 
