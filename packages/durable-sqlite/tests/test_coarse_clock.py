@@ -53,3 +53,27 @@ def test_a_thread_that_stalls_between_two_readings_does_not_get_ahead(machine, s
     clock = _transaction.Clock()
     for _ in range(8):
         assert clock.read() <= machine.now // 1_000
+
+
+@pytest.mark.parametrize("stalled_at", range(6))
+def test_a_thread_that_stalls_across_a_tick_does_not_set_the_clock_back(machine, stalled_at):
+    """What another connection made due would lie in the future for this one."""
+    tick = 15_625_000
+    delays = []
+
+    def precise():
+        machine.now += delays.pop() if delays else 5_000
+        return machine.now
+
+    machine.now -= machine.now % tick
+    machine.perf_counter_ns = precise
+    machine.time_ns = lambda: precise() // tick * tick
+    clock = _machine_clock.MachineClock()
+    clock.read()
+
+    delays += [tick * 3 // 2] + [5_000] * stalled_at
+    while delays:
+        clock.read()
+
+    reading = clock.read()
+    assert 0 <= machine.now // 1_000 - reading < 100

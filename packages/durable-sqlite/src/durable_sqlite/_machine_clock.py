@@ -12,19 +12,23 @@ _TWO_TICKS = 32_000_000  # nanoseconds
 class MachineClock:
     """Fills the time between two ticks from `perf_counter`, which is precise on every system.
 
-    The estimate runs a thousandth slow, so that a precise clock always overtakes it. It counts only
-    the time between two readings of that clock, so a thread that stalls cannot put it ahead.
+    The estimate runs a thousandth slow, so that a precise clock always overtakes it. A thread may
+    stall between two readings, so the estimate is corrected only if it is wrong at both ends of the
+    interval in which the machine's clock was read.
     """
 
     def __init__(self) -> None:
-        self._last = (0, time.perf_counter_ns())  # one value, as several threads read the clock
+        self._offset = 0  # from the slowed counter to the estimate, in nanoseconds
 
     def read(self) -> int:
         """Returns the microseconds since 1970."""
-        last, then = self._last
-        estimate = last + (time.perf_counter_ns() - then) * 999 // 1_000
+        before = time.perf_counter_ns() * 999 // 1_000
         now = time.time_ns()
-        if now < estimate < now + _TWO_TICKS:  # beyond that, the clock was set back
-            return estimate // 1_000
-        self._last = (now, time.perf_counter_ns())
-        return now // 1_000
+        after = time.perf_counter_ns() * 999 // 1_000
+
+        offset = self._offset  # read once, as several threads use the clock
+        is_behind = after + offset < now
+        was_set_back = before + offset >= now + _TWO_TICKS
+        if is_behind or was_set_back:
+            offset = self._offset = now - after
+        return max(now, before + offset) // 1_000
