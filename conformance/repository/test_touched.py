@@ -1,5 +1,6 @@
 """`.ci/touched` finds what has changed, and runs all of its tests."""
 
+import shutil
 import subprocess
 from pathlib import Path
 
@@ -70,6 +71,8 @@ def commit():
 @pytest.fixture
 def branch(tmp_path, monkeypatch):
     """Enters a new branch of a small repository, whose only test is slow and fails."""
+    if shutil.which("git") is None:
+        pytest.skip("git is not installed")
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(touched, "ROOT", tmp_path)
     git("init", "--initial-branch=main")
