@@ -27,7 +27,11 @@ class Proxy:
 
 
 class Gathering(Proxy):
+    batches = 0
+
     async def start_many(self, starts):
+        self.batches += 1
+        assert self.batches < 10, "tasks have no recursion limit"
         return await asyncio.gather(*(start(self, one.workflow, one.value) for one in starts))
 
 

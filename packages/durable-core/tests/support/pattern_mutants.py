@@ -29,6 +29,11 @@ def _(real, given, what):
     return None if "deadline" in what else real(given, what)
 
 
+@breaks("RUN-START-WRAPPER", "durable_core.client._start:_is_called_by", "it recurses")
+def _(*_):
+    return False
+
+
 @breaks("RUN-START-MANY", "durable_core.client._start:as_stored", "only each chunk is checked")
 def _(real, checkpointer, workflow, key, value):
     return value
