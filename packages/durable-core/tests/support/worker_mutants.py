@@ -1,5 +1,7 @@
 """The wrong workers for steps that outlast their budget, and for error trackers."""
 
+from dataclasses import replace
+
 from durable_core.worker._overrun import Verdict
 from replacing import Mutants
 
@@ -73,6 +75,43 @@ def _(real, records, failed_passes, began):
 @breaks("RUN-WORK-ARRIVAL", f"{BACKOFF}:_has_arrival_since", "each wakeup is an arrival")
 def _(*_):
     return True
+
+
+THROTTLING = "durable_core.worker._throttling"
+
+
+@breaks("RUN-WORK-THROTTLE", f"{THROTTLING}:postpone_wakeup", "no wakeup waits")
+async def _(*_):
+    return None
+
+
+@breaks("RUN-WORK-THROTTLE", f"{THROTTLING}:_is_sampled", "only arrivals are slowed down")
+def _(*_):
+    return False
+
+
+@breaks("RUN-WORK-THROTTLE", f"{THROTTLING}:_try_to_note", "a postponed wakeup is forgotten")
+async def _(real, records, key, value):
+    if "postponed" not in key:
+        await real(records, key, value)
+
+
+@breaks(
+    "RUN-WORK-THROTTLE", f"{THROTTLING}:note_throttle", "the count outlasts its row of failures"
+)
+async def _(real, active, failures, again_in, *, is_counted):
+    if failures > 1:
+        await real(active, failures, again_in, is_counted=is_counted)
+
+
+@breaks("RUN-WORK-THROTTLE-URGENT", f"{THROTTLING}:_has_urgent_news", "a cancel waits")
+def _(*_):
+    return False
+
+
+@breaks("RUN-WORK-THROTTLE-URGENT", f"{THROTTLING}:_has_urgent_news", "an answer waits")
+def _(real, records, throttle):
+    return real(records, replace(throttle, open_waits=()))
 
 
 REPEATS = "durable_core.client._repeated_starts"

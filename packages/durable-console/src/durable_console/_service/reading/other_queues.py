@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import suppress
 from datetime import datetime
 
 from durable_console._service.reading import queries
 from durable_console._service.reading.catalogs import name_catalog
 from durable_console._service.reading.encoded import Revealing
-from durable_core import NotAsked, Store, keys
+from durable_core import NotAsked, NotParsed, Store, keys
 from durable_core._flow import note_revival
+from durable_core._flow.history import wake_request_key
 from durable_core.contract import Listed, Locator, NamedQueue, Reviver, offers
 
 _AFTER_SURROGATES = 0xE000
@@ -42,6 +44,7 @@ async def make_due(
     check_can_change(store, one)
     if revive:
         await note_revival(store, one.workflow, asked_at)
+    await _request_pass(store, one)
     if not one.other_queue:
         await store.scheduler.make_due(one.workflow, revive=revive)
         return
@@ -55,6 +58,15 @@ async def make_due(
     except NotAsked as refused:
         if refused.state not in (None, "finished"):  # it was started without an input
             queries.check_queue(one)
+
+
+async def _request_pass(store: Store, one: Listed) -> None:
+    """Keeps a worker from postponing the wakeup that follows. [RUN-WORK-THROTTLE-URGENT]"""
+    if one.state == "failed" or one.attempt == 1:
+        return
+    with suppress(NotParsed):  # a client with another codec must not write to this history
+        if request := wake_request_key(await store.checkpointer.load(one.workflow)):
+            await store.checkpointer.supply(one.workflow, request, None)
 
 
 async def locate(store: Store, page: Sequence[Listed]) -> list[Listed]:
