@@ -12,6 +12,7 @@ from psycopg.errors import UndefinedFunction
 
 from durable_postgres import _sql
 from durable_postgres._connection import Connections
+from durable_postgres._tasks import shielded
 
 
 class CodecNote:
@@ -40,9 +41,7 @@ class CodecNote:
         self._connections.home.check()
         if self._writing is None or self._writing.done():
             self._writing = self._connections.spawn(self._write())
-            # its callers may all be cancelled before it fails
-            self._writing.add_done_callback(lambda task: task.cancelled() or task.exception())
-        await asyncio.shield(self._writing)
+        await shielded(self._writing)
 
     async def _write(self) -> None:
         try:

@@ -19,6 +19,7 @@ from psycopg.errors import LockNotAvailable
 from durable_core.contract import Slot
 from durable_postgres import _sql
 from durable_postgres._batches import QueuedCall, is_refusal
+from durable_postgres._callers import Caller
 from durable_postgres._connection import PATIENCE, Connections
 from durable_postgres._driver import Rows
 from durable_postgres._statements import FIRST_PAUSE, LONGEST_PAUSE, Call, held, together
@@ -100,7 +101,8 @@ class LimitCalls:
         return await self._enqueue(self._leaving, params)
 
     def _enqueue(self, lane: _Lane, params: Call) -> asyncio.Future[Rows]:
-        call = QueuedCall(params, PATIENCE, self._connections.home.check().create_future())
+        self._connections.home.check()
+        call = QueuedCall(params, PATIENCE, Caller(lane.text, params))
         lane.waiting.append(call)
         if len(lane.senders) < lane.width:
             sender = object()

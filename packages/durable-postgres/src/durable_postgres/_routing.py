@@ -9,7 +9,6 @@ from __future__ import annotations
 import asyncio
 import json
 import time
-from asyncio.tasks import sleep
 from collections.abc import Awaitable, Iterable, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
@@ -19,6 +18,7 @@ from weakref import WeakValueDictionary
 from psycopg.errors import LockNotAvailable
 
 from durable_postgres import _sql
+from durable_postgres._callers import Caller
 from durable_postgres._coding import number
 from durable_postgres._driver import Params, Rows
 from durable_postgres._statements import FIRST_PAUSE, LONGEST_PAUSE, Call, held
@@ -53,7 +53,14 @@ class Sender(Protocol):
     """What a `Router` needs of the store's connections."""
 
     async def patiently(
-        self, text: str, params: Params, *, own: bool, patience: float, answer: float | None = None
+        self,
+        text: str,
+        params: Params,
+        caller: Caller[Rows],
+        *,
+        own: bool,
+        patience: float,
+        answer: float | None = None,
     ) -> Rows:
         """Runs a statement, and retries while its workflow is locked."""
         ...
@@ -112,6 +119,7 @@ class Router:
 
     sender: Sender
     admission: Admission
+    caller: Caller[Rows]
     own: bool
     patience: float
     answer: float | None
@@ -143,19 +151,21 @@ class Router:
     async def _send(self, text: str, params: Params, until: float | None = None) -> Rows:
         """Runs a statement. It holds no slot while it waits for a workflow that is locked."""
         if self.own:
-            return await self.sender.patiently(text, params, own=True, patience=self.patience)
+            return await self.sender.patiently(
+                text, params, self.caller, own=True, patience=self.patience
+            )
         until = until or time.monotonic() + self.patience
         pause = FIRST_PAUSE
         while True:
             try:
                 async with self.admission.slots:
                     return await self.sender.patiently(
-                        text, params, own=False, patience=0, answer=self.answer
+                        text, params, self.caller, own=False, patience=0, answer=self.answer
                     )
             except LockNotAvailable as error:
                 if time.monotonic() + pause > until:
                     raise held(text, params, self.patience) from error.__cause__
-            await sleep(pause)
+            await self.caller.pause(pause)
             pause = min(pause * 2, LONGEST_PAUSE)
 
     async def _unpacked(self, text: str, params: Params) -> Call:

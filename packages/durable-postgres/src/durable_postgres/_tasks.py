@@ -1,10 +1,11 @@
-"""Starts tasks without waiting for a turn of the event loop."""
+"""Starts the tasks that finish their work when their caller is cancelled."""
 
 from __future__ import annotations
 
 import asyncio
 import sys
-from collections.abc import Coroutine
+from collections.abc import Awaitable, Callable, Coroutine
+from contextlib import AsyncExitStack
 from typing import TypeVar
 
 T = TypeVar("T")
@@ -19,3 +20,41 @@ def start_now(work: Coroutine[object, object, T]) -> asyncio.Task[T]:
     if sys.version_info >= (3, 12):
         return asyncio.Task(work, loop=loop, eager_start=True)
     return loop.create_task(work)
+
+
+def shielded(task: asyncio.Task[T]) -> asyncio.Future[T]:
+    """Is `asyncio.shield`, but logs no error that comes after the caller has left."""
+    return forward(task, task.get_loop().create_future())
+
+
+def forward(task: asyncio.Task[T], reply: asyncio.Future[T]) -> asyncio.Future[T]:
+    """Returns `reply`, which gets the outcome of a task unless it is cancelled before."""
+
+    def settle(_: object) -> None:
+        if task.cancelled():
+            reply.cancel()
+            return
+        error = task.exception()  # always, or asyncio would log it
+        if reply.done():
+            return
+        if error is None:
+            reply.set_result(task.result())
+        else:
+            reply.set_exception(error)
+
+    if task.done():
+        settle(task)
+    else:
+        task.add_done_callback(settle)
+    return reply
+
+
+async def close_all(*closers: Callable[[], Awaitable[None]]) -> None:
+    """Awaits each function in turn, even if the caller is cancelled or one of them raises.
+
+    That takes a task of its own, because a cancelled scope of anyio interrupts every wait.
+    """
+    stack = AsyncExitStack()
+    for closer in reversed(closers):
+        stack.push_async_callback(closer)
+    await shielded(start_now(stack.aclose()))

@@ -12,9 +12,10 @@ import psycopg
 
 from durable_core.errors import Fenced
 from durable_postgres import _sql
+from durable_postgres._callers import Caller, Group
 from durable_postgres._coding import span, text
 from durable_postgres._connection import PATIENCE, Connections
-from durable_postgres._statements import FIRST_PAUSE, HELD, LONGEST_PAUSE, held, together
+from durable_postgres._statements import FIRST_PAUSE, HELD, LONGEST_PAUSE, held
 
 _GROUP = 256  # records in one statement at most,
 _SIZE = 1_000_000  # and so many characters of values, unless a single value is larger
@@ -24,7 +25,7 @@ _SIZE = 1_000_000  # and so many characters of values, unless a single value is 
 class _Record:
     """One record in flight.
 
-    `token` is `None` for a supply. The future gets the result of `workflow_record_v1`.
+    `token` is `None` for a supply. The caller gets the result of `workflow_record_v1`.
     """
 
     workflow: str
@@ -32,10 +33,18 @@ class _Record:
     key: str
     value: str
     took: str | None
-    done: asyncio.Future[str | None]
+    caller: Caller[str | None]
     until: float
     was_sent: bool
     pause: float = FIRST_PAUSE
+
+    @property
+    def done(self) -> asyncio.Future[str | None]:
+        return self.caller.reply
+
+    @property
+    def may_send(self) -> bool:
+        return self.caller.may_send
 
     @property
     def params(self) -> tuple[object, ...]:
@@ -70,11 +79,11 @@ class Writer:
 
         Raises: `Fenced`, and the driver's errors.
         """
-        loop, lasted = self._connections.home.check(), None if took is None else span(took)
+        self._connections.home.check()
+        lasted = None if took is None else span(took)
+        params = workflow, token, key, value, lasted
         if (self._connections.layout or await self._connections.read_layout()).is_distributed:
-            ((found,),) = await self._connections.call(
-                _sql.RECORD, (workflow, token, key, value, lasted)
-            )
+            ((found,),) = await self._connections.call(_sql.RECORD, params)
             return _stored_instead(workflow, token, key, None if found is None else text(found))
         if (
             at_once := self._came_alone
@@ -89,16 +98,14 @@ class Writer:
             except psycopg.Error:
                 # to repeat it does no harm, and the usual way knows what to do about each error
                 pass
-        done: asyncio.Future[str | None] = loop.create_future()
-        self._put(
-            _Record(workflow, token, key, value, lasted, done, time.monotonic() + PATIENCE, at_once)
-        )
-        return _stored_instead(workflow, token, key, await done)
+        caller: Caller[str | None] = Caller(_sql.RECORD, params)
+        self._put(_Record(*params, caller, time.monotonic() + PATIENCE, at_once))
+        return _stored_instead(workflow, token, key, await caller.reply)
 
     def _put(self, record: _Record) -> None:
         self._waiting.append(record)
         if self._writing is None or self._writing.done():
-            self._writing = asyncio.get_running_loop().create_task(self._write())
+            self._writing = self._connections.spawn(self._write())
 
     async def _write(self) -> None:
         try:
@@ -126,29 +133,32 @@ class Writer:
         self._came_alone = count == 1
         return group
 
-    async def _write_group(self, group: Sequence[_Record]) -> None:
+    async def _write_group(self, records: Sequence[_Record]) -> None:
+        group = Group(_sql.RECORD, records)
+        repeat = len(records) > 1 or not records[0].was_sent
         try:
-            statement, params = together(_sql.RECORD, [record.params for record in group])
+            statement, params = group.statement()
             rows = await self._connections.write(
-                statement, params, repeat=len(group) > 1 or not group[0].was_sent
+                statement, params, repeat=repeat, revise=group.statement
             )
         except HELD:
-            if len(group) == 1:
-                self._again(group[0])
+            if len(group.calls) == 1:
+                self._again(group.calls[0])
             else:
-                self._apart(group)
+                self._apart(group.calls)
         except psycopg.Error as error:
-            if len(group) == 1 or isinstance(error, psycopg.OperationalError):
-                _fail(group, error)
+            if len(group.calls) == 1 or isinstance(error, psycopg.OperationalError):
+                _fail(group.calls, error)
             else:
-                self._apart(group)
+                self._apart(group.calls)
         except BaseException as error:
-            _fail(group, error)
+            _fail(group.calls, error)
             if not isinstance(error, Exception):
                 raise
         else:
-            for record, (reply,) in zip(group, rows, strict=True):
+            for record, (reply,) in zip(group.calls, rows, strict=True):
                 self._answer(record, "=" if reply is None else text(reply))
+        self._held.difference_update(record.workflow for record in group.dropped)
 
     def _apart(self, group: Sequence[_Record]) -> None:
         """Queues each record again to be sent alone: one record can fail the whole statement."""
@@ -171,8 +181,14 @@ class Writer:
             _fail([record], held(_sql.RECORD, record.params, PATIENCE))
         else:
             self._held.add(record.workflow)
-            asyncio.get_running_loop().call_later(record.pause, self._put, record)
+            asyncio.get_running_loop().call_later(record.pause, self._retry, record)
             record.pause = min(record.pause * 2, LONGEST_PAUSE)
+
+    def _retry(self, record: _Record) -> None:
+        if record.done.cancelled():
+            self._held.discard(record.workflow)
+        else:
+            self._put(record)
 
 
 def _stored_instead(workflow: str, token: int | None, key: str, reply: str | None) -> str | None:

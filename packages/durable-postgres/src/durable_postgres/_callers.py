@@ -1,0 +1,123 @@
+"""What becomes of a call whose caller was cancelled.
+
+A statement that was sent runs to its end. But a client's call is neither retried nor sent late:
+its caller may have repeated it, and started the id anew, and a `delete` would remove that run.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from asyncio.tasks import sleep
+from collections.abc import Callable, Sequence
+from typing import Generic, Protocol, TypeAlias, TypeVar
+
+from durable_postgres import _sql
+from durable_postgres._driver import Params
+from durable_postgres._statements import Call, together
+
+T = TypeVar("T")
+
+# Returns what is still to be sent, once there is a connection for it. Raises: `CallerLeft`.
+Revise: TypeAlias = Callable[[], tuple[str, Params]]
+
+_LATE = 0.5  # seconds after a call at which its first attempt is late, as in an outage
+
+_FENCED = frozenset(
+    {
+        _sql.END,
+        _sql.END_CACHED,
+        _sql.FINISH,
+        _sql.KEEP,
+        _sql.LEAVE,
+        _sql.PUBLISH,
+        _sql.RENEW,
+        _sql.RESTART,
+        _sql.TAG,
+        _sql.WAITS,
+    }
+)
+
+
+def _is_fenced(text: str, params: Params) -> bool:
+    """Returns whether a claim or a receipt keeps a statement from reaching a later run."""
+    if text == _sql.RECORD:
+        _, token, *_ = params
+        return token is not None  # a supply has none
+    return text in _FENCED
+
+
+class CallerLeft(Exception):
+    """Ends the task of a call that nobody waits for."""
+
+
+class Caller(Generic[T]):
+    """Whoever has called a statement, and awaits `reply`. A fenced write goes on without them."""
+
+    __slots__ = ("_called_at", "_is_fenced", "reply")
+
+    def __init__(self, text: str, params: Params) -> None:
+        self.reply: asyncio.Future[T] = asyncio.get_running_loop().create_future()
+        self._is_fenced = _is_fenced(text, params)
+        self._called_at = time.monotonic()
+
+    @property
+    def may_retry(self) -> bool:
+        """Whether an attempt that has failed may be followed by another."""
+        return self._is_fenced or not self.reply.cancelled()
+
+    @property
+    def may_send(self) -> bool:
+        """Whether an attempt that has waited for a connection may be sent."""
+        return self.may_retry or time.monotonic() - self._called_at < _LATE
+
+    def unless_late(self, text: str, params: Params) -> tuple[str, Params]:
+        """Returns a statement if it may be sent. Raises: `CallerLeft`."""
+        if not self.may_send:
+            raise CallerLeft
+        return text, params
+
+    async def pause(self, seconds: float) -> None:
+        """Waits between two attempts. Raises: `CallerLeft`, as soon as no further one is wanted."""
+        if self._is_fenced:
+            await sleep(seconds)
+        else:
+            await asyncio.wait((self.reply,), timeout=seconds)
+        if not self.may_retry:
+            raise CallerLeft
+
+
+class _Member(Protocol):
+    @property
+    def params(self) -> Call: ...
+
+    @property
+    def may_send(self) -> bool: ...
+
+
+M = TypeVar("M", bound=_Member)
+
+
+class Group(Generic[M]):
+    """The calls that go in one statement."""
+
+    def __init__(self, text: str, calls: Sequence[M]) -> None:
+        self.calls = calls
+        self.dropped: list[M] = []
+        self._text = text
+        self._statement: tuple[str, Call] | None = None
+
+    def statement(self) -> tuple[str, Call]:
+        """Drops the calls that may no longer be sent, and returns the statement for the others.
+
+        Raises: `CallerLeft` if none remains.
+        """
+        wanted = [call for call in self.calls if call.may_send]
+        if len(wanted) < len(self.calls):
+            self.dropped += [call for call in self.calls if not call.may_send]
+            self.calls, self._statement = wanted, None
+        if not wanted:
+            raise CallerLeft
+        if self._statement is None:
+            self._statement = together(self._text, [call.params for call in wanted])
+        return self._statement
