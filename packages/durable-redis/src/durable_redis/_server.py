@@ -42,6 +42,7 @@ from durable_redis._connection import (
     packed,
 )
 from durable_redis._scripts import script
+from durable_redis._tasks import close_all, shielded
 
 Client: TypeAlias = "Redis | RedisCluster"
 T = TypeVar("T")
@@ -142,6 +143,7 @@ class Server:
         self._background: set[asyncio.Task[None]] = set()
         self._capacities: dict[str, Capacity] = {}
         self._is_old = self._is_closed = False
+        self._knows_slots = False
         self._check: Callable[[], Coroutine[object, object, None]] | None = None
         self._checking: asyncio.Task[None] | None = None
 
@@ -246,7 +248,7 @@ class Server:
         """
         if not isinstance(self.client, RedisCluster):
             return [b""]
-        _ = await self.client.initialize()
+        await self._initialize(self.client)
         slots = self.client.nodes_manager.slots_cache
         wanted = {nodes[0].name for nodes in slots.values()}
         keys = dict[str, bytes]()
@@ -325,7 +327,7 @@ class Server:
             pause = min(pause * 2, _LONGEST_PAUSE)
             if isinstance(self.client, RedisCluster):
                 with suppress(RedisError, RedisClusterException, OSError):
-                    await self.client.nodes_manager.initialize()  # which node has which slots now
+                    await self._read_slots(self.client.nodes_manager.initialize)
 
     async def check_size(
         self, key: bytes, command: tuple[Argument, ...], *, is_repeat: bool = False
@@ -357,8 +359,8 @@ class Server:
     async def _confirmed(self, connection: ConfirmedConnection, key: bytes, data: bytes) -> Reply:
         small_write, waited = connection.confirmed(key)
         reply = await connection.send(data)
-        await asyncio.shield(small_write)
-        self._check_confirmed(await asyncio.shield(waited))
+        await shielded(small_write)
+        self._check_confirmed(await shielded(waited))
         return reply
 
     def _check_confirmed(self, reply: Reply) -> None:
@@ -380,8 +382,7 @@ class Server:
         place = "" if node is None else node.name, purpose
         connection = self._connections.get(place)
         if connection is None or connection.has_ended:
-            if self._is_closed:
-                raise Misconfigured("the store was closed: open a new one")
+            self._check_open()
             if purpose == "lasting":
                 connection = ConfirmedConnection(self._made(node), self._wait, self._confirmation)
             else:
@@ -402,7 +403,7 @@ class Server:
 
     async def _node(self, key: bytes) -> ClusterNode:
         assert isinstance(self.client, RedisCluster)
-        _ = await self.client.initialize()
+        await self._initialize(self.client)
         node = (
             self.client.get_node_from_key(key.decode(errors="ignore"))
             if key
@@ -410,6 +411,36 @@ class Server:
         )
         assert node is not None
         return node
+
+    async def _initialize(self, client: RedisCluster) -> None:
+        was_closed = client.nodes_manager.default_node is None  # by the application
+        if was_closed or not self._knows_slots:
+            await self._read_slots(client.initialize)
+            self._knows_slots = True
+
+    async def _read_slots(self, initialize: Callable[[], Awaitable[object]]) -> None:
+        """Has redis-py ask which node has which slots.
+
+        That runs in another task, because on Python 3.11 redis-py may lose a cancellation, and the
+        call would go on after its timeout.
+        """
+
+        async def read() -> None:
+            await initialize()
+
+        self._check_open()
+        reading = self.background(read(), "durable-redis slots")
+        try:
+            await asyncio.wait((reading,))
+        finally:
+            reading.cancel()
+        if reading.cancelled():
+            raise RedisConnectionError("the store was closed before the call")
+        reading.result()
+
+    def _check_open(self) -> None:
+        if self._is_closed:
+            raise Misconfigured("the store was closed: open a new one")
 
     def _made(self, node: ClusterNode | None) -> AbstractConnection:
         if node is not None:
@@ -436,7 +467,7 @@ class Server:
         """
         task = asyncio.ensure_future(call)
         try:
-            return await asyncio.shield(task)
+            return await shielded(task)
         except asyncio.CancelledError:
             if not task.cancelled():
                 self.clean_up(_undo_abandoned(task, undo))
@@ -475,6 +506,9 @@ class Server:
             # its event loop is gone, with all connections, or the store belongs to the parent
             # process
             return
+        await close_all(self._wait_for_cleanups, self._end_background, self._disconnect)
+
+    async def _wait_for_cleanups(self) -> None:
         if self._checking is not None:  # a migration releases its lock
             self._checking.cancel()
             await asyncio.wait((self._checking,))
@@ -482,11 +516,15 @@ class Server:
             _, late = await asyncio.wait(self._cleanups, timeout=_CLEANUP_TIMEOUT)
             for task in late:
                 task.cancel()
+
+    async def _end_background(self) -> None:
         self._is_closed = True
-        for task in self._background:
-            task.cancel()
-        if self._background:
-            await asyncio.wait(self._background)
+        while self._background:  # a task that loses a cancellation is cancelled again
+            for task in self._background:
+                task.cancel()
+            await asyncio.wait(self._background, timeout=_LONGEST_PAUSE)
+
+    async def _disconnect(self) -> None:
         for connection in self._connections.values():
             await connection.aclose()
 

@@ -26,6 +26,7 @@ from durable_redis._describe import describe, prepare
 from durable_redis._notifications import Listener, Partitions
 from durable_redis._schema import Layout
 from durable_redis._server import Client, Server, nonce
+from durable_redis._tasks import close_all
 from durable_redis._upgrade import FormatCheck
 
 LEASE = timedelta(seconds=60)
@@ -92,8 +93,7 @@ class RedisScheduler(FormerSchedulerMethods):
 
         The client stays open: it is the application's.
         """
-        await self.bell.aclose()
-        await self._server.aclose()
+        await close_all(self.bell.aclose, self._server.aclose)
 
     @property
     def lease(self) -> timedelta:
