@@ -27,6 +27,7 @@ _GROUP = 256  # calls in one transaction at most
 _CHAIN = 3
 _MOMENT = 0.0003  # seconds that the event loop waits for such a call, where commits are quick
 _IN_A_ROW = 5  # one of so many calls is not waited for
+_LATE = 0.1  # seconds after which a call counts as having waited
 _TURNS = 3  # of the event loop, from a step's result until the workflow calls the next step
 
 
@@ -82,6 +83,20 @@ class Job(Generic[T_co]):
             finally:
                 self.error = None  # it holds this frame, which holds it
         return cast("T_co", self.value)  # None only where the call returned it
+
+
+class ClientJob(Job[T_co]):
+    """A client's write, which is dropped if its caller has left while it waited for the lock.
+
+    Another process may have started the id anew meanwhile, and a `delete` would remove that run.
+    """
+
+    def make(self, tx: Tx) -> None:
+        """Runs the call, unless it is dropped."""
+        if self.future.cancelled() and time.monotonic() - self.asked > _LATE:
+            self.done = True
+        else:
+            super().make(tx)
 
 
 class Wait(Job[T_co]):

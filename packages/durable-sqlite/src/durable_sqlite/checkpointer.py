@@ -279,7 +279,7 @@ class SqliteCheckpointer:
         Clauses: [CKP-DISCARD-ALL] [CKP-DISCARD-FENCE] [CKP-DISCARD-FREE]
         """
         check_workflow(workflow)
-        return await self.connection.write(_records.discard, workflow)
+        return await self.connection.write_unfenced(_records.discard, workflow)
 
     # ---------------------------------------------------------------------------- streams and slots
 
