@@ -1,0 +1,35 @@
+"""In a backoff that a release has noted, arrivals use up no attempts. [RUN-WORK-ARRIVAL]"""
+
+from conformance.compatibility import arrivals
+from conformance.compatibility.arrivals import Billing, send_receipt
+from conformance.compatibility.test_stored_in_flight import cases_of, restored
+from durable_core import Finished, result, send, signal, status
+
+
+async def check_arrivals_use_no_attempt(store, billing):
+    await send(store, arrivals.MESSAGED, "declined")
+    await send_receipt(store, arrivals.FLOODED)
+    await send_receipt(store, arrivals.REPEATED)
+    await billing.settle(store)
+    for one in arrivals.ALL:
+        listed = await status(store, one)
+        assert (listed.state, listed.attempt) == ("retrying", 3), one
+        assert billing.calls[one] == ["charge"], one
+
+
+async def check_runs_to_the_end(store, billing):
+    billing.is_down = False
+    for one in arrivals.ALL:
+        await signal(store, one, "receipt", "paid")
+    await billing.settle(store)
+    for one in arrivals.ALL:
+        assert await result(store, one) == Finished("paid"), one
+        assert billing.calls[one] == ["charge", "charge"], one
+
+
+@cases_of("arrivals")
+async def test_noted_backoffs_keep_their_meaning(release, fixture):
+    billing = Billing()
+    async with restored(fixture) as (store, _):
+        await check_arrivals_use_no_attempt(store, billing)
+        await check_runs_to_the_end(store, billing)
