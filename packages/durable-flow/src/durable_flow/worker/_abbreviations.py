@@ -16,6 +16,7 @@ _RELEASED = (
     ("--preload",),  # 0.6
     ("--atexit-in-supervisor",),  # 0.7
     ("--takeover-after",),  # 0.8
+    ("--queues",),  # 0.11
 )
 _ABBREVIATED_IN_GROUPS = (*_RELEASED[0], *_RELEASED[1])
 
