@@ -143,5 +143,5 @@ def notify(observer: Observer | None, event: Event) -> None:
         observer(event)
     except Exception as error:
         # that may be the error of a step, whose message is not always for the log
-        error.__suppress_context__ = True
+        BaseException.__setattr__(error, "__suppress_context__", True)  # it may be frozen
         log.exception("an observer raised", extra={"durable_event": type(event).__name__})

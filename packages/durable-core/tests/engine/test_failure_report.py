@@ -4,14 +4,22 @@ from durable_core._engine.failure_report import trace_of
 from durable_core._engine.pass_warnings import log_outside_cancellation
 
 
-def test_an_exception_that_refuses_changes_has_an_empty_trace():
+def test_an_exception_that_refuses_changes_has_a_trace():
     """RUN-WORK-RETRY: the worker still has to record the failure."""
 
     class Frozen(Exception):
         def __setattr__(self, name, value):
             raise AttributeError(name)
 
-    assert trace_of(Frozen()) == ""
+    assert "Frozen" in trace_of(Frozen())
+
+
+def test_an_exception_that_cannot_be_read_has_an_empty_trace():
+    class Unreadable(Exception):
+        def __getattribute__(self, name):
+            raise RuntimeError(name)
+
+    assert trace_of(Unreadable()) == ""
 
 
 def test_a_cancellation_from_outside_is_logged_once_for_each_function_and_call(caplog):

@@ -1,8 +1,9 @@
 """Changes the step contexts of the later steps of the calling workflow."""
 
 from collections.abc import Callable, Generator
-from contextlib import AbstractContextManager, contextmanager, suppress
+from contextlib import AbstractContextManager, suppress
 
+from durable_core._flow import contextmanager
 from durable_core._flow.engine import step_factories
 
 

@@ -189,3 +189,15 @@ async def test_a_failure_names_its_node():
     with pytest.raises(ConnectionError) as raised:
         await run_durably(Node("charge", refuse), checkpointer, holder)
     assert raised.value.__notes__ == ["in node 'charge' of workflow 'w'"]
+
+
+async def test_a_frozen_exception_names_its_node(checkpointer, holder):
+    @dataclass(frozen=True)
+    class Declined(Exception):
+        code: str
+
+    async def decline():
+        raise Declined("no funds")
+
+    with pytest.raises(Declined, match="in node 'charge'"):
+        await run_durably(Node("charge", decline), checkpointer, holder)

@@ -3,6 +3,7 @@
 import asyncio
 import functools
 import threading
+from dataclasses import dataclass
 from datetime import timedelta
 
 import pytest
@@ -372,3 +373,18 @@ async def test_a_method_is_a_step(database):
     assert sorted(database.rows()) == [5, 11, 12, 13, 14, 16]
     with pytest.raises(Misconfigured, match="put @classmethod on top"):
         step(classmethod(insert))
+
+
+@dataclass(frozen=True)
+class Declined(Exception):
+    code: str
+
+
+async def test_a_frozen_exception_fails_the_step_as_itself(database):
+    def decline(session) -> None:
+        add_row(session)
+        raise Declined("no funds")
+
+    await database.ending(database.step(decline))
+    assert "Declined" in (await database.store.failure("w")).reason
+    assert database.rows() == []

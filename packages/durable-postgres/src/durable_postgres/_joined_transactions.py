@@ -11,8 +11,8 @@ import json
 import logging
 import time
 from asyncio.tasks import sleep
-from collections.abc import Collection, Generator, Iterable, Sequence
-from contextlib import contextmanager, suppress
+from collections.abc import Collection, Iterable, Sequence
+from contextlib import ExitStack, suppress
 from contextvars import Context, ContextVar
 from dataclasses import dataclass, field
 
@@ -169,16 +169,16 @@ _step: ContextVar[Sequence[tuple[str, str]]] = ContextVar("durable_postgres_step
 _warned: set[tuple[str, str]] = set()  # names of workflow functions, with statements
 
 
-@contextmanager
-def inside_step(workflow: str, key: str) -> Generator[None]:
-    """Marks the function of a transactional step."""
+def inside_step(workflow: str, key: str) -> ExitStack:
+    """Marks the function of a transactional step, until the returned block ends.
+
+    This is no `contextmanager`, which would replace an exception that is a frozen dataclass.
+    """
     step = [(workflow, key)]
-    token = _step.set(step)
-    try:
-        yield
-    finally:
-        step.clear()
-        _step.reset(token)
+    block = ExitStack()
+    block.callback(_step.reset, _step.set(step))
+    block.callback(step.clear)
+    return block
 
 
 def _warn_inside_step(statement: str, params: Sequence[object]) -> None:

@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Generic, TypeVar, cast
 
+from durable_conformance._frozen import add_note
 from durable_conformance.passes import Completed
 from durable_conformance.testing._driver import Ending, Stuck
 from durable_conformance.testing._history import finished_children
@@ -77,7 +78,7 @@ class Runs(Generic[T]):
             try:
                 objection = await _objection_to(ended, check)
             except BaseException as error:
-                error.add_note(f"`check` was called for the run {what}, with {ended}")
+                add_note(error, f"`check` was called for the run {what}, with {ended}")
                 raise
             if objection is not None:
                 found.setdefault(f"{ended} fails the check: {objection}", what)

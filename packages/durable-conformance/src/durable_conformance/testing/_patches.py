@@ -6,7 +6,9 @@ If each test restored what it had found, the last one would put another test's p
 import threading
 from collections import Counter
 from collections.abc import Generator, Hashable
-from contextlib import AbstractContextManager, ExitStack, contextmanager
+from contextlib import AbstractContextManager, ExitStack
+
+from durable_conformance._frozen import contextmanager
 
 _lock = threading.RLock()  # the garbage collector may close an abandoned test at any point
 _users: Counter[Hashable] = Counter()

@@ -125,4 +125,4 @@ def keep_bare(error: BaseException) -> None:
     """Takes the variables from the frames through which the error of a timeout has propagated."""
     entries = list(traceback.walk_tb(error.__traceback__))
     if entries and _BARE in entries[-1][0].f_globals:
-        error.__traceback__ = bare_traceback(_lines_of(entries))
+        error.with_traceback(bare_traceback(_lines_of(entries)))

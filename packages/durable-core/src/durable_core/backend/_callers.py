@@ -9,13 +9,14 @@ import sys
 import time
 from asyncio.tasks import sleep
 from collections.abc import Awaitable, Callable, Generator, Iterable
-from contextlib import contextmanager
 from contextvars import ContextVar
 from dataclasses import dataclass
 from functools import cache
 from importlib import import_module
 from typing import Generic, Protocol, TypeVar, cast
 from weakref import ref
+
+from durable_core._introspection.frozen import contextmanager
 
 T = TypeVar("T")
 

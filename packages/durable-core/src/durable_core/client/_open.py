@@ -4,6 +4,7 @@ from collections.abc import AsyncGenerator, Callable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext
 from typing import Protocol, cast
 
+from durable_core._introspection.frozen import AsyncTransparent
 from durable_core._operations.simulated import refuse_real_store
 from durable_core._operations.size_limits import set_limits
 from durable_core._values.subclasses import as_queue
@@ -79,7 +80,7 @@ def open(url: urls.StoreUrl, /, **options: object) -> AbstractAsyncContextManage
             f"the opener {next(iter(found))} for {scheme}:// takes no option `create`, which the "
             "CLI passes: add the parameter `create=True`, and create no store if it is false"
         ) from error
-    return opening if limits is None else _with_limits(opening, limits)
+    return opening if limits is None else AsyncTransparent(_with_limits(opening, limits))
 
 
 class _UnknownOption(Misconfigured, TypeError):

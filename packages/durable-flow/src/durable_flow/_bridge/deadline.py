@@ -2,12 +2,12 @@
 
 import time
 from collections.abc import Generator
-from contextlib import contextmanager
 from contextvars import ContextVar
 from dataclasses import dataclass
 from datetime import timedelta
 from typing import TypeVar
 
+from durable_core._flow import contextmanager
 from durable_flow._bridge.os_threads import Outcome
 
 T = TypeVar("T")

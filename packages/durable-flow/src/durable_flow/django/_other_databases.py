@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Generator
-from contextlib import AbstractContextManager, contextmanager
+from contextlib import AbstractContextManager
 from functools import partial
 from typing import TYPE_CHECKING, Never
 
 from django.db import transaction
+
+from durable_core._flow import contextmanager
 
 if TYPE_CHECKING:
     from django.db.backends.base.base import BaseDatabaseWrapper

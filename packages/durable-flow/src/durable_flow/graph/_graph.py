@@ -8,6 +8,7 @@ from datetime import timedelta
 from typing import Generic, ParamSpec, TypeAlias, TypeGuard, TypeVar, cast, overload
 
 from durable_core import Run, keys
+from durable_core._flow import add_note
 from durable_core.contract import Checkpointer, Pass
 from durable_core.errors import Contended, DurableError, shortened
 from durable_core.execution import ALIVE, BUDGET, resume
@@ -256,7 +257,7 @@ async def run_durably(
             try:
                 return await run.step(node.name, node.effect, *copies, returns=object)
             except Exception as error:
-                error.add_note(f"in node {node.name!r} of workflow {holder.workflow!r}")
+                add_note(error, f"in node {node.name!r} of workflow {holder.workflow!r}")
                 raise
 
         values.append(await _evaluate(output, step, limit))
@@ -292,7 +293,7 @@ def _primary_failure(failures: Sequence[BaseException]) -> BaseException:
     primary = min(failures, key=lambda failure: not isinstance(failure, Contended))
     for other in failures:
         if other is not primary:
-            primary.add_note(f"another node failed with {shortened(other)}")
+            add_note(primary, f"another node failed with {shortened(other)}")
     return primary
 
 

@@ -1,6 +1,7 @@
 """Django's transaction is never lost or split in silence, and no call waits for it."""
 
 import threading
+from dataclasses import dataclass
 from datetime import timedelta
 
 import psycopg
@@ -349,3 +350,16 @@ def test_an_atomic_undo_commits_once_and_may_return_a_model(settle):
         settle(order)
     assert ended.reason == "undone: sold out"
     assert texts() == ["refund"]
+
+
+@dataclass(frozen=True)
+class Declined(Exception):
+    code: str
+
+
+@pytest.mark.parametrize("decorate", [atomic, lambda function: function])
+def test_a_frozen_exception_fails_the_step_as_itself(ending, decorate):
+    def decline() -> None:
+        raise Declined("no funds")
+
+    assert "Declined" in ending(decorate(decline), retry=TWICE).reason

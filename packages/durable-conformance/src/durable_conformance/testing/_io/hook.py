@@ -8,13 +8,14 @@ import inspect
 import sys
 import threading
 from collections.abc import Callable, Generator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack
 from contextvars import Context, ContextVar, Token
 from functools import partial
 from types import BuiltinFunctionType, FrameType
 from typing import TypeAlias, cast
 from weakref import WeakKeyDictionary
 
+from durable_conformance._frozen import contextmanager
 from durable_conformance.testing._io import kinds
 from durable_conformance.testing._io.origins import Origin, Watch, module_of
 from durable_conformance.testing._patches import shared

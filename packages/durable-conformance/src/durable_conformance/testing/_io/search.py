@@ -2,8 +2,8 @@
 
 import inspect
 from collections.abc import Callable, Generator, Hashable, Sequence
-from contextlib import contextmanager
 
+from durable_conformance._frozen import contextmanager
 from durable_conformance.testing._fake_clock import globals_of
 from durable_conformance.testing._io import hook
 from durable_conformance.testing._io.excuses import is_excused

@@ -17,6 +17,8 @@ from contextlib import (
 )
 from typing import Never, TypeAlias, cast
 
+from durable_conformance._frozen import AsyncTransparent, Transparent
+
 _Failing: TypeAlias = Callable[[], AbstractContextManager[None]]
 
 
@@ -53,7 +55,7 @@ async def _iterate_async(
 
 @contextmanager
 def _enter(manager: AbstractContextManager[object], failing: _Failing) -> Generator[object]:
-    with ExitStack() as stack, failing():
+    with Transparent(ExitStack()) as stack, failing():
         entered = stack.enter_context(manager)
     yield entered
 
@@ -62,7 +64,7 @@ def _enter(manager: AbstractContextManager[object], failing: _Failing) -> Genera
 async def _enter_async(
     manager: AbstractAsyncContextManager[object], failing: _Failing
 ) -> AsyncGenerator[object]:
-    async with AsyncExitStack() as stack:
+    async with AsyncTransparent(AsyncExitStack()) as stack:
         with failing():
             entered = await stack.enter_async_context(manager)
     yield entered

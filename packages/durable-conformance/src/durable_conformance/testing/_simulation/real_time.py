@@ -7,9 +7,11 @@ import sys
 import threading
 import time
 from collections.abc import Callable, Generator
-from contextlib import contextmanager, suppress
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
+
+from durable_conformance._frozen import contextmanager
 
 _PROGRESS_EVERY = 10.0  # seconds
 _TERMINAL = Path("CON" if sys.platform == "win32" else "/dev/tty")
