@@ -2,6 +2,7 @@
 
 import asyncio
 import contextvars
+import sys
 import threading
 from datetime import timedelta
 
@@ -135,3 +136,32 @@ def test_what_a_job_has_enqueued_before_it_failed_runs():
     with pytest.raises(KeyError):
         fan_out.delay([1], fail=True)
     assert leaf.handle(1).result() == Finished(1)
+
+
+class Stubborn(Retry):
+    def again_in(self, failures, error=None):
+        return self.first
+
+
+@pytest.mark.parametrize(
+    ("retry", "attempts"),
+    [
+        (Retry.forever(), 1_000),
+        (Retry(attempts=sys.maxsize), 1_000),
+        (Stubborn(), 1_000),
+        (Retry(attempts=1_440), 1_440),
+    ],
+)
+def test_only_endless_retries_are_cut_short(retry, attempts, caplog):
+    calls = []
+
+    @BlockingClient("no-such-store://").job(name="collect", retry=retry)
+    def collect() -> None:
+        calls.append(None)
+        if len(calls) < 2_000:
+            raise KeyError("cents")
+
+    with pytest.raises(KeyError):
+        collect.delay()
+    assert len(calls) == attempts
+    assert ("endless retries" in caplog.text) == (attempts == 1_000)
