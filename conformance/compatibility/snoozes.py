@@ -46,9 +46,10 @@ class Polls:
 
         @BlockingClient("memory://").job(name="poll", retry=Retry())
         async def poll(caller: str) -> str:
-            attempt = current_job().attempt
-            self.attempts[caller].append(attempt)
-            if caller == SECOND_ATTEMPT and attempt == 1:
+            job = current_job()
+            assert job is not None
+            self.attempts[caller].append(job.attempt)
+            if caller == SECOND_ATTEMPT and job.attempt == 1:
                 raise ConnectionError("the service is unavailable")
             if error := self.errors.get(caller):
                 raise error
