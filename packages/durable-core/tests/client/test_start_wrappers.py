@@ -81,3 +81,31 @@ async def test_twin_a_repeat_for_the_inner_store_leaves_the_backoff_alone():
     outage = await Outage().begin()
     await outage.repeat(partial(start, Forwarding(outage.store), W), 7)
     assert len(outage.calls) == 1
+
+
+async def test_twin_stacked_wrappers_of_one_class_each_get_a_batch():
+    layers = []
+
+    class Layer(Proxy):
+        deliver_or_start = MemoryDurable.deliver_or_start  # a `Starter` for `isinstance` too
+
+        async def start_many(self, starts):
+            layers.append(self)
+            return await start_many(self.store, {one.workflow: one.value for one in starts})
+
+    outer = Layer(Layer())
+    await start_many(outer, {"w/1": None, "w/2": None})
+    assert layers == [outer, outer.store]
+
+
+async def test_twin_an_inherited_start_if_new_does_not_bypass_start_many():
+    class Reporting(Proxy):
+        async def start_if_new(self, one):
+            return await self.store.start_if_new(one)
+
+    class Closed(Reporting):
+        async def start_many(self, starts):
+            raise PermissionError
+
+    with pytest.raises(PermissionError):
+        await start(Closed(), W)

@@ -16,7 +16,7 @@ class StartCall:
     """
 
     def __init__(self, store: object, workflow: str = "") -> None:
-        self.stores = (*called_stores(), type(store))
+        self.stores = (*called_stores(), store)
         self.workflow = workflow
         self.inputs: list[object] = []
 
@@ -38,8 +38,8 @@ class StartCall:
         return self.inputs.pop() if self.inputs else checkpointer.roundtrip(value)
 
 
-def called_stores() -> tuple[type, ...]:
-    """Returns the classes of the stores whose start the current code runs in."""
+def called_stores() -> tuple[object, ...]:
+    """Returns the stores whose start the current code runs in."""
     call = _current.get()
     return () if call is None else call.stores
 
