@@ -10,7 +10,8 @@ from pathlib import Path
 import pytest
 
 from durable_conformance import Opening
-from durable_conformance._support.suspensions import cancel_at, interpose
+from durable_conformance._support.cancelling import Cancellation
+from durable_conformance._support.suspensions import interpose
 from durable_conformance.clock import ManualClock
 from durable_console._service.reading.queries import all_in
 from durable_core import Worker, last_told, send, start
@@ -234,7 +235,9 @@ async def a_worker_gets_no_work_after_contention(shop):
 @harm("ANY-WHOLE: wake_at deletes, then inserts", right="shipped", wrong=None)
 async def a_shutdown_strands_a_workflow(shop):
     delivery = await shop.take()
-    await cancel_at(0, shop.store.scheduler.wake_at(delivery, delivery.due))
+    await Cancellation(turn=0).interrupt(
+        lambda: shop.store.scheduler.wake_at(delivery, delivery.due)
+    )
     return await shop.work(shop.order, DAY, DAY)
 
 

@@ -1,10 +1,13 @@
 """A store with a harmless limit passes, and one gap excuses each of three unusual designs."""
 
+import asyncio
 from dataclasses import replace
+from datetime import timedelta
 
 import pytest
 
 from durable_conformance import check
+from durable_conformance._support.context import Bench
 from durable_conformance.clauses import clause
 from durable_core.contract import Entry
 from durable_core.keys import inbox_key, inbox_number
@@ -101,6 +104,32 @@ def test_twin_inbox_numbers_may_have_gaps(monkeypatch):
 
     monkeypatch.setattr(Checkpointer, "append", append)
     assert_green(LabHarness, "it_sorts_above_what_was_copied")
+
+
+async def takes_many_turns(old, *arguments, **options):
+    try:
+        for _ in range(60):
+            await asyncio.sleep(0)
+        return await old(*arguments, **options)
+    finally:
+        await asyncio.sleep(0)
+
+
+@pytest.mark.nightly  # thousands of trials
+def test_twin_a_call_may_take_many_turns(monkeypatch):
+    """Its trials use more limits than one page lists."""
+    monkeypatch.setattr(Bench, "allow", lambda *_: lambda: False)
+    monkeypatch.setattr(LabHarness, "patience", timedelta(seconds=30))
+    methods = dict.fromkeys(("acquire", "vacate", "withdraw", "drop"), takes_many_turns)
+    twin = Mutant(clause("ANY-WHOLE"), "many turns", LabHarness).also(Durable, **methods)
+    with twin.applied() as harness:
+        assert_green(harness, "a_cancelled_write")
+
+
+def test_twin_a_slow_store_passes_with_fewer_cancellations(monkeypatch):
+    monkeypatch.setattr(Bench, "allow", lambda *_: iter([False, True]).__next__)
+    results = assert_green(LabHarness, "ANY-WHOLE")
+    assert all("the later cancellations" in one.left_out for one in results)
 
 
 @pytest.mark.parametrize("name", ["ANY-DICT", "ANY-UTC", "ANY-RECOVER"])

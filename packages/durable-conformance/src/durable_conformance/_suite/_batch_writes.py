@@ -27,6 +27,7 @@ from durable_conformance._support.expect import (
     same,
 )
 from durable_core.contract import (
+    Durable,
     Turn,
 )
 from durable_core.keys import (
@@ -35,9 +36,8 @@ from durable_core.keys import (
 )
 
 
-async def prepare_takes(bench: Bench) -> dict[str, Call]:
-    """Returns the calls that take or renew a wakeup, for a short lease. Two must be due."""
-    worker = await bench.open(lease=bench.window)
+async def prepare_takes(bench: Bench, worker: Durable[object]) -> dict[str, Call]:
+    """Returns the calls with which an instance takes or renews a wakeup. Two must be due."""
     delivery = await bench.take(by=worker.scheduler)
     (turn,) = await answers(worker.begin(EVENTUALLY, LONG), "begin")
 

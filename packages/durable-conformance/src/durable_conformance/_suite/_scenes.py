@@ -141,7 +141,9 @@ async def _profile(on: Target) -> object:
 
 async def _is_full(on: Target) -> bool:
     rival = await on.bench.claim(on.bench.workflow(), by=on.records)
-    return await on.as_a(contract.Places).enter(rival, on.workflow, "step", most=1) is not None
+    refusal = await on.as_a(contract.Places).enter(rival, on.workflow, "step", most=1)
+    await on.records.release(rival)
+    return refusal is not None
 
 
 async def _limit(on: Target) -> object:

@@ -1,37 +1,99 @@
-"""Every call is cancelled at each of its waits."""
+"""Every call is cancelled at each turn of the event loop, and must not harm any other."""
 
 from __future__ import annotations
 
 from asyncio.tasks import sleep
-from collections.abc import (
-    Awaitable,
-)
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from datetime import timedelta
+from functools import partial
+from typing import TypeVar
 
 from durable_conformance._suite._batch_writes import Purge, all_come_back, prepare_takes
-from durable_conformance._suite._common import (
-    for_each,
-    lists,
-    started,
-)
-from durable_conformance._suite._reads import prepare_reads
+from durable_conformance._suite._common import for_each, lists, started
+from durable_conformance._suite._later_writes import write_and_read
+from durable_conformance._suite._reads import Call, Reads, prepare_reads
 from durable_conformance._suite._trials import (
     Controls,
+    Trial,
     observe,
     prepare_trials,
     settling_time,
 )
-from durable_conformance._suite._writes import writes_of
+from durable_conformance._suite._writes import Write, writes_of
+from durable_conformance._support.cancelling import Cancellation, cancellations
 from durable_conformance._support.case import shows
 from durable_conformance._support.context import Bench
-from durable_conformance._support.expect import (
-    answers,
-)
-from durable_conformance._support.suspensions import MOST_WAITS, cancel_at
+from durable_conformance._support.expect import answers
+from durable_core.contract import CountEstimator, Durable, QueueEstimator, offers
+
+T = TypeVar("T")
+
+_BRIEF = timedelta(milliseconds=10)
+_PATIENCES = 3  # for so many times the harness's `patience`, a series goes on to later turns
 
 
-async def _cancel(wait: int, name: str, call: Awaitable[object]) -> bool:
-    """Cancels a call at a wait, and returns whether the call has got there."""
-    return await answers(cancel_at(wait, call), f"{name}, cancelled at wait {wait}", times=3)
+def _rounds(bench: Bench, calls: Iterable[T]) -> Iterator[dict[T, Cancellation]]:
+    """Yields the next cancellation of each call, until none is left or the time is up."""
+    is_time_up = bench.allow(_PATIENCES * bench.harness.patience.total_seconds())
+    series = {call: cancellations() for call in calls}
+    while due := {call: one for call in series if (one := next(series[call], None))}:
+        if is_time_up():
+            bench.leave_out(f"the later cancellations of {len(due)} of {len(series)} calls")
+            return
+        yield due
+
+
+def _one_by_one(bench: Bench, names: Iterable[str]) -> Iterator[tuple[str, Cancellation]]:
+    for due in _rounds(bench, names):
+        yield from due.items()
+
+
+async def _cancel(name: str, call: Call, cancellation: Cancellation) -> None:
+    await answers(cancellation.interrupt(call), f"{name}, {cancellation}", times=3)
+
+
+@dataclass(frozen=True)
+class _Clients:
+    """The instance whose calls are cancelled, and one that sees only what is committed."""
+
+    bench: Bench
+    caller: Durable[object]
+    observer: Durable[object]
+
+    async def cancel_and_write(self, name: str, call: Call, cancellation: Cancellation) -> None:
+        """Cancels a call, and checks the next writes."""
+        await _cancel(name, call, cancellation)
+        when = f"after {name} was {cancellation}"
+        writing = write_and_read(self.caller, self.observer, self.bench.workflow(), when)
+        await answers(writing, f"each write {when}", times=4)
+
+
+async def _cancel_between(
+    before: Call, call: Call, after: Call, name: str, cancellation: Cancellation
+) -> None:
+    what = f"the calls beside {name}, which was {cancellation}"
+    await answers(cancellation.interrupt_between(before, call, after), what, times=4)
+
+
+# ------------------------------------------------------------------------------------------- writes
+
+
+@dataclass(frozen=True)
+class _Plan:
+    """A write, and whether its caller repeats it after the cancellation."""
+
+    write: Write
+    is_repeated: bool
+
+
+async def _repeat(trial: Trial) -> None:
+    await answers(trial.run(), f"a repeat of {trial.write.name}", times=3)
+
+
+async def _clear_away(trials: Sequence[Trial], through: Durable[object]) -> None:
+    """Deletes what later inspections would list too. That of limits reads only one page."""
+    await for_each([one.target.workflow for one in trials if one.write.inspect], through.delete)
 
 
 @shows("ANY-WHOLE")
@@ -39,61 +101,123 @@ async def a_cancelled_write_is_whole_or_absent(bench: Bench) -> None:
     """Wherever a write is cancelled, others see all of it or nothing, and all after a repeat."""
     writes = writes_of(bench)
     controls = await Controls.measure(bench, writes)
-    observer = await bench.open()
-    for wait in range(MOST_WAITS):
-        abandoned = await prepare_trials(bench, writes)
-        repeated = await prepare_trials(bench, [one for one in writes if one.is_repeatable])
-        reached: set[str] = set()
-        for trial in abandoned + repeated:
-            if await _cancel(wait, trial.write.name, trial.run()):
-                reached.add(trial.write.name)
+    clients = _Clients(bench, bench.durable, await bench.open())
+    plans = [_Plan(write, is_repeated=False) for write in writes]
+    plans += [_Plan(write, is_repeated=True) for write in writes if write.is_repeatable]
+    for due in _rounds(bench, plans):
+        trials = await prepare_trials(bench, [plan.write for plan in due])
+        planned = list(zip(due, trials, strict=True))
+        for plan, trial in planned:
+            cancel = (
+                _cancel if plan.is_repeated else clients.cancel_and_write
+            )  # a repeat writes too
+            await cancel(plan.write.name, trial.run, due[plan])
         await sleep(settling_time().total_seconds())
-        await for_each(
-            repeated, lambda one: answers(one.run(), f"a repeat of {one.write.name}", times=3)
-        )
-        await observe(bench, abandoned + repeated, observer)
-        for trial in abandoned:
-            controls.judge(trial, f"cancelled at wait {wait}")
-        for trial in repeated:
-            controls.judge(trial, f"cancelled at wait {wait} and repeated")
-        writes = [write for write in writes if write.name in reached]
-        if not writes:
-            return
+        await for_each([trial for plan, trial in planned if plan.is_repeated], _repeat)
+        await observe(bench, trials, clients.observer)
+        for plan, trial in planned:
+            controls.judge(trial, f"{due[plan]}{' and repeated' if plan.is_repeated else ''}")
+        await _clear_away(trials, clients.observer)
+
+
+@shows("ANY-WHOLE")
+async def a_cancelled_write_spares_concurrent_ones(bench: Bench) -> None:
+    """Writes that may share a batch with a cancelled one get their replies, and are stored."""
+    writes = _one_of_each_method(writes_of(bench))
+    controls = await Controls.measure(bench, writes)
+    observer = await bench.open()
+    for due in _rounds(bench, writes):
+        earlier, cancelled, later = [await prepare_trials(bench, list(due)) for _ in range(3)]
+        for before, trial, after in zip(earlier, cancelled, later, strict=True):
+            write = trial.write
+            await _cancel_between(before.run, trial.run, after.run, write.name, due[write])
+        await observe(bench, earlier + later, observer)
+        for neighbour in earlier + later:
+            controls.judge(neighbour, f"beside one that was {due[neighbour.write]}")
+        await _clear_away(earlier + cancelled + later, observer)
+
+
+def _one_of_each_method(writes: Sequence[Write]) -> list[Write]:
+    """Returns the first example of each method."""
+    return list({write.method: write for write in reversed(writes)}.values())
 
 
 @shows("ANY-WHOLE", short=True)
 async def a_cancelled_take_loses_no_wakeup(bench: Bench) -> None:
     """Wherever a take or its renewal is cancelled, the workflow is delivered again."""
     workflows = [await started(bench) for _ in range(2)]
-    calls = await prepare_takes(bench)
-    for name, call in reversed(calls.items()):  # the renewals first, while their leases last
-        for wait in range(MOST_WAITS):
+    worker = await bench.open(lease=bench.window)
+    clients = _Clients(bench, worker, bench.durable)
+    calls = await prepare_takes(bench, worker)
+    for name, call in reversed(calls.items()):  # the renewals first, before others take their work
+        for _, cancellation in _one_by_one(bench, [name]):
             workflows += [await started(bench) for _ in range(2)]
-            if not await _cancel(wait, name, call()):
-                break
+            await clients.cancel_and_write(name, call, cancellation)
     await all_come_back(bench, workflows, "after cancelled takes and renewals")
 
 
 @shows("ANY-WHOLE", when=lists)
 async def a_cancelled_sweep_leaves_no_half(bench: Bench) -> None:
     """Wherever sweep is cancelled, a workflow has all its records or none."""
-    for wait in range(MOST_WAITS):
+    clients = _Clients(bench, bench.durable, await bench.open())
+    for name, cancellation in _one_by_one(bench, ["sweep"]):
         purge = await Purge.prepare(bench)
-        is_reached = await _cancel(wait, "sweep", purge.run())
-        await purge.judge(f"cancelled at wait {wait}")
-        if not is_reached:
-            return
+        await clients.cancel_and_write(name, purge.run, cancellation)
+        await purge.judge(str(cancellation))
+
+
+# -------------------------------------------------------------------------------------------- reads
+
+
+def _unchecked_reads(bench: Bench, reads: Reads) -> dict[str, Call]:
+    """Returns the reads that `Reads` lacks: those that estimate, and those that wait in vain."""
+    durable, (idle,) = bench.durable, reads.due
+    calls: dict[str, Call] = {}
+    if offers(durable, CountEstimator):
+        calls["estimate_counts"] = durable.estimate_counts
+    if offers(durable, QueueEstimator):
+        calls["estimate_queues"] = durable.estimate_queues
+    if not bench.manual:  # a wait does not end while a manual clock stands still
+        calls["watch with a wait"] = partial(durable.watch, idle, _BRIEF)
+        if "streams" in bench.harness.offers:
+            calls["published with a wait"] = partial(bench.streams.published, idle, wait=_BRIEF)
+    return calls
+
+
+def _another_read(name: str) -> str:
+    """Returns the name of a read that has another answer."""
+    return "load with skip" if name == "load" else "load"
+
+
+@shows("ANY-WHOLE")
+async def a_cancelled_read_costs_no_later_write(bench: Bench) -> None:
+    """Wherever a read or a listing is cancelled, another client sees each write that follows."""
+    writes = writes_of(bench)
+    controls = await Controls.measure(bench, writes)
+    clients = _Clients(bench, bench.durable, await bench.open())
+    reads = await prepare_reads(bench)
+    calls = {**reads.calls, **_unchecked_reads(bench, reads)}
+    for name, cancellation in _one_by_one(bench, calls):
+        await clients.cancel_and_write(name, calls[name], cancellation)
+
+    trials = await prepare_trials(bench, writes)
+    await for_each(trials, Trial.run)
+    await observe(bench, trials, clients.observer)
+    for trial in trials:
+        controls.judge(trial, "after cancelled reads")
 
 
 @shows("ANY-WHOLE")
 async def a_cancelled_read_disturbs_no_other(bench: Bench) -> None:
-    """The next call gets a connection, and not the reply to the cancelled call."""
+    """Later and concurrent reads get a connection, and not the reply to the cancelled call."""
     reads = await prepare_reads(bench)
-    for name, call in reads.calls.items():
-        following = "load with skip" if name == "load" else "load"
-        for wait in range(MOST_WAITS):
-            if not await _cancel(wait, name, call()):
-                break
-            when = f"after {name} was cancelled at wait {wait}"
-            for read in (following, name):
-                await answers(reads.check(read, when), f"{read} {when}")
+    for name, cancellation in _one_by_one(bench, reads.calls):
+        await _cancel(name, reads.calls[name], cancellation)
+        when = f"after {name} was {cancellation}"
+        for read in (_another_read(name), name):
+            await answers(reads.check(read, when), f"{read} {when}")
+    for name, cancellation in _one_by_one(bench, reads.calls):
+        when = f"while {name} was {cancellation}"
+        before = partial(reads.check, _another_read(name), when)
+        after = partial(reads.check, name, when)
+        await _cancel_between(before, reads.calls[name], after, name, cancellation)

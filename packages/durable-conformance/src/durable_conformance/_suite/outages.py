@@ -61,7 +61,7 @@ async def _read_through(bench: Bench, outage: Outage) -> None:
     what = f"during a {outage}"
     purge = await Purge.prepare(bench) if bench.description.lists else None
     reads = await prepare_reads(bench, due=_BACKLOG)
-    takes = await prepare_takes(bench)
+    takes = await prepare_takes(bench, await bench.open(lease=bench.window))
     calls = [*_checks(reads, what), *takes.values()]
     if purge:
         calls.append(purge.run)

@@ -1,4 +1,4 @@
-"""Cancels or holds a call at one of its waits, and so between any two of its requests."""
+"""Acts at one of the waits of a call, and so between any two of its requests."""
 
 from __future__ import annotations
 
@@ -49,19 +49,6 @@ class _Stepper(Generic[T]):
                     yield from after().__await__()
             except BaseException as raised:
                 thrown = raised
-
-
-async def cancel_at(wait: int, call: Awaitable[object]) -> bool:
-    """Cancels a call at one of its waits. Returns false if the call has ended before that."""
-    stepper = _Stepper(call, wait)
-
-    async def run() -> None:
-        # Soon, and not now: a task or a thread that the call waits for may begin first.
-        await stepper.run(before=lambda: asyncio.get_running_loop().call_soon(task.cancel))
-
-    async with asyncio.TaskGroup() as group:
-        task = group.create_task(run())
-    return stepper.is_reached
 
 
 async def act_at(wait: int, call: Awaitable[T], act: Callable[[], object]) -> T:

@@ -2,8 +2,11 @@
 # mypy: ignore-errors
 
 import asyncio
+from contextlib import suppress
 
+from durable_core.contract import Entry
 from durable_core.errors import Fenced
+from durable_core.keys import inbox_key
 from mutants.registry import mutant, without
 from mutants.store import Checkpointer, Durable, Scheduler
 
@@ -82,6 +85,64 @@ async def leaves_its_reply(old, self, workflow, skip=0):
         raise
 
 
+async def lists_in_a_transaction(old, self, **options):
+    """The caller waits once, for a task that is unprotected for one turn after a late reply."""
+
+    async def listing():
+        await asyncio.sleep(0.005)
+        self.is_in_transaction = True
+        await asyncio.sleep(0)
+        self.is_in_transaction = False
+        return await old(self, **options)
+
+    return await asyncio.create_task(listing())
+
+
+def rolls_back(attempts):
+    """Make a listing that gives its rollback up after so many further cancellations."""
+
+    async def listing(old, self, **options):
+        try:
+            return await old(self, **options)
+        except asyncio.CancelledError:
+            self.is_in_transaction = True
+            for _ in range(attempts):
+                with suppress(asyncio.CancelledError):
+                    await asyncio.sleep(0)
+                    self.is_in_transaction = False
+            raise
+
+    return listing
+
+
+async def never_commits_in_a_transaction(old, self, start, message, **options):
+    if getattr(self, "is_in_transaction", False):
+        return Entry(inbox_key(1), message)
+    return await old(self, start, message, **options)
+
+
+async def waits_for_its_batch(old, self, *arguments, **options):
+    """Concurrent callers await one task, without a shield."""
+    if not hasattr(self, "batch") or self.batch.done():
+        self.batch = asyncio.create_task(asyncio.sleep(0))
+    await self.batch
+    return await old(self, *arguments, **options)
+
+
+for how, listing in (
+    ("after the reply", lists_in_a_transaction),
+    ("twice", rolls_back(attempts=1)),
+    ("at every turn", rolls_back(attempts=2)),
+):
+    mutant(
+        "ANY-WHOLE",
+        f"a listing that is cancelled {how} loses a later write",
+        Durable,
+        recent=listing,
+        deliver_or_start=never_commits_in_a_transaction,
+    )
+mutant("ANY-WHOLE", "a cancelled write cancels its batch", Durable, deliver=waits_for_its_batch)
+mutant("ANY-WHOLE", "a cancelled read cancels its batch", Durable, result=waits_for_its_batch)
 mutant("ANY-WHOLE", "wake_at deletes, then inserts", Scheduler, wake_at=deletes_then_inserts)
 mutant("ANY-WHOLE", "a take pops, then leases", Scheduler, next_delivery=pops_then_leases)
 mutant("ANY-WHOLE", "sweep deletes row by row", Durable, sweep=sweeps_row_by_row)

@@ -1,0 +1,37 @@
+"""A few writes that show whether an earlier call has left a connection in a bad state."""
+
+from __future__ import annotations
+
+from durable_conformance._support.context import LONG
+from durable_conformance._support.expect import Broken, same
+from durable_core.contract import Durable, Start, Starter, offers
+from durable_core.keys import INPUT
+
+
+async def write_and_read(
+    writer: Durable[object], reader: Durable[object], workflow: str, when: str
+) -> None:
+    """Writes and deletes a new workflow as workers and clients do. The reader must see both.
+
+    A store may send these writes on different connections, in batches or in transactions.
+    """
+    records = writer.checkpointer
+    holder = await records.claim(workflow, LONG, LONG)
+    if holder is None:
+        raise Broken(f"a claim of a new workflow is granted {when}", "None")
+    values = ["arrive", "record", "supply"]
+    replies = [
+        (await writer.arrive(workflow, INPUT, "arrive")).value,
+        (await records.record(holder, "step", "record")).value,
+        (await records.supply(workflow, "signal", "supply")).value,
+    ]
+    if offers(starter := writer, Starter):
+        values.append("deliver_or_start")
+        replies.append((await starter.deliver_or_start(Start(workflow), "deliver_or_start")).value)
+    same(replies, values, f"the replies to writes {when}")
+
+    stored = await reader.checkpointer.load(workflow)
+    same(list(stored.values()), values, f"what another client reads of the writes {when}")
+    await writer.delete(workflow)
+    left = await reader.checkpointer.load(workflow)
+    same(list(left), [], f"what another client reads of a workflow that was deleted {when}")
