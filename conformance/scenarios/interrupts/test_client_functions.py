@@ -1,0 +1,67 @@
+"""A cancelled client function harms no other call."""
+
+from functools import partial
+
+import pytest
+
+import durable_core
+from conformance.scenarios.interrupts.checks import check_later_writes, new_key, trial, until_gone
+from conformance.scenarios.interrupts.client_calls import CALLS
+from conformance.scenarios.interrupts.databases import POSTGRES_SETTINGS, STORES
+from conformance.scenarios.interrupts.interrupting import all_cancellations
+
+KINDS = STORES + POSTGRES_SETTINGS
+IN_EVERY_RUN = ("workflows", "send-start")
+ONE_OF_EACH_PATH = ("start", "send-start", "signal", "result", "workflows")  # through the drivers
+
+
+def case(name, kind):
+    if name in IN_EVERY_RUN:
+        return pytest.param(name, kind)
+    # Most methods of a workflow only pass their arguments on to the function of their name.
+    is_repetition = name.startswith("Workflow.") and name.removeprefix("Workflow.") in CALLS
+    if is_repetition and kind in POSTGRES_SETTINGS:
+        return pytest.param(name, kind, marks=pytest.mark.nightly)
+    return pytest.param(name, kind, marks=pytest.mark.slow)
+
+
+@pytest.mark.parametrize(("name", "kind"), [case(name, kind) for name in CALLS for kind in KINDS])
+async def test_later_writes_are_stored(name, database, store, observer):
+    call = CALLS[name]
+    key = await call.prepare(observer)
+    for cancellation in all_cancellations():
+        async with trial(cancellation):
+            await cancellation.interrupt(partial(call.make, store, key))
+            await check_later_writes(store, observer)
+            if not call.only_reads:
+                key = await call.prepare(observer)
+    await until_gone(database.transactions)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("kind", KINDS)
+@pytest.mark.parametrize("name", ONE_OF_EACH_PATH)
+async def test_concurrent_calls_return_and_are_stored(name, store, observer):
+    async def send():
+        workflow = f"order/{new_key()}"
+        await durable_core.send(store, workflow, "hello", start="book")
+        assert await observer.checkpointer.load(workflow)
+
+    call = CALLS[name]
+    for cancellation in all_cancellations():
+        async with trial(cancellation):
+            other_key, key = await call.prepare(observer), await call.prepare(observer)
+            await cancellation.interrupt_between(
+                partial(call.make, store, other_key), partial(call.make, store, key), send
+            )
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("kind", KINDS)
+@pytest.mark.parametrize("name", ["start", "result", "workflows"])
+async def test_the_first_call_of_a_store_may_be_cancelled(name, database, observer):
+    call = CALLS[name]
+    for cancellation in all_cancellations():
+        async with trial(cancellation), database.open() as store:
+            await cancellation.interrupt(partial(call.make, store, await call.prepare(observer)))
+            await check_later_writes(store, observer)
