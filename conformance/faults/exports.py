@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import secrets
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
@@ -38,13 +37,10 @@ def export_job(url: str, bank: Bank) -> Callable[[Run[object]], Awaitable[object
     async def export(workflow: str) -> str:
         queue: str = getattr(durable_flow.current_store().scheduler, "queue")  # noqa: B009 - not in the contract
         reference = Export(workflow, queue).reference
-        while True:
-            is_ready = secrets.randbelow(4) == 0
-            if is_ready:
-                with suppress(Unavailable):
-                    return await bank.charge(reference, reference, FULL_CARD, 1)
-            if hasattr(durable_flow, "Snooze"):
-                raise durable_flow.Snooze(NAP)
-            await asyncio.sleep(NAP.total_seconds())  # on a worker of 0.10
+        is_ready = secrets.randbelow(4) == 0
+        if is_ready:
+            with suppress(Unavailable):
+                return await bank.charge(reference, reference, FULL_CARD, 1)
+        raise durable_flow.Snooze(NAP)
 
     return export.workflow

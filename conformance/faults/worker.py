@@ -199,8 +199,7 @@ async def work(order: Order) -> None:
             BROKEN[order.broken](durable)
         retry = Retry(*RETRY, attempts=1) if order.broken == "impatient" else Retry(*RETRY)
         worker = Worker(durable, limit=AT_ONCE, retry=retry, observer=say, cache=CACHE)
-        # A worker of 0.10 serves one queue. The view of a broken store would lack the defect.
-        if hasattr(worker, "queues") and not order.broken:
+        if not order.broken:  # the view of a broken store would lack the defect
             worker = replace(worker, queues=QUEUES)
         await worker.run(functions_of(order, durable), signals=(SIGTERM,))
 
