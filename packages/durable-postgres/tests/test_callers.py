@@ -72,6 +72,13 @@ def refusals(monkeypatch):
     return refusals
 
 
+async def disconnect(proxy):
+    proxy.refuse()
+    proxy.cut()
+    while proxy.connections:  # noqa: ASYNC110 (it has no event)
+        await asyncio.sleep(0.01)
+
+
 @asynccontextmanager
 async def locked(second, address):
     async with await AsyncConnection.connect(address) as application:
@@ -116,10 +123,7 @@ async def test_a_fenced_write_is_retried_without_its_caller(second, address, ref
 async def test_a_cancelled_call_is_not_sent_after_an_outage(second, address, call):
     with Proxy(address) as proxy:
         async with durable_postgres.open(proxy.url) as store:
-            proxy.refuse()
-            proxy.cut()
-            while proxy.connections:  # noqa: ASYNC110 (it has no event)
-                await asyncio.sleep(0.01)
+            await disconnect(proxy)
             task = asyncio.create_task(call(store))
             neighbour = asyncio.create_task(store.arrive("w", "wanted", 2))
             await asyncio.wait([task], timeout=0.7)
@@ -127,3 +131,17 @@ async def test_a_cancelled_call_is_not_sent_after_an_outage(second, address, cal
             proxy.accept()
             assert (await neighbour).value == 2
     assert await second.checkpointer.load("w") == {"input": 1, "wanted": 2}
+
+
+@pytest.mark.slow
+async def test_a_wakeup_is_sent_after_an_outage_without_its_caller(second, address):
+    """On a split store, it belongs to a value that is stored already."""
+    await second.scheduler.cancel("w")
+    with Proxy(address) as proxy:
+        async with durable_postgres.open(proxy.url) as store:
+            await disconnect(proxy)
+            task = asyncio.create_task(store.scheduler.make_due("w"))
+            await asyncio.wait([task], timeout=0.7)
+            assert task.cancel()
+            proxy.accept()
+    assert [one.state for one in await second.workflows()] == ["due"]

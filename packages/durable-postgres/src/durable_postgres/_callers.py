@@ -23,6 +23,7 @@ Revise: TypeAlias = Callable[[], tuple[str, Params]]
 
 _LATE = 0.5  # seconds after a call at which its first attempt is late, as in an outage
 
+# A claim or a receipt keeps these from reaching a later run.
 _FENCED = frozenset(
     {
         _sql.END,
@@ -39,8 +40,11 @@ _FENCED = frozenset(
 )
 
 
-def _is_fenced(text: str, params: Params) -> bool:
-    """Returns whether a claim or a receipt keeps a statement from reaching a later run."""
+def _outlives_caller(text: str, params: Params) -> bool:
+    """Returns whether a statement goes on without its caller: it cannot harm a later run."""
+    if text == _sql.MAKE_DUE:  # a split store has written the value that this wakeup is for
+        _, _, revive, _ = params
+        return not revive
     if text == _sql.RECORD:
         _, token, *_ = params
         return token is not None  # a supply has none
@@ -52,19 +56,19 @@ class CallerLeft(Exception):
 
 
 class Caller(Generic[T]):
-    """Whoever has called a statement, and awaits `reply`. A fenced write goes on without them."""
+    """Whoever has called a statement, and awaits `reply`."""
 
-    __slots__ = ("_called_at", "_is_fenced", "reply")
+    __slots__ = ("_called_at", "_goes_on", "reply")
 
     def __init__(self, text: str, params: Params) -> None:
         self.reply: asyncio.Future[T] = asyncio.get_running_loop().create_future()
-        self._is_fenced = _is_fenced(text, params)
+        self._goes_on = _outlives_caller(text, params)
         self._called_at = time.monotonic()
 
     @property
     def may_retry(self) -> bool:
         """Whether an attempt that has failed may be followed by another."""
-        return self._is_fenced or not self.reply.cancelled()
+        return self._goes_on or not self.reply.cancelled()
 
     @property
     def may_send(self) -> bool:
@@ -79,7 +83,7 @@ class Caller(Generic[T]):
 
     async def pause(self, seconds: float) -> None:
         """Waits between two attempts. Raises: `CallerLeft`, as soon as no further one is wanted."""
-        if self._is_fenced:
+        if self._goes_on:
             await sleep(seconds)
         else:
             await asyncio.wait((self.reply,), timeout=seconds)
