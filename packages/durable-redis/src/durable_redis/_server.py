@@ -102,6 +102,25 @@ _LASTING = frozenset(
         "transact",
     }
 )
+# The writes that no claim keeps from reaching a later run of their workflow. They are not sent
+# late, after their caller was cancelled: another client may have started the id anew.
+_UNFENCED = frozenset(
+    {
+        "append",
+        "arrive",
+        "cancel",
+        "delete",
+        "deliver",
+        "deliver_or_start",
+        "discard",
+        "pause_queue",
+        "prioritize",
+        "revive",
+        "start",
+        "supply",
+        "withdraw",
+    }
+)
 _LOST = (RedisConnectionError, RedisTimeoutError, OSError)
 # Errors of a server that does not have the key, or no longer has it. AskError also covers MOVED.
 _ELSEWHERE = (
@@ -310,8 +329,8 @@ class Server:
                     connection.known_scripts.add(name)
                     data = packed(b"EVAL", script(name, old=self._is_old).text, *command)
                 if isinstance(connection, ConfirmedConnection):
-                    return await self._confirmed(connection, key, data)
-                return await connection.send(data)
+                    return await self._confirmed(connection, key, data, name)
+                return await _send(connection, data, name)
             except (RedisError, RedisClusterException, OSError) as error:
                 if connection is not None and self._needs_text(connection, name, error):
                     continue
@@ -356,9 +375,11 @@ class Server:
         connection.known_scripts.discard(name)
         return True
 
-    async def _confirmed(self, connection: ConfirmedConnection, key: bytes, data: bytes) -> Reply:
+    async def _confirmed(
+        self, connection: ConfirmedConnection, key: bytes, data: bytes, name: str
+    ) -> Reply:
         small_write, waited = connection.confirmed(key)
-        reply = await connection.send(data)
+        reply = await _send(connection, data, name)
         await shielded(small_write)
         self._check_confirmed(await shielded(waited))
         return reply
@@ -531,6 +552,16 @@ class Server:
 
 class NotConfirmed(RedisTimeoutError):
     """The primary has a write, and not enough replicas or disks have it."""
+
+
+async def _send(connection: SharedConnection, data: bytes, name: str) -> Reply:
+    answer = connection.send(data)
+    try:
+        return await answer
+    except asyncio.CancelledError:
+        if name in _UNFENCED:
+            connection.withdraw(answer)
+        raise
 
 
 async def _undo_abandoned(task: asyncio.Future[T], undo: Callable[[T], Awaitable[None]]) -> None:
