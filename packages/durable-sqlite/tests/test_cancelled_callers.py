@@ -1,10 +1,14 @@
-"""A client's call that waits for the write lock is dropped once its caller has left."""
+"""A client's call that waits for the write lock is dropped with its caller. A close is not."""
 
 import asyncio
 import sqlite3
+import threading
 from contextlib import closing
 
+import anyio
 import pytest
+
+from durable_sqlite import SqliteDurable
 
 CALLS = {
     "delete": lambda store: store.delete("w"),
@@ -31,3 +35,20 @@ async def test_a_call_that_has_timed_out_spares_the_next_run(durable, other, pat
     assert (await neighbour).first
     assert await other.checkpointer.load("w") == {"input": "new"}
     assert [one.state for one in await other.workflows(prefix="w")] == ["due"]
+
+
+def test_an_interrupted_close_ends_the_threads_although_the_event_loop_ends(path):
+    store = SqliteDurable.at(path)
+
+    async def main():
+        with anyio.CancelScope() as scope:
+            async with store:
+                await store.arrive("w", "input", 1)
+                threads = [one for one in threading.enumerate() if str(path) in one.name]
+                scope.cancel()
+        return threads
+
+    threads = asyncio.run(main())
+    for thread in threads:
+        thread.join(30)
+    assert [thread.is_alive() for thread in threads] == [False, False]

@@ -51,7 +51,7 @@ class FileThread:
         if thread is not None:
             loop, closed = asyncio.get_running_loop(), asyncio.Event()
             self._calls.put(self._database.close)
-            self._calls.put(lambda: loop.call_soon_threadsafe(closed.set))
+            self._calls.put(partial(Handover(loop, is_awaited=False).give, closed.set))
             self.stop()
             await closed.wait()
             thread.join()  # it has nothing left to do
