@@ -1,6 +1,5 @@
 """Connects `start` with the parts of core that a store calls while it starts a workflow."""
 
-from contextlib import suppress
 from contextvars import ContextVar
 from typing import Self
 
@@ -25,8 +24,10 @@ class StartCall:
         return self
 
     def __exit__(self, *_: object) -> None:
-        with suppress(ValueError):  # the garbage collector closes a coroutine in another context
+        try:
             _current.reset(self._token)
+        except ValueError:  # the garbage collector closes a coroutine in another context
+            return
 
     def stored_input(self, checkpointer: Checkpointer, value: object) -> object:
         """Returns the input as read back, which `start_if_new` does not.
