@@ -434,8 +434,9 @@ class Server:
         return node
 
     async def _initialize(self, client: RedisCluster) -> None:
-        was_closed = client.nodes_manager.default_node is None  # by the application
-        if was_closed or not self._knows_slots:
+        # despite its annotation, there is none after the application has closed the client
+        default_node = cast("ClusterNode | None", client.get_default_node())
+        if default_node is None or not self._knows_slots:
             await self._read_slots(client.initialize)
             self._knows_slots = True
 
