@@ -55,6 +55,13 @@ class Signal:
         return f"interrupted by {self._error.__name__} at {self.place}"
 
     def interrupt(self, call):
+        report = sys.unraisablehook
+
+        def report_others(unraisable):  # Python drops the error if it strikes a finalizer
+            if unraisable.exc_type is not self._error:
+                report(unraisable)
+
+        sys.unraisablehook = report_others
         try:
             sys.setprofile(self._count)
             call()
@@ -63,6 +70,7 @@ class Signal:
                 raise
         finally:
             sys.setprofile(None)
+            sys.unraisablehook = report
 
     def _count(self, frame, event, _):
         caller = {"call": frame.f_back, "c_return": frame}.get(event)

@@ -24,6 +24,7 @@ class CallTimedOut(TimeoutError):
 
 
 _deadline: ContextVar[_Deadline | None] = ContextVar("durable_call_deadline", default=None)
+_may_be_cut_off: ContextVar[bool] = ContextVar("durable_call_may_be_cut_off", default=False)
 
 
 @contextmanager
@@ -33,10 +34,17 @@ def within(timeout: timedelta | None) -> Generator[None]:
     if timeout is not None:
         deadline = _Deadline(timeout, time.monotonic() + timeout.total_seconds())
     token = _deadline.set(deadline)
+    cut_off_token = _may_be_cut_off.set(True)
     try:
         yield
     finally:
+        _may_be_cut_off.reset(cut_off_token)
         _deadline.reset(token)
+
+
+def may_be_cut_off() -> bool:
+    """Returns whether a `call_timeout` would apply to this call, as it does not to `fork`."""
+    return _may_be_cut_off.get()
 
 
 def result_of(outcome: Outcome[T], *, yields: bool) -> T:
