@@ -108,9 +108,8 @@ async def a_cancelled_write_is_whole_or_absent(bench: Bench) -> None:
         trials = await prepare_trials(bench, [plan.write for plan in due])
         planned = list(zip(due, trials, strict=True))
         for plan, trial in planned:
-            cancel = (
-                _cancel if plan.is_repeated else clients.cancel_and_write
-            )  # a repeat writes too
+            # a repeat writes too
+            cancel = _cancel if plan.is_repeated else clients.cancel_and_write
             await cancel(plan.write.name, trial.run, due[plan])
         await sleep(settling_time().total_seconds())
         await for_each([trial for plan, trial in planned if plan.is_repeated], _repeat)
