@@ -276,7 +276,8 @@ async def late_messages_hide_nothing(bench: Bench) -> None:
     """Hundreds of messages to finished workflows stand in front of one that can run: a begin that
     does not wait returns it.
     """
-    count = 2_000 if bench.long else 300
+    # A split store makes several requests for each, and one call has to end within `patience`.
+    count = 2_000 if bench.long else 260
 
     async def message_to_a_finished_one(workflow: str) -> None:
         await bench.checkpointer.supply(workflow, "outcome:", "done")
@@ -289,7 +290,7 @@ async def late_messages_hide_nothing(bench: Bench) -> None:
         )
     new = await started(bench, "new")
     turns = await answers(
-        bench.durable.begin(NOW, LONG), "begin, behind many late messages", times=count // 50
+        bench.durable.begin(NOW, LONG), "begin, behind many late messages", times=count // 40
     )
     same([turn.holder.workflow for turn in turns], [new], "the workflows that begin gives")
     await bench.no_turn("only the messages to finished workflows are left")
