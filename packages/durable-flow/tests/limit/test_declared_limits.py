@@ -215,7 +215,38 @@ async def test_all_rates_of_a_limit_apply(is_split):
     assert await shop.result("call/0") == Finished(None)
 
 
-@pytest.mark.parametrize("rate", ["per_second", "per_hour"])
+@pytest.mark.parametrize("is_split", [False, True], ids=["in order", "polling"])
+async def test_a_daily_quota(is_split):
+    """RUN-STEP-LIMIT"""
+    shop = Shop(is_split=is_split)
+
+    @shop.add
+    async def call(run: Run) -> None:
+        await shop.step(run, "call", limit=Limit("maps", per_day=2))
+
+    await shop.start(*(f"call/{number}" for number in range(5)))
+    counts = [len(shop.done)]
+    for hours in 23, 2, 23, 2:
+        await shop.settle(hours * HOUR)
+        counts.append(len(shop.done))
+    assert counts == [2, 2, 4, 4, 5]
+
+
+async def test_waiters_for_a_daily_quota_ask_about_once_an_hour(shop):
+    passes = []
+
+    @shop.add
+    async def call(run: Run) -> None:
+        passes.append(run.workflow)
+        await shop.step(run, "call", limit=Limit("maps", per_day=1))
+
+    await shop.start("call/1", "call/2", "call/3")
+    for _ in range(60):
+        await shop.settle(5 * MINUTE)
+    assert 5 <= passes.count("call/3") <= 12
+
+
+@pytest.mark.parametrize("rate", ["per_second", "per_hour", "per_day"])
 @pytest.mark.parametrize("most", [0, -1, 0.5])
 def test_a_wrong_rate_is_refused(rate, most):
     with pytest.raises(ValueError, match=rate):
