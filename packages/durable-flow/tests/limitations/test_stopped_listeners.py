@@ -1,6 +1,7 @@
 """A task has received messages, and the workflow returns `Again`."""
 
 import asyncio
+from contextlib import suppress
 
 import pytest
 from limitation_bench import policy as policy
@@ -138,3 +139,62 @@ async def test_twin_a_plain_workflow_reads_and_begins_again(shop, has_inbox, cap
     await counter.send(shop.store, 1, "ada", start=None)
     await shop.settle(counter)
     assert (shop.log, caplog.messages) == ([1], [])
+
+
+@pytest.mark.parametrize("form", ["timeout", "wait_for", "in a task"])
+async def test_a_listener_that_times_out_between_reads_is_logged(shop, two_days, form, caplog):
+    """RUN-RECEIVE-STOPPED"""
+
+    async def day(run):
+        await run.awaiting("midnight", bool)
+        with suppress(TimeoutError):
+            if form == "wait_for":
+                await asyncio.wait_for(listen(run, shop, pause=2 * HOUR), 1_800)
+            async with asyncio.timeout(1_800):
+                await listen(run, shop, pause=2 * HOUR)
+
+    def in_task(run):
+        return asyncio.create_task(day(run))
+
+    assert await two_days(in_task if form == "in a task" else day) == []
+    assert shop.log == ["ada"]
+    [warning] = caplog.messages
+    assert warning.startswith("mailer/1: Again deletes the messages of 'after None'")
+
+
+async def test_twin_an_idle_listener_times_out(shop, two_days, caplog):
+    async def day(run):
+        await run.awaiting("midnight", bool)
+        with suppress(TimeoutError):
+            async with asyncio.timeout(1_800):
+                await listen(run, shop)
+
+    assert await two_days(day) == []
+    assert (shop.log, caplog.messages) == (["ada", "bob"], [])
+
+
+async def test_twin_each_message_has_its_own_timeout(shop, two_days, caplog):
+    async def day(run):
+        await run.awaiting("midnight", bool)
+        async with asyncio.timeout(1_800):
+            messages = await run.receive("names", str, after=None)
+        for message in messages:
+            await run.step(f"mail {message.value}", shop.note, message.value)
+            with suppress(TimeoutError):
+                async with asyncio.timeout(1_800):
+                    await run.awaiting(f"reply of {message.value}", str)
+
+    assert await two_days(day) == []
+    assert (shop.log, caplog.messages) == (["ada", "bob"], [])
+
+
+async def test_twin_the_rest_is_read_again_after_a_timeout(two_days, caplog):
+    async def day(run):
+        await run.awaiting("midnight", bool)
+        with suppress(TimeoutError):
+            async with asyncio.timeout(1_800):
+                first, _ = await run.receive("names", str, after=None)
+                await run.sleep("pause", 2 * HOUR)
+        return [one.value for one in await run.pending("others", str, after=first.key)]
+
+    assert (await two_days(day), caplog.messages) == (["bob"], [])
