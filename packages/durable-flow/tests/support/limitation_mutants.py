@@ -75,3 +75,13 @@ async def _(*_):
 @breaks("RUN-START-NEXT-NEW", f"{RUNS}._is_taken_over", "both callers get is_new after Again")
 async def _(*_):
     return False
+
+
+@breaks("RUN-STEP-REUSED", f"{ENGINE}.reuse:Reuse.is_retry", "an old signal answers in silence")
+def _(*_):
+    return True
+
+
+@breaks("RUN-STEP-REUSED", f"{ENGINE}.reuse:Reuse.is_retry", "a retry loop is blamed")
+def _(*_):
+    return False

@@ -1,0 +1,50 @@
+"""Tells a retry loop from a loop that gets an old result by mistake.
+
+    for number in range(5):
+        try:
+            return await asyncio.wait_for(run.step(f"fetch {number}", fetch), 60)
+        except TimeoutError:
+            await run.awaiting("go ahead", bool)  # one signal answers this in every round
+
+Stored runs rely on the old result, so the worker only warns.
+Test: `test_one_signal_answers_each_wait_after_a_timeout`.
+"""
+
+
+class Reuse:
+    """Why the names of one pass were freed.
+
+    Attributes:
+        freed: How many times a name was freed. After each, a workflow may repeat what it did.
+        waits: The names of the calls that wait for a signal or a message.
+    """
+
+    def __init__(self) -> None:
+        self.freed: int = 0
+        self.waits: set[str] = set()
+        self._after_failure = 0  # `freed` after the last call that has failed
+        self._after_work = 0  # and after the last interrupted call that was no wait
+        self._interrupted: set[str] = set()  # such calls, until they are made again
+        self._reactions: set[str] = set()  # the calls that were first made meanwhile
+
+    def note_freed(self, key: str, *, has_failed: bool) -> None:
+        """Notes that a call has failed, or else was interrupted."""
+        self.freed += 1
+        if has_failed:
+            self._after_failure = self.freed
+        elif key not in self.waits:
+            self._after_work = self.freed
+            self._interrupted.add(key)
+
+    def note_call(self, key: str, *, is_new: bool) -> None:
+        """Notes a call that is made after a name was freed."""
+        self._interrupted.discard(key)
+        if is_new and self._interrupted:
+            self._reactions.add(key)
+
+    def is_retry(self, key: str, freed_then: int) -> bool:
+        """Returns whether an ended call is repeated on the way to work that has not succeeded."""
+        if self._after_failure > freed_then:
+            return True
+        is_on_the_way = key not in self.waits and key not in self._reactions
+        return is_on_the_way and self._after_work > freed_then

@@ -1,0 +1,103 @@
+"""A loop repeats a name after a timeout or an error, and gets the earlier result."""
+
+import asyncio
+from contextlib import suppress
+
+import pytest
+from limitation_bench import policy as policy
+from limitation_bench import shop as shop
+from shop import HOUR
+
+from durable_flow import Finished, Retry, workflow
+
+SLOWLY = Retry(first=24 * HOUR, most=24 * HOUR)
+
+
+async def fetch() -> None:
+    raise ConnectionError
+
+
+@pytest.fixture
+def warnings_of(shop, policy, caplog):
+    """Runs three rounds of a loop, with one signal."""
+
+    async def warnings_of(one_round):
+        @workflow
+        async def importer(run):
+            for number in range(3):
+                with suppress(TimeoutError, ConnectionError):
+                    await one_round(run, number)
+
+        await importer.start(shop.store, 1)
+        await importer.signal(shop.store, 1, "go ahead", True)
+        for _ in range(5):
+            await shop.settle(importer, HOUR, cache=policy)
+        assert await importer.result(shop.store, 1) == Finished(None)
+        return [line for line in caplog.messages if "earlier result" in line]
+
+    return warnings_of
+
+
+async def test_one_signal_answers_each_wait_after_a_timeout(warnings_of):
+    """RUN-STEP-REUSED"""
+
+    async def one_round(run, number):
+        await run.awaiting("go ahead", bool)
+        await asyncio.wait_for(run.step(f"fetch {number}", fetch, retry=SLOWLY), 600)
+
+    [warning] = await warnings_of(one_round)
+    assert warning.startswith("importer/1: 'go ahead' is called again in")
+    assert "test_reused_names.py" in warning
+    assert "return Again" in warning
+
+
+async def test_a_reminder_before_each_wait_is_sent_once(shop, warnings_of):
+    async def one_round(run, _):
+        await run.step("remind", shop.note, "reminder")
+        await asyncio.wait_for(run.awaiting("paid", bool), 600)
+
+    [warning] = await warnings_of(one_round)
+    assert "'remind'" in warning
+    assert "with the index" in warning
+    assert shop.log == ["reminder"]
+
+
+@pytest.mark.parametrize("name", ["fetch", "fetch {}"])
+async def test_an_alert_after_each_timeout_is_sent_once(shop, warnings_of, name):
+    async def one_round(run, number):
+        try:
+            await asyncio.wait_for(run.step(name.format(number), fetch, retry=SLOWLY), 600)
+        except TimeoutError:
+            await run.step("alert", shop.note, "alert")
+
+    [warning] = await warnings_of(one_round)
+    assert "'alert'" in warning
+
+
+async def test_twin_a_retry_after_an_error_keeps_its_approval(warnings_of):
+    """RUN-STEP-REUSED"""
+
+    async def one_round(run, _):
+        await run.awaiting("go ahead", bool)
+        await run.step("fetch", fetch)
+
+    assert await warnings_of(one_round) == []
+
+
+async def test_twin_a_retry_after_a_timeout_keeps_its_earlier_steps(shop, warnings_of):
+    async def one_round(run, _):
+        async with asyncio.timeout(600):
+            await run.step("log in", shop.note, "log in")
+            await run.step("fetch", fetch, retry=SLOWLY)
+
+    assert await warnings_of(one_round) == []
+    assert shop.log == ["log in"]
+
+
+async def test_twin_a_wait_is_repeated_until_it_is_answered(shop, warnings_of):
+    async def one_round(run, number):
+        await run.step(f"remind {number}", shop.note, number)
+        await asyncio.wait_for(run.awaiting("paid", bool), 600)
+
+    assert await warnings_of(one_round) == []
+    assert shop.log == [0, 1, 2]
