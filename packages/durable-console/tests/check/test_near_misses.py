@@ -233,3 +233,30 @@ def test_a_handler_may_be_meant_for_a_log_line(tmp_path, line, caught, count):
             await run.step("refund", refund)
     """
     assert codes(write_shop(tmp_path, body)) == ["DUR303"] * count
+
+
+@pytest.mark.parametrize(
+    ("handler", "after", "found"),
+    [
+        ('await run.step("remind", ship)', "", ["DUR202"]),
+        ('await run.awaiting("go ahead", bool)', "", ["DUR202"]),
+        ('await run.step("remind", ship); continue', "break", ["DUR202"]),
+        ('await run.step(f"remind {len(items)}", ship)', "", []),
+        ('await run.step("remind", ship); raise', "", []),
+        ('await run.step("remind", ship)', "break", []),
+        ('await run.step("remind", ship); is_late = True', "", []),
+        ('if not items: await run.step("remind", ship)', "", []),
+    ],
+)
+def test_a_loop_makes_a_call_after_each_timeout(tmp_path, handler, after, found):
+    body = f"""
+        is_late = False
+        while not is_late:
+            try:
+                await asyncio.wait_for(run.awaiting("paid", bool), 60)
+                return
+            except TimeoutError:
+                {handler}
+            {after}
+    """
+    assert codes(write_shop(tmp_path, body)) == found

@@ -21,27 +21,32 @@ from durable_console._check.syntax import (
 )
 from durable_flow._history.sagas import UNDO
 
+_FOR_CALL = "give each call its own name, in a loop with the index"
+_FOR_SIGNAL = "return `Again` between the waits, or send messages and read them with `run.receive`"
+
 
 class _Name(NamedTuple):
     text: object
     is_prefix: bool  # `run.each` and `run.children` add an index
+    is_signal: bool = False  # whose sender uses the name too
 
 
 def repeated_name(program: Program, scope: Scope) -> Iterator[Mistake]:
-    """A name that one run surely uses twice."""
-    earlier: dict[_Name, list[ast.Call]] = defaultdict(list)
+    """A name that one run surely uses twice, or in each round of a loop that meets an error."""
+    earlier: dict[tuple[object, bool], list[ast.Call]] = defaultdict(list)
     for call in scope.calls:
         for name in _fixed_names(program, scope, call):
-            is_repeated = any(_precedes(scope, one, call) for one in earlier[name])
+            namesakes = earlier[name.text, name.is_prefix]
+            is_repeated = any(_precedes(scope, one, call) for one in namesakes)
             if not _may_free_name(program, scope, call):
                 is_repeated |= _is_in_loop(scope, call)
-                earlier[name].append(call)
+                namesakes.append(call)
             if is_repeated:
                 yield Mistake(
                     scope,
                     call,
-                    f"a second call named {name.text!r} raises `DuplicateStep`: give each call its "
-                    "own name, in a loop with the index",
+                    f"a second call named {name.text!r} raises `DuplicateStep`, or gets the first "
+                    f"one's result: {_FOR_SIGNAL if name.is_signal else _FOR_CALL}",
                 )
 
 
@@ -66,7 +71,9 @@ def _own_name(program: Program, scope: Scope, call: ast.Call) -> list[_Name]:
     kind = program.kind(scope, call)
     match call.args:
         case [ast.Constant(text) | ast.JoinedStr([ast.Constant(text)]), *_] if kind in NAMED:
-            return [_Name(text, is_prefix=kind in ("each", "children"))]
+            return [
+                _Name(text, is_prefix=kind in ("each", "children"), is_signal=kind == "awaiting")
+            ]
         case [ast.Constant(str(name)), *_] if program.is_undo(scope, call):
             return [_Name(UNDO + name, is_prefix=False)]
         case _:
@@ -93,18 +100,39 @@ def _may_free_name(program: Program, scope: Scope, call: ast.Call) -> bool:
 
 
 def _is_in_loop(scope: Scope, call: ast.Call) -> bool:
-    """Returns whether each round of a loop makes the call, and a second round can follow."""
+    """Returns whether each round of a loop makes the call, and a second round can follow.
+
+    For a call in `except`, those are the rounds that meet the exception.
+    """
+    handler = attempt = None
     for node, child in scope.around(call):
+        if isinstance(node, TRIES) and isinstance(child, ast.ExceptHandler):
+            if _may_end_loop(scope, child) or _always_leaves(node.finalbody):
+                return False
+            handler, attempt = child, node
+            continue
         if isinstance(node, COMPREHENSIONS) and not isinstance(child, ast.comprehension):
             return not any(loop.ifs for loop in node.generators)
         if isinstance(node, ast.While) and child is node.test:
             return not _always_leaves(node.body)
         if isinstance(node, LOOPS) and child in node.body:
             before = [one for one in node.body if start(one) < start(child)]
-            return not contains(ast.Continue, *before) and not _always_leaves(node.body)
+            if handler and isinstance(handler.body[-1], ast.Continue):
+                goes_on = True
+            else:
+                goes_on = node.body[-1] is attempt or not _always_leaves(node.body)
+            return goes_on and not contains(ast.Continue, *before)
         if _may_skip(node, child) and not _is_tried_for_each_item(scope, node, call):
             return False
     return False
+
+
+def _may_end_loop(scope: Scope, handler: ast.ExceptHandler) -> bool:
+    """Returns whether a handler leaves the loop, or sets a variable of the loop's condition."""
+    tests = [node.test for node, _ in scope.around(handler) if isinstance(node, ast.While)]
+    tested = {one.id for test in tests for one in ast.walk(test) if isinstance(one, ast.Name)}
+    assigned = (one.targets[0] for one in handler.body if isinstance(one, ast.Assign))
+    return _always_leaves(handler.body) or any(ast.unparse(one) in tested for one in assigned)
 
 
 def _is_tried_for_each_item(scope: Scope, node: ast.AST, call: ast.Call) -> bool:
