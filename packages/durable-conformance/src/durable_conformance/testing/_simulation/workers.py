@@ -79,6 +79,8 @@ class Workers:
             has_arrived = await self._skip_timers(workflow)
         finally:
             self.is_running = False
+        for one in await self._trial.store.workflows(state="failed"):
+            self._trial.failed.setdefault(one.workflow, one.reason or "")
         for one in filter(lacks_function, await list_queued(self._trial.store)):
             raise self._trial.fail(
                 Refused(f"add the workflow or job of {one.workflow} to the list of simulate()")
