@@ -38,6 +38,8 @@ async def diagnose(connections: Connections) -> list[Finding]:
         findings += await diagnose_citus(fetch, layout)
     if 0 < connections.version < KEEPERS_ADDED_IN and not layout.is_distributed:
         findings.append(_warn_of_missing_keepers(layout))
+    elif 0 < connections.version < _sql.SHARED_START_ADDED_IN and not layout.is_distributed:
+        findings.append(_warn_of_unshared_starts(layout))
     if idle_timeout != "0":
         findings.append(_warn_of_idle_timeout(str(idle_timeout)))
     return findings
@@ -100,6 +102,14 @@ def _warn_of_missing_keepers(layout: Layout) -> Finding:
     return "warning", (
         f"migration {KEEPERS_ADDED_IN} is missing, so several workers take turns at a cached "
         f"workflow, and replay it: run {layout.command()}, and restart the workers"
+    )
+
+
+def _warn_of_unshared_starts(layout: Layout) -> Finding:
+    return "warning", (
+        f"migration {_sql.SHARED_START_ADDED_IN} is missing, so concurrent starts cost the server "
+        f"more: have the owner run {layout.command()}, and restart the programs that start "
+        "workflows"
     )
 
 

@@ -1,0 +1,85 @@
+"""A migration that only saves time never keeps a store from opening."""
+
+from uuid import uuid4
+
+import pytest
+
+from durable_core import start_many
+from durable_postgres import PostgresDurable, _schema
+from durable_postgres._migrations import LAST_FEATURE, latest_version
+
+GRANTS = """
+GRANT SELECT ON ALL TABLES IN SCHEMA public TO {role};
+GRANT EXECUTE ON ALL FUNCTIONS IN SCHEMA public TO {role}
+"""
+FREEZE = """
+CREATE FUNCTION refuse() RETURNS event_trigger LANGUAGE plpgsql AS $$ BEGIN RAISE 'frozen'; END $$;
+CREATE EVENT TRIGGER refuse ON ddl_command_start EXECUTE FUNCTION refuse()
+"""
+
+
+@pytest.fixture(autouse=True)
+def older_schema(durable, operator):
+    operator.execute("DROP FUNCTION workflow_start_all_v1")
+    operator.execute("DELETE FROM workflow_schema WHERE version > %s", (LAST_FEATURE,))
+
+
+@pytest.fixture
+def role(operator):
+    name = f"app_{uuid4().hex}"
+    operator.execute(f"CREATE ROLE {name} LOGIN; {GRANTS.format(role=name)}")
+    return name
+
+
+@pytest.fixture
+def no_attempt(monkeypatch):
+    """The server would log a refused migration, with its whole script."""
+    monkeypatch.setattr(_schema, "apply", lambda *_: pytest.fail("a migration was tried"))
+
+
+async def version_after_starts(pool):
+    async with PostgresDurable.on(pool) as store:
+        await start_many(store, {f"order/{uuid4()}": 1 for _ in range(2)})
+        return store.checkpointer.connections.version
+
+
+async def test_the_owner_applies_it_and_other_roles_can_use_it(pool, make_pool, role):
+    assert await version_after_starts(pool) == latest_version()
+    async with make_pool(user=role) as restricted:
+        assert await version_after_starts(restricted) == latest_version()
+
+
+@pytest.mark.usefixtures("no_attempt")
+@pytest.mark.parametrize("owns_tables", [False, True])
+async def test_a_role_that_may_not_create_does_not_try(make_pool, operator, role, owns_tables):
+    operator.execute("REVOKE CREATE ON SCHEMA public FROM PUBLIC")
+    if owns_tables:
+        operator.execute(f"ALTER TABLE workflow_schema OWNER TO {role}")
+    async with make_pool(user=role) as pool:
+        assert await version_after_starts(pool) == LAST_FEATURE
+
+
+@pytest.mark.usefixtures("no_attempt")
+async def test_a_read_only_session_does_not_try(make_pool):
+    read_only = make_pool(options="-c default_transaction_read_only=on")
+    async with read_only as pool, PostgresDurable.on(pool) as store:
+        assert await store.workflows() == []
+
+
+async def test_the_store_opens_if_the_server_refuses_it(pool, operator):
+    operator.execute(FREEZE)
+    assert await version_after_starts(pool) == LAST_FEATURE
+
+
+@pytest.mark.slow
+async def test_the_store_opens_if_it_would_have_to_wait(pool, operator):
+    with operator.transaction():
+        operator.execute("LOCK workflow_schema IN SHARE MODE")
+        assert await version_after_starts(pool) == LAST_FEATURE
+
+
+@pytest.mark.parametrize(("create", "verdicts"), [(False, ["warning"]), (True, [])])
+async def test_the_diagnosis_says_if_it_is_missing(pool, create, verdicts):
+    async with PostgresDurable.on(pool, create=create) as store:
+        findings = await store.diagnose()
+    assert [verdict for verdict, text in findings if "migration 14 is missing" in text] == verdicts
