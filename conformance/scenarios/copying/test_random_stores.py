@@ -53,6 +53,7 @@ READS = [
     "limits",
     "load",
     "locate",
+    "look_up",
     "mentioning",
     "newest",
     "now",

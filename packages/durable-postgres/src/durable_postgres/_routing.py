@@ -36,6 +36,39 @@ _DUE = """
 SELECT workflows, is_cut, urgent, at AT TIME ZONE 'UTC', next_due AT TIME ZONE 'UTC'
 FROM {schema}workflow_due_v1(%s, %s, %s, %s)
 """
+# One row of `workflow_overview`, with the columns of `_sql.ONE_WORKFLOW`. Citus asks a single shard
+# only if the id is given for each table, so this cannot read the view. [CAT-LOOKUP]
+LOOK_UP = """
+SELECT workflow, state, records, first AT TIME ZONE 'UTC', last AT TIME ZONE 'UTC',
+    due AT TIME ZONE 'UTC', held_until AT TIME ZONE 'UTC', attempt, reason,
+    failed_at AT TIME ZONE 'UTC', waiting, worker, moved AT TIME ZONE 'UTC', queue,
+    lapses + (receipt IS NOT NULL AND state <> 'running')::integer
+FROM (
+    SELECT %(workflow)s::text AS workflow,
+        CASE WHEN f.is_finished THEN 'finished'
+            WHEN q.reason IS NOT NULL THEN 'failed'
+            WHEN c.is_held OR now() < q.seen + q.lease THEN 'running'
+            WHEN q.due <= now() THEN 'due'
+            WHEN q.due > now() THEN CASE WHEN c.reason IS NULL THEN 'sleeping' ELSE 'retrying' END
+            ELSE (SELECT 'waiting' FROM {schema}workflow_waiting WHERE workflow = %(workflow)s)
+        END AS state,
+        coalesce(q.queue, c.queue) AS queue, CASE WHEN q.reason IS NULL THEN q.due END AS due,
+        q.attempt, q.lapses, q.receipt, p.position AS records, p.at AS last, c.waiting, c.moved,
+        (SELECT at FROM {schema}workflow_checkpoint
+         WHERE workflow = %(workflow)s AND position = 1) AS first,
+        CASE WHEN c.is_held THEN least(c.seen + c.alive, c.until) END AS held_until,
+        CASE WHEN c.is_held THEN c.worker END AS worker, coalesce(q.reason, c.reason) AS reason,
+        CASE WHEN q.reason IS NULL THEN c.failed ELSE q.due END AS failed_at
+    FROM (SELECT count(*) > 0 AS is_finished FROM {schema}workflow_checkpoint
+          WHERE workflow = %(workflow)s AND key = 'outcome:') AS f
+    LEFT JOIN (SELECT * FROM {schema}workflow_queue WHERE workflow = %(workflow)s
+               ORDER BY reason IS NULL, queue LIMIT 1) AS q ON NOT f.is_finished
+    LEFT JOIN (SELECT *, held AND now() < least(seen + alive, until) AS is_held
+               FROM {schema}workflow_claim WHERE workflow = %(workflow)s) AS c ON true
+    LEFT JOIN (SELECT position, at FROM {schema}workflow_checkpoint WHERE workflow = %(workflow)s
+               ORDER BY position DESC LIMIT 1) AS p ON true
+) AS o WHERE state IS NOT NULL
+"""
 _URGE = _delegated("urge", 2)
 _TAKE = _delegated("take", 6)
 _EXPIRE = _delegated("expire", 2)

@@ -28,6 +28,8 @@
     particular, no acknowledgement loses a wakeup that arrives during the call.
 [ANY-REFUSALS] A call that is refused or finds nothing MUST NOT keep a connection, a lock or an open
     transaction.
+[CAT-LOOKUP] `look_up` MUST return the entry that `Catalog.workflows` has for exactly this
+    id, and SHOULD ask only the workflow's shard.
 [CAT-TAKEN] Each entry MUST be one that `Catalog.workflows` lists as running. Unless the
     page is full, it MUST have each of those that `begin` has taken from the store's queue.
 [AFF-FIRST] Despite DUR-BEGIN-ALL, a `begin` of another store object that waits SHOULD leave

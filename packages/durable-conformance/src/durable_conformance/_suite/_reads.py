@@ -22,7 +22,7 @@ from durable_conformance._support.expect import (
     same,
     told,
 )
-from durable_conformance._support.protocols import TakenCatalog
+from durable_conformance._support.protocols import Lookup, TakenCatalog
 from durable_core import contract
 from durable_core.contract import (
     Pass,
@@ -115,6 +115,8 @@ def _searches(bench: Bench, workflow: str) -> dict[str, Call]:
     for part in (store, durable):
         if offers(part, contract.StartOrder):
             calls["newest"] = partial(part.newest, workflow, {}, None, 10)
+    if offers(durable, Lookup):
+        calls["look_up"] = partial(durable.look_up, workflow)
     if offers(durable, contract.Locator):
         calls["locate"] = partial(durable.locate, workflow)
     if offers(durable, contract.ExistenceCheck):

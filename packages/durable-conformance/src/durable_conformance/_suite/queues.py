@@ -12,7 +12,7 @@ from durable_conformance._suite.catalog import listed
 from durable_conformance._support.case import shows
 from durable_conformance._support.context import EVENTUALLY, LONG, NOW, Bench
 from durable_conformance._support.expect import answers, holds, same
-from durable_conformance._support.protocols import TakenCatalog
+from durable_conformance._support.protocols import Lookup, TakenCatalog
 from durable_core.contract import Durable, Listed, QueueCatalog, Queues, QueueSeen, Turn
 
 
@@ -118,6 +118,34 @@ async def only_those_that_are_taken(bench: Bench) -> None:
     ids = sorted(one.workflow for one in await catalog.taken_workflows())
     same(ids, ["due/own", "running/own"], "the ids after another was taken")
     same(len(await catalog.taken_workflows(limit=1)), 1, "the length of a page of one")
+
+
+async def _looks_up_as_listed(bench: Bench) -> None:
+    for one in await bench.catalog.workflows():
+        found = await answers(bench.as_a(Lookup).look_up(one.workflow), "look_up")
+        same(found, one, f"the entry of {one.workflow!r}")
+
+
+@shows("CAT-LOOKUP", of=Lookup)
+async def as_listed_and_only_by_the_whole_id(bench: Bench) -> None:
+    """In every state, and with only a record, a claim or a wakeup."""
+    store = await bench.open(lease=LONG)
+    await one_in_each_state(bench, store, "own")
+    await store.checkpointer.supply("recorded", "answer", 1)
+    await store.checkpointer.claim("claimed", LONG, LONG)
+    await store.scheduler.make_due("woken")
+    await _looks_up_as_listed(bench)
+    await store.delete("sleeping/own")
+    for unknown in "due/", "due/own/1", "DUE/OWN", "due/%", "sleeping/own":
+        found = await answers(bench.as_a(Lookup).look_up(unknown), "look_up")
+        same(found, None, f"the entry of the unknown {unknown!r}")
+
+
+@shows("CAT-LOOKUP", "queues", of=Lookup)
+async def as_listed_from_another_queue(bench: Bench) -> None:
+    """In every state."""
+    await one_in_each_state(bench, await bench.open(queue=f"b-{bench.at.queue}", lease=LONG), "b")
+    await _looks_up_as_listed(bench)
 
 
 @shows("QUE-PAUSE", "queues", of=Queues)

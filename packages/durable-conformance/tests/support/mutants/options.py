@@ -180,6 +180,10 @@ async def polls(old, self, wait, *rest, **options):
     return await old(self, wait, *rest, **options)
 
 
+async def finds_by_prefix(_old, self, workflow):
+    return next(iter(await self.workflows(prefix=workflow, limit=1)), None)
+
+
 async def sweeps_at_once(old, self, *rest, **options):
     if self.memory.retention:
         self.memory.sweep(self.memory.clock.now())
@@ -205,6 +209,13 @@ mutant(
     queue_workflows=then(lambda page, _: [one for one in page if one.state != "waiting"]),
 )
 mutant("CAT-TAKEN", "only one is listed", Durable, taken_workflows=then(lambda page, _: page[:1]))
+mutant("CAT-LOOKUP", "the id is a prefix", Durable, look_up=finds_by_prefix)
+mutant(
+    "CAT-LOOKUP",
+    "another queue is not named",
+    Durable,
+    look_up=then(lambda one, _: one and replace(one, other_queue="")),
+)
 mutant("QUE-PAUSE", "workflows are given out", Queue, pop=ignores_the_pause)
 mutant("QUE-PAUSE", "begin polls", Durable, begin=polls)
 mutant("QUE-RESUME", "nobody is woken", Queue, wake_sleepers=lambda *_: None)

@@ -43,13 +43,22 @@ class Revealing:
         # not methods of this class, or every store would seem to have their protocols
         if name == "locate":
             return partial(self._read_one, found)
-        is_list = name in ("workflows", "queue_workflows", "workflows_by_name")
+        if name == "workflows":
+            return self._workflows  # `status` uses `look_up` only beside a method of this object
+        is_list = name in ("queue_workflows", "workflows_by_name")
         return partial(self._read_page, found) if is_list else found
 
     @property  # type: ignore[misc]
     def __class__(self) -> type:  # pyright: ignore[reportIncompatibleMethodOverride]
         """The store's class: `isinstance` does not ask `__getattr__` for optional protocols."""
         return type(self._store)
+
+    async def look_up(self, workflow: str, /) -> Listed | None:
+        """Lets `status` ask only the workflow's shard, if the store can."""
+        return await self._read_one(partial(status, self._store), workflow)
+
+    async def _workflows(self, /, **filters: object) -> Sequence[Listed]:
+        return await self._read_page(self._store.workflows, **filters)
 
     async def _read_page(
         self, read: Callable[..., Awaitable[Sequence[Listed]]], /, **filters: object
