@@ -15,6 +15,40 @@ from psycopg import OperationalError, errors
 from psycopg.pq import ExecStatus
 from psycopg.pq.abc import PGconn, PGresult
 
+_LATE = 0.1  # seconds by which a timer must be late to show that the event loop was blocked
+_GRACE = 1.0
+_MOST_GRACES = 3
+
+
+class Watchdog:
+    """Calls `when_silent` after so many seconds, unless the event loop is to blame for the wait.
+
+    A blocked loop has neither sent a statement nor read its reply, and gets a little time for that.
+    """
+
+    def __init__(self, seconds: float, when_silent: Callable[[], object]) -> None:
+        self._loop = asyncio.get_running_loop()
+        self._when_silent = when_silent
+        self._graces_left = _MOST_GRACES
+        self._deadline = self._loop.time() + seconds
+        self._timer = self._loop.call_at(self._deadline, self._expire)
+
+    def when(self) -> float:
+        """Returns the deadline, by the clock of the loop."""
+        return self._deadline
+
+    def cancel(self) -> None:
+        """Ends the watch."""
+        self._timer.cancel()
+
+    def _expire(self) -> None:
+        if self._graces_left and self._loop.time() - self._deadline > _LATE:
+            self._graces_left -= 1
+            self._deadline = self._loop.time() + _GRACE
+            self._timer = self._loop.call_at(self._deadline, self._expire)
+        else:
+            self._when_silent()
+
 
 class Answers:
     """Reads the replies of one connection.
@@ -32,6 +66,7 @@ class Answers:
         self._done: asyncio.Future[None] | None = None
         self._results: list[PGresult] = []
         self._is_sending = False
+        self._graces_left = _MOST_GRACES  # as in `Watchdog`
         self.deadline: float = math.inf
 
     async def next(self) -> bytes | None:
@@ -47,6 +82,7 @@ class Answers:
         Raises: the driver's errors.
         """
         self._done, self.deadline = self._loop.create_future(), self._loop.time() + self._patience
+        self._graces_left = _MOST_GRACES
         try:
             if self._timer is None:
                 self._loop.add_reader(self._socket, self._advance)
@@ -122,6 +158,10 @@ class Answers:
         if self._done is None or self._done.done():
             self.stop()
         elif self._loop.time() < self.deadline:
+            self._timer = self._loop.call_at(self.deadline, self._check_deadline)
+        elif self._graces_left and self._loop.time() - self.deadline > _LATE:
+            self._graces_left -= 1
+            self.deadline = self._loop.time() + _GRACE
             self._timer = self._loop.call_at(self.deadline, self._check_deadline)
         else:
             self._when_silent()
