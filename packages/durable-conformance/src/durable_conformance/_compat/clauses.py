@@ -14,7 +14,8 @@
 [ANY-OPENER] The opener of a store's URL MUST pass `queue`, `lease` and `codec` on to the store.
     With `create=False` the opener MUST raise where it would otherwise create a datastore.
 [ANY-TOGETHER] Every clause MUST hold after any sequence of calls of any protocols, through any
-    number of store objects, and with any codec.
+    number of store objects and processes, and with any codec. Opening or closing one MUST NOT
+    disturb the work of the others.
 [ANY-UTC] The store's clock MUST be within ten minutes of UTC.
 [ANY-OUTAGE] During an outage a call MUST raise or be right: the driver's error never becomes an
     empty result, a success, or a refusal such as `Fenced`. Only `claim`, `next_delivery` and
@@ -24,12 +25,20 @@
 [ANY-WHOLE] A write that is cancelled or fails MUST be whole or absent, apart from DUR-SPLIT-ORDER,
     and a repeat completes the write. A call MUST NOT disturb concurrent or later calls, wherever
     and however often it is cancelled: each gets its own reply, and a write that returns is stored.
+[ANY-WHOLE-LARGE] A write that removes records MUST be whole or absent however many there are, and
+    leave nothing of what it removes.
+[ANY-KILLED] The write of a process that is killed MUST be whole or absent, as in ANY-WHOLE. Other
+    clients MUST work again without a repair, though their first calls may raise.
+[ANY-WAITERS] 200 concurrent calls of one store object MUST be able to wait, in each method that
+    takes `wait`. Each returns for its own event, and none holds up a call that does not wait.
 [ANY-RACE] A write MUST keep its clauses when another client writes between two of its requests. In
     particular, no acknowledgement loses a wakeup that arrives during the call.
 [ANY-REFUSALS] A call that is refused or finds nothing MUST NOT keep a connection, a lock or an open
     transaction.
 [CAT-LOOKUP] `look_up` MUST return the entry that `Catalog.workflows` has for exactly this
     id, and SHOULD ask only the workflow's shard.
+[DUR-KEEP-LONG] Heartbeats MUST keep a turn for any number of leases within its budget: the
+    claim, the delivery with its counts, the slots, and a wakeup that has come meanwhile.
 [CAT-TAKEN] Each entry MUST be one that `Catalog.workflows` lists as running. Unless the
     page is full, it MUST have each of those that `begin` has taken from the store's queue.
 [AFF-FIRST] Despite DUR-BEGIN-ALL, a `begin` of another store object that waits SHOULD leave

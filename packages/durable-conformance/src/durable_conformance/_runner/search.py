@@ -16,10 +16,10 @@ from durable_conformance._models.programs.table import EVERYTHING, MIXES
 from durable_conformance._runner.verdicts import Judged
 
 _OF_EVERYTHING = 50  # programs
-_BRISK = 35  # of those come first and make fewer reads, so that a slow store gets more writes
-_OF_A_PART = 4  # and so many run however slow the store is
+_BRISK = 35  # of those come first and make fewer reads, so that a quick run gets more writes
+_OF_A_PART = 4  # and so many run also in a quick run
 _LONG = 20  # times as many
-_SEARCH = 25.0  # seconds, after which a slow store gets no more programs
+_SEARCH = 25.0  # seconds, after which a quick run gets no more programs
 _SHRINK = 20.0  # seconds, which change the length of the report and not the verdict
 
 
@@ -30,6 +30,7 @@ class Search:
     run: Callable[[Program], Judged]
     seed: str
     long: bool
+    quick: bool
     duration: timedelta | None
 
     def judge(self, mix_name: str) -> Judged:
@@ -54,7 +55,8 @@ class Search:
             tried = program.tried
             count += 1
             calls += len(program.made)
-        left_out = f"{planned - count} of {planned} random programs, for lack of time (--long)"
+        option = "--duration" if self.duration else "--quick"
+        left_out = f"{planned - count} of {planned} random programs, for lack of time ({option})"
         seen = f"{count:,} programs with {calls:,} calls"
         return Judged("held", seen=seen, left_out=left_out if count < planned else "")
 
@@ -63,7 +65,7 @@ class Search:
             return True
         if self.duration is not None:
             return seconds < self.duration.total_seconds()
-        return count < planned and (self.long or seconds < _SEARCH)
+        return count < planned and (not self.quick or seconds < _SEARCH)
 
     def _is_confirmed(self, program: Program) -> bool:
         crowded = replace(

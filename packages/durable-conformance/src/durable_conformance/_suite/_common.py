@@ -11,7 +11,7 @@ from typing import TypeVar
 
 from durable_conformance._support.context import LONG, Bench
 from durable_conformance._support.expect import Broken, NotApplicable, answers, holds, same
-from durable_conformance._support.progress import note_progress
+from durable_conformance._support.progress import note_milestone
 from durable_conformance.harness import Hook
 from durable_core.contract import Description, Pass, Recorded, Turn
 from durable_core.errors import NotEncodable
@@ -98,7 +98,7 @@ async def for_each(items: Iterable[T], call: Callable[[T], Awaitable[R]]) -> lis
     async def work() -> None:
         for number, item in numbered:
             results[number] = await call(item)
-            note_progress()
+            note_milestone()
 
     await together(*(work() for _ in range(_CONCURRENCY)))
     return [results[number] for number in sorted(results)]

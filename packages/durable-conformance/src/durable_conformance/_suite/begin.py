@@ -276,8 +276,7 @@ async def late_messages_hide_nothing(bench: Bench) -> None:
     """Hundreds of messages to finished workflows stand in front of one that can run: a begin that
     does not wait returns it.
     """
-    # A split store makes several requests for each, and one call has to end within `patience`.
-    count = 2_000 if bench.long else 260
+    count = 2_000 if bench.long else 300
 
     async def message_to_a_finished_one(workflow: str) -> None:
         await bench.checkpointer.supply(workflow, "outcome:", "done")
@@ -289,10 +288,7 @@ async def late_messages_hide_nothing(bench: Bench) -> None:
             *(message_to_a_finished_one(workflow) for workflow in names[first : first + 50])
         )
     new = await started(bench, "new")
-    turns = await answers(
-        bench.durable.begin(NOW, LONG), "begin, behind many late messages", times=count // 40
-    )
-    same([turn.holder.workflow for turn in turns], [new], "the workflows that begin gives")
+    await _is_found_behind(bench, new, count, "late messages")
     await bench.no_turn("only the messages to finished workflows are left")
 
 
@@ -301,6 +297,15 @@ async def nor_does_what_others_hold(bench: Bench) -> None:
     """Workflows that others hold stand in front of one that can run: a begin that does not wait
     returns it.
     """
-    for _ in range(500 if bench.long else 60):
+    count = 500 if bench.long else 60
+    for _ in range(count):
         await bench.claim(await started(bench, "held"))
-    await bench.turn(await started(bench, "new"), wait=NOW)
+    await _is_found_behind(bench, await started(bench, "new"), count, "held workflows")
+
+
+async def _is_found_behind(bench: Bench, workflow: str, count: int, others: str) -> None:
+    # A split store makes several requests for each of the others.
+    turns = await answers(
+        bench.durable.begin(NOW, LONG), f"begin, behind many {others}", times=count // 10
+    )
+    same([turn.holder.workflow for turn in turns], [workflow], "the workflows that begin gives")

@@ -25,12 +25,13 @@ from durable_conformance._support.cancelling import Cancellation, cancellations
 from durable_conformance._support.case import shows
 from durable_conformance._support.context import Bench
 from durable_conformance._support.expect import answers
+from durable_conformance._support.progress import note_milestone
 from durable_core.contract import CountEstimator, Durable, QueueEstimator, offers
 
 T = TypeVar("T")
 
 _BRIEF = timedelta(milliseconds=10)
-_PATIENCES = 3  # for so many times the harness's `patience`, a series goes on to later turns
+_PATIENCES = 3  # for so many times the harness's `patience`, a quick run goes on to later turns
 
 
 def _rounds(bench: Bench, calls: Iterable[T]) -> Iterator[dict[T, Cancellation]]:
@@ -41,6 +42,7 @@ def _rounds(bench: Bench, calls: Iterable[T]) -> Iterator[dict[T, Cancellation]]
         if is_time_up():
             bench.leave_out(f"the later cancellations of {len(due)} of {len(series)} calls")
             return
+        note_milestone()
         yield due
 
 

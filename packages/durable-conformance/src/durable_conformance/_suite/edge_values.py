@@ -25,6 +25,7 @@ from durable_conformance._support.case import shows
 from durable_conformance._support.context import NOW, Bench
 from durable_conformance._support.expect import (
     Broken,
+    answers,
     holds,
     mapping,
     same,
@@ -242,7 +243,7 @@ async def a_history_of_11000_records_and_45_megabytes(bench: Bench) -> None:
         bench.leave_out(rest, f"because the store raised {type(refusals[0]).__name__}")
     elif small or large:
         bench.leave_out(rest)
-    await _read_and_delete(bench, turn, keys)
+    await answers(_read_and_delete(bench, turn, keys), "each read and delete", times=100)
 
 
 async def _read_and_delete(bench: Bench, turn: Turn, keys: Sequence[str]) -> None:

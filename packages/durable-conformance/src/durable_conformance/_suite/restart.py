@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from asyncio.tasks import sleep
 
 from durable_conformance._suite._common import (
     begun,
@@ -252,6 +253,7 @@ async def in_one_commit(bench: Bench) -> None:
     async def read() -> None:
         while True:
             seen.append(await other.checkpointer.load(workflow))
+            await sleep(0)  # a read that never suspends would keep the writer from its turn
 
     reading = asyncio.create_task(read())
     for number in range(10):

@@ -192,9 +192,10 @@ async def every_method_is_the_stores_own(bench: Bench) -> None:
         for name, promised in inspect.getmembers(protocol, inspect.isfunction):
             if name.startswith("_"):
                 continue
-            own = getattr(type(part), name, None)
+            own = getattr(part, name, None)
             who = f"{type(part).__name__}.{name}"
-            holds(callable(own) and own is not promised, f"{who} is the store's own", own)
+            is_inherited = getattr(own, "__func__", None) is promised
+            holds(callable(own) and not is_inherited, f"{who} is the store's own", own)
             assert own is not None
             holds(name == "roundtrip" or _is_async(own), f"{who} is async", own)
             _positional(who, own, promised)
@@ -208,7 +209,9 @@ def _is_async(method: Callable[..., object]) -> bool:
 
 def _positional(who: str, own: Callable[..., object], promised: Callable[..., object]) -> None:
     kinds = (inspect.Parameter.POSITIONAL_ONLY, inspect.Parameter.POSITIONAL_OR_KEYWORD)
-    needed = [one for one in signature_of(promised).parameters.values() if one.kind in kinds]
+    _self, *needed = [
+        one for one in signature_of(promised).parameters.values() if one.kind in kinds
+    ]
     named = [
         one.name
         for one in signature_of(promised).parameters.values()
@@ -218,7 +221,7 @@ def _positional(who: str, own: Callable[..., object], promised: Callable[..., ob
         signature_of(own).bind(*needed, **dict.fromkeys(named))
     except TypeError as refused:
         raise Broken(
-            f"{who} takes {len(needed) - 1} positional arguments, and the keywords {named}",
+            f"{who} takes {len(needed)} positional arguments, and the keywords {named}",
             str(refused),
         ) from refused
 

@@ -116,6 +116,7 @@ async def a_reader_misses_nothing(bench: Bench) -> None:
                 break
             seen += [one.value for one in new]
             last = new[-1].number if new else last
+            await sleep(0)  # a read that never suspends would keep the writers from their turn
     same(
         sorted(map(str, seen)),
         sorted(str([branch, number]) for branch in range(5) for number in range(10)),

@@ -13,7 +13,7 @@ from typing import TypeVar, cast
 
 from durable_conformance._support.expect import Broken, NotShown, answers, holds
 from durable_conformance._support.processes import Process
-from durable_conformance._support.progress import note_progress
+from durable_conformance._support.progress import allowing, note_milestone, note_progress
 from durable_conformance.harness import AnyHarness, Effects, Opening, durable_of
 from durable_core.contract import (
     Catalog,
@@ -48,6 +48,7 @@ class Bench:
         exits: AsyncExitStack,
         *,
         long: bool,
+        quick: bool = False,
     ) -> None:
         self.harness, self.at, self.window, self.long = harness, at, window, long
         self.seed = seed
@@ -55,6 +56,7 @@ class Bench:
         self._durable: Durable[object]
         self.description: Description
         self.left_out = ""
+        self._is_quick = quick
         self._exits = exits
         self._names = 0
 
@@ -180,7 +182,7 @@ class Bench:
 
     def workflow(self, hint: str = "w") -> str:
         """Returns an id that nobody uses."""
-        note_progress()
+        note_milestone()
         self._names += 1
         return f"{hint}-{self._names}-{self.at.name}"
 
@@ -198,7 +200,8 @@ class Bench:
             self.at.clock.advance(duration)
             await sleep(0)
         else:
-            await sleep(duration.total_seconds() + 0.02)
+            with allowing(duration):
+                await sleep(duration.total_seconds() + 0.02)
 
     def windows(self) -> Iterator[timedelta]:
         """Returns windows to try, each twice the last.
@@ -208,17 +211,17 @@ class Bench:
         Raises: `NotShown` when the caller still asks after the last.
         """
         window = self.window
-        for _ in range(1 if self.manual else 5):
+        for _ in range(1 if self.manual else 7):
             yield window
             window *= 2
         raise NotShown(f"the machine was too slow to do it within {window.total_seconds():g} s")
 
     def allow(self, seconds: float) -> Callable[[], bool]:
-        """Returns a function that says whether so much time is up. In a long run it never is."""
+        """Returns a function that says whether so much time is up. Only a quick run has limits."""
         deadline = time.monotonic() + seconds
-        return lambda: not self.long and time.monotonic() > deadline
+        return lambda: self._is_quick and time.monotonic() > deadline
 
-    def leave_out(self, what: str, why: str = "for lack of time (--long)") -> None:
+    def leave_out(self, what: str, why: str = "for lack of time (--quick)") -> None:
         """Has the summary list a part of the case as not tested."""
         earlier = f"{self.left_out}; " if self.left_out else ""
         self.left_out = f"{earlier}{what}, {why}"

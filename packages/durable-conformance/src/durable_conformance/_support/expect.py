@@ -8,7 +8,7 @@ from contextvars import ContextVar
 from datetime import timedelta
 from typing import TypeVar, cast
 
-from durable_conformance._support.progress import note_late, note_progress, ticking
+from durable_conformance._support.progress import allowing, note_late, note_progress, ticking
 from durable_core.errors import Fenced, shortened
 
 T = TypeVar("T")
@@ -120,10 +120,10 @@ async def answers(call: Awaitable[T], what: str, *, times: int = 1) -> T:
     """
     within = good_time.get() * times
     limit = asyncio.timeout(None)
-    note_progress()
     try:
-        async with ticking(limit, within):
-            return await call
+        with allowing(within):
+            async with ticking(limit, within):
+                return await call
     except TimeoutError as late:
         if limit.expired():
             note_late()

@@ -4,15 +4,15 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import AsyncGenerator
-from contextlib import asynccontextmanager
+from collections.abc import AsyncGenerator, Generator
+from contextlib import asynccontextmanager, contextmanager
 from contextvars import ContextVar
 from datetime import timedelta
 
 TICK = timedelta(milliseconds=100)
 
 # A case that polls a broken store forever makes calls too. So after this many times its patience
-# no call counts as progress any more.
+# without a milestone, no call counts as progress any more.
 _LONGEST = 20
 
 
@@ -28,12 +28,29 @@ class Progress:
         """Whether it gave up waiting for an answer."""
         self.lag = timedelta(0)
         """The longest time by which its event loop was late."""
-        self._last_moment = time.monotonic() + _LONGEST * patience.total_seconds()
+        self.long_waits = list[timedelta]()
+        """The limits of the waits that are in flight, and have one of their own."""
+        self._milestone = time.monotonic()
+
+    @property
+    def allowance(self) -> timedelta:
+        """How long the case may go without a sign now. A wait's own limit must come first."""
+        return self.patience + max(self.long_waits, default=timedelta(0))
+
+    @property
+    def is_endless(self) -> bool:
+        """Whether it has gone on for so long without a milestone that its calls lead nowhere."""
+        return time.monotonic() > self._milestone + _LONGEST * self.patience.total_seconds()
 
     def note(self) -> None:
         """Counts a sign of progress."""
-        if time.monotonic() < self._last_moment:
+        if not self.is_endless:
             self.signs += 1
+
+    def note_milestone(self) -> None:
+        """Counts a sign that cannot come forever."""
+        self._milestone = time.monotonic()
+        self.signs += 1
 
 
 current: ContextVar[Progress | None] = ContextVar("progress", default=None)
@@ -43,6 +60,26 @@ def note_progress() -> None:
     """Says that the running case, if there is one, has got further."""
     if (progress := current.get()) is not None:
         progress.note()
+
+
+def note_milestone() -> None:
+    """Says that the running case has done a part of a finite task, which may take any time."""
+    if (progress := current.get()) is not None:
+        progress.note_milestone()
+
+
+@contextmanager
+def allowing(duration: timedelta) -> Generator[None]:
+    """Keeps the running case from counting as stuck in a block that ends within a duration."""
+    progress = current.get()
+    waits = list[timedelta]() if progress is None else progress.long_waits
+    waits.append(duration)
+    note_progress()
+    try:
+        yield
+    finally:
+        note_progress()
+        waits.remove(duration)
 
 
 def note_late() -> None:
@@ -55,10 +92,10 @@ def note_late() -> None:
 async def ticking(
     limit: asyncio.Timeout, duration: timedelta, progress: Progress | None = None
 ) -> AsyncGenerator[None]:
-    """Enters a timeout, and lets it expire after a duration, which begins again with any progress.
+    """Enters a timeout, and lets it expire after a duration, or after a case's allowance.
 
-    Ticks of the event loop are counted, not seconds: a time in which the process does not run, or
-    in which a store works without yielding, is one tick.
+    The allowance begins again with any progress. Ticks of the event loop are counted, not seconds:
+    a time in which the process does not run, or a store works without yielding, is one tick.
     """
     loop = asyncio.get_running_loop()
     tick = min(duration, TICK).total_seconds()
@@ -70,7 +107,7 @@ async def ticking(
         nonlocal signs, left, timer
         left -= TICK
         if progress is not None and progress.signs != signs:
-            signs, left = progress.signs, duration
+            signs, left = progress.signs, progress.allowance
         if left > timedelta(0):
             timer = loop.call_later(tick, count)
         else:

@@ -32,7 +32,6 @@ class Watchdog:
 
     def __init__(self, patience: timedelta, progress: Progress | None = None) -> None:
         self._progress = progress or Progress(patience)
-        self._patience = max(1, patience // TICK)
         self._thread = threading.get_ident()
         self._by_signal = threading.current_thread() is threading.main_thread() and hasattr(
             signal, "pthread_kill"
@@ -79,7 +78,7 @@ class Watchdog:
             before = signs
             signs = self._turns + self._progress.signs
             missed = missed + 1 if signs == before else 0
-            if missed >= self._patience and self._watching:
+            if missed >= max(1, self._progress.allowance // TICK) and self._watching:
                 missed = 0
                 self._interrupt()
 

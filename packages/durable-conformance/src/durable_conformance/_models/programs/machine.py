@@ -21,6 +21,7 @@ from durable_conformance._models.programs.views import ROUNDING, agree, in_order
 from durable_conformance._support.context import Bench
 from durable_conformance._support.expect import answers, holds
 from durable_conformance._support.marking import UNREADABLE, Marking
+from durable_conformance._support.progress import note_milestone
 from durable_conformance.memory import MemoryDurable
 from durable_core.contract import Delivery, Durable, KeptSlot, Pass, Turn
 from durable_core.errors import Fenced, NotEncodable
@@ -90,6 +91,7 @@ class Machine:
 
     async def make(self, call: Call) -> None:
         """Makes a placed call on both sides. Raises: `Broken`."""
+        note_milestone()
         if call.method == "advance":
             await self._bench.elapse(call.args[0])
         else:
