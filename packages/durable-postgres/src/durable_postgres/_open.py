@@ -2,42 +2,23 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, Awaitable, Callable
+from collections.abc import AsyncGenerator
 from contextlib import asynccontextmanager
 from datetime import timedelta
-from typing import Self, cast
+from typing import cast
 
-from psycopg import AsyncConnection, ProgrammingError
+from psycopg import ProgrammingError
 from psycopg.conninfo import conninfo_to_dict
-from psycopg.rows import TupleRow
 
 from durable_core.backend.urls import StoreUrl
 from durable_core.contract import CheckpointCodec
 from durable_core.errors import Misconfigured
+from durable_postgres._addresses import StoreConnection
 from durable_postgres._layout import LayoutName
-from durable_postgres._notifications import is_pooled
 from durable_postgres._pool import WarmPool
 from durable_postgres._urls import for_libpq, take_parameter
 from durable_postgres.durable import PostgresDurable
 from durable_postgres.scheduler import LEASE
-
-
-class _Connection(AsyncConnection[TupleRow]):
-    """Prepares no statements behind a pooler, where clients share a server process."""
-
-    @classmethod
-    async def connect(cls, conninfo: str = "", **options: object) -> Self:
-        """Connects, and checks whether there is a pooler in between."""
-        # the options are the pool's
-        connect = cast("Callable[..., Awaitable[Self]]", super().connect)
-        made = await connect(conninfo, **options)
-        try:
-            if await is_pooled(made):
-                made.prepare_threshold = None
-            return made
-        except BaseException:
-            await made.close()
-            raise
 
 
 def _choose_layout(in_url: str | None, option: LayoutName | None) -> LayoutName | None:
@@ -69,7 +50,7 @@ def make_pool(url: str, connections: int) -> WarmPool:
 
     pool = WarmPool(
         url,
-        connection_class=_Connection,
+        connection_class=StoreConnection,
         min_size=1,
         max_size=connections,
         open=False,
@@ -98,6 +79,11 @@ async def open(
 
     Use it as `async with durable_postgres.open("postgresql://…") as store: …`. The URL may be
     SQLAlchemy's, for any driver, or a `PostgresDsn`.
+
+    To follow a failover, name each server, as in
+    `postgresql://one,two/shop?target_session_attrs=read-write`. A host that does not answer then
+    delays a connection by a second. Opening gives each host 10 seconds: for a server that takes
+    longer to wake, add `connect_timeout=30` to the URL.
 
     `connections` is the size of the pool; `create=False` verifies the schema and issues no DDL.
     `retention` is how long a finished workflow is kept: indefinitely by default.
