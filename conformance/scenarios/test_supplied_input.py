@@ -1,16 +1,20 @@
 """`start` runs a workflow whose input was supplied by hand, on every store.
 
-Clauses: [RUN-START-SUPPLIED]
+Clauses: [STA-ONCE]
 """
 
 import asyncio
+from datetime import timedelta
 
 import pytest
 
 import durable_flow
+from durable_core import start_many, status
+from durable_core.contract import Start
 from durable_flow import BlockingClient, Finished, Run, Worker, workflow
 
 W = "order/1"
+HOUR = timedelta(hours=1)
 
 
 @workflow
@@ -28,6 +32,52 @@ async def test_start_runs_the_supplied_input(durable, item, has_waited):
     await order.start(durable, 1, item)
     await Worker(durable).settle([order])
     assert await durable.result(W) == Finished("book")
+
+
+async def test_start_many_runs_an_input_that_was_supplied_after_a_delete(durable):
+    await order.start(durable, 1, "pen")
+    (turn,) = await durable.begin(HOUR, HOUR)
+    await durable.pause(turn, None)
+    await durable.delete(W)
+    await durable.checkpointer.supply(W, "input", "book")
+    await start_many(durable, {W: "book", "order/2": "pen"})
+    await Worker(durable).settle([order])
+    assert await durable.result(W) == Finished("book")
+
+
+async def test_it_is_woken_in_the_queue_of_the_start(durable):
+    await durable.checkpointer.supply(W, "input", "book")
+    await durable.start_many([Start(W, "book", queue="other")])
+    await durable.start_many([Start(W, "book")])
+    listed = await status(durable, W)
+    assert (listed.state, listed.other_queue) == ("due", "other")
+    assert not await durable.begin(timedelta(0), HOUR)
+
+
+@pytest.mark.parametrize(
+    "option", [{"delay": HOUR}, {"ahead": HOUR}, {"tags": {"a": "b"}}, {"note": 1}], ids=min
+)
+async def test_twin_it_does_not_run_without_the_options_of_a_start(durable, option):
+    await durable.checkpointer.supply(W, "input", "book")
+    await durable.start_many([Start(W, "book", **option)])
+    assert (await status(durable, W)).state == "waiting"
+
+
+@pytest.mark.parametrize("state", ["waiting", "sleeping"])
+async def test_twin_a_repeat_wakes_nothing_during_or_after_a_pass(durable, state):
+    await order.start(durable, 1, "book")
+    (turn,) = await durable.begin(HOUR, HOUR)
+    await order.start(durable, 1, "book")
+    await durable.pause(turn, await durable.scheduler.now() + HOUR if state == "sleeping" else None)
+    await order.start(durable, 1, "book")
+    assert (await status(durable, W)).state == state
+
+
+async def test_twin_a_repeat_does_not_wake_a_finished_workflow(durable):
+    await order.start(durable, 1, "book")
+    await Worker(durable).settle([order])
+    await order.start(durable, 1, "book")
+    assert await durable.scheduler.next_delivery(timedelta(0)) is None
 
 
 async def test_a_blocking_start_runs_the_supplied_input(tmp_path):

@@ -1,4 +1,4 @@
-"""A migration that only saves time never keeps a store from opening."""
+"""An optional migration never keeps a store from opening."""
 
 from uuid import uuid4
 

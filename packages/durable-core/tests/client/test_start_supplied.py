@@ -21,20 +21,28 @@ class Proxy:
         return getattr(self.store, name)
 
 
-@pytest.mark.parametrize("kind", [MemoryDurable, Proxy])
+class Batching(Proxy):
+    async def start_many(self, starts):
+        return await self.store.start_many(starts)
+
+    async def arrive(self, *_, **__):
+        raise AssertionError("a start goes to start_many")
+
+
+@pytest.mark.parametrize("kind", [MemoryDurable, Proxy, Batching])
 @pytest.mark.parametrize("item", ["book", None])
 async def test_the_workflow_becomes_due(kind, item):
-    """RUN-START-SUPPLIED"""
     store = kind()
     await store.checkpointer.supply(W, "input", "book")
     assert await start(store, W, item) == Recorded("book", first=item == "book")
     assert (await status(store, W)).state == "due"
 
 
-async def test_twin_a_first_start_reads_nothing_and_returns_the_stored_form():
+async def test_twin_a_start_and_its_repeat_read_nothing_and_return_the_stored_form():
     store = MemoryDurable()
     with mock.patch.object(store, "workflows", side_effect=AssertionError):
-        assert await start(store, W, (1, 2)) == Recorded([1, 2], first=True)
+        for _ in range(2):
+            assert await start(store, W, (1, 2)) == Recorded([1, 2], first=True)
 
 
 async def test_twin_a_repeat_does_not_wake_a_workflow_that_waits_for_a_signal():

@@ -34,11 +34,6 @@ def _(*_):
     return False
 
 
-@breaks("RUN-START-SUPPLIED", "durable_core.backend._wrappers:reporter_behind", "it is a repeat")
-def _(*_):
-    return None
-
-
 @breaks("RUN-START-MANY", "durable_core.client._start:as_stored", "only each chunk is checked")
 def _(real, checkpointer, workflow, key, value):
     return value

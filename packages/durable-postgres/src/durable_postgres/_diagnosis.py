@@ -38,8 +38,8 @@ async def diagnose(connections: Connections) -> list[Finding]:
         findings += await diagnose_citus(fetch, layout)
     if 0 < connections.version < KEEPERS_ADDED_IN and not layout.is_distributed:
         findings.append(_warn_of_missing_keepers(layout))
-    elif 0 < connections.version < _sql.SHARED_START_ADDED_IN and not layout.is_distributed:
-        findings.append(_warn_of_unshared_starts(layout))
+    elif 0 < connections.version < _sql.SHARED_START_ADDED_IN:
+        findings.append(_warn_of_older_starts(layout))
     if idle_timeout != "0":
         findings.append(_warn_of_idle_timeout(str(idle_timeout)))
     return findings
@@ -105,11 +105,16 @@ def _warn_of_missing_keepers(layout: Layout) -> Finding:
     )
 
 
-def _warn_of_unshared_starts(layout: Layout) -> Finding:
+def _warn_of_older_starts(layout: Layout) -> Finding:
+    missing = f"migration {_sql.SHARED_START_ADDED_IN} is missing"
+    asleep = "a start does not wake a workflow whose input was written with `supply`"
+    if layout.is_distributed:
+        return "warning", (
+            f"{missing}, so {asleep}: have the owner run {layout.command('--layout=citus')}"
+        )
     return "warning", (
-        f"migration {_sql.SHARED_START_ADDED_IN} is missing, so concurrent starts cost the server "
-        f"more: have the owner run {layout.command()}, and restart the programs that start "
-        "workflows"
+        f"{missing}, so concurrent starts cost the server more, and {asleep}: have the owner run "
+        f"{layout.command()}, and restart the programs that start workflows"
     )
 
 

@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from durable_core.contract import Start
 from durable_core.keys import ENDING, INPUT, LIFE, OUTCOME, STARTED, check_start
-from durable_sqlite import _claims, _records, _schema, _sql, _tags, _turns, _wakeups
+from durable_sqlite import _catalog, _claims, _records, _schema, _sql, _tags, _turns, _wakeups
 from durable_sqlite._coding import SqliteCoding, Stored
 from durable_sqlite._transaction import Tx, micros
 
@@ -23,6 +23,11 @@ class Encoded(NamedTuple):
     delay: int
     ahead: int
     tags: Mapping[str, str]
+
+    @property
+    def is_plain(self) -> bool:
+        """Whether it has no option but the queue."""
+        return self.start_options is None and not (self.delay or self.ahead or self.tags)
 
 
 def encode(start: Start, queue: str, coding: SqliteCoding) -> Encoded:
@@ -51,9 +56,7 @@ def start_many(tx: Tx, starts: Sequence[Encoded]) -> list[Stored | None]:
     _check_schema(tx, starts)
     others: list[Stored | None] = []
     for start in starts:
-        stored, was_woken = tx.execute(_sql.BEFORE_START, (start.workflow,)).fetchone()
-        if stored is None:
-            _start(tx, start, was_woken=was_woken)
+        stored = _start_once(tx, start)
         others.append(None if stored == start.value else stored)
         tx.tick()  # they are taken in this order
     return others
@@ -62,10 +65,30 @@ def start_many(tx: Tx, starts: Sequence[Encoded]) -> list[Stored | None]:
 def start_if_new(tx: Tx, start: Encoded) -> bool:
     """Starts a workflow unless it has an input, and returns whether it had none."""
     _check_schema(tx, [start])
+    return _start_once(tx, start) is None
+
+
+def _start_once(tx: Tx, start: Encoded) -> Stored | None:
+    """Returns the input that the workflow had before, if any. [STA-ONCE]"""
+    stored: Stored | None
     stored, was_woken = tx.execute(_sql.BEFORE_START, (start.workflow,)).fetchone()
     if stored is None:
         _start(tx, start, was_woken=was_woken)
-    return stored is None
+    elif start.is_plain and _was_only_supplied(tx, start.workflow):
+        _turns.arrive(tx, start.queue, start.workflow, INPUT, stored)
+    return stored
+
+
+def _was_only_supplied(tx: Tx, workflow: str) -> bool:
+    """Returns whether nothing has woken a workflow for the input that it has."""
+    idle = tx.execute(_sql.IDLE, (workflow,)).fetchone()
+    if idle is None:
+        return False
+    (paused_in,) = idle
+    listed = _catalog.find(tx, workflow)
+    if listed is None or listed.state != "waiting":
+        return False
+    return paused_in is None or any(wait.key == INPUT for wait in listed.waiting)
 
 
 def deliver_or_start(

@@ -26,6 +26,8 @@ class EncodedStart:
 def start(state: State, now: datetime, given: EncodedStart) -> tuple[State, Recorded | Torn]:
     """Starts a workflow unless it has an input. [STA-ATOMIC] [STA-ONCE] [STA-DELAY]"""
     if INPUT in state.ledger.records:
+        if _is_plain(given.options) and _was_only_supplied(state, now):
+            return reference.arrive(state, now, INPUT, given.value)
         return reference.supply(state, now, INPUT, given.value)
     options = given.options
     if options.note is not None:
@@ -36,6 +38,18 @@ def start(state: State, now: datetime, given: EncodedStart) -> tuple[State, Reco
     if state.wakeup is None:
         return replace(state, wakeup=Wakeup(later(now, options.delay))), answer
     return reference.make_due(state, now), answer
+
+
+def _is_plain(options: Start) -> bool:
+    return options.note is None and not (options.delay or options.ahead or options.tags)
+
+
+def _was_only_supplied(state: State, now: datetime) -> bool:
+    """Returns whether nothing has woken a workflow for the input that it has."""
+    listed = reference.listed(state, now)
+    if listed is None or listed.state != "waiting":
+        return False
+    return state.ledger.queue is None or any(wait.key == INPUT for wait in listed.waiting)
 
 
 def prioritized(state: State, ahead: timedelta) -> State:
