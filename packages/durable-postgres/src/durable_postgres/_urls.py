@@ -65,7 +65,10 @@ def _with_host_list(url: str) -> str:
     addresses = [unquote(one) for one in given]
     found = [_HOST_WITH_PORT.fullmatch(one) for one in addresses]
     if not any(found):
-        return url
+        # libpq takes only the last of several, which cannot be meant if the URL asks for a choice
+        _, wanted = take_parameter(rest, "target_session_attrs")
+        is_choice = len(addresses) > 1 and wanted not in (None, "any")
+        return _add_parameter(rest, "host", ",".join(addresses)) if is_choice else url
     hosts = [one[1] if one else whole for one, whole in zip(found, addresses, strict=True)]
     ports = [one[2] if one else "" for one in found]
     return _add_parameter(_add_parameter(rest, "host", ",".join(hosts)), "port", ",".join(ports))
