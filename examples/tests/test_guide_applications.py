@@ -13,6 +13,7 @@ from durable_conformance.testing import simulate
 from durable_flow import Finished
 from examples.tests.effects import Effects, strike_calls
 from examples.tests.pages import GUIDE, Page, blocks_of
+from examples.tests.redelivery import NO_FAULTS, redeliver
 
 pytestmark = pytest.mark.slow
 
@@ -98,7 +99,7 @@ async def test_fastapi_says_shipped_exactly_if_it_has_shipped(load, is_late):
             await connection.run_sync(shop.Base.metadata.drop_all)
         web = httpx.AsyncClient(transport=httpx.ASGITransport(main.app), base_url="http://shop")
         async with main.lifespan(main.app), web:
-            await web.post("/orders?item=piano")
+            await web.post("/orders?item=piano&request_id=a")
             await sim.run(until=100 * HOUR if is_late else HOUR)
             for _ in range(2):
                 reply = await web.post("/orders/1/confirm")
@@ -109,6 +110,42 @@ async def test_fastapi_says_shipped_exactly_if_it_has_shipped(load, is_late):
         assert effects.standing["ship"] == (1 if is_shipped else 0)
 
     await simulate(scenario, [shop.checkout])
+
+
+async def test_a_repeated_signup_gets_no_second_bonus(load):
+    shop = await load("shop", blocks_of(GUIDE / "sqlalchemy.md")[0])
+    web = shop.app.test_client()
+
+    async def sign_up(email):
+        return (await asyncio.to_thread(web.post, "/signup", data={"email": email})).json["id"]
+
+    async def scenario(sim):
+        assert await redeliver(sim, sign_up, "abc") == [1, 2, 3]
+        assert web.get("/accounts/1").json == {"credit": 500}
+
+    try:
+        await simulate(scenario, [shop.welcome], skip=NO_FAULTS)
+    finally:
+        shop.engine.dispose()
+        await asyncio.to_thread(shop.client.close)
+
+
+async def test_a_repeated_order_ships_once(load):
+    workflow, endpoints = blocks_of(GUIDE / "fastapi.md")
+    shop, main = await load("shop", workflow), await load("main", endpoints)
+    effects = Effects(vars(shop), keyed=["ship"])
+
+    async def place_and_confirm(request_id):
+        placed = await main.place("piano", request_id)
+        await main.confirm(placed["id"])
+        return placed["id"]
+
+    async def scenario(sim):
+        async with main.lifespan(main.app):
+            assert await redeliver(sim, place_and_confirm, "abc") == [1, 2, 3]
+        assert effects.standing["ship"] == 3
+
+    await simulate(scenario, [shop.checkout], skip=NO_FAULTS)
 
 
 def stateless_model(page):
@@ -167,8 +204,11 @@ async def test_the_deadline_of_an_approval_holds_without_workers(hours, is_in_ti
         sim.clock.advance(hours * HOUR)
         for question in asked:
             assert await page["approve"](sim.store, 1, question.key) == is_in_time
-        sim.clock.advance(24 * HOUR)
-        await sim.run(until=support.id(1))
+        sim.clock.advance(72 * HOUR)
+        for _ in range(2):  # a second click before a worker has run, and one after the end
+            for question in asked:
+                assert await page["approve"](sim.store, 1, question.key) == is_in_time
+            await sim.run(until=support.id(1))
         refunds = effects.standing["send_refund"]
         assert refunds == is_in_time or (sim.cancelled and not refunds)
 

@@ -20,6 +20,7 @@ from durable_core import Finished, Worker, serve
 from examples.tests.pages import GUIDE, Page
 
 MINUTE = timedelta(minutes=1)
+PIANO = {"item": "piano", "request_id": "a"}
 
 
 @pytest.fixture(autouse=True)
@@ -31,13 +32,13 @@ async def test_an_order_and_its_workflow_are_one_commit():
     page = Page("exactly-once")
     async with serve("sqlite:///shop.db", page["order"]) as store:
         with closing(sqlite3.connect("shop.db", isolation_level=None)) as file:
-            file.execute("CREATE TABLE orders (number INTEGER PRIMARY KEY, customer TEXT UNIQUE)")
+            file.execute("CREATE TABLE orders (number INTEGER PRIMARY KEY, request_id TEXT UNIQUE)")
             file.execute("CREATE TABLE stock AS SELECT 'piano' AS item, 3 AS free")
-        await page["place_order"](store, "ada", "piano")
+        await page["place_order"](store, "a", "piano")
         assert await page["order"].result(store, 1, wait=MINUTE) == Finished(True)
-        with pytest.raises(sqlite3.IntegrityError):
-            await page["place_order"](store, "ada", "piano")
-        assert len(await store.workflows()) == 1
+        for request_id in "aba":
+            await page["place_order"](store, request_id, "piano")
+        assert len(await store.workflows()) == 2
 
 
 async def test_the_last_item_is_reserved_once_in_spite_of_crashes():
@@ -135,7 +136,7 @@ def test_endpoints_start_and_signal_a_workflow_without_a_worker(monkeypatch):
     with TestClient(fastapi_project("open_store(URL)", monkeypatch)) as web:
         assert web.post("/orders/1/confirm").status_code == 409
         assert web.get("/orders/1").status_code == 404
-        assert web.post("/orders", params={"item": "piano"}).json() == {"id": 1}
+        assert web.post("/orders", params=PIANO).json() == {"id": 1}
         for _ in range(2):
             assert web.post("/orders/1/confirm").status_code == 204
         assert web.get("/orders/1").json() == {"state": "placed"}
@@ -143,7 +144,7 @@ def test_endpoints_start_and_signal_a_workflow_without_a_worker(monkeypatch):
 
 def test_a_worker_in_the_lifespan_ships_a_confirmed_order(monkeypatch):
     with TestClient(fastapi_project("serve(URL, checkout)", monkeypatch)) as web:
-        assert web.post("/orders", params={"item": "piano"}).status_code == 202
+        assert web.post("/orders", params=PIANO).status_code == 202
         assert web.post("/orders/1/confirm").status_code == 204
         wait_until(lambda: web.get("/orders/1").json() == {"state": "shipped piano"}, "shipped", 60)
 

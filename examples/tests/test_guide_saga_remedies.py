@@ -2,8 +2,9 @@
 
 import pytest
 
+from durable_conformance.testing import simulate
 from durable_core import Finished, GiveUp, cancel, delete, revive
-from durable_flow import workflow
+from durable_flow import Run, Saga, workflow
 from examples.tests.pages import Page, settled
 
 
@@ -117,3 +118,31 @@ async def test_runs_in_flight_keep_their_own_refund(durable, clock):
         assert await purchase.result(durable, key) == Finished(False)
         records = await durable.checkpointer.load(purchase.id(key))
         assert records.keys() & {"refund", "undo: refund"} == {step}
+
+
+@pytest.mark.parametrize("has_last_line", [False, True])
+async def test_without_finish_the_last_step_is_the_point_of_no_return(has_last_line):
+    undone, after_cancels = [], []
+
+    async def apply() -> None: ...
+
+    async def revert() -> None:
+        undone.append("apply")
+
+    @workflow
+    async def change(run: Run) -> None:
+        async with Saga(run) as saga:
+            saga.undo("revert", revert)
+            await run.step("apply", apply)
+            if has_last_line:
+                await run.now("end")
+
+    async def scenario(sim):
+        undone.clear()
+        await change.start(sim.store, 1)
+        await sim.run(until=change.id(1))
+        if sim.cancelled:
+            after_cancels.append(bool(undone))
+
+    await simulate(scenario, [change], skip=["crash", "lost reply", "outage"])
+    assert set(after_cancels) == {has_last_line}

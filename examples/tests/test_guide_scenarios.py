@@ -1,6 +1,5 @@
 """The guides' recipes whose rule needs a scenario of its own: loops, senders, deploys and stock."""
 
-from contextlib import suppress
 from datetime import timedelta
 
 import pytest
@@ -9,8 +8,6 @@ from durable_conformance.testing import simulate, skip_time
 from durable_flow import (
     BlockingClient,
     Finished,
-    NoReply,
-    NotAsked,
     Retry,
     Run,
     Worker,
@@ -298,21 +295,6 @@ async def test_three_customers_share_two_items():
         assert stock == {"piano": 0}
 
     await simulate(scenario, [checkout])
-
-
-@pytest.mark.slow
-async def test_an_account_books_a_repeated_request_once():
-    page = Page("signals")
-
-    async def scenario(sim):
-        replies = []
-        for amount, request_id in (5, "a"), (5, "a"), (-6, "b"):
-            with suppress(NoReply, NotAsked):  # after a cancel
-                replies.append(await page["book"](sim.store, 1, amount, request_id))
-            await sim.run(until=HOUR)
-        assert replies == [True, True, False] or sim.cancelled
-
-    await simulate(scenario, [page["account"]])
 
 
 @pytest.mark.slow

@@ -109,7 +109,7 @@ def project_for(request, tmp_path, tmp_path_factory):
 JOB_RECIPES = """# shop/tests.py, at the end
 from asgiref.sync import sync_to_async
 
-from shop.tasks import collect_all, remind, set_reminder, verify
+from shop.tasks import collect_all, on_change, on_invoice_due, reindex, remind, set_reminder, verify
 
 DAY = timedelta(days=1)
 
@@ -154,6 +154,21 @@ class RecipeTest(TestCase):
 
         simulate(scenario, [collect])
 
+    def test_repeated_events_collect_once_and_index_once_for_each_burst(self):
+        user = User.objects.create(username="ada")
+
+        async def scenario(sim):
+            with mock.patch("shop.tasks.charge") as charge:
+                for invoices in [1, 1], [2, 1], [2, 1]:
+                    for invoice in invoices:
+                        await sync_to_async(on_invoice_due)(invoice)
+                        await sync_to_async(on_change)(user)
+                    assert len(await reindex.workflow.runs(sim.store, status="open")) == 1
+                    await sim.run(until=3 * DAY)
+            assert [call.args[0] for call in charge.call_args_list] == [1, 2]
+
+        simulate(scenario, [collect, reindex], skip=["crash", "lost reply", "outage", "cancel"])
+
     def check_review(self, without_workers):
         async def scenario(sim):
             documents, review = {}, mock.Mock()
@@ -190,6 +205,18 @@ for days in 3, 5, 0:
     set_reminder(user.pk, now() + timedelta(days=days))
 ended = remind.handle(f"waiting:{user.pk}").result(wait=timedelta(minutes=1))
 assert ended == Finished(None), ended
+"""
+CLICKS_IN_A_TRANSACTION = """# clicks.py
+from django.db import transaction
+
+from durable_flow.django import client
+from shop.workflows import Plan, subscription
+
+client.start(subscription, "offer", Plan(1, cents=900))
+for buyer in "ada", "bob", None:  # the calls of the recipe for an exact deadline
+    with transaction.atomic():
+        assert client.call(lambda store: store.scheduler.now()).tzinfo
+        assert client.signal(subscription, "offer", "buyer", buyer, once="buyer").value == "ada"
 """
 RETURNING_SUBSCRIBER = """# shop/tests.py, at the end
 from mysite.urls import unsubscribe
@@ -228,6 +255,8 @@ def test_the_guide_to_django_works_as_it_stands(project_for):
     project = project_for("Django")
     project.follow("django")
     project.execute("python manage.py check")  # the console was added last
+    write(project.folder, CLICKS_IN_A_TRANSACTION)
+    project.execute("python manage.py shell -c 'import clicks'")
     write(project.folder, RETURNING_SUBSCRIBER)
     project.execute("python manage.py test shop.tests.RecipeTest")
 

@@ -1,0 +1,325 @@
+"""The guides' senders get each request twice, again after newer ones, and after three days."""
+
+import asyncio
+import sqlite3
+from contextlib import closing, suppress
+from datetime import timedelta
+from functools import partial
+
+import pytest
+
+from durable_conformance.testing import simulate, skip_time
+from durable_core import delete
+from durable_flow import Finished, Run, Worker, workflow
+from durable_flow import open as open_store
+from examples.tests.effects import Effects
+from examples.tests.pages import Page
+from examples.tests.redelivery import NO_FAULTS, forget_ids_at_a_new_run, redeliver
+
+HOUR = timedelta(hours=1)
+
+# A cancel rightly discards requests.
+with_and_without_faults = pytest.mark.parametrize(
+    "skip",
+    [
+        pytest.param(NO_FAULTS, id="plain"),
+        pytest.param(["cancel"], id="faults", marks=pytest.mark.nightly),
+    ],
+)
+
+
+@pytest.fixture(autouse=True)
+def forgetful_store(monkeypatch):
+    forget_ids_at_a_new_run(monkeypatch)
+
+
+@pytest.fixture
+def page():
+    return Page("signals")
+
+
+def keep_by_key(page, name):
+    """Replaces a function that takes a value and a key. Returns a view of the values it keeps."""
+    kept = {}
+
+    async def keep(value: object, key: str) -> None:
+        kept.setdefault(key, value)
+
+    page[name] = keep
+    return kept.values()
+
+
+def reader_into(seen):
+    """Returns a workflow that has no defence against repeats."""
+
+    async def note(text: str) -> None:
+        seen.append(text)
+
+    @workflow
+    async def reader(run: Run) -> None:
+        for message in await run.receive("texts", str, after=None):
+            await run.step(f"note {message.key}", note, message.value)
+
+    return reader
+
+
+def age_ids(url):
+    with closing(sqlite3.connect(url.removeprefix("sqlite:///"), timeout=60)) as file, file:
+        file.execute("UPDATE workflow_sent SET at = 0 WHERE once != ''")
+
+
+async def test_redelivery_finds_a_workflow_that_relies_on_once():
+    reader = reader_into(seen := [])
+
+    async def scenario(sim):
+        await redeliver(
+            sim, lambda one: reader.send(sim.store, 1, one, once=one, start=None), "abc"
+        )
+
+    await simulate(scenario, [reader], skip=NO_FAULTS)
+    assert seen.count("a") > 1
+
+
+async def test_the_store_of_these_tests_forgets_as_sqlite_does(durable, clock, store):
+    async def read_through(one_store, pass_a_day):
+        reader = reader_into(seen := [])
+        for text in "aabacab":
+            await reader.send(one_store, 1, text, once=text, start=None)
+            await Worker(one_store).settle(reader)
+            pass_a_day()
+        return "".join(seen)
+
+    async with open_store(store) as sqlite:
+        assert await read_through(sqlite, partial(age_ids, store)) == "abcab"
+    assert await read_through(durable, partial(clock.advance, 25 * HOUR)) == "abcab"
+
+
+@pytest.mark.parametrize(
+    ("name", "value", "sender", "arguments", "reply", "result"),
+    [
+        ("expense", (), "decide", [True], "thank you", "approved"),
+        ("order", ["tea"], "payment_webhook", [], "received", "shipped"),
+        ("basket", (), "add_item", ["tea", "click"], "added", ["tea"]),
+    ],
+)
+async def test_a_single_run_gives_each_repeat_the_first_reply(
+    page, name, value, sender, arguments, reply, result
+):
+    async def scenario(sim):
+        async def send(number):
+            await page[name].start(sim.store, number, *value)
+            return await page[sender](sim.store, number, *arguments)
+
+        assert await redeliver(sim, send, [1, 2]) == [reply, reply]
+        assert await page[name].result(sim.store, 1) == Finished(result)
+
+    await simulate(scenario, [page[name]], skip=NO_FAULTS)
+
+
+async def test_the_first_decision_stands_in_a_loop_of_reminders(page):
+    async def scenario(sim):
+        async def decide(approved):
+            assert await page["decide_request"](sim.store, 1, approved) in true_replies
+
+        true_replies = "received", "closed: approved"
+        await page["request"].start(sim.store, 1)
+        await sim.run(until=25 * HOUR)
+        await redeliver(sim, decide, [True, False])
+        assert await page["request"].result(sim.store, 1) == Finished("approved")
+
+    await simulate(scenario, [page["request"]], skip=NO_FAULTS)
+
+
+@with_and_without_faults
+@pytest.mark.parametrize("months", [(1, 2, 3), (3, 1, 2)])
+async def test_each_rent_counts_for_its_own_month(page, months, skip):
+    async def scenario(sim):
+        booked = keep_by_key(page, "book_rent")
+        await page["rent"].start(sim.store, 7, 1)
+        await redeliver(sim, lambda month: page["rent_paid"](sim.store, 7, month, month), months)
+        assert list(booked) == [1, 2, 3]
+
+    await simulate(scenario, [page["rent"]], skip=skip)
+
+
+@with_and_without_faults
+@pytest.mark.parametrize(("sender", "customer"), [("on_single_event", ()), ("on_event", [7])])
+async def test_each_event_is_applied_once(page, sender, customer, skip):
+    async def scenario(sim):
+        applied = keep_by_key(page, "apply_event")
+        send = partial(page[sender], sim.store, *customer)
+        await redeliver(sim, lambda one: send(page["Event"](one, one)), "abc")
+        assert list(applied) == ["a", "b", "c"]
+
+    await simulate(scenario, [page["single_event"], page["in_order"]], skip=skip)
+
+
+async def test_a_deleted_id_tells_new_requests_from_old_ones(page, durable):
+    applied = keep_by_key(page, "apply_event")
+    reserved = keep_by_key(page, "reserve")
+    for one in "abac":
+        await page["on_event"](durable, 7, page["Event"](one, one))
+        await page["basket"].start(durable, 7)
+        await page["add_item"](durable, 7, one, one)
+        await skip_time(durable, [page["in_order"], page["basket"]], until=2 * HOUR)
+        await delete(durable, "in_order/7")
+        await delete(durable, "basket/7")
+    assert list(applied) == list(reserved) == ["a", "b", "c"]
+
+
+async def test_a_message_during_the_last_step_is_handled_and_a_later_one_refused(page, durable):
+    async def reserve(item: str, key: str) -> None:
+        assert await page["add_item"](durable, 1, "milk", "b") == "added"
+
+    page["reserve"] = reserve
+    await page["basket"].start(durable, 1)
+    await page["add_item"](durable, 1, "tea", "a")
+    assert await skip_time(durable, [page["basket"]], until="basket/1") == Finished(["tea", "milk"])
+    assert await page["add_item"](durable, 1, "sugar", "c") == "closed"
+
+
+AMOUNTS = {"uncovered": -50, "deposit": 100, "withdrawal": -30}
+
+
+@with_and_without_faults
+async def test_an_account_books_once_and_repeats_its_refusal(page, skip):
+    async def scenario(sim):
+        async def book(request_id):
+            for _ in range(120):  # an outage outlasts the timeout of `ask`
+                with suppress(TimeoutError):
+                    return await page["book"](sim.store, 1, AMOUNTS[request_id], request_id)
+
+        assert await redeliver(sim, book, AMOUNTS) == [False, True, True]
+        assert (await sim.store.checkpointer.load("account/1"))["input"] == 70
+
+    await simulate(scenario, [page["account"], page["receipt"]], skip=skip)
+
+
+async def test_a_receipt_outlasts_the_workflow_that_has_kept_it(page):
+    async def scenario(sim):
+        for balance in 100, 0:
+            assert await page["book"](sim.store, 1, 100, "deposit")
+            await sim.run(until=HOUR)
+            assert (await sim.store.checkpointer.load("account/1"))["input"] == balance
+            await delete(sim.store, "account/1")
+
+    await simulate(scenario, [page["account"], page["receipt"]], skip=NO_FAULTS)
+
+
+@pytest.mark.slow
+async def test_an_account_books_once_after_sqlite_has_forgotten_the_ids(page, store, caplog):
+    async with open_store(store) as sqlite, Worker(sqlite).running(page.workflows()):
+        book = partial(page["book"], sqlite, 1)
+        for request_id, amount in [*AMOUNTS.items()] * 3:
+            assert await book(amount, request_id) == (request_id != "uncovered")
+            await asyncio.to_thread(age_ids, store)
+        assert [await book(-71, "too much"), await book(-70, "the rest")] == [False, True]
+    assert "receipt/deposit was started before with another input" in caplog.text
+
+
+async def test_a_repeated_row_keeps_its_id_in_a_later_batch(page):
+    table = {}
+
+    async def insert_rows(rows: list) -> None:
+        for row in rows:
+            table.setdefault(row.id, row.text)
+
+    async def scenario(sim):
+        await redeliver(sim, lambda one: page["add_row"](sim.store, page["Event"](one, one)), "abc")
+
+    page["insert_rows"] = insert_rows
+    await simulate(scenario, [page["batch"]], skip=NO_FAULTS)
+    assert list(table.values()) == ["a", "b", "c"]
+
+
+async def test_the_index_ends_with_the_newest_text(page):
+    saved, indexed = set(), {}
+
+    async def index(document: int) -> None:
+        indexed[document] = max(saved)
+
+    async def scenario(sim):
+        async def report(version):
+            saved.add(version)
+            await page["document_changed"](sim.store, 7)
+
+        await redeliver(sim, report, [1, 2, 3])
+
+    page["index"] = index
+    await simulate(scenario, [page["reindex"]], skip=NO_FAULTS)
+    assert indexed == {7: 3}
+
+
+async def test_a_repeated_approval_spares_the_next_deploy():
+    page = Page("starting")
+
+    async def scenario(sim):
+        async def approve(run_key):
+            for _click in range(2):
+                await page["request_deploy"](sim.store, "shop", "v1")
+            await page["approve_deploy"](sim.store, run_key)
+
+        await redeliver(sim, approve, ["shop#1", "shop#2"])
+        runs = await page["deploy"].runs(sim.store)
+        assert [run.status for run in runs] == ["open", "succeeded", "succeeded"]
+
+    await simulate(scenario, [page["deploy"]], skip=NO_FAULTS)
+
+
+STARTS = {
+    "sagas place_order": lambda page, store, key: page["place_order"](store, key),
+    "starting place_order": lambda page, store, key: page["place_order"](store, key, "tea", 7),
+    "starting import_orders": lambda page, store, key: page["import_orders"](store),
+    "runs place_order": lambda page, store, key: page["place_order"](
+        store, 7, key, page["Cart"]("tea")
+    ),
+    "synchronous register": lambda page, store, key: asyncio.to_thread(
+        page["register"], key, "ada"
+    ),
+}
+
+
+@pytest.mark.parametrize("sender", STARTS)
+async def test_a_repeated_start_adds_no_run(sender):
+    page = await asyncio.to_thread(Page, sender.split()[0])
+
+    async def scenario(sim):
+        await redeliver(sim, partial(STARTS[sender], page, sim.store), [3, 4])
+        keys = [one.workflow.partition("/")[2] for one in await sim.store.workflows()]
+        assert sorted(keys) == ["3", "4"]
+
+    await simulate(scenario, page.workflows(), skip=NO_FAULTS)
+
+
+async def test_a_repeated_step_starts_and_reports_once():
+    page = Page("steps")
+
+    @workflow
+    async def digest(run: Run) -> int:
+        await run.sleep("collect", 2 * HOUR)
+        return len(await run.pending("uploads", str, after=None))
+
+    @workflow
+    async def document(run: Run) -> None: ...
+
+    async def scenario(sim):
+        await page["upload"].start(sim.store, 1)
+        await sim.run(until=4 * HOUR)
+        assert await digest.result(sim.store, "today") == Finished(1)
+        assert len(await document.runs(sim.store)) == 1
+
+    page["document"] = document
+    await simulate(scenario, [page["upload"], document, digest], skip=["outage", "cancel"])
+
+
+async def test_a_repeated_cancel_refunds_only_its_own_order():
+    page = Page("cancellation")
+
+    async def scenario(sim):
+        effects = Effects(page, keyed=["charge"], undos=["refund"])
+        await page["order"].start_many(sim.store, dict.fromkeys([1, 2, 3], "tea"))
+        await sim.run(until=HOUR)
+        await redeliver(sim, partial(page["cancel_order"], sim.store), [1, 2])
+        assert effects.standing["charge"] == 1
+
+    await simulate(scenario, [page["order"]], skip=NO_FAULTS)
