@@ -4,7 +4,7 @@ import os
 import threading
 
 from flask import Flask, abort, request
-from sqlalchemy import create_engine, orm
+from sqlalchemy import create_engine, orm, select
 
 from durable_flow import BlockingClient, BlockingRun, NotAsked, Retry, worker, workflow
 from durable_flow.sqlalchemy import transactional
@@ -23,6 +23,7 @@ class Base(orm.DeclarativeBase):
 class Order(Base):
     __tablename__ = "orders"
     id: orm.Mapped[int] = orm.mapped_column(primary_key=True)
+    request_id: orm.Mapped[str] = orm.mapped_column(unique=True)  # stops a concurrent repeat
     item: orm.Mapped[str]
     paid: orm.Mapped[int] = orm.mapped_column(default=0)
 
@@ -45,8 +46,11 @@ def fulfil(run: BlockingRun, order: int) -> None:
 
 @app.post("/orders")
 def place_order() -> dict[str, int]:
+    request_id = request.form["request_id"]  # which the client makes up for each order
     with Session.begin() as session:  # the row and its workflow are one commit
-        session.add(order := Order(item=request.form["item"]))
+        if order := session.scalar(select(Order).filter_by(request_id=request_id)):
+            return {"id": order.id}
+        session.add(order := Order(request_id=request_id, item=request.form["item"]))
         session.flush()
         client.joined(session).start(fulfil, order.id, order.id)
         return {"id": order.id}

@@ -4,7 +4,7 @@ import json
 from collections.abc import AsyncGenerator
 from pathlib import Path
 from typing import Annotated
-from uuid import uuid4
+from uuid import UUID
 
 from fastapi import FastAPI, Form, Header
 from fastapi.responses import FileResponse, PlainTextResponse, StreamingResponse
@@ -29,10 +29,10 @@ def site(store: Store) -> FastAPI:
         return FileResponse(Path(__file__).with_name("page.html"))
 
     @app.post("/chats", response_class=PlainTextResponse)
-    async def ask(question: Annotated[str, Form()]) -> str:
-        chat = uuid4().hex
+    async def ask(chat: Annotated[UUID, Form()], question: Annotated[str, Form()]) -> str:
+        # The page makes up the id, so a repeated request starts no second chat.
         await support.start(store, chat, question)
-        return chat
+        return str(chat)
 
     @app.get("/events/{chat}")
     async def watch(chat: str, last_event_id: Annotated[int, Header()] = 0) -> StreamingResponse:

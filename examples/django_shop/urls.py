@@ -17,7 +17,10 @@ from examples.django_shop.workflows import subscription
 @require_POST
 @transaction.atomic
 def signup(request: HttpRequest) -> JsonResponse:
-    """The account and its workflow are one commit."""
+    """The account and its workflow are one commit.
+
+    Only for a button: a late repeat would subscribe a customer who has left.
+    """
     account, _ = Account.objects.get_or_create(email=request.POST["email"])
     # `start` would ignore a subscriber who returns. After a cancel, this message begins a new run,
     # which waits for the cleanup of the last one.
@@ -44,6 +47,7 @@ def paid(request: HttpRequest, pk: int) -> JsonResponse:
 
 @require_POST
 def cancel(request: HttpRequest, pk: int) -> JsonResponse:
+    """Only for a button: a late repeat would end the customer's next subscription."""
     try:
         client.cancel(subscription, pk, "the customer cancelled")
     except NotAsked:

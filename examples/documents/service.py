@@ -5,7 +5,7 @@ from collections.abc import AsyncGenerator, Sequence
 from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Annotated
-from uuid import uuid4
+from uuid import UUID
 
 from fastapi import Depends, FastAPI, HTTPException, Request
 from fastapi.responses import FileResponse, JSONResponse
@@ -34,8 +34,8 @@ app = FastAPI(lifespan=lifespan)
 
 
 @app.post("/documents", status_code=202)
-async def submit(doc: Document, store: Opened) -> str:
-    number = uuid4().hex[:8]
+async def submit(number: UUID, doc: Document, store: Opened) -> UUID:
+    # The client makes up the number, so a repeated request submits no second document.
     await document.start(store, number, doc)
     return number
 

@@ -4,20 +4,24 @@ import asyncio
 import re
 from datetime import timedelta
 from pathlib import Path
+from uuid import uuid4
 
+import httpx
 import pytest
 
 import durable_core
 from asking import ask
 from durable_ai.pydantic_ai import questions
 from durable_conformance.memory import MemoryDurable
-from durable_conformance.testing import crash_everywhere
+from durable_conformance.testing import Simulation, crash_everywhere, simulate
 from durable_console import console
 from durable_core import Finished, Worker
+from examples.agent import web
 from examples.agent.bank import Bank
 from examples.agent.support import support
 from examples.agent.web import events
 from examples.payments.fleet import KILLED, program
+from examples.tests.redelivery import NO_FAULTS, redeliver
 
 pytestmark = pytest.mark.slow
 
@@ -36,6 +40,21 @@ async def test_the_agent_survives_every_crash() -> None:
     """With every tool, and the approval."""
     survived = await crash_everywhere(support, {APPROVAL: True}, value="Where is my tea?")
     assert survived.value == SAID
+
+
+async def test_repeated_requests_refund_once_for_each_chat(bank: Bank) -> None:
+    async def scenario(sim: Simulation) -> None:
+        transport = httpx.ASGITransport(web.site(sim.store))
+
+        async def ask_and_approve(chat: str) -> None:
+            async with httpx.AsyncClient(transport=transport, base_url="http://shop") as browser:
+                await browser.post("/chats", data={"chat": chat, "question": "Where is my tea?"})
+                await browser.post(f"/answers/{chat}", data={"key": APPROVAL, "answer": "yes"})
+
+        await redeliver(sim, ask_and_approve, [str(uuid4()), str(uuid4())])
+        assert bank.refunds() == [(7, 450, 1)] * 2
+
+    await simulate(scenario, [support], skip=NO_FAULTS)
 
 
 async def test_the_console_shows_what_the_agent_wants_and_takes_a_no_with_a_reason() -> None:

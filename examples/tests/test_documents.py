@@ -4,6 +4,7 @@ requests.
 
 import time
 from collections.abc import Iterator
+from uuid import uuid4
 
 import pytest
 from fastapi.testclient import TestClient
@@ -59,16 +60,19 @@ def until(client: TestClient, path: str, state: str) -> str:
 
 
 def test_a_document_is_approved_and_another_one_cancelled(client: TestClient) -> None:
-    first, second = (
-        f"/documents/{client.post('/documents', json={'title': 'Thesis', 'pages': 4}).json()}"
-        for _ in range(2)
-    )
+    numbers = [uuid4(), uuid4()]
+    for number in numbers * 2:
+        submitted = client.post(f"/documents?number={number}", json={"title": "Thesis", "pages": 4})
+        assert submitted.json() == str(number)
+    first, second = (f"/documents/{number}" for number in numbers)
     # it is not asked for yet
     while client.post(f"{first}/approval", params={"approved": True}).status_code == 409:
         time.sleep(0.01)
     assert '"words":406' in until(client, first, "published")
+    assert client.post(f"{first}/approval", params={"approved": True}).json() is True
     assert client.post(f"{second}/cancellation").status_code == 200
     assert "cancelled by the user" in until(client, second, "cancelled")
+    assert client.post(f"{second}/cancellation").status_code == 200
     assert client.post(f"{second}/approval", params={"approved": True}).status_code == 409
     assert "cannot be cancelled: its state is finished" in client.post(f"{first}/cancellation").text
     assert client.get("/documents/unknown").status_code == 404

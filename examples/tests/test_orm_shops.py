@@ -78,13 +78,15 @@ def subscribe_pay_and_cancel(site):
     site.ask("/accounts/1/cancel", {})
     site.shows("/accounts/1", {"is_active": False, "invoices": [{"id": 1, "is_paid": True}]})
     assert site.ask("/accounts", {"email": "ada@example.com"}) == {"id": 1}  # she returns
+    site.ask("/invoices/1/paid", {})  # a late repeat does not pay the new invoice
     invoices = [{"id": 1, "is_paid": True}, {"id": 2, "is_paid": False}]
     site.shows("/accounts/1", {"is_active": True, "invoices": invoices})
 
 
 def order_and_pay(site):
     site.wait_for_server()
-    orders = [site.ask("/orders", {"item": "book"})["id"] for _ in range(4)]
+    orders = [site.ask("/orders", {"item": "book", "request_id": one})["id"] for one in "aabcda"]
+    assert orders == [1, 1, 2, 3, 4, 1]
     for order in orders:
         site.ask(f"/orders/{order}/payment", {"cents": 100 + order})
     for order in orders:
