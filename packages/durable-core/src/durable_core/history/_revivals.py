@@ -6,10 +6,12 @@ next pass decides on them, and writes an empty note. A fork copies none of these
 """
 
 import os
+from contextlib import suppress
 from datetime import datetime
 from typing import cast
 
 from durable_core import keys
+from durable_core.errors import NotParsed
 from durable_core.history._children import children
 from durable_core.history._lost_attempts import read_begun_key
 from durable_core.history._records import History, count_numbered
@@ -38,6 +40,13 @@ def noted_steps(records: History) -> list[str]:
 
 def _calls_at(records: History, note: str) -> list[str]:
     return list(cast("list[str]", records[note] or ()))  # as the failing pass wrote it
+
+
+def has_failed_before(records: History) -> bool:
+    """Returns whether the failure of a call has ever ended the workflow."""
+    with suppress(NotParsed):  # a warning must not keep the workflow from finishing
+        return any(_is_left_by_failure(records, key) for key in records)
+    return True
 
 
 def _is_left_by_failure(records: History, key: str) -> bool:
