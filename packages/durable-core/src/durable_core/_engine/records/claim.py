@@ -243,10 +243,10 @@ class Claim:
             request for a whole lease duration. If the store is still unavailable, or still refuses
             a record, the pass ends, and the workflow function gets no catchable error. A worker
             then requeues the workflow, or counts a failed attempt if the store accepts all other
-            requests.
+            requests. Only `transact` raises the driver's error, if nothing was committed.
 
-        Reason for RUN-STORE: Workflow code never sees a store outage, which it would mistake for a
-        failed step.
+        Reason for RUN-STORE: Workflow code would mistake a store outage for a failed step. In
+        `transact`, the store's errors cannot be told from those of the operation.
 
         Why not raise the store's error: the workflow would mistake the error for a failure of the
         step, and the step function's work should not be done again. Errors of this library,
