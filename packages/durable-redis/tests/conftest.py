@@ -3,13 +3,13 @@
 # pyright: reportUnusedImport=false, reportUnknownMemberType=false
 
 import uuid
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from datetime import timedelta
 
 import pytest
 from redis.asyncio import Redis
 
-from durable_conformance.servers import Address
+from durable_conformance.servers import Address, RedisServer
 from durable_conformance.servers.fixtures import (  # noqa: F401
     own_redis,
     own_redis_cluster,
@@ -29,6 +29,12 @@ HOUR = timedelta(hours=1)
 def namespace() -> str:
     """A namespace that nobody else uses."""
     return f"t{uuid.uuid4().hex[:10]}"
+
+
+@pytest.fixture(params=["killed", "stopped"])
+def lose(request: pytest.FixtureRequest) -> Callable[[RedisServer], None]:
+    """A killed server refuses connections. A stopped one answers nothing, like a lost machine."""
+    return RedisServer.kill if request.param == "killed" else RedisServer.pause
 
 
 @pytest.fixture

@@ -17,6 +17,7 @@ from redis.crc import key_slot
 from redis.exceptions import RedisClusterException, RedisError, ResponseError
 from redis.exceptions import TimeoutError as RedisTimeoutError
 
+from durable_conformance.proxy import Proxy
 from durable_conformance.servers import Cluster, RedisServer, redis_cluster
 from durable_conformance.servers.fixtures import or_say_so
 from durable_core.contract import Pass
@@ -53,11 +54,7 @@ def _opened(cluster: Cluster, namespace: str, replicas: int = 0) -> RedisDurable
 
 def _owner(durable: RedisDurable, cluster: Cluster, workflow: str) -> RedisServer:
     """The master that has a workflow's slot."""
-    client = durable._server.client
-    assert isinstance(client, RedisCluster)
-    node = client.get_node_from_key(durable._layout.names(workflow)[0].decode())
-    assert node is not None
-    return next(server for server in cluster.nodes if server.port == node.port)
+    return cluster.owner(durable._layout.names(workflow)[0])
 
 
 def _names(count: int = 40) -> Iterator[str]:
@@ -89,11 +86,11 @@ async def _finish_all(durable: RedisDurable, wanted: set[str]) -> dict[str, int]
                             done.add(workflow)
                     except AWAY:
                         continue
-    client = durable._server.client
-    return {
-        workflow: int(await client.get(durable.hash_key(workflow, workflow)) or 0)
-        for workflow in wanted
-    }
+    counts = dict[str, int]()
+    for workflow in wanted:
+        count = await durable._server.read("GET", _counter(durable, workflow).encode())
+        counts[workflow] = int(_text(count or b"0"))
+    return counts
 
 
 @pytest.mark.slow
@@ -111,7 +108,7 @@ async def test_workflows_spread_over_the_masters(
 
 @pytest.mark.slow
 async def test_a_master_fails_over_while_workflows_run(
-    durable: RedisDurable, own_redis_cluster: Cluster
+    lose: Callable[[RedisServer], None], durable: RedisDurable, own_redis_cluster: Cluster
 ) -> None:
     """Its workflows go on at its replica, which has no scripts; those of the others do not wait for
     it.
@@ -124,7 +121,7 @@ async def test_a_master_fails_over_while_workflows_run(
     victim = _owner(durable, own_redis_cluster, "w0")
     working = asyncio.create_task(_finish_all(durable, wanted))
     await asyncio.sleep(0.05)
-    await asyncio.to_thread(victim.kill)
+    await asyncio.to_thread(lose, victim)
     counts = await working
     # A write may be acknowledged and lost with its master: then the workflow was finished from the
     # records that were left.
@@ -133,17 +130,14 @@ async def test_a_master_fails_over_while_workflows_run(
 
 @pytest.mark.slow
 async def test_workflows_elsewhere_go_on_while_a_shard_is_away(
-    durable: RedisDurable, own_redis_cluster: Cluster
+    lose: Callable[[RedisServer], None], durable: RedisDurable, own_redis_cluster: Cluster
 ) -> None:
     """With a shard wholly away, without its replica, everything else finishes. [DUR-BEGIN]"""
     wanted = set(_names())
     for workflow in wanted:
         await durable.arrive(workflow, "input", 1)
-    client = durable._server.client
-    assert isinstance(client, RedisCluster)
-    await client.config_set(
-        "cluster-require-full-coverage", "no", target_nodes=RedisCluster.ALL_NODES
-    )
+    for node in own_redis_cluster.nodes:
+        node.call("CONFIG", "SET", "cluster-require-full-coverage", "no")
     victim = _owner(durable, own_redis_cluster, "w0")
     elsewhere = {
         workflow
@@ -152,7 +146,7 @@ async def test_workflows_elsewhere_go_on_while_a_shard_is_away(
     }
     place = own_redis_cluster.masters.index(victim)
     for server in (own_redis_cluster.replicas[place], victim):
-        await asyncio.to_thread(server.kill)
+        await asyncio.to_thread(lose, server)
     assert 0 < len(elsewhere) < len(wanted)
     done = set[str]()
     async with asyncio.timeout(60):
@@ -241,10 +235,10 @@ async def test_partitions_must_be_given(own_redis_cluster: Cluster) -> None:
 
 @pytest.mark.slow
 async def test_another_node_answers_for_one_that_is_down(
-    own_redis_cluster: Cluster, namespace: str
+    lose: Callable[[RedisServer], None], own_redis_cluster: Cluster, namespace: str
 ) -> None:
     """A URL that names several nodes opens the store though the first of them is away."""
-    await asyncio.to_thread(own_redis_cluster.replicas[0].kill)
+    await asyncio.to_thread(lose, own_redis_cluster.replicas[0])
     hosts = ",".join(
         f"127.0.0.1:{node.port}"
         for node in (own_redis_cluster.replicas[0], *own_redis_cluster.masters)
@@ -252,6 +246,31 @@ async def test_another_node_answers_for_one_that_is_down(
     async with open(f"redis+cluster://{hosts}", namespace=namespace, partitions=3) as durable:
         for workflow in _names(6):
             assert (await durable.arrive(workflow, "input", 1)).first
+
+
+@pytest.mark.slow
+async def test_a_silent_primary_is_not_polled_until_it_responds(
+    patient_cluster: Cluster, namespace: str
+) -> None:
+    """Each poll would keep the worker from the other partitions for two timeouts."""
+    url = patient_cluster.url.replace("redis://", "redis+cluster://") + "?socket_timeout=1"
+    async with open(url, namespace=namespace, partitions=1) as durable:
+        with _owner(durable, patient_cluster, "w").paused():
+            with pytest.raises(RedisTimeoutError):
+                await durable.begin(NOW, HOUR)
+            with pytest.raises(RedisTimeoutError, match=r"the node .* does not respond"):
+                await durable.begin(NOW, HOUR)
+        await durable.arrive("w", "input", 1)
+        assert await _finish_all(durable, {"w"}) == {"w": 1}
+
+
+@pytest.mark.slow
+async def test_the_addresses_of_nodes_are_remapped_as_the_client_says(namespace: str) -> None:
+    with redis_cluster(masters=1, replicas=0) as cluster, Proxy(cluster.url) as proxy:
+        client = RedisCluster.from_url(cluster.url, address_remap=lambda to: (to[0], proxy.port))
+        fault = proxy.lose_reply(b"EVAL")
+        async with RedisDurable(client, namespace=namespace, partitions=1):
+            assert fault.struck
 
 
 @pytest.mark.slow
@@ -341,8 +360,8 @@ async def test_a_planned_failover_loses_nothing(
 
 
 @pytest.mark.slow
-async def test_with_replicas_a_killed_master_loses_nothing_that_was_acknowledged(
-    patient_cluster: Cluster, namespace: str
+async def test_with_replicas_a_lost_master_loses_nothing_that_was_acknowledged(
+    lose: Callable[[RedisServer], None], patient_cluster: Cluster, namespace: str
 ) -> None:
     """The write that the replica did not get is the one that raised an error.
 
@@ -354,7 +373,7 @@ async def test_with_replicas_a_killed_master_loses_nothing_that_was_acknowledged
         _disconnect(replica)
         with pytest.raises(RedisError, match="0 of 1 replicas"):
             await _count(durable, holder, "lost")
-        master.kill()
+        lose(master)
         replica.call("CLUSTER", "FAILOVER", "TAKEOVER")
         assert await durable.checkpointer.load("w") == {"acknowledged": 1}
 

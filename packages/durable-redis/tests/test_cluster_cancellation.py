@@ -4,37 +4,39 @@ import asyncio
 from contextlib import suppress
 
 import pytest
-from redis.asyncio.cluster import NodesManager, RedisCluster
+from redis.asyncio.cluster import RedisCluster
+from redis.asyncio.connection import AbstractConnection
 
 from durable_redis import RedisCheckpointer
 
 
-def stall_reading_slots(monkeypatch):
-    """Returns an event that is set when redis-py asks for the slots, and ignores a cancellation."""
-    is_reading = asyncio.Event()
+def stall_connecting(monkeypatch):
+    """Returns an event that is set when redis-py connects, and ignores a cancellation."""
+    is_connecting = asyncio.Event()
 
-    async def initialize(*_args, **_options):
-        is_reading.set()
+    async def connect(_):
+        is_connecting.set()
         with suppress(asyncio.CancelledError):
             await asyncio.Future()
-        await asyncio.Future()
 
-    monkeypatch.setattr(NodesManager, "initialize", initialize)
-    return is_reading
+    monkeypatch.setattr(AbstractConnection, "connect", connect)
+    return is_connecting
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("when", ["at the first call", "in an outage"])
-async def test_a_call_is_cancelled_while_the_slots_are_read(own_redis_cluster, monkeypatch, when):
+async def test_a_call_is_cancelled_while_it_looks_for_its_node(
+    lose, own_redis_cluster, monkeypatch, when
+):
     client = RedisCluster.from_url(own_redis_cluster.url)
     store = RedisCheckpointer(client, partitions=1)
     if when == "in an outage":
         await store.load("w")
-        for node in own_redis_cluster.nodes:
-            node.kill()
-    is_reading = stall_reading_slots(monkeypatch)
+    for node in own_redis_cluster.nodes:
+        lose(node)
+    is_connecting = stall_connecting(monkeypatch)
     call = asyncio.create_task(store.load("w"))
-    await is_reading.wait()
+    await is_connecting.wait()
     call.cancel()
     await asyncio.wait([call], timeout=30)
     assert call.cancelled()

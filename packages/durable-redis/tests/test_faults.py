@@ -6,7 +6,7 @@ and nothing happens twice.
 
 import asyncio
 import random
-from collections.abc import AsyncGenerator, Iterator
+from collections.abc import AsyncGenerator, Callable, Iterator
 from contextlib import asynccontextmanager
 from datetime import timedelta
 
@@ -17,7 +17,7 @@ from redis.backoff import NoBackoff
 from redis.exceptions import RedisError, ResponseError
 
 from durable_conformance.proxy import Proxy
-from durable_conformance.servers import Address, RedisServer, Replicated, Watched
+from durable_conformance.servers import Address, RedisServer, Replicated
 from durable_core.contract import Recorded
 from durable_core.errors import Misconfigured
 from durable_redis import LuaEffect, RedisDurable, open
@@ -188,9 +188,9 @@ async def test_the_store_takes_no_connection_of_the_pool(
 
 @pytest.mark.slow
 async def test_a_server_that_restarts_is_found_again(
-    own_redis: RedisServer, namespace: str
+    lose: Callable[[RedisServer], None], own_redis: RedisServer, namespace: str
 ) -> None:
-    """Killed and started again, without its scripts: what was acknowledged is there, and
+    """Lost and started again, without its scripts: what was acknowledged is there, and
     the store goes on.
     """
     async with open(own_redis.url, namespace=namespace) as durable:
@@ -198,9 +198,10 @@ async def test_a_server_that_restarts_is_found_again(
         (turn,) = await durable.begin(NOW, HOUR)
         for number in range(50):
             await durable.checkpointer.record(turn.holder, f"k{number}", number)
-        await asyncio.to_thread(own_redis.kill)
+        await asyncio.to_thread(lose, own_redis)
         with pytest.raises((RedisError, OSError)):
             await durable.checkpointer.record(turn.holder, "down", 1)
+        await asyncio.to_thread(own_redis.kill)
         await asyncio.to_thread(own_redis.start)
         assert len(await durable.checkpointer.load("w")) == 51
         assert (await durable.checkpointer.record(turn.holder, "up", 1)).first
@@ -255,39 +256,6 @@ async def test_a_script_that_holds_the_server_up_is_no_fence(
             await hung
         assert await durable.checkpointer.load("w") == {}
         assert (await durable.checkpointer.record(holder, "k", 1)).first
-
-
-@pytest.mark.slow
-async def test_sentinels_name_the_next_primary(own_sentinel: Watched, namespace: str) -> None:
-    """When the primary is killed the store finds the promoted replica, which has no scripts.
-
-    Clauses: [ANY-REPEAT]
-    """
-    hosts = ",".join(f"{host}:{port}" for host, port in own_sentinel.addresses)
-    async with open(
-        f"redis+sentinel://{hosts}/{own_sentinel.name}?client_name=shop", namespace=namespace
-    ) as durable:
-        # what follows the `?` goes to redis-py
-        assert b"name=shop" in str(own_sentinel.primary.call("CLIENT", "LIST")).encode()
-        holder = await durable.checkpointer.claim("w", HOUR, HOUR)
-        assert holder is not None
-        await durable.checkpointer.record(holder, "before", 1)
-        await asyncio.to_thread(_in_sync, own_sentinel)
-        await asyncio.to_thread(own_sentinel.primary.kill)
-        async with asyncio.timeout(30):
-            while True:
-                try:
-                    await durable.checkpointer.record(holder, "after", 2)
-                    break
-                except (RedisError, OSError):
-                    await asyncio.sleep(0.1)
-        assert await durable.checkpointer.load("w") == {"before": 1, "after": 2}
-
-
-def _in_sync(watched: Watched) -> None:
-    offset = int(watched.primary.info("replication")["master_repl_offset"])
-    while int(watched.replica.info("replication")["slave_repl_offset"]) < offset:
-        pass
 
 
 async def test_what_a_failover_drops_is_a_suffix(

@@ -23,7 +23,7 @@ from durable_conformance.proxy import Proxy
 from durable_conformance.servers import Address, RedisServer
 from durable_core.contract import Turn
 from durable_redis import RedisDurable, _server, open
-from durable_redis._connection import SharedConnection, packed
+from durable_redis._connection import Route, SharedConnection, packed
 
 HOUR = timedelta(hours=1)
 NOW = timedelta(0)
@@ -53,7 +53,7 @@ async def test_a_connection_that_the_server_closed_says_so_at_once(
 
         if when == "as soon as it is there":
             monkeypatch.setattr(made, "connect", connect_and_lose)
-        connection = SharedConnection(made)
+        connection = SharedConnection(Route(made))
         async with asyncio.timeout(4):
             if when == "while it is idle":
                 assert await connection.send(packed("PING")) == b"PONG"

@@ -75,7 +75,7 @@ async def _result(durable: durable_redis.RedisDurable, workflow: str) -> object:
 
 
 @pytest.mark.slow
-async def test_a_server_that_is_away_doubles_no_effect(namespace: str) -> None:
+async def test_a_server_that_is_away_doubles_no_effect(lose, namespace: str) -> None:
     """Twenty effects end while the server is down for four seconds: each result is recorded when it
     is back.
     """
@@ -98,8 +98,9 @@ async def test_a_server_that_is_away_doubles_no_effect(namespace: str) -> None:
                 await start(durable, workflow)
             async with Worker(durable).running({"payment": payment}):
                 await all_began.wait()
-                await asyncio.to_thread(server.kill)
+                await asyncio.to_thread(lose, server)
                 await asyncio.sleep(4)
+                await asyncio.to_thread(server.kill)
                 await asyncio.to_thread(server.start)
                 for workflow in payments:
                     await result(durable, workflow, int, wait=timedelta(seconds=60))

@@ -2,23 +2,27 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from datetime import timedelta
 from urllib.parse import unquote, urlsplit
 
 from redis.asyncio import Redis
 from redis.asyncio.cluster import ClusterNode, RedisCluster
 from redis.asyncio.connection import parse_url
+from redis.asyncio.sentinel import Sentinel
 
 from durable_core.backend.urls import StoreUrl, normalize
 from durable_core.errors import Misconfigured
 from durable_core.keys import check_url
 from durable_redis._coding import RedisCodec
 from durable_redis._deprecated import accepts_declared
-from durable_redis._sentinels import Sentinels, options_of_primary, options_of_sentinels
 from durable_redis._server import Client
 from durable_redis.durable import Closable, RedisDurable
 from durable_redis.scheduler import LEASE, RedisScheduler, RedisStreamScheduler
+
+_SENTINEL_PREFIX = "sentinel_"
+_SENTINEL_OPTIONS = ("username", "password", "ssl")
+_BOOLEANS = {"true": True, "yes": True, "1": True, "false": False, "no": False, "0": False}
 
 
 @accepts_declared
@@ -125,13 +129,44 @@ def _sentinel(url: str) -> tuple[Client, Sequence[Closable]]:
     for ours in ("host", "port", "connection_class"):
         options.pop(ours, None)
     has_tls = scheme == "rediss"
-    sentinel = Sentinels(
+    sentinel = Sentinel(
         [_address(host, 26_379) for host in hosts.split(",")],
-        sentinel_kwargs=options_of_sentinels(options),
-        **options_of_primary(options, has_tls=has_tls),  # type: ignore[arg-type]  # pyright: ignore[reportArgumentType]
+        sentinel_kwargs=_options_of_sentinels(options),
+        **_options_of_primary(options, has_tls=has_tls),  # type: ignore[arg-type]  # pyright: ignore[reportArgumentType]
     )
     client = sentinel.master_for(unquote(name), ssl=has_tls)  # pyright: ignore[reportUnknownMemberType]
     return client, sentinel.sentinels
+
+
+def _options_of_sentinels(options: Mapping[str, object]) -> dict[str, object]:
+    """Returns the options of a URL that are for the sentinels, by redis-py's names.
+
+    They share the `socket_…` options with the primary and, with TLS, the `ssl_…` ones.
+
+    Raises: `Misconfigured`.
+    """
+    own = {
+        name.removeprefix(_SENTINEL_PREFIX): value
+        for name, value in options.items()
+        if name.startswith(_SENTINEL_PREFIX)
+    }
+    if unknown := sorted(own.keys() - _SENTINEL_OPTIONS):
+        known = ", ".join(_SENTINEL_PREFIX + name for name in _SENTINEL_OPTIONS)
+        raise Misconfigured(
+            f"the URL's option {_SENTINEL_PREFIX}{unknown[0]} is not one of {known}"
+        )
+    has_tls = _BOOLEANS.get(str(own.get("ssl", "false")).lower())
+    if has_tls is None:
+        raise Misconfigured(f"sentinel_ssl must be true or false, not {own['ssl']!r}")
+    shared = ("socket_", "ssl_") if has_tls else ("socket_",)
+    inherited = {name: value for name, value in options.items() if name.startswith(shared)}
+    return {**inherited, **own, "ssl": has_tls}
+
+
+def _options_of_primary(options: Mapping[str, object], *, has_tls: bool) -> dict[str, object]:
+    """Returns the options of a URL that are for the primary."""
+    others = (_SENTINEL_PREFIX,) if has_tls else (_SENTINEL_PREFIX, "ssl_")
+    return {name: value for name, value in options.items() if not name.startswith(others)}
 
 
 def _address(host: str, port: int) -> tuple[str, int]:

@@ -1,81 +1,254 @@
-"""The sentinels of a `redis+sentinel://` URL, with credentials and TLS of their own."""
+"""Follows the primary that Redis Sentinel reports.
+
+After a planned failover, the old primary accepts writes for about ten seconds and then drops them.
+Only the sentinels know, so the store keeps asking them. It asks each on its own, so that a silent
+one holds up nobody.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from typing import cast
+import asyncio
+import math
+import time
+from asyncio.tasks import sleep
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import TypeAlias, cast
+from weakref import WeakSet
 
 from redis.asyncio import Redis
-from redis.asyncio.retry import Retry
-from redis.asyncio.sentinel import MasterNotFoundError, Sentinel
-from redis.backoff import NoBackoff
-from redis.exceptions import AuthenticationError, RedisError
+from redis.asyncio.sentinel import (
+    MasterNotFoundError,
+    Sentinel,
+    SentinelConnectionPool,
+    SentinelManagedConnection,
+)
+from redis.exceptions import AuthenticationError, NoPermissionError, ResponseError
 
-from durable_core.errors import Misconfigured
+from durable_redis._connection import Reply, Route, SharedConnection, flat, packed
+from durable_redis._primaries import ONLY_NODE, Background, Primaries, connection_like
 
-_PREFIX = "sentinel_"
-_OPTIONS = ("username", "password", "ssl")
-_BOOLEANS = {"true": True, "yes": True, "1": True, "false": False, "no": False, "0": False}
+Address: TypeAlias = tuple[str, int]
 
-
-class Sentinels(Sentinel):
-    """A Sentinel client whose errors name the URL option to fix."""
-
-    async def discover_master(self, service_name: str) -> tuple[str, int]:
-        """Returns the address of the primary.
-
-        Raises: `AuthenticationError` if all sentinels refuse the credentials.
-        """
-        try:
-            return cast("tuple[str, int]", await super().discover_master(service_name))
-        except MasterNotFoundError as missing:
-            errors = [await _error_of(sentinel) for sentinel in self.sentinels]
-            if None in errors:
-                raise
-            if all(isinstance(error, AuthenticationError) for error in errors):
-                raise AuthenticationError(
-                    f"the sentinels refuse the credentials ({errors[0]}): put theirs into the URL "
-                    "as ?sentinel_password= and sentinel_username="
-                ) from None
-            raise MasterNotFoundError(
-                f"no sentinel answers for {service_name!r} ({errors[0]}). If they accept only "
-                "TLS, add ?sentinel_ssl=true to the URL"
-            ) from missing
+_INTERVAL = 0.5  # seconds between two questions to a sentinel
+_GRACE = 0.25  # seconds that a call waits for sentinels that it can do without
+_OUTDATED = 1.0  # seconds after which a report is too old to write by
 
 
-async def _error_of(sentinel: Redis) -> RedisError | None:
-    try:
-        await sentinel.execute_command("PING")  # type: ignore[no-untyped-call] # pyright: ignore[reportUnknownMemberType]
-    except RedisError as error:
-        return error
-    return None
+@dataclass(frozen=True, slots=True)
+class _Report:
+    """What one sentinel knows of the primary. `epoch` rises with each failover."""
+
+    address: Address
+    epoch: int
+    is_up: bool
+    is_settled: bool
 
 
-def options_of_sentinels(options: Mapping[str, object]) -> dict[str, object]:
-    """Returns the options of a URL that are for the sentinels, by redis-py's names.
+@dataclass(frozen=True, slots=True)
+class Service:
+    """The name of a primary, and the client of the sentinels that watch it."""
 
-    They share the `socket_…` options with the primary and, with TLS, the `ssl_…` ones.
+    name: str
+    manager: Sentinel
 
-    Raises: `Misconfigured`.
+
+def service_of(client: Redis) -> Service | None:
+    """Returns the service of a client from `Sentinel.master_for`, and `None` for any other.
+
+    An application that overrides how the primary is found, as behind NAT, keeps its own way.
     """
-    own = {
-        name.removeprefix(_PREFIX): value
-        for name, value in options.items()
-        if name.startswith(_PREFIX)
-    }
-    if unknown := sorted(own.keys() - _OPTIONS):
-        known = ", ".join(_PREFIX + name for name in _OPTIONS)
-        raise Misconfigured(f"the URL's option {_PREFIX}{unknown[0]} is not one of {known}")
-    has_tls = _BOOLEANS.get(str(own.get("ssl", "false")).lower())
-    if has_tls is None:
-        raise Misconfigured(f"sentinel_ssl must be true or false, not {own['ssl']!r}")
-    shared = ("socket_", "ssl_") if has_tls else ("socket_",)
-    inherited = {name: value for name, value in options.items() if name.startswith(shared)}
-    no_retry = Retry(NoBackoff(), 0)  # the next sentinel is tried, and the store retries
-    return {**inherited, **own, "ssl": has_tls, "retry": no_retry}
+    pool = client.connection_pool
+    if not isinstance(pool, SentinelConnectionPool):
+        return None
+    settings = vars(pool)  # which redis-py leaves untyped
+    service = Service(settings["service_name"], settings["sentinel_manager"])
+    finders = (
+        getattr(pool, "get_master_address", None),
+        getattr(service.manager, "discover_master", None),
+    )
+    is_stock = all(finder.__module__ == Sentinel.__module__ for finder in finders)
+    return service if is_stock and settings["is_master"] else None
 
 
-def options_of_primary(options: Mapping[str, object], *, has_tls: bool) -> dict[str, object]:
-    """Returns the options of a URL that are for the primary."""
-    others = (_PREFIX,) if has_tls else (_PREFIX, "ssl_")
-    return {name: value for name, value in options.items() if not name.startswith(others)}
+class Sentinels(Primaries):
+    """Connects to the primary of the latest failover, and cuts the connections to any other.
+
+    While no sentinel answers, open connections stay in use, and no new one is made.
+    """
+
+    def __init__(self, client: Redis, service: Service, background: Background) -> None:
+        self._client = client
+        self._service = service
+        self._background = background
+        # the latest of each sentinel: `None` before its first
+        self._answers: dict[_Contact, _Report | Exception | None] = {}
+        self._answered = asyncio.Event()
+        self._outdated_at = math.inf
+        self._routes: WeakSet[_RouteToPrimary] = WeakSet()
+
+    def route_to(self, node: str) -> Route:
+        """Returns a route that is cut when the sentinels report another primary."""
+        if not self._answers:
+            for sentinel in self._service.manager.sentinels:
+                contact = _Contact(sentinel, self._service)
+                self._answers[contact] = None
+                self._background(self._keep_asking(contact), "durable-redis sentinel")
+        # as the pool of a service makes them
+        made = cast("SentinelManagedConnection", connection_like(self._client))
+        route = _RouteToPrimary(made, self._find_primary)
+        self._routes.add(route)
+        return route
+
+    async def node_of(self, key: bytes) -> str:
+        """Waits for news first if the event loop has stood still, as between two requests."""
+        if self._is_outdated():
+            await self._wait_until(lambda: not self._is_outdated(), _GRACE)
+            if self._is_outdated():  # no sentinel answers, so later calls need not wait
+                self._outdated_at = math.inf
+        return ONLY_NODE
+
+    async def aclose(self) -> None:
+        """Closes the connections to the sentinels."""
+        for contact in self._answers:
+            await contact.aclose()
+
+    async def _keep_asking(self, contact: _Contact) -> None:
+        while True:
+            try:
+                self._answers[contact] = await contact.ask()
+            except Exception as error:  # raised to those who need a connection
+                self._answers[contact] = error
+            else:
+                self._outdated_at = time.monotonic() + _OUTDATED
+                self._leave_former_primary()
+            self._answered.set()
+            self._answered.clear()
+            await sleep(_INTERVAL)
+
+    def _leave_former_primary(self) -> None:
+        latest = self._latest()
+        for route in list(self._routes):
+            if latest is not None and route.address not in (None, latest.address):
+                route.cut()
+
+    def _latest(self) -> _Report | None:
+        """A sentinel that was stopped or cut off may still report the primary of an older epoch."""
+        reports = [answer for answer in self._answers.values() if isinstance(answer, _Report)]
+        return max(reports, key=lambda one: (one.epoch, one.is_up, one.is_settled), default=None)
+
+    def _is_outdated(self) -> bool:
+        return time.monotonic() > self._outdated_at
+
+    def _have_all_answered(self) -> bool:
+        return None not in self._answers.values()
+
+    async def _wait_until(self, is_true: Callable[[], bool], seconds: float | None) -> None:
+        with suppress(TimeoutError):
+            async with asyncio.timeout(seconds):
+                while not is_true():
+                    await self._answered.wait()
+
+    async def _find_primary(self) -> Address:
+        """Returns the primary's address. The connection that asks has a timeout."""
+        await self._wait_until(lambda: bool(self._latest()) or self._have_all_answered(), None)
+        await self._wait_until(self._have_all_answered, _GRACE)
+        latest = self._latest()
+        if latest is None:
+            raise self._explain_no_report()
+        if not latest.is_up:
+            raise MasterNotFoundError(
+                f"the sentinels report that the primary of {self._service.name!r} is down, and "
+                "have not promoted a replica yet"
+            )
+        return latest.address
+
+    def _explain_no_report(self) -> Exception:
+        name = self._service.name
+        errors = list(self._answers.values())
+        if all(isinstance(error, AuthenticationError) for error in errors):
+            return AuthenticationError(
+                f"the sentinels refuse the credentials ({errors[0]}): put theirs into the URL "
+                "as ?sentinel_password= and sentinel_username="
+            )
+        for error in errors:
+            if isinstance(error, (AuthenticationError, MasterNotFoundError, ResponseError)):
+                return MasterNotFoundError(f"No master found for {name!r}: {error}")
+        return MasterNotFoundError(
+            f"no sentinel answers for {name!r} ({errors[0]}). If they accept only TLS, add "
+            "?sentinel_ssl=true to the URL"
+        )
+
+
+class _RouteToPrimary(Route):
+    """Leads to the server that is the primary at the moment of connecting."""
+
+    def __init__(
+        self, made: SentinelManagedConnection, find: Callable[[], Awaitable[Address]]
+    ) -> None:
+        super().__init__(made)
+        self._managed = made
+        self._find = find
+        self.address: Address | None = None
+
+    async def connect(self) -> None:
+        self.address = await self._find()
+        await self._managed.connect_to(self.address)  # type: ignore[no-untyped-call] # pyright: ignore[reportUnknownMemberType]
+
+
+class _Contact:
+    """Asks one sentinel about a service."""
+
+    def __init__(self, sentinel: Redis, service: Service) -> None:
+        self._made = connection_like(sentinel)  # only once, because it loads the certificates
+        self._service = service
+        self._connection: SharedConnection | None = None
+        self._may_only_list = False
+
+    async def ask(self) -> _Report:
+        manager = self._service.manager
+        state, (host, port) = await self._read_state()
+        if int(state[b"num-other-sentinels"]) < manager.min_other_sentinels:
+            raise MasterNotFoundError("the sentinel knows fewer others than min_other_sentinels")
+        flags = set(state[b"flags"].split(b","))
+        # The sentinel that leads a failover describes the old primary until all replicas follow.
+        is_promoted = (host, port) != (state[b"ip"], state[b"port"])
+        return _Report(
+            address=(getattr(manager, "_force_master_ip", None) or host.decode(), int(port)),
+            epoch=int(state.get(b"config-epoch", 0)),
+            is_up=is_promoted or flags.isdisjoint({b"s_down", b"o_down"}),
+            is_settled=b"failover_in_progress" not in flags,
+        )
+
+    async def _read_state(self) -> tuple[Mapping[bytes, bytes], Sequence[bytes]]:
+        """Returns the fields that describe the service, and the host and port to write to."""
+        name = self._service.name
+        if not self._may_only_list:
+            try:
+                # in this order, the address is never older than the epoch
+                state = _fields(await self._send("MASTER", name))
+                address = await self._send("GET-MASTER-ADDR-BY-NAME", name)
+                return state, cast("Sequence[bytes]", address)  # as that command replies
+            except NoPermissionError:  # an ACL for redis-py, which only needs SENTINEL MASTERS
+                self._may_only_list = True
+        services = cast("Sequence[Reply]", await self._send("MASTERS"))  # as that command replies
+        for state in map(_fields, services):
+            if state[b"name"] == name.encode():
+                return state, (state[b"ip"], state[b"port"])
+        raise MasterNotFoundError("the sentinel watches no primary of that name")
+
+    async def _send(self, *command: str) -> Reply:
+        if self._connection is None or self._connection.has_ended:
+            await self.aclose()
+            self._connection = SharedConnection(Route(self._made))
+        return await self._connection.send(packed("SENTINEL", *command))
+
+    async def aclose(self) -> None:
+        if self._connection is not None:
+            await self._connection.aclose()
+
+
+def _fields(reply: Reply) -> dict[bytes, bytes]:
+    pairs = cast("Sequence[bytes]", flat(reply))  # a sentinel sends numbers as text too
+    return dict(zip(pairs[::2], pairs[1::2], strict=True))

@@ -6,14 +6,11 @@ import asyncio
 import os
 from asyncio.tasks import sleep
 from collections.abc import Awaitable, Callable, Coroutine, Mapping, Sequence
-from contextlib import suppress
 from itertools import count, islice
 from typing import TypeAlias, TypeVar, cast
 
 from redis.asyncio import Redis
-from redis.asyncio.cluster import ClusterNode, RedisCluster
-from redis.asyncio.connection import AbstractConnection
-from redis.crc import key_slot
+from redis.asyncio.cluster import RedisCluster
 from redis.exceptions import (
     AskError,
     AuthenticationError,
@@ -32,16 +29,20 @@ from redis.exceptions import TimeoutError as RedisTimeoutError
 from durable_core.backend.loop_guard import Home
 from durable_core.errors import Misconfigured
 from durable_redis._capacity import ALWAYS_TAKEN, Capacity
+from durable_redis._cluster import Cluster
 from durable_redis._connection import (
     Argument,
     ConfirmedConnection,
     Keys,
     Reply,
+    Route,
     SharedConnection,
     flat,
     packed,
 )
+from durable_redis._primaries import Background, OneServer, Primaries
 from durable_redis._scripts import script
+from durable_redis._sentinels import Sentinels, service_of
 from durable_redis._tasks import close_all, shielded
 
 Client: TypeAlias = "Redis | RedisCluster"
@@ -149,20 +150,17 @@ class Server:
         _check_client(client)
         self.client: Client = client
         self.flushed: bool = flushed
-        self._replicas = replicas
+        self.replicas: int = replicas
         # with everysec the disk has it after up to two seconds
         self._wait = 3.0 if flushed else longest_wait
-        self._is_lasting, self._is_cluster = (
-            bool(replicas or flushed),
-            isinstance(client, RedisCluster),
-        )
+        self._is_lasting = bool(replicas or flushed)
+        self._primaries = _primaries_of(client, self.background)
         self._home = Home("this store")
         self._connections: dict[tuple[str, str], SharedConnection] = {}
         self._cleanups: set[asyncio.Task[None]] = set()
         self._background: set[asyncio.Task[None]] = set()
         self._capacities: dict[str, Capacity] = {}
         self._is_old = self._is_closed = False
-        self._knows_slots = False
         self._check: Callable[[], Coroutine[object, object, None]] | None = None
         self._checking: asyncio.Task[None] | None = None
 
@@ -265,26 +263,15 @@ class Server:
 
         Calls for that key find the primary's successor too.
         """
-        if not isinstance(self.client, RedisCluster):
-            return [b""]
-        await self._initialize(self.client)
-        slots = self.client.nodes_manager.slots_cache
-        wanted = {nodes[0].name for nodes in slots.values()}
-        keys = dict[str, bytes]()
-        for number in count():
-            key = b"%d" % number
-            if nodes := slots.get(key_slot(key)):
-                keys.setdefault(nodes[0].name, key)
-            if keys.keys() == wanted:
-                break
-        return list(keys.values())
+        self._check_open()
+        return await self._primaries.key_of_each_node()
 
     async def listen(self, name: str, after: Mapping[bytes, int | str], seconds: float) -> Reply:
         """Waits for the first entry after a number or an id, in streams of one slot.
 
         It blocks the connection of this name, for `LISTENING` seconds at most.
         """
-        node = await self._node(next(iter(after))) if self._is_cluster else None
+        node = await self._primaries.node_of(next(iter(after)))
         connection = self._connection(f"listener {name}", node)
         milliseconds = max(int(seconds * 1000), 1)
         try:
@@ -319,9 +306,12 @@ class Server:
         loop = asyncio.get_running_loop()
         last, pause, tries = loop.time() + (0.0 if name in _LOOKING else PATIENCE), _FIRST_PAUSE, 0
         while True:
+            self._check_open()
             connection = None
             try:
-                node = await self._node(key) if self._is_cluster else None
+                node = await self._primaries.node_of(key)
+                if name in _LOOKING and not tries and self._primaries.is_silent(node):
+                    raise _Silent(f"the node {node} does not respond")
                 if len(data) > ALWAYS_TAKEN:
                     await self.check_size(key, command, is_repeat=tries > 0)
                 connection = self._connection(purpose, node)
@@ -344,22 +334,19 @@ class Server:
                     await connection.aclose()
             await sleep(pause)
             pause = min(pause * 2, _LONGEST_PAUSE)
-            if isinstance(self.client, RedisCluster):
-                with suppress(RedisError, RedisClusterException, OSError):
-                    await self._read_slots(self.client.nodes_manager.initialize)
+            await self._primaries.look_again()
 
     async def check_size(
         self, key: bytes, command: tuple[Argument, ...], *, is_repeat: bool = False
     ) -> None:
         """Raises `TooLarge` for a command that the key's server would drop the connection for."""
-        node = await self._node(key) if self._is_cluster else None
-        name = "" if node is None else node.name
-        if is_repeat or name not in self._capacities:  # the settings may have been lowered
-            self._capacities[name] = Capacity(lambda: SharedConnection(self._made(node)))
-        await self._capacities[name].check(command)
+        node = await self._primaries.node_of(key)
+        if is_repeat or node not in self._capacities:  # the settings may have been lowered
+            self._capacities[node] = Capacity(lambda: SharedConnection(self._route_to(node)))
+        await self._capacities[node].check(command)
 
     def _require_cluster_client(self, moved: MovedError) -> None:
-        if not self._is_cluster:
+        if not isinstance(self.client, RedisCluster):
             raise Misconfigured(
                 "the server is a node of a cluster, and another node has the store's keys: open "
                 "the store with redis+cluster://HOST:PORT (rediss+cluster:// with TLS) or a "
@@ -391,24 +378,25 @@ class Server:
         first.
         """
         here, others = cast("Sequence[int]", reply) if self.flushed else (1, cast("int", reply))
-        if not here or others < self._replicas:
+        if not here or others < self.replicas:
             missing = (
-                f"{others} of {self._replicas} replicas have"
+                f"{others} of {self.replicas} replicas have"
                 if here
                 else "the server's disk does not have"
             )
             raise NotConfirmed(f"{missing} the write in time; the primary has it: retry the call")
 
-    def _connection(self, purpose: str, node: ClusterNode | None) -> SharedConnection:
-        place = "" if node is None else node.name, purpose
+    def _connection(self, purpose: str, node: str) -> SharedConnection:
+        place = node, purpose
         connection = self._connections.get(place)
         if connection is None or connection.has_ended:
-            self._check_open()
             if purpose == "lasting":
-                connection = ConfirmedConnection(self._made(node), self._wait, self._confirmation)
+                connection = ConfirmedConnection(
+                    self._route_to(node), self._wait, self._confirmation
+                )
             else:
                 connection = SharedConnection(
-                    self._made(node), LISTENING if purpose.startswith("listener") else 0.0
+                    self._route_to(node), LISTENING if purpose.startswith("listener") else 0.0
                 )
             self._connections[place] = connection
         return connection
@@ -418,57 +406,15 @@ class Server:
 
         Its timeout is longer by the given time.
         """
-        return SharedConnection(
-            self._made(await self._node(key) if self._is_cluster else None), extra_time
-        )
+        return SharedConnection(self._route_to(await self._primaries.node_of(key)), extra_time)
 
-    async def _node(self, key: bytes) -> ClusterNode:
-        assert isinstance(self.client, RedisCluster)
-        await self._initialize(self.client)
-        node = (
-            self.client.get_node_from_key(key.decode(errors="ignore"))
-            if key
-            else self.client.get_primaries()[0]
-        )
-        assert node is not None
-        return node
-
-    async def _initialize(self, client: RedisCluster) -> None:
-        # despite its annotation, there is none after the application has closed the client
-        default_node = cast("ClusterNode | None", client.get_default_node())
-        if default_node is None or not self._knows_slots:
-            await self._read_slots(client.initialize)
-            self._knows_slots = True
-
-    async def _read_slots(self, initialize: Callable[[], Awaitable[object]]) -> None:
-        """Has redis-py ask which node has which slots.
-
-        That runs in another task, because on Python 3.11 redis-py may lose a cancellation, and the
-        call would go on after its timeout.
-        """
-
-        async def read() -> None:
-            await initialize()
-
+    def _route_to(self, node: str) -> Route:
         self._check_open()
-        reading = self.background(read(), "durable-redis slots")
-        try:
-            await asyncio.wait((reading,))
-        finally:
-            reading.cancel()
-        if reading.cancelled():
-            raise RedisConnectionError("the store was closed before the call")
-        reading.result()
+        return self._primaries.route_to(node)
 
     def _check_open(self) -> None:
         if self._is_closed:
             raise Misconfigured("the store was closed: open a new one")
-
-    def _made(self, node: ClusterNode | None) -> AbstractConnection:
-        if node is not None:
-            return cast("AbstractConnection", node.connection_class(**node.connection_kwargs))
-        assert isinstance(self.client, Redis)
-        return self.client.connection_pool.make_connection()  # type: ignore[no-any-return, no-untyped-call]
 
     def _confirmation(self, key: bytes) -> bytes:
         flags = b"" if self._is_old else b"#!lua flags=allow-oom\n"
@@ -477,8 +423,8 @@ class Server:
         )
         milliseconds = int(self._wait * 1000)
         if self.flushed:
-            return small_write + packed("WAITAOF", 1, self._replicas, milliseconds)
-        return small_write + packed("WAIT", self._replicas, milliseconds)
+            return small_write + packed("WAITAOF", 1, self.replicas, milliseconds)
+        return small_write + packed("WAIT", self.replicas, milliseconds)
 
     async def granted(
         self, call: Coroutine[object, object, T], undo: Callable[[T], Awaitable[None]]
@@ -507,6 +453,8 @@ class Server:
     def background(self, call: Coroutine[object, object, None], name: str) -> asyncio.Task[None]:
         """Runs a call until it ends or the store is closed. Its error is ignored."""
         task = asyncio.create_task(call, name=name)
+        if self._is_closed:
+            task.cancel()
         self._background.add(task)
         task.add_done_callback(self._forget_task)
         return task
@@ -528,7 +476,9 @@ class Server:
             # its event loop is gone, with all connections, or the store belongs to the parent
             # process
             return
-        await close_all(self._wait_for_cleanups, self._end_background, self._disconnect)
+        await close_all(
+            self._wait_for_cleanups, self._end_background, self._disconnect, self._primaries.aclose
+        )
 
     async def _wait_for_cleanups(self) -> None:
         if self._checking is not None:  # a migration releases its lock
@@ -555,6 +505,18 @@ class NotConfirmed(RedisTimeoutError):
     """The primary has a write, and not enough replicas or disks have it."""
 
 
+class _Silent(RedisTimeoutError):
+    """A poll was not sent, so that its caller can poll the other nodes."""
+
+
+def _primaries_of(client: Client, background: Background) -> Primaries:
+    if isinstance(client, RedisCluster):
+        return Cluster(client, background)
+    if service := service_of(client):
+        return Sentinels(client, service, background)
+    return OneServer(client)
+
+
 async def _send(connection: SharedConnection, data: bytes, name: str) -> Reply:
     answer = connection.send(data)
     try:
@@ -574,7 +536,7 @@ async def _undo_abandoned(task: asyncio.Future[T], undo: Callable[[T], Awaitable
 
 def _may_pass(error: Exception) -> bool:
     """Whether an error may be temporary: one of the connection, a slot or the server's state."""
-    if isinstance(error, (AuthenticationError, NotConfirmed)):
+    if isinstance(error, (AuthenticationError, NotConfirmed, _Silent)):
         return False
     if str(error).startswith("UNBLOCKED"):  # the primary became a replica during a WAIT
         return True
