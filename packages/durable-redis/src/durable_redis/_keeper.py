@@ -26,6 +26,7 @@ class Keeper:
         self._server, self._layout = server, layout
         self._periods: WeakKeyDictionary[Pass, timedelta] = WeakKeyDictionary()
         self._soon_due: set[int] = set()  # the partitions in which a grace may be running
+        self._rooms: dict[int, int] = {}  # what each of `partitions` has last learned
         self._telling: asyncio.TimerHandle | None = None
 
     def __repr__(self) -> str:
@@ -52,6 +53,14 @@ class Keeper:
         else:
             self._soon_due.discard(partition)
 
+    def note_room(self, partition: int, room: int) -> None:
+        """Notes the room that a poll reports to a partition."""
+        self._rooms[partition] = room
+
+    def outdated(self, room: int) -> list[int]:
+        """Returns the partitions that need a poll to learn of its room. [AFF-ROOM]"""
+        return [one for one in self.partitions if self._rooms.get(one) != room]
+
     async def wait_for(self, search: Awaitable[list[Turn]], limit: int) -> list[Turn]:
         """Awaits a search, and steps aside if it is cancelled or fills the worker. [AFF-ABSENT]"""
         self.cancel_timer()
@@ -74,6 +83,7 @@ class Keeper:
             self._telling.cancel()
 
     def _step_aside(self, reason: Literal["full", "stopped"]) -> None:
+        self._rooms.clear()
         for partition in self.partitions | self._soon_due:
             self._server.clean_up(self._tell(partition, reason))
 
