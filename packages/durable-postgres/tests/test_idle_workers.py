@@ -8,6 +8,7 @@ import time
 from collections import Counter
 from contextlib import AsyncExitStack, ExitStack
 from datetime import timedelta
+from types import SimpleNamespace
 
 import psycopg
 import pytest
@@ -206,6 +207,45 @@ async def test_the_next_polls_when_those_ahead_hang_and_removes_them(fleet, dura
         monkeypatch.setattr(_idle_workers, "_PATIENCE", patience)
         store, _, _ = await fleet.cost(durable, durable.arrive(f"w{patience}", "input", 1))
         assert store is last
+
+
+@pytest.mark.slow
+async def test_a_slow_server_gets_one_poll_for_a_job(fleet, durable, monkeypatch):
+    once = Connections.once
+
+    async def slow(self, text, params, **options):
+        if text == _sql.BEGIN_AS_TAKER:
+            await asyncio.sleep(0.2)
+        return await once(self, text, params, **options)
+
+    monkeypatch.setattr(Connections, "once", slow)
+    await in_line(fleet, durable, 3)
+    monkeypatch.setattr(_idle_workers, "_PATIENCE", 0.05)
+    for name in "_POLLS_OF_FIRST", "_MOST_FOR_FIRST":  # a busy machine adds to the time
+        monkeypatch.setattr(_idle_workers, name, 1000)
+    costs = [await fleet.cost(durable, durable.arrive(f"w{n}", "input", 1)) for n in range(3)]
+    assert [polls for _, _, polls in costs] == [1] * 3
+
+
+@pytest.mark.parametrize(
+    ("poll_times", "delays"),
+    [
+        ([0.001], [0, 0.05, 0.1]),
+        ([0.001, 0.001, 9], [0, 0.05, 0.1]),
+        ([0.1], [0, 0.5, 0.55]),
+        ([60], [0, 2, 2.05]),
+    ],
+)
+def test_slow_polls_delay_a_takeover_once_and_within_a_limit(poll_times, delays, monkeypatch):
+    monkeypatch.setattr(_idle_workers, "time", SimpleNamespace(monotonic=lambda: 0.0))
+    for me, delay in zip("abc", delays, strict=True):
+        rotation = _idle_workers.PollRotation("queue", me, lambda _: None)
+        for seconds in poll_times:
+            rotation.note_poll_time(seconds)
+        for process in "abc":
+            rotation.receive(process, "#1", _idle_workers.IDLE, ("", ""))
+        rotation.receive("client", "#1", _idle_workers.DUE, ())
+        assert rotation.next_poll() == pytest.approx(delay)
 
 
 async def test_the_next_in_line_learns_of_a_timer_without_a_poll(fleet, durable):

@@ -8,6 +8,10 @@ Nothing depends on the first one: each further one polls `_PATIENCE` later, unle
 of a poll by then, and removes those ahead of it. A process that is not in its own copy of the
 rotation always polls. So copies that differ cost a poll or a delay, and never a wakeup.
 
+Where polls are slow, as on a busy server or over many shards, the first process gets the time of
+several polls. Otherwise all would poll, and slow the server further. Those behind it still follow
+each other quickly, so dead processes delay a wakeup by that time only once.
+
 For the wakeup of a cached workflow, its keeper moves to the front. [AFF-FIRST]
 """
 
@@ -22,6 +26,10 @@ from itertools import islice
 from typing import NamedTuple
 
 _PATIENCE = 0.05  # seconds that each process ahead has for its poll
+# The first has the time of so many polls, up to so many seconds. It may be in an earlier poll,
+# or fill up and leave the hint to the second. Each of those costs a poll and a notification.
+_POLLS_OF_FIRST, _MOST_FOR_FIRST = 5, 2.0
+_TIMED_POLLS = 5
 _MOST_AHEAD = 10  # processes that are waited for
 _MOST_HINTS = 256  # with so many unanswered hints a process polls, wherever it stands
 
@@ -59,6 +67,8 @@ class PollRotation:
         self._is_called = False  # as a keeper
         self._has_joined = False
         self._has_met_others = False
+        self._poll_times: deque[float] = deque(maxlen=_TIMED_POLLS)
+        self.poll_time: float = 0.0  # their median, in seconds
 
     def __repr__(self) -> str:
         return f"<PollRotation {self._name} of {len(self._order)} processes>"
@@ -71,7 +81,11 @@ class PollRotation:
         if len(self._hints) == _MOST_HINTS:
             return 0.0
         since = min(self._hints[0].at, self._due) if self._hints else self._due
-        return since + len(self._ahead()) * _PATIENCE
+        ahead = len(self._ahead())
+        if not ahead:
+            return since
+        for_first = min(_POLLS_OF_FIRST * self.poll_time, _MOST_FOR_FIRST)
+        return since + max(for_first, _PATIENCE) + (ahead - 1) * _PATIENCE
 
     @property
     def expects_work(self) -> bool:
@@ -102,6 +116,11 @@ class PollRotation:
             self._answered = self._hints[-1].notification
             self._hints.clear()
         self._due = math.inf
+
+    def note_poll_time(self, seconds: float) -> None:
+        """Notes how long the server took for a poll."""
+        self._poll_times.append(seconds)
+        self.poll_time = sorted(self._poll_times)[len(self._poll_times) // 2]
 
     def expect(self, seconds: float | None) -> None:
         """Notes in how many seconds a wakeup is due, if any."""
