@@ -218,3 +218,12 @@ def _(_real: object, _limits: object, entrance, call: object, attempt: object) -
 )
 async def _(_real, *_arguments) -> None:
     return None
+
+
+@breaks(
+    "RUN-SCHEDULE-OUTAGE",
+    "durable_core.worker._decisions:_may_be_outage",
+    "the store's errors use up a schedule's attempts",
+)
+def _(_real: object, _error: object) -> bool:
+    return False
