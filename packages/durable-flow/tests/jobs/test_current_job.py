@@ -1,11 +1,12 @@
 """`current_job`."""
 
 import asyncio
+from contextlib import suppress
 from datetime import timedelta
 
 import pytest
 
-from durable_core import Finished, Retry
+from durable_core import Finished, GiveUp, Retry
 from durable_flow import workflow
 from durable_flow.blocking import BlockingRun
 from durable_flow.jobs import CurrentJob, current_job
@@ -32,6 +33,24 @@ def test_it_has_the_id_the_key_the_name_and_the_attempt(either, kind):
         either.settle(job, after=HOUR)
     assert seen == [CurrentJob(handle.id, "2027/03", "export", number) for number in (1, 2, 3)]
     assert current_job() is None
+
+
+@pytest.mark.parametrize(("retry", "attempts"), [(None, 1), (Retry(attempts=3), 3)])
+def test_the_job_and_its_handler_see_the_attempts_of_the_policy(either, retry, attempts):
+    seen = []
+
+    def note():
+        seen.append(current_job().attempts)
+
+    def fail():
+        note()
+        raise GiveUp("no")
+
+    job = either.job(fail, name="export", retry=retry, on_failure=note)
+    with suppress(GiveUp):  # in eager mode
+        job.delay()
+    either.settle(job)
+    assert seen == [attempts, attempts]
 
 
 def test_a_job_that_a_job_enqueues_is_itself(either):

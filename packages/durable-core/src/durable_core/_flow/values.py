@@ -1,12 +1,28 @@
-"""The hooks that spare flow a walk of a value."""
+"""The hooks with which flow checks a value, or spares itself a walk of it."""
 
 from durable_core import keys
 from durable_core._engine.records.copies import copy_of
+from durable_core._values.classes import annotation_of, fields_of, real_class
+from durable_core._values.comparison import Comparison, Path
 from durable_core._values.conversions import unread
+from durable_core._values.hints import class_of, members_of
 from durable_core._values.plain_form import is_plain
 from durable_core._values.plans import comes_back
+from durable_core._values.verification import warn_of_losses
 
-__all__ = ["copy_of", "is_plain", "is_sure_input"]
+__all__ = [
+    "Comparison",
+    "Path",
+    "annotation_of",
+    "class_of",
+    "copy_of",
+    "fields_of",
+    "is_plain",
+    "is_sure_input",
+    "members_of",
+    "real_class",
+    "warn_of_losses",
+]
 
 
 def is_sure_input(workflow: str, declared: object, value: object) -> bool:

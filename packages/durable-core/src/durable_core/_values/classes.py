@@ -7,6 +7,7 @@ import dataclasses
 import sys
 from collections import deque
 from collections.abc import Callable, Collection, Mapping
+from datetime import date, datetime, time
 from functools import lru_cache
 from typing import TYPE_CHECKING, NamedTuple, ParamSpec, TypeGuard, TypeVar, cast, get_args
 
@@ -99,6 +100,21 @@ def is_typed_dict(kind: type[object]) -> bool:
 def is_stored_as_text(kind: type[object]) -> bool:
     """Returns whether it is Decimal or UUID, without importing them."""
     return (kind.__module__, kind.__name__) in (("decimal", "Decimal"), ("uuid", "UUID"))
+
+
+@cached_by_class
+def real_class(kind: type[object]) -> type[object]:
+    """Returns the class itself, or `datetime` or `date` for freezegun's substitute.
+
+    freezegun rebinds these two names in every module, also in ours, and an annotation keeps the
+    class of its own moment. A substitute is a subclass that claims its base as a subclass too.
+    """
+    bases = (base for base in kind.__mro__ if base.__module__ == "datetime")
+    return next((base for base in bases if issubclass(base, kind)), kind)
+
+
+# In a set, where freezegun does not replace them.
+TIMES: frozenset[object] = frozenset({real_class(datetime), real_class(date), time})
 
 
 def pydantic_fields(kind: type[object]) -> Mapping[str, "FieldInfo"]:

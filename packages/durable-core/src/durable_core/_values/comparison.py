@@ -22,6 +22,7 @@ from durable_core._values.classes import (
     is_sequence,
     is_set,
     part_annotations,
+    real_class,
 )
 from durable_core._values.hints import class_of, members_of
 from durable_core._values.plain_form import is_dict, is_list, is_plain, plain
@@ -67,6 +68,7 @@ class Comparison:
         self.zoneless: list[Path] = []
         self.all_set: list[Path] = []  # models that have lost which fields were unset
         self.has_iterator = False  # then encoding the value has used it up
+        self._compared: dict[int, object] = {}  # what was read, by the id of each instance
 
     def check(self, given: object, read: object, path: Path) -> None:
         """Compares the whole value. Raises: `Changed`."""
@@ -94,6 +96,9 @@ class Comparison:
     def _compare_parts(self, given: object, read: object, path: Path) -> None:
         kind = type(given)
         if (fields := fields_of(kind)) is not None and not isinstance(given, Enum):
+            if self._compared.get(id(given)) is read:  # by a back reference
+                return
+            self._compared[id(given)] = read
             for field in fields:
                 if field.is_kept:
                     self._compare_part(
@@ -177,7 +182,7 @@ class Comparison:
 
     def _compare_other_type(self, given: object, read: object, path: Path) -> None:
         members = [
-            member for annotation in self._annotations_at(path) for member in members_of(annotation)
+            member for annotation in self.annotations_at(path) for member in members_of(annotation)
         ]
         declared = {_origin(class_of(member)) for member in members} - {object}
         is_declared = not declared.isdisjoint(type(given).__mro__)
@@ -215,7 +220,7 @@ class Comparison:
                 "change it"
             )
 
-    def _annotations_at(self, path: Path) -> list[object]:
+    def annotations_at(self, path: Path) -> list[object]:
         """Returns what is declared for a part.
 
         The annotation is looked up only for a part that differs, which is rare.
@@ -227,7 +232,7 @@ class Comparison:
                 return [annotation_of(path.owner, str(path.name))]
             return [
                 part
-                for outer in self._annotations_at(path.outer)
+                for outer in self.annotations_at(path.outer)
                 for part in part_annotations(outer, path.name)
             ]
         return []
@@ -261,9 +266,9 @@ def _first_difference(again: object, stored: object, may_add_fields: bool) -> st
 
 
 def _origin(kind: type[object]) -> type[object]:
-    """Returns `Page` for pydantic's `Page[int]`, which is a separate class."""
+    """Returns `Page` for pydantic's `Page[int]`, which is a separate class, or `real_class`."""
     origin: type[object] | None = getattr(kind, "__pydantic_generic_metadata__", {}).get("origin")
-    return origin or kind
+    return origin or real_class(kind)
 
 
 def _has_rules(moment: datetime | time) -> bool:

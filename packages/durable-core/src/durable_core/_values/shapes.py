@@ -10,7 +10,7 @@ before the type is checked, the shape says "any".
 import dataclasses
 import sys
 from collections.abc import Iterable, Sequence
-from datetime import date, datetime, time, timedelta
+from datetime import datetime, timedelta
 from enum import Enum
 from inspect import getattr_static
 from types import NoneType
@@ -205,12 +205,13 @@ def _of_format(kind: type[object], reader: _Reader) -> Shape:
         return Shape(type="class", fields=[_field([BASE64], {"type": BASE64}, True)], closed=True)
     if kind.__name__ == "AwareDatetime" and reader.library == "pydantic":
         return {"type": "datetime", "lenient": True}
-    if kind not in (date, datetime, time) and not classes.is_stored_as_text(kind):
+    kind = classes.real_class(kind)
+    if kind not in classes.TIMES and not classes.is_stored_as_text(kind):
         return {"type": "any"}
     shape: Shape = {"type": kind.__name__.lower()}
     if reader.library == "pydantic" or (reader.library and shape["type"] == "decimal"):
         shape["lenient"] = True
-    if reader.library and kind is datetime:
+    if reader.library and issubclass(kind, datetime):
         shape["naive"] = True
     return shape
 

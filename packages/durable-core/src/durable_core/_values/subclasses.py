@@ -9,14 +9,14 @@ from enum import Enum
 from types import MemberDescriptorType
 from typing import TypeVar, cast
 
-from durable_core._values.classes import cached_by_class, fields_of, is_stored_as_text
+from durable_core._values.classes import cached_by_class, fields_of, is_stored_as_text, real_class
 
 Name = TypeVar("Name", bound=str | None)
 Queue = TypeVar("Queue")
 
 # A datetime is listed because it is a subclass of date.
 _BASES: frozenset[object] = frozenset(
-    {str, int, bool, float, list, tuple, dict, datetime, date, timedelta}
+    {str, int, bool, float, list, tuple, dict, real_class(datetime), real_class(date), timedelta}
 )
 
 

@@ -244,3 +244,25 @@ def test_a_job_has_the_projects_store(function, mode, settle, transactional_db):
         starter.delay()
         entered.settle() if mode is InMemoryWorker else settle(starter)
         assert client.status("independent/1") is not None
+
+
+@override_settings(DURABLE={"EAGER": True})
+class TestListedCalls(TestCase):
+    def test_the_list_follows_transactions_and_hooks(self):
+        with eager(run=[]) as calls, self.captureOnCommitCallbacks(execute=True):
+            with transaction.atomic():
+                write.delay("kept")
+                client.start_many(write, {1: {"text": "in bulk"}})
+                transaction.on_commit(lambda: write.delay("by a hook"))
+                with suppress(KeyError), transaction.atomic():
+                    client.start(write, 2, {"text": "rolled back"})
+                    raise KeyError
+                assert calls == []
+        assert [call.arguments["text"] for call in calls] == ["kept", "in bulk", "by a hook"]
+        assert texts() == []
+
+    def test_an_inner_worker_takes_the_starts(self):
+        with eager(run=[]) as calls, InMemoryWorker(write) as worker:
+            client.start(write, 1, {"text": "real"})
+            worker.settle()
+        assert (calls, texts()) == ([], ["real"])

@@ -1,22 +1,23 @@
-"""`start_next` and `current` for a job in eager mode, which has no store and so no counter."""
+"""The starts of a job as a workflow in eager mode, which has no store and so no counter."""
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from functools import partial
 from typing import Self, Unpack, cast
 
-from durable_core.history.starts import StartOptions, describe_start
+from durable_core.contract import Recorded
+from durable_core.history.starts import StartOptions, describe_start, pairs_in
 from durable_flow._history.ids import with_number
 from durable_flow.jobs._eager_mode import eager_run
-from durable_flow.jobs._eager_runs import EagerRuns
+from durable_flow.jobs._eager_runs import EagerRun, EagerRuns, current_runs
 from durable_flow.jobs._enqueuing import KeyKind, Request
-from durable_flow.jobs._handle import JobHandle
+from durable_flow.jobs._handle import EagerHandle
 from durable_flow.jobs._workflow import JobWorkflow
 from durable_flow.workflows import Key, Started
 from durable_flow.workflows._numbered import REPLACED, check_fixed_key, key_of_run
 
 
-class EagerNumberedRuns:
-    """The numbered runs of one job."""
+class EagerStarts:
+    """The starts of one job."""
 
     def __init__(self, job: JobWorkflow[object], runs: EagerRuns) -> None:
         self._job = job
@@ -30,6 +31,49 @@ class EagerNumberedRuns:
         job = cast("JobWorkflow[object]", workflow)  # with any result
         runs = job.host.eager_runs()
         return None if runs is None else cls(job, runs)
+
+    @classmethod
+    def of_selective_block(cls, target: object) -> Self | None:
+        """Returns `None` unless the target is a job or its workflow, inside `eager(run=...)`."""
+        if current_runs() is None:
+            return None
+        starts = cls.of(getattr(target, "workflow", target))
+        return None if starts is None or starts._runs.selected is None else starts
+
+    def start(
+        self,
+        key: Key,
+        arguments: Mapping[str, object] | None = None,
+        /,
+        **options: Unpack[StartOptions],
+    ) -> Recorded:
+        """Is `Workflow.start`, and enqueues the job as `delay` does."""
+        return self.start_many([(key, arguments)], **options)[0]
+
+    def start_many(
+        self,
+        inputs: Mapping[Key, Mapping[str, object] | None]
+        | Iterable[tuple[Key, Mapping[str, object] | None]],
+        /,
+        **options: Unpack[StartOptions],
+    ) -> list[Recorded]:
+        """Is `Workflow.start_many`, which checks all inputs before it starts a job."""
+        job = self._job
+        checked = [
+            (key, eager_run(job, self._request(job.id(key), arguments, options), None))
+            for key, arguments in pairs_in(inputs)
+        ]
+        recorded: list[Recorded] = []
+        for key, run in checked:
+            stored = (self._runs.find(run.workflow) or run).input()
+            recorded.append(Recorded(stored, stored == run.input()))
+            self._submit(run, key, options)
+        return recorded
+
+    def _submit(self, run: EagerRun, key: Key, options: StartOptions) -> None:
+        job, runs = self._job, self._runs
+        handle = EagerHandle(job, run, runs, {**job.start_options(options), "key": key})
+        job.host.after_commit(None, partial(runs.submit, run, handle))
 
     def current(self, key: Key) -> str:
         """Is `Workflow.current`."""
@@ -47,16 +91,16 @@ class EagerNumberedRuns:
         """Is `Workflow.start_next`, and runs the job as `delay` does."""
         job, runs = self._job, self._runs
         number = self._last_number(key)
-        handle = JobHandle(job, key_of_run(job.id(key), number + 1), runs)
-        run = eager_run(job, self._request(handle.id, arguments, options), None)
+        next_key = key_of_run(job.id(key), number + 1)
+        run = eager_run(job, self._request(job.id(next_key), arguments, options), None)
         last_key = key_of_run(job.id(key), number)
         last = runs.find(job.id(last_key))
         if last is not None and last.ended is None:
             if not replace:
                 return Started(last_key, is_new=False)
             runs.cancel(last, REPLACED)
-        job.host.after_commit(None, partial(runs.submit, run, handle))
-        return Started(str(handle.key), is_new=True)
+        self._submit(run, key, options)
+        return Started(next_key, is_new=True)
 
     def _request(
         self, workflow: str, arguments: Mapping[str, object] | None, options: StartOptions
