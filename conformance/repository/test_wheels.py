@@ -78,7 +78,7 @@ def test_the_starter_store_fails_as_the_page_shows(python: Path, tmp_path: Path)
 def test_the_example_is_all_green(python: Path, tmp_path: Path) -> None:
     """Copied beside the wheels, as users copy it; it declares its gaps."""
     shutil.copytree(EXAMPLE, tmp_path / "mine", ignore=shutil.ignore_patterns("__pycache__"))
-    done = ran(python, "-m", "pytest", "-q", within=tmp_path / "mine")
+    done = ran(python, "-m", "pytest", "-q", "--durable-quick", within=tmp_path / "mine")
     assert done.returncode == 0, done.stdout + done.stderr
     assert counts(done.stdout)["passed"] > 200
 

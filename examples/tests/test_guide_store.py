@@ -71,6 +71,7 @@ def test_only_an_opener_without_create_is_told_to_add_it(project, parameters, me
 
 
 def test_the_vendored_suite_runs(project):
+    (project / "conftest.py").write_text("import sys; sys.modules['hypothesis'] = None")
     project.with_name("durable").symlink_to(ROOT)
     script = block_with("mkdir vendor").strip() + " -k LOAD_SHARED"
     done = run(project, "bash", "-ec", script)
