@@ -13,10 +13,13 @@ import pytest
         ("refunding_order/1", ["shipment/1", "refunding_order/1"]),
     ],
 )
-async def test_show_comes_first_for_a_child_and_after_a_later_call(outage, caplog, root, advised):
+async def test_the_line_ends_with_show_for_a_child_and_after_a_later_call(
+    outage, caplog, root, advised
+):
     outage.down.add("pay")
     await outage.fail(root, "shipment/1")
     lines = [line for line in caplog.messages if "durable show" in line]
-    assert [line.partition("; first read ")[2] for line in lines] == [
-        f"`durable show {one}`; not tried again until: durable retry {one}" for one in advised
+    assert [line.partition("; not tried again until you decide: ")[2] for line in lines] == [
+        f"durable show {one}" for one in advised
     ]
+    assert not any("durable retry" in line for line in lines)

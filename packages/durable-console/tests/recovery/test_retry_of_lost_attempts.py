@@ -138,7 +138,7 @@ def bank(monkeypatch):
 )
 async def test_each_offer_of_a_retry_names_the_lost_attempt_first(bank, shape, caplog):
     await bank.fail(shape)
-    (line,) = [line for line in caplog.messages if line.endswith("until: durable retry w/1")]
+    (line,) = [line for line in caplog.messages if line.endswith("decide: durable show w/1")]
     assert "check its effect" in line
     for said in await bank.offers():
         assert CAUTION in said

@@ -14,7 +14,8 @@ CAUTION = "check its effect"
 
 
 def offers(caplog, workflow):
-    return [line for line in caplog.messages if line.endswith(f"durable retry {workflow}")]
+    commands = f"durable retry {workflow}", f"durable show {workflow}"
+    return [line for line in caplog.messages if line.endswith(commands)]
 
 
 @pytest.mark.parametrize("count_lost", [True, False])

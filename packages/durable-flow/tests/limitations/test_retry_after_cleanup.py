@@ -70,7 +70,8 @@ async def test_the_advice_to_retry_names_the_cleanup(shop, order, log_messages, 
     await fail(shop, order, log_messages=log_messages)
     [line] = caplog.messages
     assert "a retry runs 'ship' again and does not undo 'refund'" in line
-    assert line.endswith("durable retry order/1")
+    assert line.endswith("durable show order/1")
+    assert "durable retry" not in line
 
 
 async def test_cancel_ends_a_refunded_order_without_shipping(shop, order):
@@ -112,3 +113,14 @@ async def test_twin_a_step_with_retry_does_not_run_after_its_cleanup(shop, ship,
     await shop.settle(order)
     assert shop.log == ["refund"]
     assert "a retry runs" not in caplog.text
+
+
+@pytest.mark.parametrize("order", ["except"], indirect=True)
+async def test_the_log_warns_once_and_does_not_call_the_refund_harmless(shop, order, caplog):
+    await order.start(shop.store, 1)
+    await shop.settle(order)
+    assert caplog.messages[0].count("does not undo") == 1
+    assert "does not undo" in (await order.result(shop.store, 1)).reason
+    await revive(shop.store, order.id(1))
+    await shop.settle(order)
+    assert "'refund': it was retried after a failure" in caplog.messages[-1]

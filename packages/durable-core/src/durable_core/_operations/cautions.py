@@ -1,7 +1,6 @@
-"""What a log line says before it offers a retry, and how it quotes a command."""
+"""What a log line says before it offers a retry."""
 
-import shlex
-from collections.abc import Collection, Sequence
+from collections.abc import Collection
 from contextlib import suppress
 from itertools import dropwhile
 
@@ -15,13 +14,14 @@ from durable_core.history._records import History
 from durable_core.history._retries import attempt_key, attempt_keys, is_lost, read_failure
 
 LOST_CAUTION = "a lost attempt may have done its work, so check its effect before a retry"
+REVIVAL_CAUTION = (
+    ". Reviving runs the step again, and does not undo what the workflow did about the failure"
+)
 CHECK_LOST = f"{LOST_CAUTION.capitalize()}. "
 SUPPLY_LOST = (
     "If it took effect, record its result with `durable supply --safe`, so that only the rest of "
     "the cleanup runs: `durable show` has the whole command. "
 )
-
-_PLAIN_BYTES = frozenset(range(0x20, 0x7F)) - set(b"'\\")  # inside $'…' of a shell
 
 
 def is_lost_attempt(reason: str) -> bool:
@@ -62,21 +62,3 @@ def _reason_of_child(records: History, call: str) -> str:
     end = child_end_key(records, call)
     failure = read_failure(records[end]) if end and end in records else None
     return failure.message if failure else ""
-
-
-def command_line(name: str, *arguments: str, options: Sequence[str] = ()) -> str:
-    """Returns a command of `durable`, in which no argument can pass for an option."""
-    has_dash = any(argument.startswith("-") for argument in arguments)
-    words = [*options, "--", *arguments] if has_dash else [*arguments, *options]
-    return " ".join(map(_quote, ["durable", name, *words]))
-
-
-def _quote(text: str) -> str:
-    """Uses only printable characters: a log would escape any other, and the quotes with it."""
-    if text.isprintable():
-        return shlex.quote(text)
-    escaped = "".join(
-        chr(byte) if byte in _PLAIN_BYTES else f"\\x{byte:02x}"
-        for byte in text.encode(errors="surrogatepass")
-    )
-    return f"$'{escaped}'"

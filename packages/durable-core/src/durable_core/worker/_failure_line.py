@@ -11,9 +11,10 @@ from durable_core._introspection.stacks import keep_bare
 from durable_core._introspection.tracebacks import location_of
 from durable_core._log import enable_loggers, is_first, log
 from durable_core._marks import step_of, take_caution, why_retry_is_futile
-from durable_core._operations.cautions import command_line
+from durable_core._operations.cautions import REVIVAL_CAUTION
 from durable_core.contract import Delivery
 from durable_core.errors import GiveUp, StepFailed
+from durable_core.history._commands import command_line
 from durable_core.history._traces import in_words_of_jobs
 from durable_core.history.reasons import split_reason
 
@@ -33,12 +34,14 @@ def log_failure(
     without_retry: str = "not tried again",
     raised: BaseException | None = None,
     caution: str = "",
+    may_retry_harm: bool = False,
     policies: StepPolicies | None = None,
 ) -> None:
     """Logs a failed attempt of a workflow, or of the step that `step` describes.
 
     `raised` is the step function's own exception, which the record has in place of a `StepFailed`.
-    `caution` precedes the advice to retry. `policies` are those of the pass, if one has run.
+    `caution` precedes the command at the line's end. People paste that command, so with
+    `may_retry_harm` it is `durable show`. `policies` are those of the pass, if one has run.
 
     A process prints the traceback only once for each type of exception and line of code. Otherwise
     a service that is down would fill the log with a thousand equal tracebacks.
@@ -52,8 +55,9 @@ def log_failure(
         next_try = without_retry
     else:
         what = _describe_attempt(delivery, error, policies, is_last=again_in is None)
-        next_try = f"not tried again until: {command_line('retry', delivery.workflow)}"
+        next_try = _way_on(delivery.workflow, may_retry_harm=may_retry_harm)
     if caution:
+        reason = reason.removesuffix(REVIVAL_CAUTION)  # one warning is enough
         next_try = f"{caution}; {next_try}"
     if error is not None and not step:
         if own_caution := take_caution(error):
@@ -105,6 +109,12 @@ def log_failure(
     else:  # an error tracker may send the variables of all callers, and they hold the message
         # Test: `test_what_is_hidden_from_the_log_is_hidden_from_the_tracker`.
         asyncio.get_running_loop().call_soon(emit)
+
+
+def _way_on(workflow: str, *, may_retry_harm: bool) -> str:
+    if may_retry_harm:
+        return f"not tried again until you decide: {command_line('show', workflow)}"
+    return f"not tried again until: {command_line('retry', workflow)}"
 
 
 def _why_no_retry(error: BaseException) -> str:
