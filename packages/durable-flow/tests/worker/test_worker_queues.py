@@ -95,6 +95,17 @@ def test_a_name_like_a_list_a_pattern_or_a_weight_is_served_with_a_warning(name,
     assert f"a queue with the name {name!r}" in warning
 
 
+@pytest.mark.parametrize("name", ['"mail', "mail'", '["mail"]', "$QUEUES", "%QUEUES%", "{{q}}"])
+def test_what_no_shell_has_read_is_served_with_a_warning(name, capsys):
+    names = ["büro", "gpu+large", "eu/mail@2.1", name]
+    assert choose_queues(None, names) == names
+    for one in names:
+        assert choose_queues(one, None) is None
+    of_several, of_one = capsys.readouterr().err.splitlines()
+    assert of_several == of_one
+    assert f"{name!r}, including its punctuation" in of_one
+
+
 def test_lists_add_up():
     assert parse("--queues a,b --queues=c").queues == ["a", "b", "c"]
 
