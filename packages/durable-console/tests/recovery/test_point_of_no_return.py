@@ -189,7 +189,7 @@ async def test_giving_up_a_later_step_undoes_nothing(outage):
 
 @pytest.mark.parametrize(
     ("side", "said", "done"),
-    [("before", "only cancels", ["charge", "refund"]), ("past", "goes on with", COMPLETE)],
+    [("before", "undoes its saga", ["charge", "refund"]), ("past", "goes on with", COMPLETE)],
 )
 async def test_a_retry_after_the_deadline_does_as_said(monkeypatch, side, said, done):
     desk = Desk(monkeypatch)
@@ -201,7 +201,7 @@ async def test_a_retry_after_the_deadline_does_as_said(monkeypatch, side, said, 
     *_, retry = await advice(shop, side)
     assert f"a retry {said}" in await shop.cli("show checkout/1")
     checkout.bug = ""
-    assert "saga.finish has begun goes on to its end" in await shop.do(retry)
+    assert "may still complete the work" in await shop.do(retry)
     assert shop.done == done
 
 
@@ -249,3 +249,32 @@ async def test_cancel_refers_to_a_retry_only_if_that_can_help(outage, is_refused
     said = await outage.cli("cancel checkout/1 --dry-run")
     assert "without its remaining steps" in said
     assert ("retry it instead" in said) != is_refused
+
+
+async def test_a_cancellation_is_said_to_wait_only_once_there_is_one(outage):
+    Checkout(outage, "ship")
+    await outage.fail("checkout/1")
+    assert "a cancellation would wait for its answer" in await outage.cli("show checkout/1")
+    await outage.do("cancel checkout/1 --yes")
+    assert "a cancellation waits for its answer" in await outage.cli("show checkout/1")
+
+
+@pytest.mark.parametrize(
+    ("command", "row"),
+    [
+        ("""supply checkout/1 ship '"7"' --safe""", "supplied by hand after 3 failed attempts"),
+        ("cancel checkout/1 --give-up ship --yes", "failed after 3 attempts"),
+    ],
+)
+async def test_a_step_that_an_operator_has_ended_keeps_its_failures(desk, command, row):
+    shop = Outage(desk.store, "--app", "desk_store:opened")
+    Checkout(shop, "ship")
+    await shop.fail("checkout/1")
+    for _ in range(2):
+        await desk.settle(shop.functions, HOUR)
+    await shop.do(command)
+    shown = await shop.cli("show checkout/1")
+    page = text_of(await shop.page("workflow?id=checkout/1"))
+    assert f"{row}: ConnectionError: cannot ship" in shown
+    assert page.count("ConnectionError: cannot ship") == 3
+    assert "interrupted" not in shown + page

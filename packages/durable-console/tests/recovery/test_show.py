@@ -167,17 +167,17 @@ async def test_a_retry_is_said_to_cancel_an_overdue_run(outage, monkeypatch, way
     desk = Desk(monkeypatch)
     await start(desk.store, "order/1", deadline=timedelta(hours=1))
     await Worker(desk.store, retry=ONCE).settle([order])
-    assert "only cancels" not in await desk.cli("show", "order/1")
+    assert "deadline cancels" not in await desk.cli("show", "order/1")
     desk.clock.advance(timedelta(hours=2))
     outage.down.clear()
     assert "To retry it" not in await desk.cli("show", "order/1")
     for line in "show order/1", "retry order/1 --dry-run", "retry --safe --all --dry-run":
-        assert "a retry only cancels it" in await desk.cli(*line.split())
+        assert "Otherwise the deadline cancels it" in await desk.cli(*line.split())
     for path in "workflow?id=order/1", "failed", "bulk?action=retry":
-        assert "a retry only cancels it" in await desk.page(path)
+        assert "Otherwise the deadline cancels it" in await desk.page(path)
     assert ("durable fork" in await desk.cli("show", "order/1", "--full")) == bool(policy)
     if way == "retry":
-        assert "a retry only cancels it" in await desk.cli("retry", "--safe", "order/1")
+        assert "Otherwise the deadline cancels it" in await desk.cli("retry", "--safe", "order/1")
     else:
         _, fork = commands_in(await desk.cli("show", "order/1", "--full"))
         await desk.cli(*fork.split())
@@ -204,10 +204,10 @@ async def test_a_task_group_that_has_cancelled_a_child_is_ended_and_started_anew
     assert (await result(outage.store, "order/2"), outage.done) == (Finished(None), ["ship"])
 
 
-async def test_the_command_of_the_log_pays_once_with_safe(outage, caplog):
+async def test_the_command_of_the_log_leads_to_one_payment(outage, caplog):
     await outage.fail("lost/1", cut_off=["pay"])
-    command = re.search("until: durable (.*)", caplog.text)[1]
-    await outage.follow(await outage.cli(f"{command} --safe", 1), "supply")
+    command = re.search("you decide: durable (.*)", caplog.text)[1]
+    await outage.follow(await outage.cli(command), "supply")
     assert (await outage.state("lost/1"), outage.done) == ("finished", ["pay"])
 
 
@@ -223,7 +223,7 @@ async def test_all_overdue_children_are_counted(outage, monkeypatch):
     desk.clock.advance(timedelta(hours=2))
     assert "To retry it" not in await desk.cli("show", "batch/1")
     for line in "show batch/1", "retry --safe batch/1":
-        assert re.search("3 workflows, .* only cancels them", await desk.cli(*line.split()))
+        assert re.search("3 workflows, .* deadline cancels them", await desk.cli(*line.split()))
 
 
 async def test_a_payment_that_is_declined_after_an_outage_is_a_condition(outage):
@@ -263,3 +263,31 @@ async def test_wake_says_that_a_delay_stays(outage):
     await start(outage.store, "empty/1", delay=timedelta(hours=1))
     assert "does not shorten a delay" in await outage.do("wake empty/1")
     assert await outage.state("empty/1") == "sleeping"
+
+
+async def test_no_cancellation_is_promised_where_a_shield_may_complete_the_work(outage, desk):
+    async def order(run):
+        await run.step("charge", outage.call, "charge")
+        if outage.down:
+            raise KeyError("address")
+        await asyncio.shield(run.step("ship", outage.call, "ship"))
+
+    await start(desk.store, "order/1", deadline=timedelta(hours=1))
+    await desk.settle([order], retry=ONCE)
+    desk.clock.advance(timedelta(hours=2))
+    for said in await desk.cli("show", "order/1"), await desk.page("workflow?id=order/1"):
+        assert "may still complete the work" in said
+        assert not re.search("only cancels|it as cancelled", said)
+    outage.down.clear()
+    await desk.cli("retry", "order/1")
+    await desk.settle([order])
+    assert outage.done == ["charge", "ship"]
+
+
+async def test_the_command_to_answer_names_an_id_with_a_control_character(desk):
+    async def order(run):
+        await run.awaiting("paid", bool)
+
+    await start(desk.store, "order/a\tb")
+    await desk.settle([order])
+    assert r"durable answer $'order/a\x09b' paid" in await desk.cli("show", "order/a\tb")

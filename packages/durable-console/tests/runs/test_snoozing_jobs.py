@@ -47,11 +47,13 @@ async def test_each_view_says_until_when(desk, snoozing):
         assert f"{due:%H:%M}" in said.partition("snoozes until")[2].splitlines()[0]
     for path in "workflow?id=poll/1", "list":
         assert "snoozes until" in text_of(await desk.page(path))
-    print(
-        await desk.cli("show", "poll/1"),
-        text_of(await desk.page("workflow?id=poll/1")),
-        await desk.cli("doctor"),
-    )
+
+
+async def test_its_page_says_since_when(desk, snoozing):
+    desk.clock.advance(6 * HOUR)
+    assert await snoozing()
+    for said in await desk.cli("show", "poll/1"), text_of(await desk.page("workflow?id=poll/1")):
+        assert "first snoozed 6 h ago" in said
 
 
 async def test_a_snooze_is_no_time_in_the_queue(desk, snoozing):

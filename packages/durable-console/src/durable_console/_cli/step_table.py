@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Sequence
+from dataclasses import replace
 from datetime import datetime
 
 from durable_console._cli.repeats import Repeats
@@ -26,9 +27,17 @@ _FIRST_SIBLINGS = 3  # that are listed of very many
 
 
 def step_table(
-    rows: Sequence[Row], now: datetime, repeats: Repeats, *, is_job: bool, values: bool
+    rows: Sequence[Row],
+    now: datetime,
+    repeats: Repeats,
+    *,
+    is_job: bool,
+    values: bool,
+    has_ended: bool,
 ) -> list[str]:
     """Returns an empty line and the table, or nothing if there is no row."""
+    if has_ended:
+        rows = list(map(_without_retry, rows))
     cells = [
         _attempt_cells(row, now, repeats) if is_job else _cells(row, now, repeats, values=values)
         for row in _without_second_failure(rows)
@@ -45,6 +54,13 @@ def with_few_children(rows: Sequence[Row], *, is_large: bool) -> tuple[Row, ...]
     if is_large or (failed and len(others) > MOST_SIBLINGS):
         omitted.update(others)
     return tuple(row for row in rows if row.name not in omitted)
+
+
+def _without_retry(row: Row) -> Row:
+    """A step that was given up or cancelled between two attempts waits for nothing any more."""
+    if row.kind != "step" or row.ended is not None or not row.attempts:
+        return row
+    return replace(row, due=None, ended=row.attempts[-1].ended, has_failed=True)
 
 
 def _without_second_failure(rows: Sequence[Row]) -> list[Row]:
@@ -116,6 +132,9 @@ def _describe_result(row: Row, repeats: Repeats, *, values: bool) -> str:
         ends = Counter("failed" if one.end == "raised" else one.end for one in row.attempts)
         counts = [count(number, f"{end} attempt") for end, number in ends.items()]
         retries = f"after {' and '.join(counts)}" if counts else ""
+        if row.is_supplied:
+            supplied = " ".join(filter(None, [value, "supplied by hand", retries]))
+            return with_detail(supplied, _describe_attempt(row.attempts[-1], repeats))
         value = value or ("timed out" if row.timed_out else "")
         return " ".join(part for part in (row.child or row.awaited, retries, value) if part)
     if not attempts:

@@ -29,6 +29,7 @@ class Finish:
         place: That of its block, as in `Decision`.
         first_undo: The step of the block's first undo, or `""`.
         returns: The type of the result as in `Wait.type`, or `""`.
+        is_cancelled: Whether the workflow's cancellation has been requested.
     """
 
     step: str
@@ -36,14 +37,16 @@ class Finish:
     place: str = ""
     first_undo: str = ""
     returns: str = ""
+    is_cancelled: bool = False
 
     def describe(self) -> str:
         """Returns a sentence for the log, `durable show` and the console."""
         match self.answer:
             case "pending":
+                waits = "waits" if self.is_cancelled else "would wait"
                 return (
                     f"Its saga is at its point of no return: {self.step!r} has begun, and a "
-                    "cancellation waits for its answer"
+                    f"cancellation {waits} for its answer"
                 )
             case "succeeded":
                 return (
@@ -80,8 +83,9 @@ def finishes_in(records: History) -> list[Finish]:
 def _read(records: History, key: str) -> Finish:
     step = key.removeprefix(BEGUN)
     answer = answer_of(records, step)
+    is_cancelled = keys.CANCEL in records
     match records[key]:
         case {"place": str(place), "undo": str(first_undo), "returns": str(returns)}:
-            return Finish(step, answer, place, first_undo, returns)
+            return Finish(step, answer, place, first_undo, returns, is_cancelled)
         case _:  # a client may lack the codec
-            return Finish(step, answer)
+            return Finish(step, answer, is_cancelled=is_cancelled)

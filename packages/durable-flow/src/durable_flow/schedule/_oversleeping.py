@@ -3,10 +3,10 @@
 The schedule is not moved back: the clock may be wrong now, and runs would then be repeated.
 """
 
-import shlex
 from datetime import datetime, timedelta
 from functools import lru_cache
 
+from durable_core._flow.history import command_line
 from durable_core.events import log
 from durable_core.keys import SCHEDULE
 from durable_flow.schedule._plan import Plan, times
@@ -25,9 +25,9 @@ def warn_of_oversleeping(name: str, due: datetime) -> None:
     log.warning(
         "%s sleeps until %s, past the next time of its plan, because the store's clock was ahead "
         "or is behind. Check the clock. If it is right, pause and resume the schedule: "
-        "`durable schedule pause %s`, then `durable schedule resume %s`",
+        "`%s`, then `%s`",
         SCHEDULE + name,
         due.isoformat(),
-        shlex.quote(name),
-        shlex.quote(name),
+        command_line("schedule pause", name),
+        command_line("schedule resume", name),
     )

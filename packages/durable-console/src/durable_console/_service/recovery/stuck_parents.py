@@ -6,7 +6,6 @@ looked in between was never woken again.
 
 from __future__ import annotations
 
-import shlex
 from collections import Counter, defaultdict
 from collections.abc import Sequence
 from contextlib import suppress
@@ -16,7 +15,7 @@ from typing import NamedTuple
 from durable_console._service.reading.queries import name_of
 from durable_console._service.reading.screening import may_have_record
 from durable_core import NotParsed, Store, history, status
-from durable_core._flow.history import awaits_revived_child, child_of
+from durable_core._flow.history import awaits_revived_child, child_of, command_line
 from durable_core.contract import Listed, State
 from durable_flow._timeline.status import ended_at
 
@@ -41,10 +40,10 @@ class StuckParent(NamedTuple):
     @property
     def advice(self) -> str:
         """What has happened, and what to do."""
-        words = ["--", self.parent] if self.parent.startswith("-") else [self.parent]
+        wake = command_line("wake", self.parent)
         return (
             f"{self.parent} is stuck: it waits for its child {self.child}, which {self.end}. "
-            f"With workers of 0.8 or later, `durable wake {shlex.join(words)}` frees it. {CAUTION}"
+            f"With workers of 0.8 or later, `{wake}` frees it. {CAUTION}"
         )
 
 

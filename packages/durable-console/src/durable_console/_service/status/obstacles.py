@@ -7,7 +7,6 @@ works to be full.
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Literal, TypeAlias
@@ -19,7 +18,7 @@ from durable_console._service.reading.concurrency import together
 from durable_console._service.status import activity
 from durable_console._service.text.formatting import count, grouped
 from durable_core import Store
-from durable_core._flow.history import POSTPONED
+from durable_core._flow.history import POSTPONED, command_line, shell_word
 from durable_core.contract import LimitSeen, Listed, WaitList, offers
 from durable_flow._history.limits import period_of
 
@@ -142,13 +141,13 @@ def may_be_kept(one: Listed) -> bool:
 
 
 def _paused(queue: str) -> Obstacle:
-    remedy = f"Resume it with `durable queue resume {shlex.quote(queue)}`."
+    remedy = f"Resume it with `{command_line('queue resume', queue)}`."
     return Obstacle("paused", f"the queue {queue} is paused", remedy, queue)
 
 
 def advice_without_worker(queue: str) -> str:
     """Says what to do about a queue that has no worker."""
-    return f"Start a worker with `--queue {shlex.quote(queue)}`."
+    return f"Start a worker with `--queue {shell_word(queue)}`."
 
 
 def _without_worker(queue: str) -> Obstacle:

@@ -85,13 +85,12 @@ class AdviceBox:
         return any(one.takes_result and one.call == action.step for one in self._recovery.cautions)
 
     def retry_button(self, action: Action) -> RetryButton:
-        """Describes a retry. After a run's deadline, that only lets it be cancelled."""
+        """Describes a retry. After a run's deadline, that mostly ends in a cancellation."""
         recovery = self._recovery
         is_overdue = action.workflow in recovery.overdue and not self._is_finishing()
         label = "Retry"
         if is_overdue:
-            label = "Let its deadline cancel it" if recovery.owed_undos else "End it as cancelled"
-            effect = "Its cleanup runs, and only protected steps resume."
+            effect = "A shielded step may still complete its work. Otherwise it is cancelled."
         elif attempts.has_steps(self._view.timeline):
             effect = "It keeps its records, and resumes where it stopped. " + visible(action.effect)
         else:
@@ -100,6 +99,8 @@ class AdviceBox:
             label += " the step"
         if action.workflow != self._view.workflow:
             label += " its parent"
+        if is_overdue:
+            label += " past the deadline"
         is_primary = action.is_safe and not (action.is_alternative or is_overdue)
         return RetryButton(label, is_primary, self._condition_of(action) + effect)
 

@@ -131,7 +131,7 @@ class StepRow:
         """How often it ran, or 0 if that needs no mention."""
         if self.chart.is_job or not self.row.attempts:
             return 0
-        return len(self.row.attempts) + (1 if self.row.written else 0)
+        return len(self.row.attempts) + (1 if self.row.written and not self.row.is_supplied else 0)
 
     def shapes(self) -> Iterator[Shape]:
         """Yields its failed attempts, and then its work or its wait."""
@@ -212,6 +212,8 @@ def _ending(row: Row) -> str:
         return span("alarm-text", "lost")
     if row.is_cut_off:
         return span("alarm-text", "interrupted")
+    if row.is_supplied:
+        return "supplied"
     if row.is_default:
         return "no answer"
     if row.timed_out:

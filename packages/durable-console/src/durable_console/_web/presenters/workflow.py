@@ -91,6 +91,8 @@ class WorkflowPage:
         if interrupted := sum(seen.was_cut for seen in self.timeline.passes):
             causes = span("dim", Markup("(by an error, a worker's crash or shutdown, or a limit)"))
             yield f"{count(interrupted, 'pass was', 'passes were')} interrupted " + causes
+        if since := self.timeline.snoozing_since:
+            yield "first snoozed " + ago(since, self.view.now)
         if self.timeline.parent:
             yield "started by " + link(self.timeline.parent)
 
