@@ -62,6 +62,35 @@ async def test_passes_go_on_without_the_replica(
             await durable.hand_back(turn, NOW)
 
 
+async def verdicts_on_replicas(url: str, replicas: int) -> list[str]:
+    async with open(url, replicas=replicas) as store:
+        return [verdict for verdict, said in await store.diagnose() if "replicas=" in said]
+
+
+@pytest.mark.slow
+async def test_the_diagnosis_asks_for_a_spare_replica(own_redis_replica: Replicated, lose) -> None:
+    primary = own_redis_replica.primary
+
+    async def until(verdict: str) -> None:
+        async with asyncio.timeout(30):
+            while await verdicts_on_replicas(primary.url, 1) != [verdict]:  # noqa: ASYNC110
+                await asyncio.sleep(0.1)
+
+    await until("warning")
+    with redis(config={"replicaof": f"127.0.0.1 {primary.port}"}) as second:
+        await until("good")
+        lose(second)
+        lose(own_redis_replica.replica)
+        await until("bad")
+
+
+async def test_the_diagnosis_counts_replicas_only_if_writes_wait_for_them(own_redis) -> None:
+    assert await verdicts_on_replicas(own_redis.url, 0) == []
+    assert await verdicts_on_replicas(own_redis.url, 1) == ["bad"]
+    own_redis.call("ACL", "SETUSER", "default", "-info")
+    assert await verdicts_on_replicas(own_redis.url, 1) == ["unknown"]
+
+
 async def test_a_wait_for_the_disk(namespace: str) -> None:
     """With `flushed` a write returns when it is on the disk, and fails where nothing goes there.
 

@@ -19,6 +19,7 @@ from durable_redis._server import Server
 Finding: TypeAlias = tuple[Literal["good", "warning", "bad", "unknown"], str]
 
 _NEARLY_FULL = 0.9  # of maxmemory
+_LONGEST_LAG = 3  # seconds since a replica has reported, which it does every second
 
 
 async def diagnose(server: Server, *, retention: bool) -> list[Finding]:
@@ -30,6 +31,7 @@ async def diagnose(server: Server, *, retention: bool) -> list[Finding]:
         found.append(_role(fields))
         found += _memory(fields)
         found += _persistence(fields)
+        found += _replicas(fields, server.replicas)
         if server.flushed and (problem := await explain_failing_flush(server, key)):
             found.append(("bad", problem))
         if fields.get("cluster_enabled") == "1" and not isinstance(server.client, RedisCluster):
@@ -60,6 +62,31 @@ def _role(fields: Mapping[str, str]) -> Finding:
     if fields.get("slave_read_only") == "0":
         return "bad", "the server is a replica, which loses what is written to it: use the primary"
     return "bad", READ_ONLY
+
+
+def _replicas(fields: Mapping[str, str], needed: int) -> Iterator[Finding]:
+    if not needed:
+        return
+    if "connected_slaves" not in fields:
+        yield "unknown", f"whether replicas={needed} can be met: grant this user INFO"
+        return
+    listed = [fields.get(f"slave{number}", "") for number in range(int(fields["connected_slaves"]))]
+    online = sum(map(_confirms_writes, listed))
+    found = f"a primary has {online} working {'replica' if online == 1 else 'replicas'}"
+    remedy = f"give each primary {needed + 1} replicas"
+    if online < needed:
+        yield "bad", f"{found}, so with replicas={needed} each write to it raises: {remedy}"
+    elif online == needed:
+        harm = f"with replicas={needed} each write raises after a failover, until a replica is back"
+        yield "warning", f"{found}, so {harm}: {remedy}"
+    else:
+        yield "good", f"{found}: enough for replicas={needed}, also after a failover"
+
+
+def _confirms_writes(replica: str) -> bool:
+    """Reads a line of INFO. A replica on a lost machine stays online there for a minute."""
+    facts = dict(fact.split("=", 1) for fact in replica.split(",") if "=" in fact)
+    return facts.get("state", "online") == "online" and int(facts.get("lag", 0)) <= _LONGEST_LAG
 
 
 def _memory(fields: Mapping[str, str]) -> Iterator[Finding]:
