@@ -3,10 +3,9 @@ on there.
 """
 
 import asyncio
-from collections.abc import AsyncGenerator
-from contextlib import asynccontextmanager
+from collections.abc import AsyncGenerator, Callable
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
 from datetime import timedelta
-from pathlib import Path
 
 import psycopg
 import pytest
@@ -14,6 +13,7 @@ from psycopg import AsyncConnection, AsyncCursor
 from psycopg.rows import TupleRow
 from psycopg_pool import AsyncConnectionPool, PoolTimeout
 
+import durable_postgres
 from durable_conformance import servers
 from durable_conformance.proxy import Proxy
 from durable_core.client import result, start
@@ -21,11 +21,23 @@ from durable_core.contract import Finished, Turn
 from durable_core.errors import Fenced
 from durable_core.run import Run
 from durable_core.worker import Worker
-from durable_postgres import PostgresDurable, SqlEffect
+from durable_postgres import PostgresDurable, SqlEffect, _lost_server
 
 NOW = timedelta(0)
 LONG = timedelta(hours=1)
 LOST = (psycopg.OperationalError, psycopg.InterfaceError, PoolTimeout)
+LEASE = timedelta(seconds=2)
+
+Open = Callable[[str], AbstractAsyncContextManager[PostgresDurable]]
+
+# A paused server answers nothing, like a lost machine, so its clients wait for their timeouts.
+killed_or_silent = pytest.mark.parametrize(
+    "is_silent",
+    [
+        pytest.param(False, id="killed", marks=pytest.mark.slow),
+        pytest.param(True, id="silent", marks=pytest.mark.nightly),
+    ],
+)
 
 
 @asynccontextmanager
@@ -37,10 +49,19 @@ async def opened(url: str) -> AsyncGenerator[PostgresDurable]:
         open=False,
         timeout=20,
         reconnect_timeout=60,
-        kwargs={"autocommit": True},
+        kwargs={"autocommit": True, "connect_timeout": 5},
     )
-    async with pool, PostgresDurable.on(pool, lease=timedelta(seconds=2)) as durable:
+    async with pool, PostgresDurable.on(pool, lease=LEASE) as durable:
         yield durable
+
+
+def opened_by_url(url: str) -> AbstractAsyncContextManager[PostgresDurable]:
+    return durable_postgres.open(url, lease=LEASE)
+
+
+def url_of(primary: servers.PostgresServer, standby: servers.PostgresServer) -> str:
+    hosts = f"127.0.0.1:{primary.port},127.0.0.1:{standby.port}"
+    return f"postgresql://postgres@{hosts}/postgres?target_session_attrs=read-write"
 
 
 def inserting(workflow: str) -> SqlEffect:
@@ -57,8 +78,9 @@ async def body(run: Run[SqlEffect]) -> str:
     return "done"
 
 
-@pytest.mark.slow
-async def test_a_standby_is_read_and_takes_over(tmp_path: Path) -> None:
+@killed_or_silent
+@pytest.mark.parametrize("open_store", [opened, opened_by_url])
+async def test_a_standby_is_read_and_takes_over(open_store: Open, is_silent: bool) -> None:
     """Reads are answered on the standby and every write fails with the server's word; after a
     failover that lost nothing (the commits waited for the standby) a worker on the same pool ends
     its work, each effect once.
@@ -69,7 +91,7 @@ async def test_a_standby_is_read_and_takes_over(tmp_path: Path) -> None:
             primary.query("CREATE TABLE mine (workflow text)")
         with servers.postgres_standby(primary) as standby:
             await read_only(standby.url)
-            await fails_over(primary, standby)
+            await fails_over(primary, standby, open_store, is_silent)
 
 
 async def read_only(url: str) -> None:
@@ -89,17 +111,21 @@ async def read_only(url: str) -> None:
                 await call
 
 
-async def fails_over(primary: servers.PostgresServer, standby: servers.PostgresServer) -> None:
-    """The primary is killed in the middle of some work, and the standby promoted."""
-    both = f"postgresql://postgres@127.0.0.1:{primary.port},127.0.0.1:{standby.port}/postgres?target_session_attrs=read-write"
-    async with opened(both) as durable, asyncio.TaskGroup() as group:
+async def fails_over(
+    primary: servers.PostgresServer,
+    standby: servers.PostgresServer,
+    open_store: Open,
+    is_silent: bool,
+) -> None:
+    """The primary is lost in the middle of some work, and the standby promoted."""
+    async with open_store(url_of(primary, standby)) as durable, asyncio.TaskGroup() as group:
         for number in range(60):
             await start(durable, f"job/{number}")
         working = group.create_task(Worker(durable, limit=8).run({"job": body}))
         async with asyncio.timeout(60):
             while len(effects(primary)) < 40:  # noqa: ASYNC110 - the server's word
                 await asyncio.sleep(0.005)
-        await asyncio.to_thread(primary.kill)
+        await asyncio.to_thread(primary.pause if is_silent else primary.kill)
         standby.query("SELECT pg_promote()")
         ended = list[object]()
         async with asyncio.timeout(90):
@@ -118,8 +144,44 @@ async def fails_over(primary: servers.PostgresServer, standby: servers.PostgresS
     )
 
 
-@pytest.mark.slow
-async def test_a_standby_takes_over_without_the_last_writes() -> None:
+@killed_or_silent
+async def test_a_step_does_not_wait_for_a_lost_primary(is_silent: bool) -> None:
+    """Its statement has no timeout, and the heartbeats go on at the new primary."""
+    with servers.postgres() as primary, servers.postgres_standby(primary) as standby:
+        primary.query("CREATE TABLE mine (workflow text)")
+
+        async def effect(cursor: AsyncCursor[TupleRow]) -> object:
+            if cursor.connection.info.port == primary.port:
+                await asyncio.to_thread(primary.pause if is_silent else primary.kill)
+                await asyncio.to_thread(standby.query, "SELECT pg_promote()")
+            return await inserting("job/1")(cursor)
+
+        async def job(run: Run[SqlEffect]) -> int:
+            return await run.transact("effect", effect, int)
+
+        async with durable_postgres.open(url_of(primary, standby)) as store:
+            await start(store, "job/1")
+            async with Worker(store).running({"job": job}), asyncio.timeout(120):
+                while not effects(standby):  # noqa: ASYNC110 - the server's word
+                    await asyncio.sleep(0.2)
+        assert effects(standby) == ["job/1"]
+
+
+async def test_a_slow_statement_outlasts_the_checks_for_a_failover(
+    durable: PostgresDurable, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def effect(cursor: AsyncCursor[TupleRow]) -> int:
+        await cursor.execute("SELECT pg_sleep(0.3)")
+        return 1
+
+    monkeypatch.setattr(_lost_server, "_INTERVAL", 0.02)
+    await start(durable, "job/1")
+    (turn,) = await durable.begin(NOW, LONG)
+    assert await durable.checkpointer.transact(turn.holder, "slow", effect) == 1
+
+
+@killed_or_silent
+async def test_a_standby_takes_over_without_the_last_writes(is_silent: bool) -> None:
     """[CKP-CLAIM-RISING] [CKP-RECORD-FENCED] [CKP-TRANSACT-ONCE] A claim and an effect are lost.
     The lost token is not given out again, its worker is fenced, and the workflow goes on from what
     is left.
@@ -143,10 +205,12 @@ async def test_a_standby_takes_over_without_the_last_writes() -> None:
             await durable.hand_back(kept, NOW)
             (lost,) = await durable.begin(LONG, LONG)
             await store.transact(lost.holder, "effect 1", inserting("job/1"))
-            primary.kill()
+            await asyncio.to_thread(primary.pause if is_silent else primary.kill)
             standby.start()
             standby.query("SELECT pg_promote()")
-            address.forward(standby.url)
+            address.forward(standby.url, cut=not is_silent)
+            with suppress(psycopg.OperationalError):  # a call may meet the silence first
+                await durable.scheduler.now()
 
             assert await store.load("job/1") == replicated
             await is_fenced(durable, lost)  # its token is higher than any that this server knows

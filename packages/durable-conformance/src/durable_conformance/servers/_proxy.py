@@ -143,13 +143,16 @@ class Proxy:
             self._loop.call_soon_threadsafe(self._over.set)
             self._thread.join()
 
-    def forward(self, url: str) -> None:
+    def forward(self, url: str, *, cut: bool = True) -> None:
         """Leads to another server from now on, as an address does that moves to a new primary.
 
-        Cuts every connection.
+        Args:
+            url: where the other server is.
+            cut: cut every connection. Otherwise those that exist stay with the old server.
         """
         self._target, self._target_port = _host_and_port(url)
-        self.cut()
+        if cut:
+            self.cut()
 
     def cut(self) -> None:
         """Cuts every connection there is, in both directions and without a farewell.
