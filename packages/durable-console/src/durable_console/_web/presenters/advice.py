@@ -89,7 +89,9 @@ class AdviceBox:
         recovery = self._recovery
         is_overdue = action.workflow in recovery.overdue and not self._is_finishing()
         label = "Retry"
-        if is_overdue:
+        if is_overdue and recovery.point_of_no_return:
+            effect = "That undoes its saga, and cancels it."
+        elif is_overdue:
             effect = "A shielded step may still complete its work. Otherwise it is cancelled."
         elif attempts.has_steps(self._view.timeline):
             effect = "It keeps its records, and resumes where it stopped. " + visible(action.effect)
