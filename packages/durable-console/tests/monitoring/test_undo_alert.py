@@ -20,6 +20,7 @@ from durable_flow import Saga
 PAGE = Path(__file__).parents[4] / "docs" / "how-to" / "monitoring.md"
 PROMTOOL = shutil.which("promtool")
 MINUTES = 120
+UNDO_STUCK = '{alertname="DurableUndoStuck",durable_step="undo: refund"}'
 
 pytestmark = [
     pytest.mark.slow,
@@ -71,10 +72,10 @@ async def scrape_outage(outage, processes):
     return [{"series": name, "values": " ".join(values)} for name, values in series.items()]
 
 
-def check_alerts(folder, series, *, firing, quiet):
+def check_alerts(folder, series, *, firing, quiet, labels=UNDO_STUCK):
     _, rules = re.findall(r"```yaml\n(.*?)```", PAGE.read_text(), re.S)
     (folder / "rules.yml").write_text(rules)
-    alert = {"labels": '{alertname="DurableUndoStuck",durable_step="undo: refund"}', "value": 1}
+    alert = {"labels": labels, "value": 1}
     query = 'sum by (alertname, durable_step) (ALERTS{alertstate="firing"})'
     checks = [
         {"expr": query, "eval_time": f"{at}m", "exp_samples": [alert] if at in firing else []}
@@ -93,3 +94,10 @@ async def test_one_stuck_undo_fires_an_alert_until_it_succeeds(tmp_path, process
 
 async def test_twin_an_undo_that_soon_recovers_fires_none(tmp_path):
     check_alerts(tmp_path, await scrape_outage(4, 1), firing=[], quiet=range(MINUTES))
+
+
+def test_a_run_that_keeps_failing_fires_one_alert_across_a_gap_in_its_gauge(tmp_path):
+    name = 'durable_failing_for_seconds{durable_workflow_name="order"}'
+    series = [{"series": name, "values": "_x10 7200x9 stale _x5 8200x9 stale"}]
+    labels = '{alertname="DurableRunKeepsFailing"}'
+    check_alerts(tmp_path, series, firing=range(10, 36), quiet=[9, 52], labels=labels)

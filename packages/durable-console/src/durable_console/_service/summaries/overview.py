@@ -10,6 +10,7 @@ from durable_console._service.fleet.state_counts import correct_counts
 from durable_console._service.reading import estimates, queries
 from durable_console._service.reading.concurrency import together
 from durable_console._service.reading.known_names import KnownNames, known_names
+from durable_console._service.reading.long_retries import LongRetry, find_long_retries
 from durable_console._service.reading.search import Hung, WorkflowFilter
 from durable_console._service.status.obstacles import Conditions
 from durable_console._service.summaries import names, schedules
@@ -38,6 +39,7 @@ class Overview:
     asking: queries.Asking
     troubled_schedules: Sequence[schedules.ScheduleReport]
     known: KnownNames
+    long_retries: Sequence[LongRetry]
 
 
 async def read_overview(store: Store, since: datetime, most_late: int) -> Overview:
@@ -69,6 +71,7 @@ async def read_overview(store: Store, since: datetime, most_late: int) -> Overvi
         asking=queries.Asking([*asking.workflows, *also_asking], asking.are_all),
         troubled_schedules=await schedules.in_trouble(store, conditions, unended),
         known=known,
+        long_retries=(await find_long_retries(store)).runs,
     )
 
 

@@ -37,6 +37,7 @@ class OverviewPage:
         self.asking = Shortlist(found.asking.workflows, FEW)
         self.overdue = Shortlist(found.hung.overdue, FEW)
         self.outliving = Shortlist(found.hung.outliving, FEW)
+        self.long_retries = Shortlist(found.long_retries, FEW)
 
         schedules = found.troubled_schedules
         self.missed = Shortlist([one for one in schedules if one.is_overdue], FEW)
@@ -78,6 +79,8 @@ class OverviewPage:
             return f"{count(unknown, 'name is', 'names are')} known to no worker"
         if self.backed_up:
             return f"{count(len(self.backed_up), 'name is', 'names are')} backed up"
+        if failing := self.long_retries.total:
+            return f"{count(failing, 'name has', 'names have')} a {self._noun} that keeps failing"
         return ""
 
     @property

@@ -1,0 +1,121 @@
+"""How long a run has been failing. A *streak* is a series of failures with no success between."""
+
+from collections.abc import Iterator, Mapping
+from datetime import datetime, timedelta
+from typing import NamedTuple
+
+from durable_core import Retry, keys
+from durable_core._flow import load_at_least
+from durable_core.contract import Checkpointer, Listed, Written
+from durable_core.history import read_attempt
+from durable_flow._history.snoozes import first_period_key, has_snoozed
+
+_NONE = timedelta(0)
+_MOST_RECORDS = 300  # of a longer history, only so many at its end are read
+_MEAN_JITTER = 0.75
+_LATE = timedelta(seconds=10)  # if an attempt has begun so late, a snooze may have come before it
+
+
+class _Streak(NamedTuple):
+    """The failures of one step, as positions in a series of records."""
+
+    prefix: str
+    step: str
+    first: int
+    last: int
+
+    def key(self, position: int) -> str:
+        return f"{self.prefix}{position}:{self.step}"
+
+
+def estimate_pass_streak(one: Listed) -> timedelta:
+    """Returns about how long the worker's policy has retried a run, which leaves no records.
+
+    It assumes that the delay has doubled from a second up to the present one.
+    """
+    if one.first is None or one.failed_at is None:
+        return _NONE
+    default = Retry()
+    retried_at = one.moved if one.state == "running" else one.due
+    longest = (retried_at or one.failed_at) - one.failed_at
+    if default.most / 2 <= longest <= default.most:
+        longest = default.most * _MEAN_JITTER  # or the estimate would jump with each attempt
+    delays_left = max(0, (one.attempt or 1) - 2)
+    lasted, delay = _NONE, default.first * _MEAN_JITTER
+    while delays_left and delay < longest:
+        lasted += delay
+        delay *= 2
+        delays_left -= 1
+    return min(lasted + delays_left * longest, one.failed_at - one.first)
+
+
+async def read_step_streak(checkpointer: Checkpointer, one: Listed) -> timedelta:
+    """Returns the longest streak of a step that is still retried. Raises: `NotParsed`."""
+    if one.records > _MOST_RECORDS:
+        return await _read_ends_of_streak(checkpointer, one)
+    return await _read_whole_streak(checkpointer, one)
+
+
+async def _read_whole_streak(checkpointer: Checkpointer, one: Listed) -> timedelta:
+    history = await checkpointer.history(one.workflow)
+    records = {key: written.value for key, written in history.items()}
+    longest = _NONE
+    for streak in _open_streaks(records, one):
+        first = _first_since_snooze(history, streak) if has_snoozed(records) else streak.first
+        longest = max(longest, history[streak.key(streak.last)].at - history[streak.key(first)].at)
+    return longest
+
+
+async def _read_ends_of_streak(checkpointer: Checkpointer, one: Listed) -> timedelta:
+    """A part of a history has no times, so this counts from when the first retry was due."""
+    latest = await checkpointer.load(one.workflow, skip=one.records - _MOST_RECORDS)
+    streaks = list(_open_streaks(latest, one))
+    if not streaks or one.failed_at is None:
+        return _NONE
+    first_keys = [streak.key(streak.first) for streak in streaks]
+    first_snooze = first_period_key(streaks[0].first - 1)
+    earliest = await load_at_least(checkpointer, one.workflow, [*first_keys, first_snooze])
+    if first_snooze in earliest:  # only the times tell which failures were in a row
+        return await _read_whole_streak(checkpointer, one)
+    dues = filter(None, (_retry_due(earliest.get(key)) for key in first_keys))
+    return one.failed_at - min(dues, default=one.failed_at)
+
+
+def _open_streaks(records: Mapping[str, object], one: Listed) -> Iterator[_Streak]:
+    """Leaves out the steps that have ended, or were abandoned, as the loser of a race is."""
+    last_positions: dict[tuple[str, str], int] = {}
+    for prefix in keys.AGAIN, keys.BACKGROUND:
+        for key in records:
+            position, _, step = key.removeprefix(prefix).partition(":")
+            if key.startswith(prefix) and position.isdecimal():
+                last_positions[prefix, step] = int(position)
+    awaited = {wait.key for wait in one.waiting}
+    for (prefix, step), last in last_positions.items():
+        streak = _Streak(prefix, step, 1, last)
+        record = records.get(streak.key(last))
+        due = _retry_due(record)
+        if due is None or step in records or keys.FAILED + step in records:
+            continue
+        if attempt := read_attempt(record):  # a revival begins a new round
+            streak = streak._replace(first=max(1, last - attempt.number + 1))
+        if step in awaited or (one.failed_at is not None and due >= one.failed_at):
+            yield streak
+
+
+def _retry_due(record: object) -> datetime | None:
+    """Reads the record of an attempt, or that of a retry in the background."""
+    if isinstance(record, str):
+        return datetime.fromisoformat(record)
+    attempt = read_attempt(record)
+    return None if attempt is None else attempt.due
+
+
+def _first_since_snooze(history: Mapping[str, Written], streak: _Streak) -> int:
+    """A snooze has no record. It shows in that the next failure comes later than it was due."""
+    for position in range(streak.last, streak.first, -1):
+        failure = history[streak.key(position)]
+        began = failure.at - (failure.took or _NONE)
+        due = _retry_due(history[streak.key(position - 1)].value)
+        if due is None or began - due >= _LATE:
+            return position
+    return streak.first
