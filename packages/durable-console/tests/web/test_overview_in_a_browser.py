@@ -17,7 +17,8 @@ from troubles import MINUTE, Office
 
 from browser import MISSING, chromium
 from durable_console import console
-from durable_core import cancel
+from durable_core import Worker, cancel, start, status
+from durable_flow import Saga
 
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(bool(MISSING), reason=MISSING)]
 
@@ -169,3 +170,39 @@ def test_an_overdue_schedule(operator):
     operator.do(operator.office.wait_for("schedule:digest", "sleeping"))
     operator.browser.open(operator.browser.run("return location.href.split('#')[0]"))
     assert operator.browser.text("h1") == "Schedules"
+
+
+def test_an_order_that_keeps_failing_is_given_up_only_after_a_confirmation(operator):
+    store, refunds = operator.office.store, []
+
+    async def refund() -> None:
+        refunds.append("order/1")
+
+    async def ship() -> None:
+        raise KeyError("postcode")
+
+    async def order(run):
+        async with Saga(run) as saga:
+            saga.undo("refund", refund)
+            await saga.finish("ship", ship)
+
+    async def work():
+        await Worker(store, budget=store.scheduler.lease).settle([order])
+        return (await status(store, "order/1")).state
+
+    operator.do(start(store, "order/1"))
+    for _ in range(4):
+        operator.office.clock.advance(60 * MINUTE)
+        operator.do(work())
+    operator.open_overview()
+    operator.sees(".keeps-failing", "order/1 has been failing for 3 h")
+    operator.click(".keeps-failing a")
+    operator.sees("#recovery", "Give up ship …")
+    assert "Give up the step" not in operator.browser.text("#recovery")
+    operator.click("#give-up-ship summary")
+    operator.sees("#give-up-ship", "'ship' may have taken effect", "Give up the step")
+    assert (operator.do(work()), refunds) == ("retrying", [])
+
+    operator.browser.click("#give-up-ship button")
+    operator.browser.wait_for("main", "cancellation requested")
+    assert (operator.do(work()), refunds) == ("finished", ["order/1"])
