@@ -23,7 +23,7 @@ with_and_without_faults = pytest.mark.parametrize(
     "skip",
     [
         pytest.param(NO_FAULTS, id="plain"),
-        pytest.param(["cancel"], id="faults", marks=pytest.mark.nightly),
+        pytest.param(["cancel"], id="faults", marks=pytest.mark.slow),
     ],
 )
 
