@@ -1,6 +1,7 @@
 """What a worker does between the end of a pass and the store's acknowledgement."""
 
 import asyncio
+from contextlib import suppress
 from datetime import timedelta
 from unittest import mock
 
@@ -12,6 +13,7 @@ from durable_core import (
     Failed,
     Finished,
     GiveUp,
+    StepFailed,
     cancel,
     keys,
     send,
@@ -42,14 +44,15 @@ async def test_a_parent_that_messages_start_reads_a_message_before_it_ends(shop,
 
     async def parent(run):
         (first,) = await run.receive("first", str, after=None)
-        await run.child("child", "child/1", returns=int)
+        with suppress(StepFailed):  # so that the parent's end still concerns the child
+            await run.child("child", "refuse/1", returns=int)
         others = await run.pending("others", str, after=first.key)
         if unsent:
             await send(shop.store, "parent/1", unsent.pop())
         return [one.value for one in others]
 
     await send(shop.store, "parent/1", "first", start=None)
-    await shop.settle([parent, child])
+    await shop.settle([parent, refuse])
     assert await shop.result("parent/1") == Finished(late)
     assert keys.READ + "others" in await shop.store.checkpointer.load("parent/1")
 
