@@ -248,6 +248,31 @@ def test_slow_polls_delay_a_takeover_once_and_within_a_limit(poll_times, delays,
         assert rotation.next_poll() == pytest.approx(delay)
 
 
+@pytest.mark.parametrize(("due", "is_news"), [("-2", False), ("-0.5", True)])
+def test_a_due_time_from_before_its_poll_causes_no_other(due, is_news, monkeypatch):
+    clock = SimpleNamespace(monotonic=lambda: 0.0)
+    monkeypatch.setattr(_idle_workers, "time", clock)
+    rotation = _idle_workers.PollRotation("queue", "a", lambda _: None)
+    rotation.begin_poll()
+    clock.monotonic = lambda: 1.0
+    rotation.receive("b", "#1", _idle_workers.IDLE, ("", due))
+    assert rotation.expects_work == is_news
+
+
+async def test_the_poll_of_another_worker_puts_off_the_regular_one(fleet, durable, monkeypatch):
+    _, second = await in_line(fleet, durable, 2)
+    ahead = 600  # seconds, of the 1,000 between two regular polls
+    for module in _consumers, _idle_workers:
+        clock = SimpleNamespace(monotonic=lambda: time.monotonic() + ahead)
+        monkeypatch.setattr(module, "time", clock)
+    await fleet.cost(durable, durable.arrive("w", "input", 1))
+    for polls in 0, 1:
+        ahead += 600
+        second.checkpointer.bell._wake_in(second.scheduler.consumers._rotation)
+        await fleet.at_rest()
+        assert fleet.polls[second.checkpointer.connections] == polls
+
+
 async def test_the_next_in_line_learns_of_a_timer_without_a_poll(fleet, durable):
     _, second = await in_line(fleet, durable, 2)
     fleet.polls.clear()

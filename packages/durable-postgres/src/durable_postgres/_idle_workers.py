@@ -62,6 +62,7 @@ class PollRotation:
         self._order: dict[str, None] = {}  # an ordered set
         self._hints: deque[_Hint] = deque(maxlen=_MOST_HINTS)  # that nobody has polled for
         self._due = math.inf  # when the next wakeup is due, by `time.monotonic`
+        self._polled_at = -math.inf  # when its own last poll began
         self._answered = ""  # the last hint that this process has polled for
         self._owes_answer = False
         self._is_called = False  # as a keeper
@@ -69,6 +70,7 @@ class PollRotation:
         self._has_met_others = False
         self._poll_times: deque[float] = deque(maxlen=_TIMED_POLLS)
         self.poll_time: float = 0.0  # their median, in seconds
+        self.other_polled_at: float = -math.inf  # when another process last left nothing to take
 
     def __repr__(self) -> str:
         return f"<PollRotation {self._name} of {len(self._order)} processes>"
@@ -106,7 +108,7 @@ class PollRotation:
 
     def begin_poll(self) -> None:
         """Notes that a poll begins, which answers every hint so far."""
-        now = time.monotonic()
+        now = self._polled_at = time.monotonic()
         if self._has_met_others and self._next_turn() <= now:
             for process in self._ahead():
                 self._broadcast(f"{GONE}:{self._name}:{process}")
@@ -167,12 +169,16 @@ class PollRotation:
             self._has_joined = True
             return
         self._has_met_others = True
+        self.other_polled_at = time.monotonic()
         if any(hint.notification == answered for hint in self._hints):
             while self._hints.popleft().notification != answered:
                 pass
         if self._due <= time.monotonic():
             self._due = math.inf
-        self.expect(float(due) if due else None)
+        # Its own poll has covered an earlier time. Processes whose polls overlap would otherwise
+        # pass that time back and forth, and poll without end.
+        if due and time.monotonic() + float(due) > self._polled_at:
+            self.expect(float(due))
 
     def forget(self) -> None:
         """Forgets the rotation, because notifications may have been missed."""
