@@ -121,6 +121,10 @@ CREATE OR REPLACE FUNCTION @schema@.workflow_due_v1(
     OUT workflows text[], OUT is_cut boolean, OUT urgent text[], OUT at timestamptz, OUT next_due timestamptz
 ) @owner@ SET citus.max_adaptive_executor_pool_size = 1 AS $durable$
 DECLARE
+    leases integer := 0;
+    last_renewal timestamptz;
+    set_back text[] := '{}';
+    free text[] := '{}';
     one record;
 BEGIN
     PERFORM @schema@.workflow_check_v1(true);
@@ -139,28 +143,32 @@ BEGIN
     FOR one IN SELECT x.workflow FROM @schema@.workflow_priority x WHERE x.queue = q AND x.due <= at ORDER BY x.due LIMIT 1000 LOOP
         urgent := urgent || one.workflow;
     END LOOP;
-    FOR one IN SELECT x.workflow, x.look, x.lease FROM @schema@.workflow_queue x
-        WHERE x.queue = q AND x.look IS NOT NULL ORDER BY x.look DESC LIMIT 1
-    LOOP
-        IF one.look > at + one.lease + interval '1 second' THEN  -- the clock was set back [CKP-CLAIM-BACK]
-            workflows := ARRAY(SELECT x.workflow FROM @schema@.workflow_queue x
-                WHERE x.queue = q AND x.look > at + x.lease + interval '1 second' LIMIT most);
-            is_cut := cardinality(workflows) = most;
-        END IF;
-    END LOOP;
-    FOR one IN SELECT *, row_number() OVER (PARTITION BY is_free ORDER BY at_) AS place FROM (
-        (SELECT x.workflow, x.look AS at_, false AS is_free FROM @schema@.workflow_queue x
-            WHERE x.queue = q AND x.look IS NOT NULL ORDER BY x.look LIMIT most)
-        UNION ALL (SELECT x.workflow, x.due, true FROM @schema@.workflow_queue x
-            WHERE x.queue = q AND x.look IS NULL AND x.reason IS NULL ORDER BY x.due LIMIT most)
-    ) AS wakeups ORDER BY is_free, at_ LOOP
-        IF one.at_ <= at THEN
+    -- Each query is a statement on every shard. They cannot be one: without its own LIMIT, a node may read all wakeups.
+    FOR one IN SELECT x.workflow, x.look, x.lease FROM @schema@.workflow_queue x WHERE x.queue = q AND x.look IS NOT NULL ORDER BY x.look LIMIT most LOOP
+        leases := leases + 1;
+        last_renewal := one.look - one.lease;
+        IF one.look <= at THEN
             workflows := workflows || one.workflow;
-            is_cut := is_cut OR one.place = most;
         ELSE
-            next_due := least(next_due, one.at_);
+            next_due := least(next_due, one.look);
         END IF;
     END LOOP;
+    IF leases = most THEN  -- the last lease may not be among them
+        SELECT x.look - x.lease INTO last_renewal FROM @schema@.workflow_queue x WHERE x.queue = q AND x.look IS NOT NULL ORDER BY x.look DESC LIMIT 1;
+    END IF;
+    IF last_renewal > at + interval '1 second' THEN  -- the clock was set back [CKP-CLAIM-BACK]
+        set_back := ARRAY(SELECT x.workflow FROM @schema@.workflow_queue x
+            WHERE x.queue = q AND x.look > at + x.lease + interval '1 second' LIMIT most);
+    END IF;
+    FOR one IN SELECT x.workflow, x.due FROM @schema@.workflow_queue x WHERE x.queue = q AND x.look IS NULL AND x.reason IS NULL ORDER BY x.due LIMIT most LOOP
+        IF one.due <= at THEN
+            free := free || one.workflow;
+        ELSE
+            next_due := least(next_due, one.due);
+        END IF;
+    END LOOP;
+    is_cut := most IN (cardinality(set_back), cardinality(workflows), cardinality(free));
+    workflows := set_back || workflows || free;
 END $durable$;
 
 -- Move the wakeup of one of the `urgent` ahead. [STA-AHEAD]
