@@ -262,6 +262,13 @@ async def promote(scene: Scene, chance: Random) -> bool:
     return True
 
 
+async def vanish(scene: Scene, chance: Random) -> bool:
+    """Pause the server for good, and have its replica take over."""
+    assert isinstance(scene.place, ReplicatedPlace)
+    await asyncio.to_thread(scene.place.promote, silently=True)
+    return True
+
+
 async def hour(scene: Scene, chance: Random) -> bool:
     """Set the server's clock an hour forward for good, or back for some seconds.
 
@@ -409,7 +416,7 @@ def faults_of(
     """Give what can break where a store is: the workers, and all the rest.
 
     One of each breaks at a time. `takeover` has to be `named`: its command does not start beside a
-    store that is unavailable.
+    store that is unavailable. So has `vanish`: its server would keep a failing disk in use.
     """
     if store == "sqlite":  # its clock is the machine's, which all its clients share
         return WORKERS, {**DISKS, "lock": lock}
@@ -422,4 +429,6 @@ def faults_of(
         "redis": {"promote": promote, "memory": memory},
     }
     on_request: dict[str, Fault] = {"takeover": takeover} if "takeover" in named else {}
+    if "vanish" in named and "promote" in own[store]:
+        own[store] = {**own[store], "vanish": vanish}
     return {**WORKERS, "clock": clock, **on_request}, {**SERVERS, **DISKS, **own[store]}

@@ -126,12 +126,25 @@ def _bring_back(servers: Iterable[Server]) -> None:
 class ReplicatedPlace(ServerPlace):
     """A server whose replica can take over behind the same proxy."""
 
-    @abstractmethod
-    def promote(self) -> None:
-        """Kill the server for good.
+    _silent: Server | None = None
+
+    def promote(self, *, silently: bool = False) -> None:
+        """Kill the server for good, or pause it, so that its connections stay open.
 
         Its replica, which has all that was acknowledged, takes over in `put_right`.
         """
+        old = self._put_replica_first()
+        if self._silent is not None:
+            self._silent.remove()
+        self._silent = old if silently else None
+        if silently:
+            old.pause()
+        else:
+            old.remove()
+
+    @abstractmethod
+    def _put_replica_first(self) -> Server:
+        """Make the replica the first server, and give the one that it replaces."""
 
     @abstractmethod
     def _take_over(self) -> None:
@@ -142,7 +155,7 @@ class ReplicatedPlace(ServerPlace):
         first = self.servers[0]
         if first is not self._reached:
             self._take_over()
-            self.proxy.forward(first.url)
+            self.proxy.forward(first.url, cut=self._silent is None)
             self._reached = first
 
 
@@ -164,12 +177,12 @@ class PostgresPlace(ReplicatedPlace):
     def lines(self) -> list[Line]:
         return _lines_in(self.server)
 
-    def promote(self) -> None:
+    def _put_replica_first(self) -> Server:
         standby = self._exits.enter_context(
             postgres_standby(self.server, folder=self._folder, env=self._env)
         )
         old, self.server = self.server, standby
-        old.remove()
+        return old
 
     def _take_over(self) -> None:
         if self.server.query("SELECT pg_is_in_recovery()") == [["t"]]:
@@ -266,10 +279,10 @@ class RedisPlace(ReplicatedPlace):
     def lines(self) -> list[Line]:
         return list(_lines_on(self.server))
 
-    def promote(self) -> None:
+    def _put_replica_first(self) -> Server:
         assert self.replica is not None
         old, self.server, self.replica = self.server, self.replica, None
-        old.remove()
+        return old
 
     def _take_over(self) -> None:
         self.server.call("REPLICAOF", "NO", "ONE")

@@ -248,3 +248,14 @@ async def test_nothing_is_lost_or_doubled_by_a_takeover(tmp_path: Path, store: s
     report = await ran(Plan(store, seed=1, seconds=120, only=("takeover",)), tmp_path)
     assert not report.faults, report
     assert not report.unproved, report
+
+
+@pytest.mark.nightly  # the clients wait for their timeouts
+@pytest.mark.timeout(900)
+@pytest.mark.parametrize("store", ["postgres", "redis"])
+async def test_nothing_is_lost_or_doubled_when_the_primary_goes_silent(
+    tmp_path: Path, store: str
+) -> None:
+    report = await ran(Plan(store, seed=1, seconds=10, only=("vanish",)), tmp_path)
+    assert not report.faults, report
+    assert not report.unproved, report
