@@ -2,6 +2,7 @@
 
 import re
 from datetime import timedelta
+from pathlib import Path
 
 from durable_conformance.testing import skip_time
 from durable_core import Failed, revive
@@ -10,8 +11,12 @@ from examples.tests.pages import GUIDE
 
 class ReferenceShop:
     def __init__(self, page, store):
-        text = (GUIDE.parent / f"reference/{page}.md").read_text("utf-8")
-        self.code = "\n".join(re.findall(r"```python\n(.*?)```", text, re.DOTALL))
+        """Takes the name of a page, or that of a Python file in this folder."""
+        if page.endswith(".py"):
+            self.code = Path(__file__).with_name(page).read_text("utf-8")
+        else:
+            text = (GUIDE.parent / f"reference/{page}.md").read_text("utf-8")
+            self.code = "\n".join(re.findall(r"```python\n(.*?)```", text, re.DOTALL))
         self.store = store
         self.done = []
         self.down = ()

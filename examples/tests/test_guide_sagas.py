@@ -31,6 +31,7 @@ SAGAS = {
     "lease": ("signed", ["charge"], {"tenant's signature": "Ada", "owner's signature": "Bob"}),
     "invoiced_order": ("shipped", ["charge", "ship", "send_invoice"], {}),
     "blocking_order": ("shipped", ["charge", "ship", "send_invoice"], {}),
+    "purchase": (True, ["charge", "ship"], {}),
     "postage": ("shipped", ["charge", "print_label", "ship"], {}),
     "hosting": ("machine", ["create_machine", "charge"], {}),
     "subscription": ("subscribed", ["install", "charge"], {}),
