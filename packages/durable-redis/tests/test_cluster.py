@@ -378,6 +378,23 @@ async def test_with_replicas_a_lost_master_loses_nothing_that_was_acknowledged(
         assert await durable.checkpointer.load("w") == {"acknowledged": 1}
 
 
+@pytest.mark.slow
+async def test_a_subscriber_follows_a_failover(
+    lose: Callable[[RedisServer], None], patient_cluster: Cluster, namespace: str
+) -> None:
+    """Its store makes no other call by which it could notice."""
+    async with _opened(patient_cluster, namespace) as durable:
+        master, replica = _shard(durable, patient_cluster)
+        reading = asyncio.create_task(durable.checkpointer.published("w", wait=HOUR))
+        await _until(lambda: master.info("clients")["blocked_clients"] == "1")
+        lose(master)
+        replica.call("CLUSTER", "FAILOVER", "TAKEOVER")
+        url = f"redis+cluster://127.0.0.1:{master.port},127.0.0.1:{replica.port}"
+        async with open(url, namespace=namespace, partitions=6) as later:
+            await later.checkpointer.publish(await claimed(later), "progress", ["half"])
+        assert [entry.value for entry in await reading] == ["half"]
+
+
 def _disconnect(replica: RedisServer) -> None:
     """Stops replication. The wrong password keeps the replica from connecting again."""
     replica.call("CONFIG", "SET", "masterauth", "wrong")

@@ -81,6 +81,7 @@ async def test_the_machine_of_the_primary_and_the_first_sentinel_is_lost(watched
         holder, mail = await claimed(store), store.in_queue("mail")
         taking = group.create_task(insist(lambda: mail.begin(HOUR, HOUR)))
         watching = group.create_task(insist(lambda: store.watch("letter", HOUR)))
+        reading = group.create_task(insist(lambda: store.checkpointer.published("w", wait=HOUR)))
         await store.checkpointer.record(holder, "before", 1)
         await asyncio.to_thread(wait_for_replica, watched)
         lose(watched.primary)
@@ -93,7 +94,9 @@ async def test_the_machine_of_the_primary_and_the_first_sentinel_is_lost(watched
             await later.arrive("letter", "input", 1)
             (turn,) = await taking
             await later.finish(turn, "sent")
+            await later.checkpointer.publish(holder, "progress", ["half"])
         await watching
+        assert [entry.value for entry in await reading] == ["half"]
     assert asyncio.all_tasks() == {asyncio.current_task()}
 
 
