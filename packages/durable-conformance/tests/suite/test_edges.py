@@ -218,7 +218,7 @@ def test_every_cursor_with_a_time_meets_a_tie(monkeypatch):
     [
         ("during_a_kill", TimeoutError),
         ("during_a_stall", TimeoutError),
-        ("ANY-WHOLE", asyncio.CancelledError),
+        ("ANY_WHOLE_a_cancelled", asyncio.CancelledError),
     ],
 )
 def test_every_method_meets_the_fault(monkeypatch, cases, error):

@@ -1,13 +1,9 @@
 """The suite sees what is wrong: a case of its clause fails each mutant."""
 
-import math
-
 import pytest
 
-from durable_conformance._runner import search
 from durable_conformance._runner.discovery import cases
 from durable_conformance._runner.engine import Session
-from durable_conformance._support.context import Bench
 from durable_conformance.harness import AnyHarness
 from mutants.harness import (
     FileHarness,
@@ -23,13 +19,6 @@ from mutants.tables import MUTANTS
 
 # They check the kit's own tests and not a store, and run a part of the suite for each mutant.
 pytestmark = pytest.mark.nightly
-
-
-@pytest.fixture(autouse=True)
-def nothing_is_left_out(monkeypatch: pytest.MonkeyPatch) -> None:
-    """On a busy machine a case would stop before the call that shows the mutant."""
-    monkeypatch.setattr(search, "_SEARCH", math.inf)
-    monkeypatch.setattr(Bench, "allow", lambda *_: lambda: False)
 
 
 @pytest.mark.parametrize("mutant", MUTANTS, ids=str)
@@ -53,7 +42,7 @@ def test_a_case_of_its_clause_sees_the_mutant(mutant: Mutant) -> None:
         (KeepingHarness, "AFF"),
         (NeverHarness, "TRANSACT DESCRIBE"),
         (TearingHarness, "TRANSACT DESCRIBE"),
-        (FileHarness, "processes"),
+        (FileHarness, "processes KILLED TOGETHER"),
         (LocalClockHarness, "BACK"),
     ],
 )

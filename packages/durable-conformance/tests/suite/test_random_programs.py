@@ -13,6 +13,7 @@ from durable_conformance._models.programs.calls import Call, Ref
 from durable_conformance._models.programs.program import Program
 from durable_conformance._runner import search
 from durable_conformance._runner.report import terminal
+from durable_conformance._suite import _lost_replies
 from durable_conformance._support.context import Bench
 from durable_conformance.clauses import clause
 from durable_core.errors import Fenced
@@ -28,6 +29,7 @@ pytestmark = pytest.mark.slow
 
 @pytest.fixture(autouse=True)
 def only_the_first_programs(monkeypatch):
+    monkeypatch.setenv("DURABLE_CONFORMANCE_QUICK", "1")
     monkeypatch.setattr(search, "_SEARCH", 0)
     monkeypatch.setattr(search, "_SHRINK", 600)
 
@@ -57,18 +59,31 @@ def test_a_failure_is_a_short_program_that_names_a_clause_and_repeats():
     [
         ("ANY-TOGETHER", "46 of 50 random programs"),
         ("a_history_of_11000", "45 of 45 MB"),
+        ("when_a_removal_is_cancelled", "5 large removals"),
         ("races_a_sweep", "writes against sweep"),
         ("a_lost_reply_changes", "the lost replies of"),
     ],
 )
-def test_the_summary_says_what_a_slow_run_has_left_out(only, left_out, monkeypatch):
+def test_the_summary_says_what_a_quick_run_has_left_out(only, left_out, monkeypatch):
     monkeypatch.setattr(Bench, "allow", lambda *_: lambda: True)
     report = check(LabHarness, only=only, long=False)
     assert report.exit_code == 0
     untested = terminal(report).partition("NOT TESTED")[2]
     assert left_out in untested
+    assert "a power cut and a failover" in untested
     assert "replica" in untested
     assert "100,000 workflows" in untested
+
+
+@pytest.mark.parametrize("only", ["ANY-TOGETHER", "a_lost_reply_changes"])
+@pytest.mark.parametrize("flags", [[], ["--quick"]])
+def test_only_a_quick_run_has_time_limits(only, flags, capsys, monkeypatch):
+    monkeypatch.setattr("sys.path", list(sys.path))
+    monkeypatch.delenv("DURABLE_CONFORMANCE_QUICK")
+    monkeypatch.setattr(search, "_OF_EVERYTHING", 5)
+    monkeypatch.setattr(_lost_replies, "_SECONDS", 0)
+    assert main([LabHarness.importable(), "--only", only, *flags]) == 0
+    assert ("for lack of time (--quick)" in capsys.readouterr().out) == bool(flags)
 
 
 def test_the_command_takes_a_duration_in_seconds(capsys, monkeypatch):

@@ -64,6 +64,11 @@ LIMITS = {
         Checkpointer,
         {"encoded": changing(2, refusing(lambda value: len(str(value)) > 400_000))},
     ),
+    "inboxes of 500": (
+        "when_a_removal_is_cancelled",
+        Checkpointer,
+        {"append": changing("once", refusing(lambda once: once == "n500"))},
+    ),
     "attempts in 16 bits": (
         "counts_are",
         Scheduler,
@@ -106,6 +111,54 @@ def test_twin_inbox_numbers_may_have_gaps(monkeypatch):
     assert_green(LabHarness, "it_sorts_above_what_was_copied")
 
 
+async def never_suspends(old, *arguments, **options):
+    call = old(*arguments, **options)
+    if options.get("wait"):
+        return await call
+    try:
+        while True:
+            call.send(None)
+    except StopIteration as returned:
+        return returned.value
+
+
+def test_twin_reads_need_not_suspend():
+    twin = Mutant(clause("CKP-RESTART"), "an embedded store", LabHarness)
+    twin.also(Checkpointer, load=never_suspends, published=never_suspends)
+    with twin.applied() as harness:
+        assert_green(harness, "CKP-RESTART", "STR-PUBLISH-RISING", "hammer")
+
+
+def test_twin_a_method_may_be_an_attribute_of_the_instance(monkeypatch):
+    class Delegating(LabHarness):
+        def given(self, durable):
+            durable.describe = durable.checkpointer.describe
+            return durable
+
+    monkeypatch.setattr(Durable, "describe", None)
+    assert_green(Delegating, "ANY-POSITIONAL")
+
+
+async def polls_through_a_small_pool(_old, self, workflow, _wait):
+    while True:
+        async with vars(self).setdefault("pool", asyncio.Semaphore(4)):
+            if await self.result(workflow):
+                return
+        await asyncio.sleep(0.05)
+
+
+async def takes_turns_at_waiting(old, self, *arguments, **options):
+    async with vars(self).setdefault("listener", asyncio.Lock()):
+        return await old(self, *arguments, **options)
+
+
+def test_twin_waiters_may_share_a_few_connections():
+    twin = Mutant(clause("ANY-WAITERS"), "few connections", LabHarness)
+    twin.also(Durable, watch=polls_through_a_small_pool, begin=takes_turns_at_waiting)
+    with twin.applied() as harness:
+        assert_green(harness, "ANY-WAITERS")
+
+
 async def takes_many_turns(old, *arguments, **options):
     try:
         for _ in range(60):
@@ -128,7 +181,7 @@ def test_twin_a_call_may_take_many_turns(monkeypatch):
 
 def test_twin_a_slow_store_passes_with_fewer_cancellations(monkeypatch):
     monkeypatch.setattr(Bench, "allow", lambda *_: iter([False, True]).__next__)
-    results = assert_green(LabHarness, "ANY-WHOLE")
+    results = assert_green(LabHarness, "ANY_WHOLE_a_cancelled")
     assert all("the later cancellations" in one.left_out for one in results)
 
 

@@ -7,6 +7,8 @@ from datetime import timedelta
 import pytest
 
 from durable_conformance._runner.engine import Session
+from durable_conformance._suite._common import for_each
+from durable_conformance._support import progress
 from durable_conformance._support.case import Case
 from durable_conformance._support.context import NOW
 from durable_conformance._support.expect import answers, holds
@@ -41,6 +43,33 @@ def test_a_case_may_outlast_the_patience_while_its_calls_return(call):
             assert bench.checkpointer
 
     assert run(many_calls).verdict == "held"
+
+
+@pytest.mark.parametrize("call", [block, asyncio.sleep])
+def test_a_call_with_a_longer_limit_may_outlast_the_patience(call):
+    runs = []
+
+    async def one_large_call(bench):
+        runs.append(bench)
+        await answers(call(PATIENCE * 1.5), "a call", times=30)
+
+    assert (run(one_large_call).verdict, len(runs)) == ("held", 1)
+
+
+def test_finite_work_may_take_any_time(monkeypatch):
+    monkeypatch.setattr(progress, "_LONGEST", 0)
+
+    async def many_items(_bench):
+        await for_each([PATIENCE / 20] * 400, asyncio.sleep)
+
+    assert run(many_items).verdict == "held"
+
+
+def test_a_case_that_seems_stuck_is_repeated_with_more_patience():
+    async def one_slow_call(_bench):
+        await asyncio.sleep(PATIENCE * 1.5)
+
+    assert run(one_slow_call).verdict == "held"
 
 
 def test_a_stall_of_the_process_does_not_make_an_answer_late():

@@ -25,26 +25,35 @@ _SHRINK = 20.0  # seconds, which change the length of the report and not the ver
 
 @dataclass(frozen=True)
 class Search:
-    """The random programs of a run. With a `duration`, their number is not limited."""
+    """The random programs of a run. With a `duration`, their number is not limited.
+
+    With `has_processes`, every second program has clients in other processes. Those cannot move the
+    clock, so a harness that also `has_clock` gets twice as many.
+    """
 
     run: Callable[[Program], Judged]
     seed: str
     long: bool
     quick: bool
     duration: timedelta | None
+    has_processes: bool
+    has_clock: bool
 
     def judge(self, mix_name: str) -> Judged:
         """Returns the verdict on the programs of one case."""
         mix = MIXES[mix_name]
         planned = _OF_EVERYTHING if mix is EVERYTHING else _OF_A_PART
         planned *= _LONG if self.long else 1
+        planned *= 2 if self.has_processes and self.has_clock else 1
         is_ordered = mix is EVERYTHING
         began = time.monotonic()
         count = calls = 0
         tried = Counter[Situation]()
         while self._goes_on(count, planned, time.monotonic() - began):
             is_thorough = mix is not EVERYTHING or count % _OF_EVERYTHING >= _BRISK
-            program = Program(mix, f"{self.seed}/{count}", is_ordered, is_thorough, tried)
+            has_processes = self.has_processes and count % 2 == 1
+            seed = f"{self.seed}/{count}"
+            program = Program(mix, seed, is_ordered, is_thorough, tried, has_processes)
             judged = self.run(program)
             if program.overtaken and not self._is_confirmed(program):
                 is_ordered = False  # the store uses the tolerance of SCH-NEXT-OLDEST

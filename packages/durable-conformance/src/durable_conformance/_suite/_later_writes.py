@@ -1,11 +1,14 @@
-"""A few writes that show whether an earlier call has left a connection in a bad state."""
+"""A few writes that show whether an earlier call has left a connection or a lock in a bad state."""
 
 from __future__ import annotations
 
-from durable_conformance._support.context import LONG
-from durable_conformance._support.expect import Broken, same
-from durable_core.contract import Durable, Start, Starter, offers
+from durable_conformance._suite._outage import eventually
+from durable_conformance._support.context import LONG, Bench
+from durable_conformance._support.expect import Broken, answers, same
+from durable_core.contract import Durable, Pass, Start, Starter, offers
 from durable_core.keys import INPUT
+
+_NEVER_ISSUED = 2**31 - 1  # a token
 
 
 async def write_and_read(
@@ -35,3 +38,16 @@ async def write_and_read(
     await writer.delete(workflow)
     left = await reader.checkpointer.load(workflow)
     same(list(left), [], f"what another client reads of a workflow that was deleted {when}")
+
+
+async def write_after_a_kill(bench: Bench, workflow: str, call: str) -> None:
+    """Waits until the store works again. A lock of the dead process may have to expire first."""
+    store, when = bench.durable, f"after a process was killed in {call}"
+
+    async def use() -> None:
+        nobody = Pass(workflow, _NEVER_ISSUED, await store.scheduler.now())
+        await store.checkpointer.renew(nobody, LONG)  # needs the workflow's lock, and is refused
+        await write_and_read(store, store, bench.workflow(), when)
+
+    promised = f"another client writes {when}"
+    await answers(eventually(bench, use, promised), promised, times=12)

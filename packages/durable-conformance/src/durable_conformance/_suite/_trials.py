@@ -140,6 +140,11 @@ async def observe(
     await for_each(trials, claim)
 
 
+async def delete_trials(bench: Bench, trials: Sequence[Trial]) -> None:
+    """Deletes their workflows."""
+    await for_each([trial.target.workflow for trial in trials], bench.durable.delete)
+
+
 def settling_time() -> timedelta:
     """Returns the time in which a write whose caller has left may still be committed."""
     return good_time.get() / 100
@@ -173,7 +178,12 @@ class Controls:
             bench.description.co_commits,
         )
 
-    def judge(self, trial: Trial, what: str) -> None:
+    @property
+    def trials(self) -> list[Trial]:
+        """All of them."""
+        return [*self.absent.values(), *self.whole.values()]
+
+    def judge(self, trial: Trial, what: str, *, repeats_the_case: bool = True) -> None:
         """Checks that an observed write is whole or, unless it has answered, absent."""
         name, state = trial.write.name, trial.state
         absent, whole = self.absent[name].state, self.whole[name].state
@@ -187,7 +197,7 @@ class Controls:
             else:
                 is_right = all(state[part] in (absent[part], whole[part]) for part in state)
             promised = f"{name}, {what}, leaves {absent} or {whole}"
-        if not is_right:
+        if repeats_the_case and not is_right:
             note_late()  # on a busy machine the commit may have come amid the observation
         holds(is_right, promised, str(state))
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from functools import partial
 from typing import Literal
@@ -59,6 +59,16 @@ def all_writes_of(bench: Bench) -> list[Write]:
 def writes_of(bench: Bench) -> list[Write]:
     """Returns those that can be judged without their answer. See `_batch_writes` for the rest."""
     return [one for one in all_writes_of(bench) if one.method not in (*TAKES, *RENEWALS)]
+
+
+def one_of_each_method(writes: Sequence[Write]) -> list[Write]:
+    """Returns the first example of each method."""
+    return list({write.method: write for write in reversed(writes)}.values())
+
+
+def for_another_process(writes: Sequence[Write]) -> list[Write]:
+    """Returns those whose arguments can be sent there. An effect cannot."""
+    return [write for write in writes if write.method != "checkpointer.transact"]
 
 
 def _of_row(row: Row) -> Iterator[Write]:

@@ -20,7 +20,7 @@ from durable_conformance._suite._trials import (
     prepare_trials,
     settling_time,
 )
-from durable_conformance._suite._writes import Write, writes_of
+from durable_conformance._suite._writes import Write, one_of_each_method, writes_of
 from durable_conformance._support.cancelling import Cancellation, cancellations
 from durable_conformance._support.case import shows
 from durable_conformance._support.context import Bench
@@ -124,7 +124,7 @@ async def a_cancelled_write_is_whole_or_absent(bench: Bench) -> None:
 @shows("ANY-WHOLE")
 async def a_cancelled_write_spares_concurrent_ones(bench: Bench) -> None:
     """Writes that may share a batch with a cancelled one get their replies, and are stored."""
-    writes = _one_of_each_method(writes_of(bench))
+    writes = one_of_each_method(writes_of(bench))
     controls = await Controls.measure(bench, writes)
     observer = await bench.open()
     for due in _rounds(bench, writes):
@@ -136,11 +136,6 @@ async def a_cancelled_write_spares_concurrent_ones(bench: Bench) -> None:
         for neighbour in earlier + later:
             controls.judge(neighbour, f"beside one that was {due[neighbour.write]}")
         await _clear_away(earlier + cancelled + later, observer)
-
-
-def _one_of_each_method(writes: Sequence[Write]) -> list[Write]:
-    """Returns the first example of each method."""
-    return list({write.method: write for write in reversed(writes)}.values())
 
 
 @shows("ANY-WHOLE", short=True)

@@ -80,11 +80,15 @@ def _acknowledgements(bench: Bench) -> Mapping[str, Callable[[Turn], Awaitable[o
     async def renew_first(turn: Turn) -> None:
         await scheduler.done(await scheduler.renew(turn.delivery))
 
+    async def renew_and_pause(turn: Turn) -> None:
+        await durable.pause(await durable.renew(turn) or turn, None)
+
     return {
         "done": lambda turn: scheduler.done(turn.delivery),
         "renew and done": renew_first,
         "wake_at": lambda turn: scheduler.wake_at(turn.delivery, turn.delivery.due + LONG),
         "pause": lambda turn: durable.pause(turn, None),
+        "renew and pause": renew_and_pause,
         "pause with a timer": lambda turn: durable.pause(turn, turn.holder.at + LONG),
         "fail": lambda turn: durable.fail(turn, "reason", LONG),
         "hand_back": lambda turn: durable.hand_back(turn, LONG),

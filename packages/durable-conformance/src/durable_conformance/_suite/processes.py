@@ -5,9 +5,11 @@ from __future__ import annotations
 import asyncio
 from asyncio.tasks import sleep
 from datetime import timedelta
+from functools import partial
 
 from durable_conformance._suite._common import (
     co_commits,
+    for_each,
     free,
     held,
     joins,
@@ -16,6 +18,14 @@ from durable_conformance._suite._common import (
     transacts,
     undoes,
 )
+from durable_conformance._suite._trials import (
+    Controls,
+    Trial,
+    delete_trials,
+    observe,
+    prepare_trials,
+)
+from durable_conformance._suite._writes import for_another_process, writes_of
 from durable_conformance._support.case import shows
 from durable_conformance._support.context import LONG, NOW, Bench
 from durable_conformance._support.expect import Broken, answers, fenced, holds, same
@@ -45,26 +55,26 @@ async def killed_at_work(bench: Bench, process: Process, work: asyncio.Task[obje
 
 @shows("CKP-LOAD-SHARED", "processes", real=True)
 async def a_second_process_sees_the_same(bench: Bench) -> None:
-    """What one process wrote another loads immediately, with the same order and times, and keeps
-    seeing what is written after.
-    """
-    other, workflow = await bench.process(), bench.workflow()
-    for number in range(3):
-        await bench.checkpointer.supply(workflow, f"z{3 - number}", (number, None))
-        await other.checkpointer.supply(workflow, f"a{number}", "other")
-        await other.checkpointer.append(workflow, number)
-        mine = await bench.checkpointer.history(workflow)
-        same(len(mine), 3 * number + 3, "how many records there are")
-        holds(
-            await other.checkpointer.history(workflow) == mine,
-            f"history by the second process: {mine}",
-            "another one",
-        )
-        same(
-            list(await other.checkpointer.load(workflow)),
-            list(mine),
-            "the keys of load by the second process",
-        )
+    """Two processes take turns at each write: one makes it, and the other repeats or reads it."""
+    writes = for_another_process(writes_of(bench))
+    controls = await Controls.measure(bench, writes)
+    await delete_trials(bench, controls.trials)
+    for is_writer_here in (False, True):
+        trials = await prepare_trials(bench, writes)
+        here = bench.durable
+        there = (await bench.process()).like(here)  # it opens the store amid all those scenes
+        writer, reader = (here, there) if is_writer_here else (there, here)
+        await for_each(trials, partial(Trial.run, through=writer))
+        for trial in trials:
+            written = await writer.checkpointer.history(trial.target.workflow)
+            read = await reader.checkpointer.history(trial.target.workflow)
+            same(dict(read), dict(written), "the history in the other process")
+            if is_writer_here and trial.write.is_repeatable:
+                await trial.run(reader)
+        await observe(bench, trials, reader)
+        for trial in trials:
+            controls.judge(trial, f"{'repeated' if is_writer_here else 'made'} by another process")
+        await delete_trials(bench, trials)
 
 
 @shows("CKP-RECORD-DURABLE", "processes", real=True, when=survives_kill)

@@ -162,12 +162,21 @@ class Bench:
         async with self.harness.open(at) as opened:
             yield durable_of(opened, at)
 
-    async def process(self, *, lease: timedelta | None = None, skew: timedelta = NOW) -> Process:
+    async def process(
+        self,
+        *,
+        lease: timedelta | None = None,
+        skew: timedelta = NOW,
+        queue: str | None = None,
+        codec: CheckpointCodec[str] | None = None,
+    ) -> Process:
         """Starts another process on the same datastore, with its clocks skewed.
 
         It is killed when the case ends.
         """
-        at = replace(self.at, lease=lease or self.at.lease)
+        at = replace(
+            self.at, queue=queue or self.at.queue, lease=lease or self.at.lease, codec=codec
+        )
         process = await Process.started(self.harness, at, skew=skew.total_seconds())
         self._exits.push_async_callback(process.aclose)
         return process

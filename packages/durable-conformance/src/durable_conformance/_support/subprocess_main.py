@@ -5,39 +5,48 @@ from __future__ import annotations
 import asyncio
 import importlib
 import importlib.util
+import inspect
 import os
 import pickle
 import signal
 import socket
 import sys
+import threading
+import time
 import traceback
 from contextlib import AsyncExitStack
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import datetime
 from pathlib import Path
 from typing import BinaryIO, NoReturn, cast
 
+from durable_conformance._support.portable import portable
 from durable_conformance.harness import AnyHarness, Effects, Opening, durable_of
 
 
 @dataclass(frozen=True, slots=True)
 class Request:
-    """A call of a store's method. The child makes its own effect of an `EffectOf` argument."""
+    """A call of a store's method. The child makes its own effect of an `EffectOf` argument.
+
+    With `dies_after`, the child dies so many seconds after the call has begun.
+    """
 
     number: int
     part: str
     method: str
     arguments: tuple[object, ...]
     options: dict[str, object]
+    dies_after: float | None = None
 
 
 @dataclass(frozen=True, slots=True)
 class Reply:
-    """What the call gave, or raised."""
+    """What the call gave or raised, and how long it took."""
 
     number: int
     answer: object
     raised: BaseException | None
+    seconds: float = 0.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,6 +97,16 @@ def packed(message: object) -> bytes:
     return len(body).to_bytes(4, "big") + body
 
 
+def _packed_reply(reply: Reply) -> bytes:
+    """Returns a reply as it is, or else a plain copy. Raises if the parent could read neither."""
+    try:
+        pickle.loads(pickle.dumps(reply))
+    except Exception:
+        reply = replace(reply, answer=portable(reply.answer))
+        pickle.loads(pickle.dumps(reply))
+    return packed(reply)
+
+
 class Child:
     """Carries out requests, each in a task of its own."""
 
@@ -110,18 +129,20 @@ class Child:
                     group.create_task(self._answer(parts[request.part], request))
 
     async def _answer(self, part: object, request: Request) -> None:
+        if request.dies_after is not None:
+            _die_after(request.dies_after)
+        began = time.perf_counter()
         try:
             arguments = [
                 self._effect(one) if isinstance(one, EffectOf) else one for one in request.arguments
             ]
             given = getattr(part, request.method)(*arguments, **request.options)
-            reply = Reply(
-                request.number, await given if asyncio.iscoroutine(given) else given, None
-            )
+            answer = await given if inspect.isawaitable(given) else given
+            reply = Reply(request.number, answer, None, time.perf_counter() - began)
         except asyncio.CancelledError:
             raise
         except BaseException as raised:
-            reply = Reply(request.number, None, raised)
+            reply = Reply(request.number, None, raised, time.perf_counter() - began)
         self._send(reply)
 
     def _effect(self, wanted: EffectOf) -> object:
@@ -134,14 +155,22 @@ class Child:
 
     def _send(self, reply: Reply) -> None:
         try:
-            message = packed(reply)
-            pickle.loads(message[4:])
+            message = _packed_reply(reply)
         except Exception:
             message = packed(
                 Reply(reply.number, None, RuntimeError(repr(reply.raised or reply.answer)))
             )
         self._output.write(message)
         self._output.flush()
+
+
+def _die_after(seconds: float) -> None:
+    """Has the kernel end this process as SIGKILL does, without running any of its code.
+
+    A signal from the parent would seldom arrive inside a short call.
+    """
+    signal.signal(signal.SIGALRM, signal.SIG_DFL)
+    signal.setitimer(signal.ITIMER_REAL, max(seconds, 1e-6))  # zero would mean never
 
 
 def main(harness: str) -> None:
@@ -184,14 +213,14 @@ async def _run(child: Child, source: BinaryIO) -> None:
         try:
             while True:
                 request = read(source)
-                assert isinstance(request, Request)
+                assert request is None or isinstance(request, Request)
                 loop.call_soon_threadsafe(requests.put_nowait, request)
         except EOFError:
             os._exit(0)  # the parent is gone: nothing is left running
 
-    listening = loop.run_in_executor(None, listen)
+    threading.Thread(target=listen, daemon=True).start()
     await child.serve(requests)
-    await listening
+    os._exit(0)  # without waiting for what the store has left running
 
 
 def search_path() -> list[str]:

@@ -22,6 +22,7 @@ _WATCHED = 1 / 3  # the chance that a program watches a read, for each unit of i
 _AIMED = 0.85  # of the writes
 _EXPLORING = 0.3  # of the writes are the least tried of some candidates
 _CANDIDATES = 12
+_VISITS = 0.03  # the chance that a new process comes by, after a write that leaves work running
 
 
 class Drawing:
@@ -45,6 +46,7 @@ class Drawing:
         self._random = random
         self._tried = tried
         self._ids = random.sample(DRAWN_IDS, random.choice((2, 3, 4)))
+        self._is_two_ready = not machine.has_processes
         self._ever_urgent = set[str]()
         self._writes, self._reads, self._lists = (
             [row for row in rows if row.method in machine.abilities.methods]
@@ -70,9 +72,22 @@ class Drawing:
             if write is None:
                 break
             yield from self._observe(write)
+            yield from self._admit_processes()
         for workflow in DRAWN_IDS:
             yield from self._read(self._reads, "reader", workflow)
         yield from self._read(self._lists, "reader", "")
+
+    def _admit_processes(self) -> Iterator[Call]:
+        """Other processes open the store while work is running."""
+        model = self._model
+        running = [one for one in DRAWN_IDS if model.is_held(one) or model.is_taken(one)]
+        if not (self._machine.has_processes and running):
+            return
+        if not self._is_two_ready:
+            self._is_two_ready = True
+            yield from self._read(self._reads[:1], "two", running[0])
+        elif self._random.random() < _VISITS:
+            yield from self._read(self._reads[:1], "newcomer", running[0])
 
     def _observe(self, write: Call) -> Iterator[Call]:
         """Yields a write among the calls that show its effect."""
@@ -157,7 +172,8 @@ class Drawing:
             is_marked=self._machine.codec is not None,
             has_queues=self._machine.abilities.has_queues,
         )
-        return row.call(client, draw)
+        is_early = client == "two" and not self._is_two_ready
+        return row.call("one" if is_early else client, draw)
 
     def _draw_write(self) -> Call | None:
         if self._random.random() < _EXPLORING:
@@ -208,7 +224,8 @@ class Drawing:
         workflow = self._random.choice(targets)
         call = self._draw(row, client, workflow)
         if row is table.BEGIN and self._model.is_foreign(call, workflow):
-            return replace(call, client="two" if client == "away" else "away")
+            at_home = "two" if self._is_two_ready else "one"
+            return replace(call, client=at_home if client == "away" else "away")
         return call
 
     def _targets(self, row: Row) -> Sequence[str]:

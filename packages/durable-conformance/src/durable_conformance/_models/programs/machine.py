@@ -21,6 +21,7 @@ from durable_conformance._models.programs.views import ROUNDING, agree, in_order
 from durable_conformance._support.context import Bench
 from durable_conformance._support.expect import answers, holds
 from durable_conformance._support.marking import UNREADABLE, Marking
+from durable_conformance._support.processes import Process
 from durable_conformance._support.progress import note_milestone
 from durable_conformance.memory import MemoryDurable
 from durable_core.contract import Delivery, Durable, KeptSlot, Pass, Turn
@@ -37,15 +38,26 @@ class Known(NamedTuple):
 
 
 class Machine:
-    """An empty datastore and the model, side by side."""
+    """An empty datastore and the model, side by side.
+
+    With `has_processes`, the clients `two` and `newcomer` live in other processes.
+    """
 
     def __init__(
-        self, bench: Bench, mix: Mix, now: datetime, *, is_marked: bool, is_ordered: bool
+        self,
+        bench: Bench,
+        mix: Mix,
+        now: datetime,
+        *,
+        is_marked: bool,
+        is_ordered: bool,
+        has_processes: bool,
     ) -> None:
         self.abilities = Abilities.of(bench, mix)
         self.model = Model(now)
         self.freedoms = Freedoms(self.model, self.abilities)
         self.codec = Marking() if is_marked and "codec" in bench.harness.offers else None
+        self.has_processes = has_processes
         self._bench = bench
         self._is_ordered = is_ordered
         self._stores: dict[str, Durable[object]] = {}
@@ -65,9 +77,29 @@ class Machine:
         """Returns a store object, which is opened for its first call."""
         if client not in self._stores:
             queue, lease = CLIENTS[client]
-            opened = await self._bench.open(queue=queue, lease=lease, codec=self.codec)
+            if self._is_remote(client):
+                opened = (await self._start_process(client)).like(self._bench.durable)
+            else:
+                opened = await self._bench.open(queue=queue, lease=lease, codec=self.codec)
             self._stores[client] = opened
         return self._stores[client]
+
+    def _is_remote(self, client: str) -> bool:
+        return self.has_processes and client == "two"
+
+    async def _start_process(self, client: str) -> Process:
+        queue, lease = CLIENTS[client]
+        codec = Marking() if self.codec else None
+        starting = self._bench.process(queue=queue, lease=lease, codec=codec)
+        return await answers(starting, "a new process that opens the store", times=6)
+
+    async def _visit(self, read: Call) -> None:
+        """Has a new process open the store, read, and leave."""
+        process = await self._start_process(read.client)
+        await answers(self._compare(process.like(self._bench.durable), read), read.method, times=4)
+        if "restart" in self._bench.harness.offers:  # or a process may take the data with it
+            await answers(process.shut_down(), "a process that closes the store", times=6)
+        await process.aclose()
 
     async def use_a_view(self) -> None:
         """Makes the store object of the other queue a view, if the store has views."""
@@ -83,6 +115,8 @@ class Machine:
         if call.grant:
             grant = replace(call.grant, back=min(call.grant.back, len(self._all(call.grant)) - 1))
             call = replace(call, client=self._find(grant).client, args=(grant, *call.args[1:]))
+        elif UNREADABLE in call.args and self._is_remote(call.client):
+            call = replace(call, client="one")  # only this process can set `reads_all`
         elif call.method == "advance":
             call = replace(call, client="clock")
         elif (call.client, call.method) == ("dying", "begin"):  # a batch would outlast its leases
@@ -94,6 +128,8 @@ class Machine:
         note_milestone()
         if call.method == "advance":
             await self._bench.elapse(call.args[0])
+        elif call.client == "newcomer":
+            await self._visit(call)
         else:
             await answers(self._compare(await self.store(call.client), call), call.method, times=4)
         if call.method in WRITES:

@@ -30,6 +30,7 @@ CLIENTS = {
     "one": Client(),
     "two": Client(),
     "reader": Client(),  # never writes, so nothing tells it that a cache is stale
+    "newcomer": Client(),  # a new process for each read, as a command of the CLI is
     "away": Client(queue="away"),
     "dying": Client(lease=BRIEF),
 }

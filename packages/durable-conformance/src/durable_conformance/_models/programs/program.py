@@ -28,6 +28,7 @@ class Program:
         is_ordered: Whether the order of deliveries is checked.
         is_thorough: Whether it makes many reads.
         earlier: What the programs before it have tried.
+        has_processes: Whether some clients live in other processes, which needs real time.
         given: The calls, unless they are drawn.
         suspicion: What to confirm in place of the last given call.
         made: The calls of the last run. After a failure, the last of them has failed.
@@ -40,6 +41,7 @@ class Program:
     is_ordered: bool
     is_thorough: bool = False
     earlier: Counter[Situation] = field(default_factory=Counter[Situation])
+    has_processes: bool = False
     given: Sequence[Call] = ()
     suspicion: Overtaken | None = None
     made: list[Call] = field(default_factory=list[Call], init=False)
@@ -52,7 +54,14 @@ class Program:
         random = Random(self.seed)
         now = await bench.scheduler.now()
         is_marked = random.random() < _MARKED
-        machine = Machine(bench, self.mix, now, is_marked=is_marked, is_ordered=self.is_ordered)
+        machine = Machine(
+            bench,
+            self.mix,
+            now,
+            is_marked=is_marked,
+            is_ordered=self.is_ordered,
+            has_processes=self.has_processes,
+        )
         if random.random() < _WITH_A_VIEW:
             await machine.use_a_view()
         self.tried = self.earlier.copy()
@@ -72,7 +81,10 @@ class Program:
                 raise
 
     def __str__(self) -> str:
-        return "\n".join(f"    {call}  # {call.row.clause}" for call in self.made)
+        lines = [f"    {call}  # {call.row.clause}" for call in self.made]
+        if self.has_processes:
+            lines.insert(0, "    # `two` and each `newcomer` are other processes")
+        return "\n".join(lines)
 
 
 async def _confirm(suspicion: Overtaken, machine: Machine, queue: str) -> None:

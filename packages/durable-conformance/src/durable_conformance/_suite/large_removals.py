@@ -1,0 +1,249 @@
+"""Each write that removes records meets more than a page of them, and is cancelled or killed.
+
+Filling a workflow takes long. So one workflow is used, and the call is interrupted later each time,
+until it has changed something. By then it must have changed everything.
+"""
+
+from __future__ import annotations
+
+from asyncio.tasks import sleep
+from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
+from contextlib import aclosing, suppress
+from dataclasses import dataclass
+from functools import partial
+from typing import TypeAlias
+
+from durable_conformance._models.programs.model import find, has_method
+from durable_conformance._suite._common import begun, for_each, require, survives_kill
+from durable_conformance._suite._edges import OVER_A_PAGE, exactly, in_batches, sample
+from durable_conformance._suite._later_writes import write_after_a_kill
+from durable_conformance._suite._trials import settling_time
+from durable_conformance._support.cancelling import at_each_turn
+from durable_conformance._support.case import shows
+from durable_conformance._support.context import LONG, NOW, Bench
+from durable_conformance._support.expect import Broken, answers, same
+from durable_conformance._support.processes import Died
+from durable_conformance._support.progress import note_milestone
+from durable_core.contract import Durable, Start, Turn
+from durable_core.keys import INBOX, INPUT, LIFE
+
+_NAMES = [f"n{number}" for number in range(OVER_A_PAGE)]
+_TIMES = 30  # as long as an ordinary call may such a removal take
+_SECONDS = 3
+_FIRST_KILL = 0.0005  # seconds after the call has begun
+_LATER = 1.5  # times as late comes each further kill
+
+
+@dataclass(frozen=True)
+class _Removal:
+    """A method, and the keys that it leaves. One that leaves none makes the id unknown."""
+
+    method: str
+    leaves: Sequence[str] = ()
+    needs_an_end: bool = False
+
+
+_REMOVALS = (
+    _Removal("delete"),
+    _Removal("restart", [INPUT, LIFE]),
+    _Removal("sweep", needs_an_end=True),
+    _Removal("deliver_or_start", [INPUT, LIFE, INBOX], needs_an_end=True),
+)
+_OF_THE_CHECKPOINTER = (  # the first two of a split store call these
+    _Removal("checkpointer.discard"),
+    _Removal("checkpointer.restart", [INPUT, LIFE]),
+)
+
+
+async def _send_messages(bench: Bench, workflow: str) -> dict[str, str]:
+    messages: dict[str, str] = {}
+    try:
+        for name in _NAMES:
+            messages[name] = (await bench.checkpointer.append(workflow, 1, once=name)).key
+            note_milestone()
+    except Exception as refusal:  # a limit is no fault unless it is silent
+        why = f"because the store raised {type(refusal).__name__}"
+        bench.leave_out("the removal of a page of messages", why)
+    return messages
+
+
+@dataclass(frozen=True)
+class _Large:
+    """A workflow with more than a page each of steps, messages and stream entries."""
+
+    bench: Bench
+    turn: Turn
+    messages: Mapping[str, str]  # the keys, by `once`
+
+    @classmethod
+    async def fill(cls, bench: Bench) -> _Large:
+        """Starts and fills one."""
+        turn, store = await begun(bench), bench.checkpointer
+        holder = turn.holder
+        await for_each(_NAMES, lambda name: store.record(holder, name, 1))
+        messages = await _send_messages(bench, holder.workflow)
+        if has_method(bench, "checkpointer.publish"):
+            publish = partial(bench.streams.publish, holder, "step", keep=OVER_A_PAGE)
+            await in_batches(publish, _NAMES)
+        return cls(bench, turn, messages)
+
+    @property
+    def workflow(self) -> str:
+        """The id."""
+        return self.turn.holder.workflow
+
+    async def remove(self, method: str, through: Durable[object]) -> None:
+        """Makes a call, which may be repeated."""
+        call = find(through, method)
+        last_message = max(self.messages.values(), default=None)
+        match method:
+            case "restart":
+                await call(self.turn, 2, after=last_message)
+            case "checkpointer.restart":
+                await call(self.turn.holder, 2, after=last_message)
+            case "sweep":
+                await call(self.turn.holder.at + 24 * LONG)
+            case "deliver_or_start":
+                await call(Start(self.workflow, 2), 3, once="again")
+            case _:
+                await call(self.workflow)
+
+    async def keys(self) -> list[str]:
+        """Returns the sorted keys of the records, without the numbers of messages."""
+        records = await answers(self.bench.checkpointer.load(self.workflow), "load", times=_TIMES)
+        return sorted(INBOX if key.startswith(INBOX) else key for key in records)
+
+    async def check_what_is_left(self, removal: _Removal) -> None:
+        """Checks the records, the stream and the ids of messages."""
+        bench, after = self.bench, f"after {removal.method}"
+        exactly(await self.keys(), removal.leaves, f"the records {after}")
+        if not removal.leaves and has_method(bench, "checkpointer.published"):
+            entries = await bench.streams.published(self.workflow)
+            same(len(entries), 0, f"the number of stream entries {after}")
+        if removal.method != "deliver_or_start":
+            repeated = sample(list(self.messages))
+            for name in repeated:
+                await bench.checkpointer.append(self.workflow, 2, once=name)
+            promised = removal.leaves or [INBOX] * len(repeated)  # see DUR-RESTART-ONCE
+            exactly(await self.keys(), promised, f"the records {after} and repeated messages")
+
+
+_Interruptions: TypeAlias = Callable[[_Large, str], AsyncGenerator[str]]
+"""Makes a call again and again, and yields what has happened to it."""
+
+
+async def _cancellations(large: _Large, method: str) -> AsyncGenerator[str]:
+    call = partial(large.remove, method, await large.bench.open())
+    for cancellation in at_each_turn():
+        await answers(cancellation.interrupt(call), f"{method}, {cancellation}", times=_TIMES)
+        yield str(cancellation)
+
+
+async def _kills(large: _Large, method: str) -> AsyncGenerator[str]:
+    bench, delay, has_returned = large.bench, _FIRST_KILL, False
+
+    async def returns(through: Durable[object]) -> bool:
+        with suppress(Died):
+            await large.remove(method, through)
+            return True
+        return False
+
+    while not has_returned:
+        process = await answers(bench.process(), "a new process that opens the store", times=6)
+        await process.durable.delete(bench.workflow())  # a first call takes longer
+        process.die_in_next_call(after=delay)
+        has_returned = await answers(returns(process.like(bench.durable)), method, times=_TIMES)
+        await process.aclose()
+        await write_after_a_kill(bench, large.workflow, method)
+        yield f"killed after {delay * 1000:.1f} ms"
+        delay *= _LATER
+
+
+async def _interrupt_each(bench: Bench, interruptions: _Interruptions, kind: str) -> None:
+    candidates = (*_REMOVALS, *_OF_THE_CHECKPOINTER) if bench.description.co_commits else _REMOVALS
+    removals = [one for one in candidates if has_method(bench, one.method)]
+    is_time_up = bench.allow(_SECONDS)
+    for done, removal in enumerate(removals):
+        if done and is_time_up():
+            bench.leave_out(f"the {kind} of {len(removals) - done} large removals")
+            return
+        large = await _Large.fill(bench)
+        if removal.needs_an_end:
+            await bench.durable.finish(large.turn, 1)
+        await _interrupt(large, removal, interruptions)
+        await _complete(large, removal)
+        await large.check_what_is_left(removal)
+        await bench.durable.delete(large.workflow)
+
+
+async def _interrupt(large: _Large, removal: _Removal, interruptions: _Interruptions) -> None:
+    before = await large.keys()
+    async with aclosing(interruptions(large, removal.method)) as series:
+        async for what in series:
+            note_milestone()
+            await sleep(settling_time().total_seconds())
+            if await large.keys() != before:
+                await _check_it_is_whole(large, removal, what, len(before))
+                return
+
+
+async def _check_it_is_whole(large: _Large, removal: _Removal, what: str, count: int) -> None:
+    """A task of the store may still be at work, or have committed between two pages of a load."""
+    left: list[str] = []
+    for _ in range(100):
+        if (left := await large.keys()) == sorted(removal.leaves):
+            return
+        await sleep(settling_time().total_seconds())
+    rest = list(removal.leaves) or "none"
+    promised = f"{removal.method}, {what}, leaves all {count:,} records or {rest}"
+    raise Broken(promised, f"{len(left):,} records")
+
+
+async def _complete(large: _Large, removal: _Removal) -> None:
+    """Repeats the call. A `sweep` may skip a workflow that the interrupted call still locks."""
+    for _ in range(100):
+        call = large.remove(removal.method, large.bench.durable)
+        await answers(call, f"a repeat of {removal.method}", times=_TIMES)
+        if removal.method != "sweep" or not await large.keys():
+            return
+        await sleep(settling_time().total_seconds())
+
+
+@shows("ANY-WHOLE-LARGE")
+async def when_a_removal_is_cancelled(bench: Bench) -> None:
+    """A delete, a restart, a purge or a new run removes all of a long history, or none of it."""
+    await _interrupt_each(bench, _cancellations, "cancellations")
+
+
+@shows("ANY-WHOLE-LARGE", real=True, when=survives_kill)
+async def when_a_removal_is_killed(bench: Bench) -> None:
+    """The same holds where the call never suspends, and so cannot be cancelled."""
+    require(bench, "processes")
+    await _interrupt_each(bench, _kills, "kills")
+
+
+@shows("ANY-WHOLE-LARGE")
+async def when_the_retention_is_over(bench: Bench) -> None:
+    """Nothing is left of a long history."""
+    require(bench, "retention")
+    large = await _Large.fill(bench)
+    async with bench.opened(retention=bench.window) as store:
+        await store.finish(large.turn, 1)
+        for _ in range(40):
+            await bench.elapse(bench.window / 2)
+            await answers(store.begin(NOW, LONG), "begin", times=_TIMES)
+            if not await large.keys():
+                break
+    await large.check_what_is_left(_Removal("the retention period"))
+
+
+@shows("ANY-WHOLE-LARGE")
+async def when_a_pass_with_many_slots_is_deleted(bench: Bench) -> None:
+    """All its slots are free."""
+    require(bench, "places")
+    holder, enter = (await begun(bench)).holder, bench.places.enter
+    await for_each(_NAMES, lambda name: enter(holder, name, "step", most=1))
+    await answers(bench.durable.delete(holder.workflow), "delete", times=_TIMES)
+    rival = await bench.claim(bench.workflow())
+    refusals = await for_each(_NAMES, lambda name: enter(rival, name, "step", most=1))
+    same(sum(one is not None for one in refusals), 0, "how many slots are taken after the delete")

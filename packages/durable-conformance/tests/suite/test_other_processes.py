@@ -1,0 +1,87 @@
+"""Right stores pass the cases in which other processes call them, leave or die."""
+
+import os
+import time
+from contextlib import asynccontextmanager
+from dataclasses import replace
+from types import MappingProxyType
+
+import pytest
+from folder_store import FolderCheckpointer, FolderScheduler
+
+from durable_conformance import Harness, check
+from durable_conformance._runner import search
+from durable_split import SplitDurable
+
+pytestmark = pytest.mark.slow
+
+
+class InFolder(Harness):
+    offers = frozenset({"codec", "queues", "restart", "processes"})
+    durable = SplitDurable
+    checkpointer = FolderCheckpointer
+
+    @asynccontextmanager
+    async def open(self, at):
+        records = self.checkpointer(at.folder, at.codec)
+        yield self.durable(records, FolderScheduler(at.folder, at.queue, at.lease))
+
+
+class WithViews(SplitDurable):
+    async def begin(self, *arguments, **options):
+        turns = await super().begin(*arguments, **options)
+        return [
+            replace(one, records=one.records and MappingProxyType(one.records)) for one in turns
+        ]
+
+
+class AnswersCannotBePickled(InFolder):
+    durable = WithViews
+
+
+class ClosingRemovesTheData(InFolder):
+    offers = InFolder.offers - {"restart"}
+
+    @asynccontextmanager
+    async def open(self, at):
+        async with super().open(at) as store:
+            yield store
+        for file in at.folder.iterdir():
+            file.unlink()
+
+
+class ExpiringLock(FolderCheckpointer):
+    """Refuses claims for a moment after another process has opened the store."""
+
+    def __init__(self, path, codec):
+        super().__init__(path, codec)
+        self.lock = path / "owner"
+        self.lock.write_text(str(os.getpid()))
+
+    async def claim(self, *arguments, **options):
+        is_foreign = self.lock.read_text() != str(os.getpid())
+        if is_foreign and time.time() < self.lock.stat().st_mtime + 0.3:
+            raise TimeoutError("the lock has not expired yet")
+        return await super().claim(*arguments, **options)
+
+
+class LockOutlivesItsProcessBriefly(InFolder):
+    checkpointer = ExpiringLock
+
+
+@pytest.mark.parametrize("harness", [AnswersCannotBePickled, ClosingRemovesTheData])
+def test_twin_passes_the_programs(harness, monkeypatch):
+    monkeypatch.setattr(search, "_SEARCH", 0)
+    (result,) = check(harness, only="ANY-TOGETHER", quick=True).results
+    assert result.verdict == "held", str(result)
+
+
+def test_twin_the_first_calls_after_a_kill_may_raise():
+    (result,) = check(LockOutlivesItsProcessBriefly, only="ANY-KILLED", quick=True).results
+    assert result.verdict == "held", str(result)
+
+
+@pytest.mark.parametrize("only", ["ANY-KILLED", "when_a_removal_is_killed"])
+def test_twin_a_harness_without_processes_needs_no_new_gap(only, monkeypatch):
+    monkeypatch.setattr(InFolder, "offers", frozenset())
+    assert check(InFolder, only=only).exit_code == 0

@@ -1,0 +1,111 @@
+"""Mutants that need a long history, many waiting callers, or a turn that outlasts its lease."""
+# mypy: ignore-errors
+
+import asyncio
+from dataclasses import replace
+from datetime import timedelta
+
+from mutants.registry import ledger, listed, mutant, records, woken
+from mutants.store import Checkpointer, Datastore, Durable, Scheduler
+from mutants.together import change
+
+# ---------------------------------------------------------------------------------- ANY-WHOLE-LARGE
+
+
+def removes_a_page_first(old, self, *arguments, **options):
+    """Commits the removal of some steps of each long history before the call."""
+    for workflow in list(self.memory._ledgers):
+        kept = listed(self.memory.see(workflow))
+        if len(kept) > 1_000:
+            del kept[1:500]
+            change(self, workflow, lambda state, kept=kept: records(state, kept))
+    return old(self, *arguments, **options)
+
+
+async def leaves_a_long_stream(old, self, workflow):
+    stream = self.memory.see(workflow).ledger.stream
+    count = await old(self, workflow)
+    if len(stream) > 1_000:
+        change(self, workflow, lambda state: ledger(state, stream=stream))
+    return count
+
+
+def expires_only_short_histories(old, self, workflow, kept, now):
+    if len(kept.records) <= 1_000:
+        old(self, workflow, kept, now)
+
+
+def frees_a_page_of_slots(old, self, holder, name, step, most, keep):
+    is_beyond_the_page = len(self._slots) > 1_000
+    return old(self, holder, name, step, most, timedelta(days=1) if is_beyond_the_page else keep)
+
+
+for owner, methods in {
+    Durable: ("delete", "restart", "sweep", "deliver_or_start"),
+    Checkpointer: ("discard", "restart"),
+}.items():
+    for method in methods:
+        text = f"{owner.__name__}.{method} takes two commits for a long history"
+        mutant("ANY-WHOLE-LARGE", text, owner, **{method: removes_a_page_first})
+mutant("ANY-WHOLE-LARGE", "delete leaves a long stream", Durable, delete=leaves_a_long_stream)
+mutant(
+    "ANY-WHOLE-LARGE",
+    "a long history outlasts its retention",
+    Datastore,
+    _keep_expiry=expires_only_short_histories,
+)
+mutant("ANY-WHOLE-LARGE", "1,000 slots end with a pass", Datastore, enter=frees_a_page_of_slots)
+
+# -------------------------------------------------------------------------------------- ANY-WAITERS
+
+
+async def holds_one_of_100_connections(old, self, *arguments, **options):
+    async with vars(self).setdefault("connections", asyncio.Semaphore(100)):
+        return await old(self, *arguments, **options)
+
+
+async def refuses_the_101st(old, self, *arguments, **options):
+    if "connections" in vars(self) and self.connections.locked():
+        raise ConnectionError("too many clients")
+    return await holds_one_of_100_connections(old, self, *arguments, **options)
+
+
+for owner, method in [
+    (Durable, "watch"),
+    (Durable, "begin"),
+    (Scheduler, "next_delivery"),
+    (Checkpointer, "published"),
+]:
+    text = f"each {method} opens a connection, of which the server allows 100"
+    mutant("ANY-WAITERS", text, owner, **{method: refuses_the_101st})
+mutant(
+    "ANY-WAITERS",
+    "the 101st watch waits for the end of another",
+    Durable,
+    watch=holds_one_of_100_connections,
+)
+
+# ------------------------------------------------------------------------------------ DUR-KEEP-LONG
+
+
+async def forgets_a_newer_wakeup(old, self, turn, **options):
+    state = self.memory.see(turn.holder.workflow, self._queue)
+    self.memory.put(woken(state, newer=False), self._queue)
+    return await old(self, turn, **options)
+
+
+async def resets_the_counts(old, self, turn, **options):
+    renewed = await old(self, turn, **options)
+    return renewed and replace(renewed, delivery=replace(renewed.delivery, attempt=1, lapses=0))
+
+
+def ends_with_the_first_lease(old, self, now, place):
+    first = vars(self).setdefault("first_expiries", {}).setdefault(place, old(self, now, place))
+    return old(self, now, place) if first and first > now else None
+
+
+mutant("DUR-KEEP-LONG", "renew forgets a newer wakeup", Durable, renew=forgets_a_newer_wakeup)
+mutant("DUR-KEEP-LONG", "renew resets the counts", Durable, renew=resets_the_counts)
+mutant(
+    "DUR-KEEP-LONG", "no heartbeat prolongs a slot", Datastore, _lapses_at=ends_with_the_first_lease
+)
