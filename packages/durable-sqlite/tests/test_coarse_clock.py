@@ -18,7 +18,7 @@ def machine(monkeypatch):
     machine = SimpleNamespace(now=time.time_ns(), perf_counter_ns=counter.__next__)
     machine.time_ns = lambda: machine.now
     monkeypatch.setattr(_machine_clock, "time", machine)
-    monkeypatch.setattr(_transaction, "time", machine)
+    monkeypatch.setattr(_transaction, "_read_counter", lambda: machine.perf_counter_ns())
     monkeypatch.setattr(_transaction, "clock", _machine_clock.MachineClock().read)
     return machine
 

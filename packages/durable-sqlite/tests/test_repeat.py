@@ -4,7 +4,6 @@ same state.
 
 from collections.abc import Awaitable, Callable
 from datetime import timedelta
-from types import SimpleNamespace
 
 import pytest
 
@@ -101,7 +100,7 @@ async def test_a_pass_that_does_not_renew_is_taken_over(
     now = _transaction.clock() + 1_000_000
     monkeypatch.setattr(_transaction, "clock", lambda: now)
     # else it would go on beside the clock
-    monkeypatch.setattr(_transaction, "time", SimpleNamespace(perf_counter_ns=lambda: 0))
+    monkeypatch.setattr(_transaction, "_read_counter", lambda: 0)
     await durable.arrive("w", "input", 1)
     (turn,) = await durable.begin(NOW, LONG)
     lapses = _transaction.micros_at(turn.holder.at + durable.scheduler.lease)

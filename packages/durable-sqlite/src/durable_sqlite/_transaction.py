@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import sqlite3
+import sys
 import time
 from collections.abc import Callable
 from datetime import UTC, datetime, timedelta
+from functools import partial
 
 from durable_sqlite._machine_clock import MachineClock
 from durable_sqlite._process_lock import Alive
@@ -14,6 +16,12 @@ _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _MICROSECOND = timedelta(microseconds=1)
 _LATEST = (datetime.max.replace(tzinfo=UTC) - _EPOCH) // _MICROSECOND
 LONGEST_RESUMED_LEAD = 86_400_000_000  # a day
+
+# freezegun's counter stands still, and counts from 1970, which would move an open store's clock by
+# decades. It may have replaced the function before this import, and does not look into a `partial`.
+_read_counter: Callable[[], int] = partial(
+    getattr(sys.modules.get("freezegun.api"), "real_perf_counter_ns", time.perf_counter_ns)
+)
 
 
 class Clock:
@@ -27,7 +35,7 @@ class Clock:
     """
 
     def __init__(self) -> None:
-        self._last = (0, time.perf_counter_ns())  # one value, as several threads read the clock
+        self._last = (0, _read_counter())  # one value, as several threads read the clock
 
     def __repr__(self) -> str:
         return f"<Clock at {self._last[0]}>"
@@ -35,13 +43,13 @@ class Clock:
     def read(self) -> int:
         """Returns the time."""
         last, then = self._last
-        steady = time.perf_counter_ns()
+        steady = _read_counter()
         continued = last + (steady - then) * 9 // 10_000
         now = clock()
         if now < continued:
             self._last = (continued, steady)
             return continued
-        self._last = (now, time.perf_counter_ns())  # `steady` would count a stall twice
+        self._last = (now, _read_counter())  # `steady` would count a stall twice
         return now
 
     def resume_from(self, last: int) -> None:
@@ -50,7 +58,7 @@ class Clock:
         It does not if that is more than a day ahead of the machine's clock.
         """
         if last < clock() + LONGEST_RESUMED_LEAD:
-            self._last = (max(self._last[0], last), time.perf_counter_ns())
+            self._last = (max(self._last[0], last), _read_counter())
 
 
 class Changes:

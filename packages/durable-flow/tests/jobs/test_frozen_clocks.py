@@ -1,0 +1,103 @@
+"""Dates and times under freezegun and time-machine. Each order of imports needs its own process."""
+
+import subprocess
+import sys
+
+import pytest
+
+pytestmark = pytest.mark.slow
+
+APPLICATION = """
+from dataclasses import dataclass
+from datetime import UTC, date, datetime, time
+from zoneinfo import ZoneInfo
+
+from durable_flow import BlockingClient, Finished, Run, Worker, eager, workflow
+from models import Slot
+
+client = BlockingClient("sqlite:///jobs.db")
+
+
+@dataclass
+class Stay:
+    day: date
+    at: "datetime"
+    more: "list[date]"
+
+
+@client.job
+def book(at: datetime | None, day: "date", hour: time, stay: Stay, slot: Slot) -> date:
+    assert (at, at.tzinfo, day, hour) == (stay.at, stay.at.tzinfo, slot.day, at.time())
+    return day
+
+
+def echo(stay: Stay) -> Stay:
+    return stay
+
+
+def day_of(stay: Stay) -> date:
+    return stay.day
+
+
+@workflow
+async def visit(run: Run, stay: Stay) -> datetime:
+    assert await run.step("echo", echo, stay) == stay
+    assert await run.step("day", day_of, stay) == stay.day
+    return await run.awaiting("left", datetime)
+
+
+def check(key, now):
+    for at in (now, now.astimezone(ZoneInfo("Europe/Berlin"))):
+        key += "+"
+        day = at.date()
+        stay = Stay(day, at, [day])
+        arguments = at, day, at.time(), stay, Slot(day=day, at=at)
+        with eager():
+            assert book.delay(*arguments).result() == Finished(day)
+        handle = book.options(delay=datetime(2020, 1, 1, tzinfo=UTC)).delay(*arguments)
+        client.start(visit, key, stay)
+        client.call(lambda store: Worker(store).settle([visit, book]))
+        client.answer(visit, key, "left", at)
+        client.call(lambda store: Worker(store).settle([visit]))
+        assert handle.result() == Finished(day), handle.status()
+        assert client.result(visit, key) == Finished(at), client.status(visit, key)
+"""
+
+# pydantic itself refuses a class that is defined under freezegun.
+MODELS = """
+from datetime import date, datetime
+from pydantic import BaseModel
+
+class Slot(BaseModel):
+    day: date
+    at: datetime
+"""
+
+TESTS = """
+import datetime, models
+from {library} as frozen
+
+real = datetime.datetime.now(datetime.UTC)
+{first}
+with frozen(real - datetime.timedelta(minutes=5)):
+    import app
+    fake = datetime.datetime.now(datetime.UTC)
+    app.check("frozen", fake)
+    assert app.client.status(app.visit, "frozen+").first < real + datetime.timedelta(days=1)
+    app.check("real in frozen", real)
+app.check("later", real)
+app.check("kept", fake)
+app.client.close()
+"""
+
+
+@pytest.mark.parametrize(
+    "first", ["", "import durable_flow.blocking", "import app", "import app; app.check('a', real)"]
+)
+@pytest.mark.parametrize("library", ["freezegun import freeze_time", "time_machine import travel"])
+def test_dates_keep_their_types_in_a_frozen_test_and_after_it(tmp_path, library, first):
+    (tmp_path / "app.py").write_text(APPLICATION)
+    (tmp_path / "models.py").write_text(MODELS)
+    command = [sys.executable, "-c", TESTS.format(library=library, first=first)]
+    ended = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=120)
+    assert (ended.returncode, ended.stderr) == (0, ""), ended.stderr
