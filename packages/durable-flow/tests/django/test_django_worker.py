@@ -4,6 +4,7 @@ import os
 import signal
 import subprocess
 import sys
+import time
 from contextlib import ExitStack, contextmanager
 from datetime import timedelta
 from pathlib import Path
@@ -189,6 +190,22 @@ def test_a_wait_for_a_connection_is_logged_and_has_a_limit(project, admin):
             wait_until(lambda: count_sessions(admin, "advisory") == 1, "it queries", 90)
             assert "raise the size of Django's pool" in project.run("query/late", "plain").reason
     assert "and others wait for one" in project.log
+
+
+@pytest.mark.parametrize("kind", ["plain", "async"])
+def test_steps_keep_their_rate_after_a_wait_for_a_connection(project, admin, kind):
+    """Eight steps need three more seconds after the first two. A busy machine only adds to that."""
+    mails = [f"mail/{number}" for number in range(8)]
+    with project.worker(MAX_CONNECTIONS="1", LONG_WAIT="1"):
+        with blocked(project, admin, "plain", 1):
+            wait_until(lambda: count_sessions(admin, "advisory") == 1, "it queries", 90)
+            project.client.start_many(dict.fromkeys(mails, kind))
+            wait_until(lambda: len(list(project.folder.glob("began *"))) == 8, "all wait", 90)
+            wait_until(lambda: "only 1 of this worker's steps" in project.log, "it warns", 90)
+            freed = time.time()
+        sent = [project.client.result(mail, wait=SOON).value for mail in mails]
+    assert max(sent) - freed > 2
+    assert project.log.count("for a database connection") == 1
 
 
 @pytest.mark.parametrize("project", ["pysqlite", "psycopg"], indirect=True)

@@ -1,4 +1,4 @@
-"""Steps that have the slot of a rate limit, and then wait for a thread."""
+"""Steps that have the slot of a rate limit, and then wait for a thread or a connection."""
 
 import asyncio
 from contextlib import asynccontextmanager
@@ -11,6 +11,7 @@ from durable_conformance.memory import MemoryDurable
 from durable_core import Finished, Retry, Run, Worker, cancel, result, start
 from durable_core._engine.functions.threads import USES_THREAD
 from durable_flow import Limit
+from durable_flow.limit._late import attempt_rates
 
 THREADS = 30
 RATE = Limit("mail", per_second=2)
@@ -140,3 +141,48 @@ async def test_twin_a_backlog_moves_although_each_step_waits_for_a_thread(durati
     async with office.exporting([duration] * int(25 / duration), mails=20):
         await office.finish(20)
     assert office.sent[10] < 20  # while the export still runs
+
+
+class ShortOfConnections(Office):
+    """Waits as Django's connections do, whose real threads `test_django_worker.py` tests."""
+
+    def __init__(self, limit, wait):
+        super().__init__(limit)
+        self.wait = wait
+
+    async def send(self) -> None:
+        rates = attempt_rates.get()
+        rates.note_wait()
+        await asyncio.sleep(self.wait())
+        while (pause := await rates.resume()) is not None:  # noqa: ASYNC110
+            await asyncio.sleep(pause)
+        await super().send()
+
+
+@pytest.mark.parametrize("limit", [RATE, Limit("mail", at_once=8, per_second=2, per_hour=20)])
+@in_virtual_time
+async def test_steps_keep_their_rate_after_a_wait_for_a_connection(limit):
+    """RUN-STEP-RATE-CONNECTION"""
+    office = ShortOfConnections(limit, lambda: max(9 - now(), 0))
+    async with office.exporting([], mails=20):
+        await office.finish(20)
+    assert office.most_within(0.9) == 2
+    assert office.sent[-1] < 22
+
+
+@in_virtual_time
+async def test_twin_a_step_keeps_a_slot_that_outlasts_its_wait_for_a_connection():
+    office = ShortOfConnections(Limit("mail", per_minute=2), lambda: max(30 - now(), 0))
+    async with office.exporting([], mails=4):
+        await office.finish(4)
+    assert office.sent == pytest.approx([30, 30, 90, 90], abs=1)
+
+
+@pytest.mark.parametrize("wait", [0.3, 1.3, 5])
+@in_virtual_time
+async def test_twin_a_backlog_moves_although_each_step_waits_for_a_connection(wait):
+    office = ShortOfConnections(RATE, lambda: wait)
+    async with office.exporting([], mails=40):
+        await office.finish(40)
+    assert office.most_within(0.9) == 2
+    assert office.sent[-1] < 40

@@ -117,6 +117,11 @@ async def _(_real, _grant):
     return False
 
 
+@breaks("RUN-STEP-RATE-CONNECTION", f"{GRANT}.resume", "a function goes on with its old slot")
+async def _(_real, _grant):
+    return True
+
+
 @breaks("RUN-JOB-LIMITS", "durable_flow.limit._of_job:_limit_of_step", "only the last rate counts")
 def _(_real, _outer, last):
     return last

@@ -1,4 +1,4 @@
-"""Keeps the rates of a step that has its slots, and then waits for a thread or a write lock.
+"""Keeps the rates of a step that has its slots, and then waits for a thread, lock or connection.
 
 [RUN-STEP-RATE-LATE] An attempt that begins late counts towards a rate from its beginning, on a
     store with `KeptSlots`. Late means a tenth of the period or a second after it got the slot,
@@ -7,11 +7,22 @@
 
 Reason for RUN-STEP-RATE-LATE: If steps took their thread first, a limit's backlog would fill a
 worker that has no free thread. If they kept their slots alive, that worker would stop all others.
+
+[RUN-STEP-RATE-CONNECTION] In a Django worker, the same holds after a wait of that length for the
+    attempt's first database connection. If the rate is used up, the function waits at its query,
+    and leaves the connection to others after a second. That wait counts towards its `timeout`.
+
+Reason for RUN-STEP-RATE-CONNECTION: The function has begun, so it cannot go back to the wait list.
+If steps took their connection first, those that never query would wait for one too.
 """
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Awaitable, Callable, Sequence
+from concurrent import futures
+from contextlib import suppress
+from contextvars import ContextVar
 from functools import partial
 
 from durable_core.contract import KeptSlots, Places, Recorded, Slot, offers
@@ -20,10 +31,15 @@ from durable_flow.limit._slots import give_back, period_of, renumbered
 
 _TOLERATED_SHARE = 0.1  # of a rate's period
 _LONGEST_TOLERATED = 1.0  # seconds
+_UNLIMITED = 2**31 - 1  # what every store can count
+_CHECK_EVERY = 1.0  # seconds, whether the attempt has ended
 
-# The grants of this process whose attempts have not begun, the oldest first. The key is the `id` of
-# the checkpointer, and the name of the rate.
+# The grants of this process whose attempts have not begun or wait for a connection, the oldest
+# first. The key is the `id` of the checkpointer, and the name of the rate.
 _unused: dict[tuple[int, str], dict[_Grant, None]] = {}
+
+# The rates of the attempt to which the calling code belongs.
+attempt_rates: ContextVar[AttemptRates | None] = ContextVar("durable_attempt_rates", default=None)
 
 
 class _RateUsedUp(Exception):
@@ -41,27 +57,85 @@ async def attempt_within_rates(
     if not rates or not offers(checkpointer, Places) or not offers(claim.store, KeptSlots):
         return await attempt()
     grants = [_Grant(claim, checkpointer, call.key, slot) for slot in rates]
-    call._before_function = partial(_use_all, grants)  # pyright: ignore[reportPrivateUsage]
+    own = AttemptRates(grants)
+    call._before_function = own.use  # pyright: ignore[reportPrivateUsage]
     try:
-        return await attempt()
+        recorded = await attempt()
+        own.is_settled = True  # for a thread that the function has left behind
+        return recorded
     except _RateUsedUp:
         return None
     finally:
+        own.has_ended = True
         call._before_function = None  # pyright: ignore[reportPrivateUsage]
         for grant in grants:
             grant.unlist()
 
 
-async def _use_all(grants: Sequence[_Grant]) -> None:
-    for grant in grants:
-        if not await grant.use():
-            for unneeded in grants:
-                await unneeded.give_back()
-            raise _RateUsedUp
+class AttemptRates:
+    """The rates of one attempt. Its threads call `note_wait` and `renew`.
+
+    Attributes:
+        is_settled: Whether the attempt has had a connection, so that later waits do not count.
+    """
+
+    def __init__(self, grants: Sequence[_Grant]) -> None:
+        self.is_settled = False
+        self.has_ended = False
+        self._grants = grants
+        self._loop = asyncio.get_running_loop()
+        self._has_waited = False
+        self._renewing: asyncio.Lock | None = None  # few attempts need one
+
+    async def use(self) -> None:
+        """Lets the function begin, in the attempt's own task. Raises: `_RateUsedUp`."""
+        for grant in self._grants:
+            if not await grant.use():
+                for unneeded in self._grants:
+                    await unneeded.give_back()
+                raise _RateUsedUp
+        attempt_rates.set(self)
+
+    def note_wait(self) -> None:
+        """Says that the function waits for a connection, so that others may take its slots over."""
+        if not self._has_waited:
+            self._has_waited = True
+            with suppress(RuntimeError):  # the worker has ended, and has closed its loop
+                self._loop.call_soon_threadsafe(self._pause)
+
+    def renew(self) -> float | None:
+        """Returns `None` if the function may go on, or else after how many seconds to ask again.
+
+        Raises: `Fenced`.
+        """
+        if self.is_settled or not self._has_waited:
+            return None
+        if not self.has_ended:
+            reply = asyncio.run_coroutine_threadsafe(self.resume(), self._loop)
+            while not self.has_ended:
+                if futures.wait([reply], _CHECK_EVERY).done:
+                    return reply.result()
+            reply.cancel()
+        return 0.0
+
+    def _pause(self) -> None:
+        if not self.has_ended:
+            for grant in self._grants:
+                grant.pause()
+
+    async def resume(self) -> float | None:
+        """Is `renew` in the event loop."""
+        self._renewing = self._renewing or asyncio.Lock()
+        async with self._renewing:
+            # In one order, or two attempts could each keep the slot that the other one needs.
+            for grant in sorted(self._grants, key=_Grant.rank):
+                if not await grant.resume():
+                    return grant.free_in
+        return None
 
 
 class _Grant:
-    """The slot of one rate, from the store's reply until the attempt begins."""
+    """The slot of one rate, from the store's reply until the attempt has all that it needs."""
 
     def __init__(self, claim: Claim, places: Places, step: str, slot: Slot) -> None:
         self._claim = claim
@@ -69,8 +143,34 @@ class _Grant:
         self._step = step
         self._slot = slot
         self._granted_at = claim.monotonic()
+        self._waits_since = self._granted_at
+        self._tolerated = min(_TOLERATED_SHARE * period_of(slot), _LONGEST_TOLERATED)
+        self._has_slot = True
+        self.free_in = 0.0  # seconds, by the store's last refusal
         self._rate = id(places), slot.name
         _unused.setdefault(self._rate, {})[self] = None
+
+    def rank(self) -> tuple[float, str]:
+        """Sorts the longest period first, since a short one would end during that wait."""
+        return -period_of(self._slot), self._slot.name
+
+    def pause(self) -> None:
+        """Lets other steps take the slot over again."""
+        self._waits_since = self._claim.monotonic()
+        _unused.setdefault(self._rate, {})[self] = None
+
+    async def resume(self) -> bool:
+        """Is `use` after `pause`. A slot that has not ended is replaced without a gap."""
+        self.unlist()
+        if self._has_slot and self._claim.monotonic() - self._waits_since <= self._tolerated:
+            return True
+        old = self._slot
+        if not self._has_slot or self._age >= period_of(old) - self._tolerated:
+            return await self._replace()
+        self._slot = renumbered(old)
+        await self._enter(_UNLIMITED)
+        await self._claim.insist(self._step, partial(give_back, self._claim, [old]))
+        return True
 
     def unlist(self) -> None:
         """Keeps other steps from taking the slot over."""
@@ -82,15 +182,17 @@ class _Grant:
     async def give_back(self) -> None:
         """Ends the slot, under which nothing has begun."""
         self.unlist()
+        self._has_slot = False
         await self._claim.insist(self._step, partial(give_back, self._claim, [self._slot]))
 
     async def use(self) -> bool:
         """Returns whether the attempt may begin now. A late attempt gets a new slot for the old."""
-        is_taken_over = self not in _unused.get(self._rate, ())
-        tolerated = min(_TOLERATED_SHARE * period_of(self._slot), _LONGEST_TOLERATED)
-        if self._age <= tolerated and not is_taken_over:
+        if self._has_slot and self._age <= self._tolerated:
             self.unlist()
             return True
+        return await self._replace()
+
+    async def _replace(self) -> bool:
         await self.give_back()
         self._slot = renumbered(self._slot)
         return await self._enter() or await self._take_over()
@@ -99,16 +201,21 @@ class _Grant:
     def _age(self) -> float:
         return self._claim.monotonic() - self._granted_at
 
-    async def _enter(self) -> bool:
+    async def _enter(self, most: int | None = None) -> bool:
         """Takes the slot past the wait list, in which the step has had its turn."""
         holder, slot = self._claim.holder, self._slot
         enter = partial(
-            self._places.enter, holder, slot.name, slot.step, most=slot.most, keep=slot.keep
+            self._places.enter, holder, slot.name, slot.step, most=most or slot.most, keep=slot.keep
         )
-        return await self._claim.insist(self._step, enter) is None
+        if (after := await self._claim.insist(self._step, enter)) is not None:
+            self.free_in = after.total_seconds()
+            return False
+        self._has_slot = True
+        self._granted_at = self._waits_since = self._claim.monotonic()
+        return True
 
     async def _take_over(self) -> bool:
-        """Takes the slot of a later step that still waits for its thread.
+        """Takes the slot of a later step that still waits for its thread or connection.
 
         If each wait is longer than the period, such steps have all slots, and none would begin.
         Test: `test_twin_a_backlog_moves_although_each_step_waits_for_a_thread`.
@@ -117,5 +224,6 @@ class _Grant:
         if latest is None or latest._age >= period_of(self._slot):
             return False
         latest.unlist()
+        latest._has_slot = False
         await self._claim.insist(self._step, partial(give_back, latest._claim, [latest._slot]))
         return await self._enter()

@@ -11,13 +11,15 @@ from asgiref.sync import sync_to_async
 from django.db import connection, connections
 
 from durable_core import Retry, Run, StepFailed, in_thread
-from durable_flow import workflow
+from durable_flow import Limit, workflow
 from durable_flow.django import _connection_limit
 
 ONCE = Retry(attempts=1)
 
 if most := os.environ.get("MAX_CONNECTIONS"):
     _connection_limit._DEFAULT_CONNECTIONS = int(most)
+if seconds := os.environ.get("LONG_WAIT"):
+    _connection_limit._LONG_WAIT = float(seconds)
 if os.environ.get("IMPATIENT"):
     _connection_limit._WARN_AFTER = 0.0
     _connection_limit._GIVE_UP_AFTER = 0.5
@@ -47,6 +49,20 @@ async def query(run: Run, kind: str) -> int:
     if kind == "plain":
         return await run.step("query", plain, retry=ONCE)
     return await run.step("query", awaited, kind, retry=ONCE)
+
+
+@workflow
+async def mail(run: Run, kind: str) -> float:
+    def send() -> float:
+        Path(f"began {run.workflow[-1]}").touch()
+        plain()
+        return time.time()
+
+    async def send_async() -> float:
+        return await sync_to_async(send)()
+
+    function = send if kind == "plain" else send_async
+    return await run.step("send", function, limit=Limit("mail", per_second=2), retry=ONCE)
 
 
 def count_waiting() -> int:
