@@ -140,7 +140,12 @@ def schedule(client, job, arguments):
 @pytest.mark.parametrize("start", [start_many, start_child, schedule])
 @pytest.mark.parametrize(
     ("declared", "value"),
-    [(object, PRICE), (dict, {"lines": [PRICE]}), (Event, Event({"net": PRICE}))],
+    [
+        (object, PRICE),
+        (Priced, {"price": PRICE, "tax": PRICE}),
+        (dict, {"lines": [PRICE]}),
+        (Event, Event({"net": PRICE})),
+    ],
 )
 def test_a_start_warns_once_of_a_lost_type(client, caplog, start, declared, value):
     start(client, job_taking(client, declared), {"one": value})

@@ -4,13 +4,15 @@
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
-from typing import cast
+from contextlib import suppress
+from typing import Literal, cast, get_args, get_origin
 
 from durable_core import keys
 from durable_core._flow import SCALARS
 from durable_core._flow.values import (
     Comparison,
     Path,
+    annotation_of,
     class_of,
     fields_of,
     members_of,
@@ -18,14 +20,39 @@ from durable_core._flow.values import (
 )
 
 _CONTAINERS = (dict, list, tuple, set, frozenset)
+_MOST_TYPES = 200  # a generic alias can expand without end
+
+
+def is_open(annotation: object, seen: list[object]) -> bool:
+    """Returns whether a type may have an undeclared part, such as another key of a `TypedDict`."""
+    if annotation is Ellipsis or annotation in seen:
+        return False
+    seen.append(annotation)
+    try:
+        members = members_of(annotation)
+        return len(seen) > _MOST_TYPES or any(_is_open_member(one, seen) for one in members)
+    except Exception:  # an annotation that cannot be evaluated, which its reader reports
+        return True
+
+
+def _is_open_member(member: object, seen: list[object]) -> bool:
+    if get_origin(member) is Literal:
+        return False
+    kind = class_of(member)
+    if (fields := fields_of(kind)) is not None:
+        return any(is_open(annotation_of(kind, field.name), seen) for field in fields)
+    if parts := get_args(member):
+        return any(is_open(part, seen) for part in parts)
+    return kind is object or (issubclass(kind, Iterable) and not issubclass(kind, (str, bytes)))
 
 
 def warn_of_undeclared(workflow: str, declared: object, given: object, read: object) -> None:
     """Logs core's warning, which a worker in the same process then does not repeat."""
-    if not (converted := list(_converted(given, read, Path(None, "the value")))):
-        return
+    with suppress(Exception):  # of a class's own `__eq__`, or of a back reference
+        if given == read:
+            return
     comparison = Comparison(declared)
-    for path, part, read_part in converted:
+    for path, part, read_part in _converted(given, read, Path(None, "the value")):
         # a `UUID` for a declared `str` arrives as the job wants it
         if type(read_part) is dict or _is_free_form(comparison.annotations_at(path)):
             comparison.untyped.append((path, part))
