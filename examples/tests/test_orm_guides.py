@@ -109,6 +109,8 @@ def project_for(request, tmp_path, tmp_path_factory):
 JOB_RECIPES = """# shop/tests.py, at the end
 from asgiref.sync import sync_to_async
 
+from durable_flow.django.testing import InMemoryWorker
+from shop.tasks import deliver, follow_rates
 from shop.tasks import collect_all, on_change, on_invoice_due, reindex, remind, set_reminder, verify
 
 DAY = timedelta(days=1)
@@ -190,6 +192,23 @@ class RecipeTest(TestCase):
 
     def test_a_missed_deadline_is_reviewed(self):
         self.check_review(without_workers=2 * DAY)
+
+    def test_a_rate_changes_for_waiting_jobs_and_spares_other_tenants(self):
+        def delivered_after(seconds, **loading):
+            with mock.patch("shop.tasks.load_rates", **loading), follow_rates(None):
+                worker.settle()
+                for _ in range(seconds // 10):
+                    worker.advance(timedelta(seconds=10))
+            return sum(handle.result() is not None for handle in handles)
+
+        with InMemoryWorker(deliver) as worker:
+            handles = [deliver.delay("acme", event) for event in range(30)]
+            other = deliver.delay("other", 1)
+            assert delivered_after(30, return_value={"acme": 5}) == 5
+            assert other.result() is not None
+            assert delivered_after(60, return_value={"acme": 2}) == 7
+            assert delivered_after(60, side_effect=OSError) == 9
+            assert delivered_after(70, return_value={}) == 30
 """
 MOVE_IN_THE_DATABASE = """# move.py
 from datetime import timedelta
