@@ -58,6 +58,11 @@ class SagaPass:
         return self._calls.state.is_over
 
     @property
+    def is_suspended(self) -> bool:
+        """Whether the pass ends at a wait, or at the backoff of a step."""
+        return bool(self._calls.state.suspended)
+
+    @property
     def is_quiet(self) -> bool:
         """Whether no task is about to run."""
         return self._calls.lane.is_quiet

@@ -1,6 +1,6 @@
-"""Tells operators which undos a failed pass leaves owed: in the history, and in the log."""
+"""Tells operators which undos a pass leaves owed when it fails or waits."""
 
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 from contextlib import suppress
 
 from durable_core import keys
@@ -8,6 +8,7 @@ from durable_core._flow.engine import SagaPass, mark_caution
 from durable_core._flow.history import command_line
 from durable_core.errors import DurableError
 from durable_flow._history.sagas import (
+    WAITED,
     OpenBlock,
     describe_cancel,
     describe_open,
@@ -44,6 +45,17 @@ async def report_owed(
     if changes and not active.is_run_by_tool:
         with suppress(DurableError):  # a store's size limit must not replace the error
             await records.note(next_open_key(records), changes)
+
+
+async def note_waiting(active: SagaPass, first_undos: Sequence[str]) -> None:
+    """Records that the workflow waits inside these blocks. One marker stands for all of them."""
+    records = active.records
+    if not first_undos or any(WAITED + undo in records for undo in first_undos):
+        return
+    if keys.CANCEL in records or records.limits.records is not None:
+        return  # a note for operators must neither delay the undos nor use up a limit
+    with suppress(DurableError):
+        await records.note(WAITED + first_undos[0], None)
 
 
 def _advice(active: SagaPass, blocks: Collection[OpenBlock], *, is_reached: bool) -> str:

@@ -1,0 +1,96 @@
+"""A saga that retries before its `finish` is shown as one, and a deletion mentions its undos."""
+
+from contextlib import suppress
+from datetime import timedelta
+
+import pytest
+from desk import text_of
+
+from durable_core import Finished, GiveUp, Retry, SizeLimits, StepFailed, Worker, set_limits, start
+from durable_flow import Saga, Undone
+
+HOUR = timedelta(hours=1)
+SAID = "It has begun a saga, with undos such as 'undo: refund'"
+
+
+async def call(is_down: bool = False) -> None:
+    if is_down:
+        raise ConnectionError
+
+
+async def fail_once(run):
+    with suppress(StepFailed):
+        await run.step("coupon", call, True, failures=(ConnectionError,))
+
+
+async def views(desk):
+    page = text_of(await desk.page("workflow?id=order/1"))
+    return await desk.cli("show", "order/1"), page, await desk.cli("delete", "order/1", "--dry-run")
+
+
+@pytest.mark.parametrize("options", [{}, {"cache": None}], ids=["cache", "replay"])
+async def test_each_view_names_the_saga(desk, options):
+    async def order(run):
+        async with Saga(run) as saga:
+            saga.undo("refund", call)
+            await run.step("charge", call, True, retry=Retry.forever())
+            await saga.finish("ship", call)
+
+    await start(desk.store, "order/1")
+    await desk.settle([order], **options)
+    shown, page, question = await views(desk)
+    assert SAID in shown
+    for said in page, question:
+        assert f"{SAID}. Deleting runs no undo, unlike" in said
+
+
+@pytest.mark.parametrize("end", ["complete", "finish", "undone"])
+async def test_twin_a_block_that_has_ended_is_not_named_and_has_one_marker(desk, end):
+    async def order(run):
+        await fail_once(run)
+        with suppress(Undone):
+            async with Saga(run) as saga:
+                for name in "refund", "release":
+                    saga.undo(name, call)
+                    await run.sleep(f"before {name}", HOUR)
+                if end == "undone":
+                    raise GiveUp("sold out")
+                if end == "finish":
+                    await saga.finish("ship", call)
+        await run.awaiting("reviewed", bool)
+
+    await start(desk.store, "order/1")
+    worker = Worker(desk.store)
+    for _ in range(3):
+        await worker.settle([order])
+        desk.clock.advance(HOUR)
+    assert not any("has begun a saga" in said for said in await views(desk))
+    assert sum("saga-waits" in key for key in await desk.store.checkpointer.load("order/1")) == 1
+
+
+async def test_twin_a_saga_that_just_fits_a_limit_on_records_finishes(desk):
+    async def order(run):
+        async with Saga(run) as saga:
+            saga.undo("refund", call)
+            await fail_once(run)
+            await run.sleep("grace", HOUR)
+            await run.step("charge", call)
+
+    set_limits(desk.store, SizeLimits(records=4))
+    await start(desk.store, "order/1")
+    await desk.settle_rounds([order], 2, HOUR)
+    assert await desk.result("order/1") == Finished(None)
+
+
+async def test_the_deletion_of_a_healthy_saga_mentions_undos_too(desk):
+    async def order(run):
+        async with Saga(run) as saga:
+            saga.undo("refund", call)
+            await run.awaiting("approved", bool)
+
+    await start(desk.store, "order/1")
+    assert "undo" not in await desk.cli("delete", "order/1", "--dry-run")
+    await desk.settle([order])
+    _, page, question = await views(desk)
+    assert "a saga's undos" in page
+    assert "no undo of a saga, unlike `durable cancel order/1`" in question
