@@ -20,13 +20,15 @@ def _select(names, patterns):
 
 
 _NOT_PROMISED = [
-    # reviving.md: an arrival runs a step with no option early, and `make_due` uses up an attempt
+    # RUN-WORK-ARRIVAL: an arrival runs a step with no option early
     crossed("worker_backoff", "messages signals children requests*"),
+    # RUN-WORK-THROTTLE-URGENT: so do `make_due` and `cancel`, and by RUN-WORK-RETRY that counts
     crossed("worker_* deadline_with_no_option", "make_due cancel_*"),
-    # parallel.md, rate-limits.md: a new record or a wait for a slot resets the worker's count
+    # RUN-WORK-RETRY: a new record or a wait for a slot resets the worker's count
     crossed("worker_*", "beside_* busy_*"),
-    # cancellation.md: a shield does not hold at a wait, and `finally` protects only steps
+    # RUN-CANCEL-SHIELD-OUTSIDE: a shield does not hold at a wait
     crossed("*_a_wait debounce_*", "cancel_in_*"),
+    # RUN-CANCEL-CLEANUP: `finally` protects only steps
     crossed("sleep child_*", "cancel_in_finally"),
     # after a cancellation, a timer does not end a protected backoff or wait for a slot
     crossed("timer_around_retries timer_around_a_limit", "cancel_in_*"),
@@ -34,9 +36,9 @@ _NOT_PROMISED = [
     crossed("child_deadline", "cancel_in_a_shield"),
     # RUN-HOLD-CANCEL: no hold begins while another branch is inside one
     crossed("slots_of_holds", "cancel_in_finally"),
-    # replay.md: until the first suspension, a timer is only in memory
+    # RUN-SUSPEND-TIMED: until the first suspension, a timer is only in memory
     crossed("timer_around_a_step", "restarts"),
-    # slots.md: a waiter in a paused queue keeps a slot idle
+    # RUN-STEP-ABSENT: a waiter in a paused queue keeps a slot idle for a while
     crossed("slots*", "paused_*"),
 ]
 
