@@ -267,9 +267,16 @@ async def test_a_form_runs_and_passes_a_crash_test_without_a_warning(agency, for
 
 @pytest.fixture
 async def approved_trip(agency):
-    page = Page("../reference/replay")
-    page["find_flight"] = agency.do
-    assert await agency.start(page["approved_trip"], "flight") is None
+    page = Page("../reference/known-limitations")
+
+    @workflow
+    async def trip(run: Run) -> None:
+        outcomes = await asyncio.gather(
+            agency.step(run, "flight"), run.awaiting("approved", bool), return_exceptions=True
+        )
+        page["raise_exceptions"](outcomes)
+
+    assert await agency.start(trip) is None
     return page
 
 

@@ -63,7 +63,7 @@ async def test_the_graph_survives_a_crash():
 async def test_the_check_for_signals_during_steps_accepts_the_campaign():
     page = await asyncio.to_thread(Page, "../reference/tests")  # it runs event loops
     check = page["no_mail_after_stop"]
-    campaign = Page("../reference/replay")["campaign"]
+    campaign = Page("parallel")["campaign"]
     addresses = ["ada", "bob", "eve"]
     await crash_everywhere(
         campaign, {"stop": True}, value=addresses, during_steps=True, check=check

@@ -1,4 +1,4 @@
-"""The programs of Known limitations end as that page says, and so do their remedies."""
+"""Programs that run into a known limitation end as the manual says, and so do the remedies."""
 
 import re
 from textwrap import indent
@@ -14,7 +14,7 @@ from examples.tests.reference_shop import ReferenceShop
 
 @pytest.fixture
 def shop(durable):
-    return ReferenceShop("known-limitations", durable)
+    return ReferenceShop("limited_programs.py", durable)
 
 
 async def test_a_retry_ships_a_refunded_order(shop):
@@ -164,13 +164,13 @@ async def test_an_added_call_ends_a_cleanup(shop, is_inside, sent):
 @pytest.mark.parametrize(
     ("name", "function", "success"),
     [
-        ("known-limitations", "checkout", "shipped"),
+        ("limited_programs.py", "checkout", "shipped"),
         ("by-hand", "purchase", True),
         ("by-hand", "purchase_by_hand", True),
     ],
 )
 async def test_a_remedy_that_moves_money_is_all_or_nothing(name, function, success):
-    page = Page(f"../reference/{name}")
+    page = ReferenceShop(name, store=None).page
 
     async def scenario(sim):
         effects = Effects(page, keyed=["charge", "ship"], undos=["refund"])
