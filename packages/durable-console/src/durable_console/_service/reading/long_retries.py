@@ -16,7 +16,7 @@ from durable_console._service.reading import other_queues
 from durable_console._service.reading.catalogs import name_catalog
 from durable_console._service.reading.queries import name_of
 from durable_core import NotParsed, Store
-from durable_core.contract import Listed, State
+from durable_core.contract import Listed
 from durable_flow._history.streaks import estimate_pass_streak, read_step_streak
 
 LONG = timedelta(hours=2)
@@ -25,7 +25,6 @@ LONG = timedelta(hours=2)
 _PAGE = 200
 _PAGES_IN_FULL = 5  # after these, a name that fills a page gets no other
 _MOST_PAGES = 20
-_DURING_ATTEMPT: tuple[State, ...] = "due", "running"
 _MOST_HISTORIES = 50
 
 
@@ -45,11 +44,13 @@ class LongRetries(NamedTuple):
 
 async def find_long_retries(store: Store, queue: str = "") -> LongRetries:
     """Searches all queues, or one."""
-    runs, are_all = await _sample(store, "retrying", queue, _MOST_PAGES)
+    runs, are_all = await _sample_retrying(store, queue)
     # attempts that end in a timeout may take longer than the waits between them
-    for state in _DURING_ATTEMPT:
-        first_page, _ = await _sample(store, state, queue, most_pages=1)
-        runs += first_page
+    runs += await store.due(await store.scheduler.now(), limit=_PAGE)
+    runs += await store.workflows(state="running", limit=_PAGE)
+    if queue:
+        own_queue = other_queues.own_queue(store) or queue
+        runs = [one for one in runs if queue == (one.other_queue or own_queue)]
     found: dict[str, LongRetry] = {}
     histories_left = _MOST_HISTORIES
     for one in _likeliest_first(runs):
@@ -79,23 +80,20 @@ def _likeliest_first(runs: Sequence[Listed]) -> Iterator[Listed]:
     return filter(None, chain.from_iterable(zip_longest(*by_name.values())))
 
 
-async def _sample(
-    store: Store, state: State, queue: str, most_pages: int
-) -> tuple[list[Listed], bool]:
-    """Returns the first runs of each name in a state, and whether those are all."""
+async def _sample_retrying(store: Store, queue: str) -> tuple[list[Listed], bool]:
+    """Returns the first retrying runs of each name, and whether those are all."""
     catalog = name_catalog(store)  # `workflows` may not know the states in other queues
-    own_queue = other_queues.own_queue(store) or queue
     runs: list[Listed] = []
     after: str | None = None
     has_skipped = False
-    for number in range(1, most_pages + 1):
+    for number in range(1, _MOST_PAGES + 1):
         if catalog is None:
-            page = await store.workflows(state=state, after=after, limit=_PAGE)
+            page = await store.workflows(state="retrying", after=after, limit=_PAGE)
         else:
             page = await catalog.workflows_by_name(
-                queue=queue or None, state=state, after=after, limit=_PAGE
+                queue=queue or None, state="retrying", after=after, limit=_PAGE
             )
-        runs += [one for one in page if queue in ("", one.other_queue or own_queue)]
+        runs += page
         if len(page) < _PAGE:
             return runs, not has_skipped
         after = page[-1].workflow
