@@ -1,0 +1,37 @@
+"""On Citus only the schema command applies an optional migration."""
+
+import psycopg
+import pytest
+
+from durable_core import start, start_many, status
+from durable_postgres import _migrations, _schema
+
+pytestmark = pytest.mark.nightly
+
+
+async def reports_migration(store):
+    return any("migration 14 is missing" in text for _, text in await store.diagnose())
+
+
+async def test_a_store_opens_beside_a_report_and_is_migrated_by_the_command(empty, monkeypatch):
+    required = _migrations.migrations()[: _migrations.LAST_FEATURE]
+    files = _migrations.DISTRIBUTED[: _migrations.DISTRIBUTED.index("shared_starts")]
+    with monkeypatch.context() as older:
+        older.setattr(_migrations, "migrations", lambda: required)
+        older.setattr(_schema, "DISTRIBUTED", files)
+        empty.query(_schema.printed(empty.schema, layout="citus"))
+
+    with psycopg.connect(empty.cluster.url) as report:
+        report.execute(f"SELECT count(*) FROM {empty.schema}.workflow_overview")
+        async with empty.open() as store:
+            await start_many(store, {"order/1": 1, "order/2": 2})
+    async with empty.open() as store:
+        assert await reports_migration(store)
+
+    empty.query(_schema.printed(empty.schema, layout="citus"))
+    async with empty.open() as store:
+        assert not await reports_migration(store)
+        await start_many(store, {"order/2": 2, "order/3": 3})
+        await store.checkpointer.supply("order/4", "input", 4)
+        await start(store, "order/4", 4)
+        assert (await status(store, "order/4")).state == "due"
