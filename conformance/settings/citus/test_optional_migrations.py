@@ -14,7 +14,7 @@ async def reports_migration(store):
 
 
 async def test_a_store_opens_beside_a_report_and_is_migrated_by_the_command(empty, monkeypatch):
-    required = _migrations.migrations()[: _migrations.LAST_FEATURE]
+    required = _migrations.migrations()[: _migrations.expected_version()]
     files = _migrations.DISTRIBUTED[: _migrations.DISTRIBUTED.index("shared_starts")]
     with monkeypatch.context() as older:
         older.setattr(_migrations, "migrations", lambda: required)

@@ -6,7 +6,7 @@ import pytest
 
 from durable_core import start_many
 from durable_postgres import PostgresDurable, _schema
-from durable_postgres._migrations import LAST_FEATURE, latest_version
+from durable_postgres._migrations import expected_version, latest_version
 
 GRANTS = """
 GRANT SELECT ON ALL TABLES IN SCHEMA public TO {role};
@@ -21,7 +21,7 @@ CREATE EVENT TRIGGER refuse ON ddl_command_start EXECUTE FUNCTION refuse()
 @pytest.fixture(autouse=True)
 def older_schema(durable, operator):
     operator.execute("DROP FUNCTION workflow_start_all_v1")
-    operator.execute("DELETE FROM workflow_schema WHERE version > %s", (LAST_FEATURE,))
+    operator.execute("DELETE FROM workflow_schema WHERE version > %s", (expected_version(),))
 
 
 @pytest.fixture
@@ -56,7 +56,7 @@ async def test_a_role_that_may_not_create_does_not_try(make_pool, operator, role
     if owns_tables:
         operator.execute(f"ALTER TABLE workflow_schema OWNER TO {role}")
     async with make_pool(user=role) as pool:
-        assert await version_after_starts(pool) == LAST_FEATURE
+        assert await version_after_starts(pool) == expected_version()
 
 
 @pytest.mark.usefixtures("no_attempt")
@@ -68,14 +68,14 @@ async def test_a_read_only_session_does_not_try(make_pool):
 
 async def test_the_store_opens_if_the_server_refuses_it(pool, operator):
     operator.execute(FREEZE)
-    assert await version_after_starts(pool) == LAST_FEATURE
+    assert await version_after_starts(pool) == expected_version()
 
 
 @pytest.mark.slow
 async def test_the_store_opens_if_it_would_have_to_wait(pool, operator):
     with operator.transaction():
         operator.execute("LOCK workflow_schema IN SHARE MODE")
-        assert await version_after_starts(pool) == LAST_FEATURE
+        assert await version_after_starts(pool) == expected_version()
 
 
 @pytest.mark.parametrize(("create", "verdicts"), [(False, ["warning"]), (True, [])])
