@@ -116,6 +116,18 @@ def test_the_benchmark_of_citus_prints_its_tables() -> None:
     assert "| `transact` that writes another node | 2 |" in found
 
 
+@pytest.mark.nightly
+@pytest.mark.timeout(600)
+@pytest.mark.skipif(sys.platform != "linux", reason="it reads CPU times from /proc")
+def test_the_benchmark_of_scaling_has_a_row_for_each_server() -> None:
+    with or_say_so(servers.citus(workers=1)):
+        pass  # skips where there is no Citus
+    options = ["--workers=1", "--rounds=1", "--size=2"]
+    command = [sys.executable, "-m", "conformance.benchmarks.scaling", *options]
+    found = subprocess.check_output(command, text=True)
+    assert [found.count(f"| {name}") for name in ("Postgres", "Citus", "Redis")] == [1, 3, 4]
+
+
 @pytest.mark.slow
 def test_the_benchmark_of_tenants_prints_its_count() -> None:
     """The first jobs of the backlog do not end in time, so the limit decides the count."""

@@ -47,6 +47,7 @@ CALLS = {
     "send": lambda store, workflow: send(store, workflow, 1),
     "repeated start": start,
     "result": result,
+    "wait": lambda store, workflow: result(store, workflow, wait=timedelta(seconds=1)),
     "revive": revive,
     "cancel": cancel,
 }
@@ -62,6 +63,16 @@ async def test_a_call_for_one_workflow_reaches_one_shard(shop, call):
         with measured(shop) as cost:
             await CALLS[call](store, "order/1")
     assert len(cost.shards) <= 1
+
+
+@pytest.mark.parametrize("call", ["signal", "send", "repeated start"])
+async def test_a_call_in_a_transaction_reaches_one_shard(shop, call):
+    async with shop.open() as store:
+        await start(store, "order/1")
+        with measured(shop) as cost:
+            async with shop.transaction() as connection:
+                await CALLS[call](store.joined(connection), "order/1")
+    assert len(cost.shards) == 1
 
 
 async def test_the_entry_of_an_expired_lease_is_as_listed(shop):
