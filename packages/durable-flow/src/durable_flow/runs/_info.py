@@ -52,7 +52,9 @@ class RunInfo(Generic[Input_co, Result_co]):
     Attributes:
         id: The id of the workflow.
         key: The part of the id after the name.
-        status: How the run has ended, or "open".
+        status: How the run has ended, or "open". A cancelled run is "open" during its cleanup, and
+            has "succeeded" if it catches the cancellation and returns. Only its own `deadline=`
+            makes it "timed_out". The `timeout=` of a step or a job makes it "failed".
         started: When the run was started. `Again` may renew this time.
         ended: When the run ended, or `None`. A split store does not have the time of a failure.
         reason: Why the run has failed or was cancelled, or the last failure of an open run.
