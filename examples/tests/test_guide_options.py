@@ -14,7 +14,7 @@ from examples.tests.pages import Flaky, Page, settled
 async def test_a_statement_needs_only_the_workers_of_its_queue():
     memory = Memory(ManualClock())
     store = MemoryDurable(memory=memory)
-    page = Page("starting")
+    page = Page("schedules")
     statement = page["statement"]
     await page["bill_monthly"](store, "acme")
     await trigger(store, statement, key="acme")

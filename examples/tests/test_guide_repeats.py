@@ -35,7 +35,7 @@ def forgetful_store(monkeypatch):
 
 @pytest.fixture
 def page():
-    return Page("signals")
+    return Page("signals", "messages")
 
 
 def keep_by_key(page, name):
@@ -152,6 +152,20 @@ async def test_each_event_is_applied_once(page, sender, customer, skip):
         assert list(applied) == ["a", "b", "c"]
 
     await simulate(scenario, [page["single_event"], page["in_order"]], skip=skip)
+
+
+@with_and_without_faults
+async def test_a_basket_reserves_each_item_once(page, skip):
+    async def scenario(sim):
+        reserved = keep_by_key(page, "reserve")
+        await page["basket"].start(sim.store, 1)
+        for item in "tea", "milk", "tea":
+            await page["add_item"](sim.store, 1, item, f"request for {item}")
+        await sim.run(until=6 * HOUR)
+        assert list(reserved) == ["tea", "milk"]
+        assert await page["basket"].result(sim.store, 1) == Finished(["tea", "milk"])
+
+    await simulate(scenario, [page["basket"]], skip=skip)
 
 
 async def test_a_deleted_id_tells_new_requests_from_old_ones(page, durable):

@@ -15,8 +15,9 @@ NO_HANDLERS = re.compile(r"main|scenario|late_confirmation|test_\w+|rename")
 # The senders of each source, under the file whose tests repeat their requests.
 TESTED = {
     "test_guide_repeats.py": {
-        "signals.md": "decide payment_webhook decide_request rent_paid add_item on_single_event "
-        "on_event keep_receipt book add_row document_changed",
+        "signals.md": "decide payment_webhook decide_request rent_paid",
+        "messages.md": "add_item on_single_event on_event keep_receipt book add_row "
+        "document_changed",
         "cancellation.md": "cancel_order",
         "runs.md": "place_order",
         "sagas.md": "place_order",
