@@ -273,6 +273,7 @@ _DETAILS = (
     Row(2, "DUR-FAIL-SAID", "failure", _id).after("fail", "pause"),
     Row(2, "TAG-KEPT", "tags_of", _id),
     Row(1, "CAT-QUEUE", "locate", _id),
+    Row(1, "CAT-LOOKUP", "look_up", _id),
     Row(1, "CAT-LIST", "is_listed", _id),
 )
 _LISTS = (

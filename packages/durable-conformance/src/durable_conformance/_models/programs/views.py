@@ -16,6 +16,7 @@ from durable_core.contract import Listed, Value
 ROUNDING = timedelta(milliseconds=1)
 
 _PAGES = ("workflows", "queue_workflows", "workflows_by_name", "taken_workflows", "recent", "due")
+_OF_OWN_QUEUE = ("workflows", "look_up", "recent")  # these may not know the wakeups of another
 _TOTALS = ("ended", "workers", "queues", "counts_by_name")
 
 
@@ -28,7 +29,7 @@ def view(freedoms: Freedoms, call: Call, answer: Dynamic) -> object:
     match call.method:
         case "checkpointer.load" | "checkpointer.history" | "checkpointer.excerpt":
             return in_order(answer)
-        case "locate":
+        case "locate" | "look_up":
             return answer and _row(freedoms, call, answer)
         case "newest":
             return sorted((workflow, at) for at, workflow in answer)
@@ -113,7 +114,7 @@ def _decided_fields(freedoms: Freedoms, call: Call, row: Listed) -> Iterator[str
         yield from ("state", "waiting", "reason")
         if not freedoms.abilities.is_split:
             yield "moved"
-    elif freedoms.model.is_foreign(call, workflow) and call.method in ("workflows", "recent"):
+    elif freedoms.model.is_foreign(call, workflow) and call.method in _OF_OWN_QUEUE:
         if state.ledger.queue or reference.given_up(state):
             yield "other_queue"
     elif not freedoms.is_vague(workflow):
