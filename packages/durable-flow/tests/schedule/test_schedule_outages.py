@@ -64,6 +64,21 @@ async def test_a_schedule_outlasts_a_store_that_refuses_its_own_writes(write):
     assert runs
 
 
+@pytest.mark.parametrize("delay", [SECOND, None])
+async def test_the_policy_of_the_worker_needs_only_again_in(delay):
+    class Constant:
+        def again_in(self, failures, error):
+            return delay
+
+    shop, functions = await hourly()
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(_round, "start", raising(ConnectionError))
+        await shop.settle(functions, HOUR, retry=Constant())
+    assert "the shard refuses" in (await status(shop.store, "schedule:job")).reason
+    await shop.settle(functions, delay or 15 * SECOND)
+    assert shop.log
+
+
 async def test_twin_a_mistake_still_fails_a_schedule(monkeypatch):
     shop, functions = await hourly()
     monkeypatch.setattr(_round, "start", raising(ValueError))
