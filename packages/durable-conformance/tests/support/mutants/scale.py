@@ -5,7 +5,7 @@ import asyncio
 from dataclasses import replace
 from datetime import timedelta
 
-from mutants.registry import ledger, listed, mutant, records, woken
+from mutants.registry import listed, mutant, records, woken
 from mutants.store import Checkpointer, Datastore, Durable, Scheduler
 from mutants.together import change
 
@@ -22,12 +22,10 @@ def removes_a_page_first(old, self, *arguments, **options):
     return old(self, *arguments, **options)
 
 
-async def leaves_a_long_stream(old, self, workflow):
-    stream = self.memory.see(workflow).ledger.stream
-    count = await old(self, workflow)
-    if len(stream) > 1_000:
-        change(self, workflow, lambda state: ledger(state, stream=stream))
-    return count
+def leaves_a_long_stream(old, self, workflow, before, after, now):
+    old(self, workflow, before, after, now)
+    if len(before.stream) > 1_000 and not after.stream:
+        self._ledgers[workflow] = replace(after, stream=before.stream)
 
 
 def expires_only_short_histories(old, self, workflow, kept, now):
@@ -47,7 +45,9 @@ for owner, methods in {
     for method in methods:
         text = f"{owner.__name__}.{method} takes two commits for a long history"
         mutant("ANY-WHOLE-LARGE", text, owner, **{method: removes_a_page_first})
-mutant("ANY-WHOLE-LARGE", "delete leaves a long stream", Durable, delete=leaves_a_long_stream)
+mutant(
+    "ANY-WHOLE-LARGE", "delete leaves a long stream", Datastore, _keep_ledger=leaves_a_long_stream
+)
 mutant(
     "ANY-WHOLE-LARGE",
     "a long history outlasts its retention",
