@@ -4,7 +4,7 @@ import re
 from dataclasses import dataclass, field
 from datetime import date, datetime
 from decimal import Decimal
-from typing import Any, ClassVar, TypedDict
+from typing import Any, ClassVar, Generic, TypedDict, TypeVar
 from uuid import UUID, uuid4
 from zoneinfo import ZoneInfo
 
@@ -14,6 +14,7 @@ from pydantic import BaseModel
 from durable_core.errors import Misconfigured, NotEncodable
 from durable_flow import BlockingClient, Run, Worker, eager, workflow
 
+T = TypeVar("T")
 PRICE = Decimal("9.90")
 LOCAL = datetime(2027, 3, 1, tzinfo=ZoneInfo("Europe/Berlin"))
 
@@ -25,6 +26,19 @@ class Event:
 
 class Model(BaseModel):
     extra: dict[str, Any]
+
+
+class OpenModel(BaseModel, extra="allow"):
+    count: int = 1
+
+
+class Page(TypedDict, Generic[T]):
+    first: T
+
+
+@dataclass
+class Box(Generic[T]):
+    content: T
 
 
 class Priced(TypedDict):
@@ -145,6 +159,9 @@ def schedule(client, job, arguments):
         (Priced, {"price": PRICE, "tax": PRICE}),
         (dict, {"lines": [PRICE]}),
         (Event, Event({"net": PRICE})),
+        (OpenModel, {"net": PRICE}),
+        (Page[int], {"first": 1, "net": PRICE}),
+        (Box, Box(PRICE)),
     ],
 )
 def test_a_start_warns_once_of_a_lost_type(client, caplog, start, declared, value):
@@ -166,6 +183,8 @@ def test_delay_warns_of_a_type_that_a_dict_for_a_class_loses(client, caplog, dec
         (Decimal, "9.90"),
         (Money, {"amount": PRICE}),
         (set[Decimal], {PRICE}),
+        (tuple[Box[Decimal], Page[Decimal]], [Box(PRICE), {"first": PRICE}]),
+        (OpenModel, {"note": "tea"}),
         (object, {"pair": (1, 2)}),
     ],
 )

@@ -5,7 +5,7 @@
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
 from contextlib import suppress
-from typing import Literal, cast, get_args, get_origin
+from typing import Generic, Literal, cast, get_args, get_origin
 
 from durable_core import keys
 from durable_core._flow import SCALARS
@@ -18,6 +18,7 @@ from durable_core._flow.values import (
     members_of,
     warn_of_losses,
 )
+from durable_flow.jobs._values import kept_fields
 
 _CONTAINERS = (dict, list, tuple, set, frozenset)
 _MOST_TYPES = 200  # a generic alias can expand without end
@@ -39,11 +40,19 @@ def _is_open_member(member: object, seen: list[object]) -> bool:
     if get_origin(member) is Literal:
         return False
     kind = class_of(member)
+    if _keeps_other_keys(kind):
+        return True
     if (fields := fields_of(kind)) is not None:
         return any(is_open(annotation_of(kind, field.name), seen) for field in fields)
     if parts := get_args(member):
         return any(is_open(part, seen) for part in parts)
     return kind is object or (issubclass(kind, Iterable) and not issubclass(kind, (str, bytes)))
+
+
+def _keeps_other_keys(kind: type) -> bool:
+    """Returns whether this is a `TypedDict`, or a pydantic model with `extra="allow"`."""
+    config: Mapping[str, object] = getattr(kind, "model_config", {})
+    return hasattr(kind, "__required_keys__") or config.get("extra") == "allow"
 
 
 def warn_of_undeclared(workflow: str, declared: object, given: object, read: object) -> None:
@@ -65,10 +74,15 @@ def _is_free_form(annotations: Sequence[object]) -> bool:
 
 
 def _converted(given: object, read: object, path: Path) -> Iterator[tuple[Path, object, object]]:
-    """Yields each part that is read as plain JSON. The store's write checks inside instances."""
-    owner = type(read) if fields_of(type(read)) else None
+    """Yields each part that is read as plain JSON.
+
+    The store's write checks inside instances, but for a field whose type is a type variable.
+    """
+    fields = {field.name for field in fields_of(type(read)) or ()}
     for name, part, read_part in _paired(given, read):
-        if issubclass(type(part), _CONTAINERS):
+        owner = type(read) if name in fields else None
+        is_generic = Generic in type(part).__mro__ and type(read_part) is type(part)
+        if is_generic or issubclass(type(part), _CONTAINERS):
             yield from _converted(part, read_part, Path(path, name, owner))
         elif type(part) not in SCALARS:
             is_json = type(read_part) in SCALARS or type(read_part) is dict
@@ -83,15 +97,17 @@ def _paired(given: object, read: object) -> Iterable[tuple[object, object, objec
         if isinstance(read, dict):
             after = cast("Mapping[object, object]", read)
             return [(key, part, after[key]) for key, part in members.items() if key in after]
-        return [
+        fields = [
             (field.name, members[key], getattr(read, field.name, None))
             for field in fields_of(type(read)) or ()
             for key in members.keys() & {field.name, field.key}
         ]
+        return [*fields, *_paired(members, getattr(read, "__pydantic_extra__", None) or {})]
     if isinstance(given, (list, tuple)) and isinstance(read, (list, tuple)):
         items, read_items = cast("Sequence[object]", given), cast("Sequence[object]", read)
         return zip(range(len(items)), items, read_items, strict=False)
     if isinstance(given, (set, frozenset)) and isinstance(read, (set, frozenset)):
         sent, got = cast("Set[object]", given), cast("Set[object]", read)
         return zip(range(len(sent)), sent - got, got - sent, strict=False)
-    return ()
+    names = kept_fields(type(read)) if type(read) is type(given) else ()
+    return [(name, getattr(given, name, None), getattr(read, name, None)) for name in names]
