@@ -2,6 +2,8 @@
 
 import asyncio
 import socket
+import subprocess
+import sys
 from collections.abc import AsyncGenerator, Iterator
 from contextlib import asynccontextmanager
 from datetime import timedelta
@@ -158,6 +160,39 @@ async def test_the_store_opens_and_transacts(url: str, silent: int) -> None:
         await store.arrive("w", "input", 1)
         (turn,) = await store.begin(LONG, LONG)
         assert f":{await store.checkpointer.transact(turn.holder, 'port', effect)}/" in url
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("command", "expected"), [("list", "order/1"), ("doctor", "its clock")])
+async def test_the_cli_gets_past_a_silent_address(
+    own: servers.PostgresServer, silent: int, command: str, expected: str
+) -> None:
+    """In its own process, and so with the default timeouts."""
+    pytest.importorskip("durable_console", reason="the CLI is a distribution of its own")
+    async with durable_postgres.open(own.url) as store:
+        await store.arrive("order/1", "input", 1)
+        (turn,) = await store.begin(LONG, LONG)
+        await store.finish(turn, "shipped")
+    both = own.url.replace("@", f"@{HOST}:{silent},") + f"?{PRIMARY}"
+    arguments = [sys.executable, "-m", "durable_console", command, "--store", both]
+    printed = await asyncio.to_thread(subprocess.check_output, arguments, text=True, timeout=100)
+    assert expected in printed
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("query", ["", "?connect_timeout=1000"])
+async def test_the_store_opens_on_a_single_host_that_is_slow_to_wake(
+    own: servers.PostgresServer, monkeypatch: pytest.MonkeyPatch, query: str
+) -> None:
+    """The user's timeout replaces a default that is too short."""
+    monkeypatch.setattr("durable_postgres._connection.OPENING", 0.0)
+    monkeypatch.setattr(_addresses, "_SLOW", 1000)  # only the first attempt can succeed
+    if query:
+        monkeypatch.setattr(_addresses, "_OWN_TIMEOUT", 2)
+    own.pause()
+    asyncio.get_running_loop().call_later(3, own.resume)
+    async with durable_postgres.open(own.url + query) as store:
+        assert (await store.arrive("w", "input", 1)).first
 
 
 @pytest.mark.slow
