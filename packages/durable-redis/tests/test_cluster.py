@@ -22,7 +22,7 @@ from durable_conformance.servers import Cluster, RedisServer, redis_cluster
 from durable_conformance.servers.fixtures import or_say_so
 from durable_core.contract import Pass
 from durable_core.errors import EffectTorn, Misconfigured
-from durable_redis import LuaEffect, RedisCheckpointer, RedisDurable, RedisScheduler, open
+from durable_redis import LuaEffect, RedisCheckpointer, RedisDurable, RedisScheduler, _server, open
 
 HOUR = timedelta(hours=1)
 NOW = timedelta(0)
@@ -505,3 +505,26 @@ async def test_an_effect_cannot_use_an_undeclared_key_of_another_slot(
                 LuaEffect(f"redis.call('INCR', KEYS[1]) {write}", [_counter(durable, "w")], [key]),
             )
         assert node.call("GET", key) is None
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("fault", ["killed", "silent", "wrong password", "no cluster"])
+async def test_without_a_usable_node_the_error_has_the_class_that_redis_py_raises(
+    own_redis: RedisServer, monkeypatch: pytest.MonkeyPatch, fault: str
+) -> None:
+    monkeypatch.setattr(_server, "PATIENCE", 0.0)
+    address = f"127.0.0.1:{own_redis.port}"
+    if fault == "killed":
+        own_redis.kill()
+    elif fault == "silent":
+        own_redis.pause()
+        address += "?socket_timeout=0.1&socket_connect_timeout=0.1"
+    elif fault == "wrong password":
+        address = f"app:wrong@{address}"
+    with pytest.raises(RedisClusterException) as expected:
+        async with RedisCluster.from_url(f"redis://{address}"):
+            pass
+    with pytest.raises(RedisClusterException) as raised:
+        async with open(f"redis+cluster://{address}", partitions=1):
+            pass
+    assert raised.type is expected.type

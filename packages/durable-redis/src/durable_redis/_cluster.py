@@ -16,6 +16,7 @@ from itertools import count
 from typing import TypeAlias, cast
 from weakref import WeakKeyDictionary
 
+from redis import exceptions
 from redis.asyncio.cluster import ClusterNode, RedisCluster
 from redis.crc import REDIS_CLUSTER_HASH_SLOTS, key_slot
 from redis.exceptions import ConnectionError as RedisConnectionError
@@ -126,7 +127,7 @@ class Cluster(Primaries):
                 except _ERRORS as error:
                     errors[node] = error
         node, first = next(iter(errors.items()))
-        raise RedisClusterException(
+        raise _error_class_for(first)(
             f"Redis Cluster cannot be connected: no node reports the slots ({node}: {first})"
         ) from first
 
@@ -185,3 +186,12 @@ class Cluster(Primaries):
                     route.cut()
         finally:
             self._silent.discard(node)
+
+
+def _error_class_for(cause: Exception) -> type[RedisClusterException]:
+    """Chooses as redis-py does, whose newer versions have a subclass for an outage."""
+    is_lost = isinstance(cause, (RedisConnectionError, exceptions.TimeoutError, OSError))
+    is_denied = isinstance(cause, (exceptions.AuthenticationError, exceptions.AuthorizationError))
+    if is_lost and not is_denied:
+        return getattr(exceptions, "RedisClusterUnreachableError", RedisClusterException)
+    return RedisClusterException
