@@ -189,6 +189,18 @@ async def test_the_client_of_an_application_gets_past_a_lost_sentinel(watched, l
         assert (await store.arrive("w", "input", 1)).first
 
 
+async def test_a_silent_sentinel_does_not_use_up_the_timeout_of_every_connection(
+    watched, monkeypatch
+):
+    monkeypatch.setattr("durable_redis._sentinels._GRACE", 1.5)
+    watched.sentinels[0].pause()
+    sentinels = Sentinel(watched.addresses, socket_timeout=1000)
+    client = sentinels.master_for(watched.name, socket_timeout=1, socket_connect_timeout=1)
+    async with client, RedisDurable(client) as store:
+        await store.arrive("w", "input", 1)
+    assert await records_on(watched.primary) == {"input": 1}
+
+
 async def test_an_application_may_find_the_primary_in_its_own_way(own_redis):
     class BehindNat(Sentinel):
         async def discover_master(self, service_name):

@@ -86,6 +86,7 @@ class Sentinels(Primaries):
         self._answers: dict[_Contact, _Report | Exception | None] = {}
         self._answered = asyncio.Event()
         self._outdated_at = math.inf
+        self._grace_ends_at = math.inf
         self._routes: WeakSet[_RouteToPrimary] = WeakSet()
 
     def route_to(self, node: str) -> Route:
@@ -153,7 +154,10 @@ class Sentinels(Primaries):
     async def _find_primary(self) -> Address:
         """Returns the primary's address. The connection that asks has a timeout."""
         await self._wait_until(lambda: bool(self._latest()) or self._have_all_answered(), None)
-        await self._wait_until(self._have_all_answered, _GRACE)
+        # All connections share one grace period, because their own timeout may be shorter.
+        now = time.monotonic()
+        self._grace_ends_at = min(self._grace_ends_at, now + _GRACE)
+        await self._wait_until(self._have_all_answered, self._grace_ends_at - now)
         latest = self._latest()
         if latest is None:
             raise self._explain_no_report()
