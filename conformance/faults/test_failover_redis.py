@@ -23,8 +23,8 @@ async def test_with_sentinel(fault: str) -> None:
     with servers.sentinel(down_after_ms=5000) as watched:
 
         def fail_over() -> None:
-            if fault == "planned":  # as the guide teaches it
-                watched.primary.call("CLIENT", "PAUSE", 10_000, "WRITE")
+            _replicate_everything(watched.primary, watched.replica)
+            if fault == "planned":  # with paused writes, as the guide teaches it
                 watched.sentinels[0].call("SENTINEL", "FAILOVER", watched.name)
             else:
                 _lose(watched.primary, fault)
@@ -46,12 +46,23 @@ async def test_on_a_cluster(fault: str) -> None:
             if fault == "planned":
                 replica.call("CLUSTER", "FAILOVER")
             else:
+                _replicate_everything(primary, replica)
                 _lose(primary, fault)
             _wait_for_promotion(replica)
 
         url = f"redis+cluster://127.0.0.1:{primary.port},127.0.0.1:{replica.port}"
         report = await run_through(url, fail_over, partitions=6)
     _check(f"Cluster, {fault}", report)
+
+
+def _replicate_everything(primary: RedisServer, replica: RedisServer) -> None:
+    """Pauses the writes and lets the replica catch up, so that any loss is the store's fault."""
+    primary.call("CLIENT", "PAUSE", 120_000, "WRITE")
+    written = int(primary.info("replication")["master_repl_offset"])
+    deadline = time.monotonic() + 60
+    while int(replica.info("replication")["slave_repl_offset"]) < written:
+        assert time.monotonic() < deadline, "the replica did not catch up"
+        time.sleep(0.01)
 
 
 def _lose(server: RedisServer, fault: str) -> None:
