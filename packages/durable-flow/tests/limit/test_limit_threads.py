@@ -146,8 +146,8 @@ async def test_twin_a_backlog_moves_although_each_step_waits_for_a_thread(durati
 class ShortOfConnections(Office):
     """Waits as Django's connections do, whose real threads `test_django_worker.py` tests."""
 
-    def __init__(self, limit, wait):
-        super().__init__(limit)
+    def __init__(self, limit, wait, **options):
+        super().__init__(limit, **options)
         self.wait = wait
 
     async def send(self) -> None:
@@ -186,3 +186,33 @@ async def test_twin_a_backlog_moves_although_each_step_waits_for_a_connection(wa
         await office.finish(40)
     assert office.most_within(0.9) == 2
     assert office.sent[-1] < 40
+
+
+@in_virtual_time
+async def test_twin_a_step_that_has_its_connection_in_time_does_not_time_out():
+    options = {"timeout": seconds(10), "retry": Retry(attempts=1)}
+    office = ShortOfConnections(RATE, lambda: max(9 - now(), 0), **options)
+    async with office.exporting([], mails=20):
+        await office.finish(20)
+    assert office.most_within(0.9) == 2
+
+
+@in_virtual_time
+async def test_a_step_that_hangs_after_a_wait_for_its_rate_times_out():
+    own_times = []
+
+    class Hanging(ShortOfConnections):
+        async def send(self) -> None:
+            for_connection = self.wait()
+            await super().send()
+            sent = now()
+            try:
+                await asyncio.sleep(100)
+            finally:
+                own_times.append(for_connection + now() - sent)
+
+    options = {"timeout": seconds(10), "retry": Retry(attempts=1)}
+    office = Hanging(RATE, lambda: max(9 - now(), 0), **options)
+    async with office.exporting([], mails=12):
+        await asyncio.sleep(60)
+    assert own_times == pytest.approx([10] * 12, abs=0.2)

@@ -8,9 +8,10 @@
 Reason for RUN-STEP-RATE-LATE: If steps took their thread first, a limit's backlog would fill a
 worker that has no free thread. If they kept their slots alive, that worker would stop all others.
 
-[RUN-STEP-RATE-CONNECTION] In a Django worker, the same holds after a wait of that length for the
-    attempt's first database connection. If the rate is used up, the function waits at its query,
-    and leaves the connection to others after a second. That wait counts towards its `timeout`.
+[RUN-STEP-RATE-CONNECTION] In a worker command, the same holds after a wait of that length for the
+    attempt's first connection of Django or SQLAlchemy. If the rate is used up, the function waits
+    at its query, and leaves the connection to others after a second. The wait for the rate does
+    not count towards its `timeout`.
 
 Reason for RUN-STEP-RATE-CONNECTION: The function has begun, so it cannot go back to the wait list.
 If steps took their connection first, those that never query would wait for one too.
@@ -19,11 +20,15 @@ If steps took their connection first, those that never query would wait for one 
 from __future__ import annotations
 
 import asyncio
+import os
+import threading
+import time
 from collections.abc import Awaitable, Callable, Sequence
 from concurrent import futures
 from contextlib import suppress
 from contextvars import ContextVar
 from functools import partial
+from typing import Protocol
 
 from durable_core.contract import KeptSlots, Places, Recorded, Slot, offers
 from durable_core.execution.limits import Call, Claim
@@ -33,6 +38,11 @@ _TOLERATED_SHARE = 0.1  # of a rate's period
 _LONGEST_TOLERATED = 1.0  # seconds
 _UNLIMITED = 2**31 - 1  # what every store can count
 _CHECK_EVERY = 1.0  # seconds, whether the attempt has ended
+_SHORT_PAUSE = 1.0  # seconds for which a step keeps its connection while it waits for its rate
+_LONGEST_PAUSE = 5.0  # seconds
+_GIVE_UP_AFTER = 3600.0  # seconds
+_BLOCKED_AFTER = 5.0  # seconds without a turn of the event loop
+_LEAST_EXTRA_TIME = 0.1  # seconds, so that the timer of a waiting step does not spin
 
 # The grants of this process whose attempts have not begun or wait for a connection, the oldest
 # first. The key is the `id` of the checkpointer, and the name of the rate.
@@ -58,6 +68,7 @@ async def attempt_within_rates(
         return await attempt()
     grants = [_Grant(claim, checkpointer, call.key, slot) for slot in rates]
     own = AttemptRates(grants)
+    call._take_extra_time = own.take_extra_time  # pyright: ignore[reportPrivateUsage]
     call._before_function = own.use  # pyright: ignore[reportPrivateUsage]
     try:
         recorded = await attempt()
@@ -67,13 +78,26 @@ async def attempt_within_rates(
         return None
     finally:
         own.has_ended = True
-        call._before_function = None  # pyright: ignore[reportPrivateUsage]
+        call._before_function = call._take_extra_time = None  # pyright: ignore[reportPrivateUsage]
         for grant in grants:
             grant.unlist()
 
 
+class Checkout(Protocol):
+    """A function's hold on one of a limited number of connections."""
+
+    def acquire(self) -> None:
+        """Waits for the connection, unless the function has it."""
+
+    def release(self) -> None:
+        """Leaves the connection to others."""
+
+    def wait(self, reply: futures.Future[float | None], seconds: float) -> None:
+        """Suspends the function until the future is done, or for so many seconds."""
+
+
 class AttemptRates:
-    """The rates of one attempt. Its threads call `note_wait` and `renew`.
+    """The rates of one attempt. Its threads call `note_wait` and `wait_for_slots`.
 
     Attributes:
         is_settled: Whether the attempt has had a connection, so that later waits do not count.
@@ -84,7 +108,12 @@ class AttemptRates:
         self.has_ended = False
         self._grants = grants
         self._loop = asyncio.get_running_loop()
+        self._process = os.getpid()
+        self._thread = threading.get_ident()
         self._has_waited = False
+        self._has_paused = False
+        self._held_since: float | None = None
+        self._extra_time = 0.0
         self._renewing: asyncio.Lock | None = None  # few attempts need one
 
     async def use(self) -> None:
@@ -98,39 +127,103 @@ class AttemptRates:
 
     def note_wait(self) -> None:
         """Says that the function waits for a connection, so that others may take its slots over."""
-        if not self._has_waited:
+        if not self._has_waited and os.getpid() == self._process:  # a fork has no event loop
             self._has_waited = True
-            with suppress(RuntimeError):  # the worker has ended, and has closed its loop
-                self._loop.call_soon_threadsafe(self._pause)
+            self._call_in_loop(self._pause)
 
-    def renew(self) -> float | None:
-        """Returns `None` if the function may go on, or else after how many seconds to ask again.
+    @property
+    def is_in_loop(self) -> bool:
+        """Whether the caller is in the thread of the worker's event loop, and so must not block."""
+        return threading.get_ident() == self._thread
 
-        Raises: `Fenced`.
+    def wait_for_slots(self, checkout: Checkout, error: Callable[[str], Exception]) -> None:
+        """Returns when the function has both its connection and the slots of its rates.
+
+        Raises: `Fenced`, or `error` if the step has ended or has waited for an hour.
         """
+        try:
+            self._ask_until_granted(checkout, error)
+        finally:
+            if self._has_waited:  # also after an error, which the function may catch
+                self._call_in_loop(self._end_hold)
+
+    def _ask_until_granted(self, checkout: Checkout, error: Callable[[str], Exception]) -> None:
+        """Keeps the connection in every other short pause.
+
+        Otherwise the slot could always go to another worker, while this function waits for its
+        connection again.
+        """
+        began = time.monotonic()
+        keeps_connection = False
+        while (pause := self._renew(checkout)) is not None:
+            if self.has_ended:
+                raise error("the step has ended while it waited for a connection")
+            if time.monotonic() - began >= _GIVE_UP_AFTER:
+                raise error(
+                    "the step has lost the slot of its rate limit while it waited for a "
+                    f"connection, and has got no other for {_GIVE_UP_AFTER:.0f} s: allow the "
+                    "worker more connections, or close them before the slow part of a long step"
+                )
+            keeps_connection = pause <= _SHORT_PAUSE and not keeps_connection
+            if not keeps_connection:
+                checkout.release()
+            checkout.wait(futures.Future(), min(pause, _LONGEST_PAUSE))
+            checkout.acquire()
+
+    def _renew(self, checkout: Checkout) -> float | None:
+        """Calls `resume` from the function's thread."""
         if self.is_settled or not self._has_waited:
             return None
-        if not self.has_ended:
-            reply = asyncio.run_coroutine_threadsafe(self.resume(), self._loop)
+        if self.has_ended:
+            return 0.0
+        began = time.monotonic()
+        reply = asyncio.run_coroutine_threadsafe(self.resume(), self._loop)
+        try:
             while not self.has_ended:
-                if futures.wait([reply], _CHECK_EVERY).done:
+                checkout.wait(reply, _CHECK_EVERY)
+                if reply.done():
                     return reply.result()
+                if not self._has_paused and time.monotonic() - began >= _BLOCKED_AFTER:
+                    return None  # an async function may block the loop until this thread ends
+        finally:
             reply.cancel()
         return 0.0
 
+    def take_extra_time(self) -> float:
+        """Returns for how many seconds the rates have held the function up since the last call."""
+        extra, self._extra_time = self._extra_time, 0.0
+        if self._held_since is not None:
+            now = self._loop.time()
+            extra += max(now - self._held_since, _LEAST_EXTRA_TIME)
+            self._held_since = now
+        return extra
+
+    def _end_hold(self) -> None:
+        if self._held_since is not None:
+            self._extra_time += self._loop.time() - self._held_since
+            self._held_since = None
+
+    def _call_in_loop(self, call: Callable[[], None]) -> None:
+        with suppress(RuntimeError):  # the worker has ended, and has closed its loop
+            self._loop.call_soon_threadsafe(call)
+
     def _pause(self) -> None:
+        self._has_paused = True
         if not self.has_ended:
             for grant in self._grants:
                 grant.pause()
 
     async def resume(self) -> float | None:
-        """Is `renew` in the event loop."""
+        """Returns `None` if the function may go on, or else the seconds until it asks again."""
         self._renewing = self._renewing or asyncio.Lock()
         async with self._renewing:
             # In one order, or two attempts could each keep the slot that the other one needs.
             for grant in sorted(self._grants, key=_Grant.rank):
                 if not await grant.resume():
+                    if self._held_since is None:
+                        self._held_since = self._loop.time()
                     return grant.free_in
+        self._end_hold()
         return None
 
 

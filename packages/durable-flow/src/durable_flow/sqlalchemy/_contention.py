@@ -10,12 +10,13 @@ from sqlalchemy import Dialect, Engine, event
 from sqlalchemy.engine.interfaces import DBAPICursor, ExecutionContext
 
 from durable_flow._bridge.contention import connect_to_server, execute_on_sqlite
+from durable_flow.sqlalchemy._rates import keeping_rates, note_full_server
 
 
 @contextmanager
 def covering_engines() -> Generator[None]:
     """Extends `waiting_for_databases` to all engines of the process."""
-    with ExitStack() as stack:
+    with keeping_rates(), ExitStack() as stack:
         for name, listener in _LISTENERS.items():
             event.listen(Engine, name, listener)
             stack.callback(event.remove, Engine, name, listener)
@@ -41,7 +42,7 @@ def _connect(
                 return connection
         return dialect.connect(*args, **options)
 
-    return connect_to_server(connect)
+    return connect_to_server(connect, note_full_server)
 
 
 def _execute(
