@@ -79,6 +79,16 @@ async def test_the_policy_of_the_worker_needs_only_again_in(delay):
     assert shop.log
 
 
+async def test_a_short_delay_still_holds_after_the_last_attempt():
+    shop, functions = await hourly()
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(_round, "start", raising(ConnectionError))
+        await shop.settle(functions, HOUR, retry=Retry(most=SECOND, attempts=1))
+    assert not shop.log
+    await shop.settle(functions, SECOND)
+    assert shop.log
+
+
 async def test_twin_a_mistake_still_fails_a_schedule(monkeypatch):
     shop, functions = await hourly()
     monkeypatch.setattr(_round, "start", raising(ValueError))
