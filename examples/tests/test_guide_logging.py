@@ -1,4 +1,4 @@
-"""With each setup of `docs/reference/logging.md`, a replay repeats no line."""
+"""With each setup of `docs/how-to/monitoring.md`, a replay repeats no line."""
 
 import subprocess
 import sys
@@ -14,7 +14,7 @@ from durable_conformance.testing import ManualClock, MemoryDurable, skip_time
 from durable_flow import workflow
 from examples.tests.pages import Page
 
-page = Page("../reference/logging")
+page = Page("monitoring")
 page["set_up_structlog"]()
 logging.config.dictConfig(page["LOGGING"])
 

@@ -1,4 +1,4 @@
-"""The reference's programs on failures and children end as their pages say."""
+"""Programs with failures and children end as the manual says."""
 
 import pytest
 
@@ -8,7 +8,7 @@ from examples.tests.reference_shop import ReferenceShop
 
 @pytest.fixture
 def failing(durable):
-    return ReferenceShop("reviving", durable)
+    return ReferenceShop("failing_programs.py", durable)
 
 
 async def test_a_retry_runs_the_failed_step(failing):

@@ -1,4 +1,4 @@
-"""The transcripts of the pages on recovery are what the commands print."""
+"""The transcripts of the guide to recovery are what the commands print."""
 
 import re
 from pathlib import Path
@@ -9,7 +9,7 @@ from batch_shop import Billing
 from durable_core import Finished, result
 from durable_flow import Saga
 
-DOCS = Path(__file__).parents[4] / "docs"
+GUIDE = Path(__file__).parents[4] / "docs/how-to/recovery.md"
 TIME = r"\bnow\b|[\d.]+ (?:ms|s|min)\b(?: ago)?"
 
 
@@ -18,9 +18,9 @@ def without_times(text):
     return re.sub(" +", " ", re.sub(TIME, "TIME", text))
 
 
-async def play(shop, heading, page="how-to/recovery.md"):
+async def play(shop, heading):
     """Runs the transcripts of a section. "…" stands for any text."""
-    text = (DOCS / page).read_text(encoding="utf-8")
+    text = GUIDE.read_text(encoding="utf-8")
     section = text.split(f"\n## {heading}\n")[1].split("\n## ")[0]
     transcript = "".join(re.findall(r"```console\n(.*?)```", section, re.S))
     for exchange in transcript.split("$ durable ")[1:]:
@@ -90,8 +90,15 @@ async def test_a_batch(outage):
     outage.functions["billing"] = billing.gathered
     await outage.fail("billing/1", 40)
     billing.down.clear()
-    await play(outage, "Finish a batch", "reference/recovery.md")
-    # As the page says, children that have failed after their parent need further retries.
+    advice = await outage.do("show billing/1")
+    assert "15 children have failed like invoice/21: ConnectionError" in advice
+    assert "durable cancel invoice/7" in advice
+    await outage.do("cancel invoice/7 --yes")
+    assert "durable supply billing/1 'bill 7' VALUE --safe" in await outage.do("show billing/1")
+    await outage.do("supply billing/1 'bill 7' 0 --safe")
+    assert await outage.state("billing/1") == "failed"
+    await outage.do("retry billing/1 --safe")
+    # As the runbook says, children that have failed after their parent need further retries.
     assert set(await billing.follow_advice("billing/1")) <= {"retry"}
     assert sorted(billing.charged) == [n for n in range(40) if n != 7]
     assert await outage.state("billing/1") == "finished"

@@ -338,7 +338,11 @@ class OutcomeUnknown(_AtKey, DurableError):
 class AttemptLost(Exception):
     """An attempt with `Retry(count_lost=True)` began, and its end was not recorded.
 
-    The workflow sees the name as the `kind` of `StepFailed`. The class is for `Retry(on=...)`.
+    The workflow sees the name as the `kind` of `StepFailed`. If you pass `Retry(on=...)`, include
+    this class, or a lost attempt is not retried. Listing it in `failures=` has no effect.
+
+    The attempt counts even if the function had not begun, or its transaction was rolled back.
+    `crash_everywhere` does not lose attempts, so to test your handler, raise this in the step.
 
     Clauses: [RUN-STEP-LOST]
     """
