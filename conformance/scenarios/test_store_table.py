@@ -26,9 +26,7 @@ def column_of(title):
     table = PAGE.read_text().partition("## What each store can do")[2]
     header, _, *rows = (row.split(" | ") for row in re.findall(r"(?m)^\| (.*) \|$", table))
     column = header.index(title)
-    cells = {re.match(r"\[(.*?)]", row[0])[1]: row[column].startswith("yes") for row in rows}
-    common = re.search(r"Every store runs [^.]*", table)[0]
-    return cells | {name: name.lower() in common for name in ("Limits", "Streams", "Lists of runs")}
+    return {re.match(r"\[(.*?)]", row[0])[1]: row[column].startswith("yes") for row in rows}
 
 
 async def accepts(call):
@@ -77,9 +75,17 @@ async def features_of(place, store):
     }
 
 
-@pytest.mark.parametrize("title", ["SQLite", "Postgres", "Redis", "Split"])
-async def test_a_store_can_do_what_its_column_says(title, started, tmp_path):
-    given = (SplitSqliteHarness(), "") if title == "Split" else started.given(title.lower())
-    place = Place.fresh(*given, tmp_path)
+@pytest.mark.parametrize("title", ["SQLite", "Postgres", "Redis"])
+async def test_a_store_lacks_only_what_its_column_says(title, started, tmp_path):
+    place = Place.fresh(*started.given(title.lower()), tmp_path)
     async with place.open() as store:
-        assert await features_of(place, store) == column_of(title)
+        features = await features_of(place, store)
+    assert features == dict.fromkeys(features, True) | column_of(title)
+
+
+async def test_a_split_store_has_only_the_features_of_its_checkpointer(tmp_path):
+    place = Place.fresh(SplitSqliteHarness(), "", tmp_path)
+    async with place.open() as store:
+        features = await features_of(place, store)
+    offered = {name for name, is_offered in features.items() if is_offered}
+    assert offered == {"Exactly-once steps", "Limits", "Streams", "Lists of runs"}

@@ -27,7 +27,8 @@ def kind(request):
 def advice_for(kind):
     """Returns the guide's paragraph on a store, and the block after it."""
     text = (GUIDE / "growing.md").read_text("utf-8")
-    return re.search(rf"(?ims)^(On {kind},[^\n]*)\n\n```\w+\n(.*?)```", text).groups()
+    section = text.partition("# Lock out forgotten clients")[2]
+    return re.search(rf"(?ims)^([^\n]*{kind}[^\n]*)\n\n```\w+\n(.*?)```", section).groups()
 
 
 def lock_out(kind, url):
@@ -92,7 +93,7 @@ def test_the_applications_own_connection_is_refused_until_the_undo(old, kind):
         own.rollback()
 
         paragraph, _ = advice_for(kind)
-        dumps.restore(kind, old, re.search("`(.*)` undoes it", paragraph)[1])
+        dumps.restore(kind, old, re.search("`([^`]*DROP[^`]*)`", paragraph)[1])
         client.start("order/3")
         assert [one.workflow for one in client.workflows()] == ["order/1", "order/3"]
 

@@ -51,9 +51,11 @@ def open(
       report. `rediss+sentinel://` uses TLS for the primary.
     - `unix:///path`: a Unix socket.
 
-    Query parameters go to redis-py, except `sentinel_username`, `sentinel_password` and
-    `sentinel_ssl`, which are for the sentinels. `stream` selects `RedisStreamScheduler`. See
-    `RedisDurable` for the other options.
+    Query parameters go to redis-py. The user and password in a Sentinel URL are the primary's. For
+    the sentinels, add `sentinel_username=`, `sentinel_password=` and `sentinel_ssl=true`. Both
+    share the `ssl_…` parameters.
+
+    `stream` selects `RedisStreamScheduler`. See `RedisDurable` for the other options.
 
     Raises: `Misconfigured` for any other URL.
     """
