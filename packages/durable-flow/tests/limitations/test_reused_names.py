@@ -6,7 +6,7 @@ from contextlib import suppress
 import pytest
 from limitation_bench import policy as policy
 from limitation_bench import shop as shop
-from shop import HOUR
+from shop import HOUR, SECOND
 
 from durable_flow import Finished, Retry, workflow
 
@@ -30,7 +30,7 @@ def warnings_of(shop, policy, caplog):
 
         await importer.start(shop.store, 1)
         await importer.signal(shop.store, 1, "go ahead", True)
-        for _ in range(5):
+        for _ in range(6):
             await shop.settle(importer, HOUR, cache=policy)
         assert await importer.result(shop.store, 1) == Finished(None)
         return [line for line in caplog.messages if "earlier result" in line]
@@ -101,3 +101,70 @@ async def test_twin_a_wait_is_repeated_until_it_is_answered(shop, warnings_of):
 
     assert await warnings_of(one_round) == []
     assert shop.log == [0, 1, 2]
+
+
+async def test_one_signal_answers_each_wait_after_a_step_has_failed(warnings_of):
+    async def one_round(run, number):
+        try:
+            await run.step(f"fetch {number}", fetch)
+        except ConnectionError:
+            await run.awaiting("go ahead", bool)
+
+    [warning] = await warnings_of(one_round)
+    assert "'go ahead'" in warning
+
+
+async def test_a_def_workflow_is_warned_after_the_timeout_of_a_step(shop, caplog):
+    async def hang() -> None:
+        await asyncio.Event().wait()
+
+    @workflow
+    def importer(run):
+        for number in range(2):
+            try:
+                run.step(f"fetch {number}", hang, timeout=SECOND / 100)
+            except TimeoutError:
+                run.awaiting("go ahead", bool)
+
+    await importer.start(shop.store, 1)
+    await importer.signal(shop.store, 1, "go ahead", True)
+    await shop.settle(importer)
+    assert "'go ahead' is called again" in caplog.text
+
+
+async def test_twin_a_retry_loop_follows_an_abandoned_step(shop, warnings_of):
+    async def one_round(run, number):
+        async with asyncio.timeout(600):
+            if number == 0:
+                await run.step("optional", fetch, retry=SLOWLY)
+            await run.step("log in", shop.note, "log in")
+            await run.step("fetch", fetch, retry=SLOWLY)
+
+    assert await warnings_of(one_round) == []
+
+
+async def test_twin_a_retry_keeps_the_finished_items_of_each(warnings_of):
+    async def load(page: int) -> None:
+        if page == 1:
+            raise ConnectionError
+
+    async def one_round(run, _):
+        async with asyncio.timeout(600):
+            await run.each("load", load, [0, 1, 2], retry=SLOWLY)
+
+    assert await warnings_of(one_round) == []
+
+
+async def test_twin_a_retry_loop_in_a_handler_keeps_its_approval(warnings_of):
+    async def one_round(run, number):
+        if number:
+            return
+        try:
+            await run.step("ship", fetch)
+        except ConnectionError:
+            for _ in range(3):
+                with suppress(ConnectionError):
+                    await run.awaiting("go ahead", bool)
+                    await run.step("refund", fetch)
+
+    assert await warnings_of(one_round) == []

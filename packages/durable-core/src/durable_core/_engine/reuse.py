@@ -10,6 +10,8 @@ Stored runs rely on the old result, so the worker only warns.
 Test: `test_one_signal_answers_each_wait_after_a_timeout`.
 """
 
+from durable_core._marks import step_of
+
 
 class Reuse:
     """Why the names of one pass were freed.
@@ -24,27 +26,29 @@ class Reuse:
         self.waits: set[str] = set()
         self._after_failure = 0  # `freed` after the last call that has failed
         self._after_work = 0  # and after the last interrupted call that was no wait
-        self._interrupted: set[str] = set()  # such calls, until they are made again
-        self._reactions: set[str] = set()  # the calls that were first made meanwhile
+        self._last = ""  # the name that was freed last
+        self._reactions: set[str] = set()  # the calls that only its `except` block has made
 
     def note_freed(self, key: str, *, has_failed: bool) -> None:
         """Notes that a call has failed, or else was interrupted."""
         self.freed += 1
+        self._last = key
         if has_failed:
             self._after_failure = self.freed
         elif key not in self.waits:
             self._after_work = self.freed
-            self._interrupted.add(key)
 
-    def note_call(self, key: str, *, is_new: bool) -> None:
-        """Notes a call that is made after a name was freed."""
-        self._interrupted.discard(key)
-        if is_new and self._interrupted:
+    def note_call(self, key: str, handled: BaseException | None, *, is_new: bool) -> None:
+        """Notes a call that is made after a name was freed, and the exception around it."""
+        is_timeout = isinstance(handled, TimeoutError) and self._after_work == self.freed
+        if handled is None or not (is_timeout or step_of(handled) == self._last):
+            self._reactions.discard(key)
+        elif is_new:
             self._reactions.add(key)
 
     def is_retry(self, key: str, freed_then: int) -> bool:
         """Returns whether an ended call is repeated on the way to work that has not succeeded."""
         if self._after_failure > freed_then:
-            return True
+            return not (key in self.waits and key in self._reactions)  # a step may be a fallback
         is_on_the_way = key not in self.waits and key not in self._reactions
         return is_on_the_way and self._after_work > freed_then
