@@ -260,3 +260,30 @@ def test_a_loop_makes_a_call_after_each_timeout(tmp_path, handler, after, found)
             {after}
     """
     assert codes(write_shop(tmp_path, body)) == found
+
+
+@pytest.mark.parametrize(
+    ("loop", "first", "after", "found"),
+    [
+        ("while not done", "done, why = True, 'late'", "", []),
+        ("while not state.done", "state.done = True", "", []),
+        ("while items", "items.clear()", "", []),
+        ("for item in items", "done = True", "if done: break", []),
+        ("for item in items", "if done: continue", "done = True", []),
+        ("for number in range(2)", "if number: raise", "", []),
+        ("for number in range(5)", "if number == 4: raise", "", ["DUR202"]),
+        ("while number < 5", "number = number + 1", "", ["DUR202"]),
+        ("for item in items", "done = True", "", ["DUR202"]),
+    ],
+)
+def test_a_handler_may_make_its_call_in_one_round_only(tmp_path, loop, first, after, found):
+    body = f"""
+        {loop}:
+            try:
+                return await asyncio.wait_for(run.awaiting("paid", bool), 60)
+            except TimeoutError:
+                {first}
+                await run.step("remind", ship)
+            {after}
+    """
+    assert codes(write_shop(tmp_path, body)) == found

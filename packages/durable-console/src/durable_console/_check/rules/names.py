@@ -21,6 +21,7 @@ from durable_console._check.syntax import (
 )
 from durable_flow._history.sagas import UNDO
 
+_EXITS = ast.Break, ast.Continue, ast.Return, ast.Raise
 _FOR_CALL = "give each call its own name, in a loop with the index"
 _FOR_SIGNAL = "return `Again` between the waits, or send messages and read them with `run.receive`"
 
@@ -107,7 +108,7 @@ def _is_in_loop(scope: Scope, call: ast.Call) -> bool:
     handler = attempt = None
     for node, child in scope.around(call):
         if isinstance(node, TRIES) and isinstance(child, ast.ExceptHandler):
-            if _may_end_loop(scope, child) or _always_leaves(node.finalbody):
+            if _may_run_once(scope, child, call) or _always_leaves(node.finalbody):
                 return False
             handler, attempt = child, node
             continue
@@ -127,12 +128,38 @@ def _is_in_loop(scope: Scope, call: ast.Call) -> bool:
     return False
 
 
-def _may_end_loop(scope: Scope, handler: ast.ExceptHandler) -> bool:
-    """Returns whether a handler leaves the loop, or sets a variable of the loop's condition."""
-    tests = [node.test for node, _ in scope.around(handler) if isinstance(node, ast.While)]
-    tested = {one.id for test in tests for one in ast.walk(test) if isinstance(one, ast.Name)}
-    assigned = (one.targets[0] for one in handler.body if isinstance(one, ast.Assign))
-    return _always_leaves(handler.body) or any(ast.unparse(one) in tested for one in assigned)
+def _may_run_once(scope: Scope, handler: ast.ExceptHandler, call: ast.Call) -> bool:
+    """Returns whether a handler may end its loop, or keep later rounds from the call."""
+    loop = next((node for node, _ in scope.around(handler) if isinstance(node, LOOPS)), None)
+    if loop is None or _always_leaves(handler.body):
+        return True
+    before = [one for one in handler.body if start(one) < start(call) and call not in calls_in(one)]
+    if contains(_EXITS, *before) and not _counts_many_rounds(loop):
+        return True
+    branches = (node for node in ast.walk(loop) if isinstance(node, ast.If | ast.While))
+    tests = [one.test for one in branches if one is loop or contains(_EXITS, one)]
+    tested = {ast.unparse(node) for test in tests for node in ast.walk(test)}
+    return not tested.isdisjoint(_flags_set_by(handler))
+
+
+def _counts_many_rounds(loop: ast.AST) -> bool:
+    """Returns whether a loop is over a range, in which an exit is likely for the last round."""
+    counted = ast.unparse(loop.iter) if isinstance(loop, ast.For) else ""
+    return counted.startswith("range(") and counted not in ("range(2)", "range(1, 3)")
+
+
+def _flags_set_by(handler: ast.ExceptHandler) -> Iterator[str]:
+    """Yields what a handler sets or clears. A counter or a call's result may let the loop go on."""
+    for statement in handler.body:
+        match statement:
+            case ast.Assign(value=ast.BinOp() | ast.Await()):
+                pass
+            case ast.Assign([ast.Tuple(targets)] | targets):
+                yield from map(ast.unparse, targets)
+            case ast.Expr(ast.Call(ast.Attribute(changed, "set" | "clear"))):
+                yield ast.unparse(changed)
+            case _:
+                pass
 
 
 def _is_tried_for_each_item(scope: Scope, node: ast.AST, call: ast.Call) -> bool:
