@@ -28,6 +28,22 @@ async def test_a_view_looks_nothing_up_for_a_waiting_workflow(durable, view, mos
     assert 0 < 10 * len(tens) / BACKLOG < most
 
 
+async def test_a_page_of_retrying_workflows_does_not_read_all_failures(durable, monkeypatch):
+    monkeypatch.setattr(_search, "_MOST_IN_VAIN", 5)
+    instructions, costs = [], []
+    await durable.checkpointer.connection.read(
+        lambda tx: tx.connection.set_progress_handler(lambda: instructions.append(1), 1)
+    )
+    for name, runs in ("a", 10), ("b", 100):
+        await durable.start_many([Start(f"{name}/{number}") for number in range(runs)])
+        for turn in await durable.begin(NOW, HOUR, limit=runs):
+            await durable.fail(turn, "OSError", HOUR)
+        instructions.clear()
+        assert len(await durable.workflows_by_name(state="retrying", limit=2)) == 2
+        costs.append(len(instructions))
+    assert 0 < costs[1] < costs[0] + 100
+
+
 async def make_irregular(store, path):
     """Leaves two due workflows, one of them in two queues, and many wakeups of finished ones."""
     finished = [f"finished/{number}" for number in range(150)]
