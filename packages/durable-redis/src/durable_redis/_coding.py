@@ -20,6 +20,7 @@ RedisCodec: TypeAlias = CheckpointCodec[str] | CheckpointCodec[bytes]
 
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _MICROSECOND = timedelta(microseconds=1)
+_LONGEST = datetime.max.replace(tzinfo=UTC) - _EPOCH
 _TEXT, _BYTES, _TORN = b" ", b"b", b"t"
 
 
@@ -34,8 +35,8 @@ def micros_at(moment: datetime) -> int:
 
 
 def moment(at: Reply) -> datetime:
-    """Returns an instant from microseconds since 1970."""
-    return _EPOCH + timedelta(microseconds=number(at))
+    """Returns an instant from microseconds since 1970. Redis rounds `datetime.max` up."""
+    return _EPOCH + min(timedelta(microseconds=number(at)), _LONGEST)
 
 
 def moment_of_score(score: Reply) -> datetime | None:
