@@ -94,18 +94,23 @@ async def test_a_limit_that_is_held_over_a_sleep_is_named(office):
     assert "the limit scanner is taken" in await text_of(office.store, "overview")
 
 
-async def test_no_cancellation_is_advised_for_a_rate(office, cli):
+@pytest.mark.parametrize(
+    ("limit", "advice"),
+    [
+        (Limit("scanner", per_hour=1), "A slot is free an hour after it was taken"),
+        (Limit("scanner", per_second=5, per_day=1), "The limit has several rates"),
+    ],
+)
+async def test_no_cancellation_is_advised_for_a_rate(office, cli, limit, advice):
     async def scan(run):
-        await run.step(
-            "run", asyncio.sleep, 0, returns=type(None), limit=Limit("scanner", per_hour=1)
-        )
+        await run.step("run", asyncio.sleep, 0, returns=type(None), limit=limit)
 
     office.functions["scan"] = scan
     for workflow in "scan/1", "scan/2":
         await office.enqueue("mail", workflow)
         await office.settle("mail")
     shown = await cli("show scan/2")
-    assert "A slot is free an hour after it was taken" in shown
+    assert advice in shown
     assert "cancel" not in shown
 
 

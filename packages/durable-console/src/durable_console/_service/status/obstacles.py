@@ -110,7 +110,10 @@ class Conditions:
         name = queries.declared_name(limit)
         parts = [one for one in self.limits if queries.declared_name(one) == name]
         advice = _RAISE_OR_CANCEL
-        if period := period_of(limit.name):
+        period = period_of(limit.name)
+        if period and sum(map(queries.is_rate, parts)) > 1:
+            advice = "The limit has several rates: `durable limits` shows the use of each."
+        elif period:
             advice = f"A slot is free {period} after it was taken. Wait, or raise the rate."
         elif any(map(queries.is_rate, parts)):
             advice = "The limit also has a rate: `durable limits` shows the use of both."
