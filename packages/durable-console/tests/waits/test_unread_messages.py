@@ -1,6 +1,7 @@
 """What an operator sees of the messages that a run has never read."""
 
 import asyncio
+import json
 
 import pytest
 from click.testing import CliRunner
@@ -52,3 +53,5 @@ def test_show_and_the_console_count_them(tmp_path, ending, sent, said):
     for text in texts:
         assert "vote/1" in text
         assert said in text if said else "unread message" not in text
+    shown = CliRunner().invoke(main, ["show", "vote/1", "--json"], env={"DURABLE_URL": url})
+    assert json.loads(shown.output)["unread_messages"] == (sent - 1 if said else 0)
