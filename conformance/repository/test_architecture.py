@@ -1,4 +1,4 @@
-"""The paths on the Architecture page exist, and neither the worker nor flow reaches into a pass."""
+"""The paths in ARCHITECTURE.md exist, and neither the worker nor flow reaches into a pass."""
 
 import inspect
 import re
@@ -8,7 +8,7 @@ import pytest
 
 ROOT = Path(__file__).parents[2]
 FLOW = ROOT / "packages/durable-flow/src/durable_flow"
-PAGE = (ROOT / "docs/explanation/architecture.md").read_text("utf-8")
+PAGE = (ROOT / "ARCHITECTURE.md").read_text("utf-8")
 PATH = r"[\w/]+(?:/|\.py|\.sql|\.lua)"
 
 

@@ -44,6 +44,8 @@ def test_the_first_change_makes_its_failing_test_pass():
 def test_the_pages_for_contributors_link_to_files_that_exist():
     pages = [
         ROOT / "CONTRIBUTING.md",
+        ROOT / "ARCHITECTURE.md",
+        ROOT / "conformance/benchmarks/README.md",
         ROOT / ".ci/README.md",
         ROOT / "packages/durable-core/src/durable_core/_engine/README.md",
         *ROOT.glob("conformance/scenarios/*/README.md"),

@@ -80,7 +80,7 @@ class Trial:
         self.writes = self.revivals = 0
         self.values = set()  # that the form has returned, on any pass after the next record
         self.is_struck = False
-        self.page = page = Page("parallel", "../reference/by-hand")
+        self.page = page = Page("parallel", "../reference/upgrading-older")
         page["timedelta"] = lambda minutes=0, days=0: (minutes + days) * TICK
         page["Retry"] = lambda attempts=0: Retry(TICK, attempts=2)
         page["Retry"].forever = Retry.forever

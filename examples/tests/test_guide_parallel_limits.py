@@ -30,7 +30,7 @@ class Agency:
 
     def __init__(self, store, clock):
         self.store, self.clock = store, clock
-        self.page = Page("parallel", "../reference/by-hand")
+        self.page = Page("parallel", "../reference/upgrading-older")
         self.reservation = held_room
         self.down = {"flight"}
         self.done = []
@@ -141,7 +141,11 @@ async def test_the_saga_takes_such_a_branch(agency, branch, capsys):
 @pytest.mark.parametrize("error", [GiveUp, ConnectionError])
 @pytest.mark.parametrize("form", ["package", "large_package"])
 async def test_no_retry_confirms_an_item_while_the_saga_cannot_release(durable, clock, form, error):
-    page, done, down = Page("parallel", "../reference/by-hand"), [], {"confirm car", "release boat"}
+    page, done, down = (
+        Page("parallel", "../reference/upgrading-older"),
+        [],
+        {"confirm car", "release boat"},
+    )
 
     async def confirm(item: str, key: str) -> str:
         if f"confirm {item}" in down:

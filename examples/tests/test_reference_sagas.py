@@ -1,4 +1,4 @@
-"""The forms that the reference gives for a saga's point of no return."""
+"""The forms that the manual gives for a saga's point of no return."""
 
 import asyncio
 from datetime import timedelta
@@ -14,7 +14,7 @@ HOUR = timedelta(hours=1)
 
 @pytest.fixture
 def page():
-    return Page("../reference/sagas")
+    return Page("sagas", "../reference/upgrading-older")
 
 
 def provide(page):
