@@ -13,7 +13,7 @@ from collections.abc import Callable, Sequence
 from typing import Generic, Protocol, TypeAlias, TypeVar
 
 from durable_postgres import _sql
-from durable_postgres._driver import Params
+from durable_postgres._driver import Params, Rows
 from durable_postgres._statements import Call, together
 
 T = TypeVar("T")
@@ -96,7 +96,7 @@ class _Member(Protocol):
     def params(self) -> Call: ...
 
     @property
-    def may_send(self) -> bool: ...
+    def caller(self) -> Caller[Rows] | Caller[str | None]: ...
 
 
 M = TypeVar("M", bound=_Member)
@@ -116,9 +116,9 @@ class Group(Generic[M]):
 
         Raises: `CallerLeft` if none remains.
         """
-        wanted = [call for call in self.calls if call.may_send]
+        wanted = [call for call in self.calls if call.caller.may_send]
         if len(wanted) < len(self.calls):
-            self.dropped += [call for call in self.calls if not call.may_send]
+            self.dropped += [call for call in self.calls if not call.caller.may_send]
             self.calls, self._statement = wanted, None
         if not wanted:
             raise CallerLeft

@@ -15,7 +15,7 @@ def span(duration: timedelta) -> str:
 
     A day is not 24 hours when a session's clock is changed.
     """
-    return f"{duration // _MICROSECOND} microseconds"
+    return f"{duration // _MICROSECOND} microseconds" if duration else "0 microseconds"
 
 
 def tags_as_json(tags: Mapping[str, str | None] | None) -> str | None:

@@ -39,14 +39,6 @@ class _Record:
     pause: float = FIRST_PAUSE
 
     @property
-    def done(self) -> asyncio.Future[str | None]:
-        return self.caller.reply
-
-    @property
-    def may_send(self) -> bool:
-        return self.caller.may_send
-
-    @property
     def params(self) -> tuple[object, ...]:
         return self.workflow, self.token, self.key, self.value, self.took
 
@@ -113,7 +105,7 @@ class Writer:
                 await self._write_group(self._next())
         finally:
             for record in self._waiting:  # only when this task itself was cancelled, with its loop
-                record.done.cancel()
+                record.caller.reply.cancel()
             self._waiting.clear()
 
     def _next(self) -> list[_Record]:
@@ -171,12 +163,12 @@ class Writer:
             self._apart([record])
             return
         self._held.discard(record.workflow)
-        if not record.done.done():
-            record.done.set_result(reply)
+        if not record.caller.reply.done():
+            record.caller.reply.set_result(reply)
 
     def _again(self, record: _Record) -> None:
         """Retries after a pause, in which others have the connection."""
-        if record.done.done() or time.monotonic() + record.pause > record.until:
+        if record.caller.reply.done() or time.monotonic() + record.pause > record.until:
             self._held.discard(record.workflow)
             _fail([record], held(_sql.RECORD, record.params, PATIENCE))
         else:
@@ -185,7 +177,7 @@ class Writer:
             record.pause = min(record.pause * 2, LONGEST_PAUSE)
 
     def _retry(self, record: _Record) -> None:
-        if record.done.cancelled():
+        if record.caller.reply.cancelled():
             self._held.discard(record.workflow)
         else:
             self._put(record)
@@ -201,9 +193,9 @@ def _stored_instead(workflow: str, token: int | None, key: str, reply: str | Non
 
 def _fail(group: Sequence[_Record], error: BaseException) -> None:
     for record in group:
-        if record.done.done():
+        if record.caller.reply.done():
             continue
         if isinstance(error, asyncio.CancelledError):
-            record.done.cancel()
+            record.caller.reply.cancel()
         else:
-            record.done.set_exception(error)
+            record.caller.reply.set_exception(error)
