@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from asyncio.tasks import sleep
 from collections.abc import (
     Sequence,
 )
@@ -230,6 +231,7 @@ async def a_history_of_11000_records_and_45_megabytes(bench: Bench) -> None:
                 keys.append(key)
             except Exception as refusal:  # a limit is no fault unless it is silent
                 refusals.append(refusal)
+            await sleep(0)  # or Ctrl+C would not reach a store that never suspends
 
         before, is_time_up = len(keys), bench.allow(seconds)
         planned = (f"{prefix}{number}" for number in range(count))

@@ -60,6 +60,7 @@ async def _send_messages(bench: Bench, workflow: str) -> dict[str, str]:
     try:
         for name in _NAMES:
             messages[name] = (await bench.checkpointer.append(workflow, 1, once=name)).key
+            await sleep(0)  # or Ctrl+C would not reach a store that never suspends
             note_milestone()
     except Exception as refusal:  # a limit is no fault unless it is silent
         why = f"because the store raised {type(refusal).__name__}"
