@@ -10,17 +10,15 @@ _LINE = re.compile(r"^pip install \S+\{([\w,]+)\}(.*)$", re.MULTILINE)
 
 
 def requirements(framework, store):
-    """Follows the line for a framework, and the page's sentences on Flask and Postgres."""
+    """Follows the line for a framework, with the page's replacements for Flask and Postgres."""
     page = Path("docs/installation.md").read_text("utf-8")
     heading = re.search(rf"^## .*{framework}", page, re.MULTILINE)
     ours, others = _LINE.search(page, heading.end()).groups()
     if framework == "Flask":
-        new, old = re.search(r"For Flask, write `(.+?)` in place of `(.+?)`", page).groups()
-        others = others.replace(old, new)
+        assert "aiosqlite fastapi uvicorn" in others
+        others = others.replace("aiosqlite fastapi uvicorn", "flask")
     if store == "postgres":
-        sentence = r"For Postgres, write `(.+?)` in place of `(.+?)`, and add `(.+?)`"
-        new, old, driver = re.search(sentence, page).groups()
-        ours, others = ours.replace(old, new), f"{others} {driver}"
+        ours, others = ours.replace("sqlite", "postgres"), f"{others} psycopg[binary]"
     return [*(f"./packages/durable-{name}" for name in ours.split(",")), *shlex.split(others)]
 
 
