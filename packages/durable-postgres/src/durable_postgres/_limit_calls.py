@@ -53,7 +53,7 @@ class _Lane:
 
     def is_wanted(self, call: QueuedCall) -> bool:
         """A caller that has left may have given its slot back already, and would keep a new one."""
-        return self.text == _sql.VACATE or not call.done.cancelled()
+        return self.text == _sql.VACATE or not call.caller.reply.cancelled()
 
     def take(self, size: int) -> list[QueuedCall]:
         """Removes and returns the next group."""
@@ -110,7 +110,7 @@ class LimitCalls:
             # In its caller's context the task would be part of that pass, which would run it before
             # any other pass could add a call.
             _ = Context().run(self._connections.spawn, self._send_all(lane, sender))
-        return call.done
+        return call.caller.reply
 
     @property
     def _can_group(self) -> bool:
@@ -137,7 +137,7 @@ class LimitCalls:
                     size = len(group) // 2
         except asyncio.CancelledError:  # with its event loop
             for call in (*group, *lane.waiting):
-                call.done.cancel()
+                call.caller.reply.cancel()
             lane.waiting.clear()
             raise
         finally:
@@ -172,7 +172,7 @@ class LimitCalls:
         except Exception as error:
             call.fail(error)
         finally:
-            call.done.cancel()  # only if this task is cancelled
+            call.caller.reply.cancel()  # only if this task is cancelled
 
     async def _retry_while_locked(self, lane: _Lane, call: QueuedCall) -> None:
         until = time.monotonic() + call.patience
@@ -205,7 +205,7 @@ class LimitCalls:
         ends = [
             ended
             for ended, group in self._acquiring.items()
-            if any(call.done.cancelled() and call.params[0] in workflows for call in group)
+            if any(call.caller.reply.cancelled() and call.params[0] in workflows for call in group)
         ]
         if ends:
             await asyncio.wait(ends)
