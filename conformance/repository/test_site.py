@@ -24,7 +24,7 @@ pytestmark = [
 # The ranking counts only headings, menu entries and text, so those are what to change.
 FIRST_PAGES = {
     "rate limit": "/how-to/rate-limits/",
-    "cron": "/how-to/starting/",
+    "cron": "/how-to/schedules/",
     "saga": "/how-to/sagas/",
     "retry": "/how-to/retries/",
     "timeout": "/how-to/steps/",
