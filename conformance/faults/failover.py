@@ -14,7 +14,7 @@ from contextlib import AsyncExitStack, suppress
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from itertools import count, pairwise
-from typing import Final
+from typing import Final, Never
 
 import durable_core
 from conformance.faults.exports import QUEUES
@@ -103,7 +103,7 @@ class _Application:
         self.most_slots = 0
         self._slots = 0
 
-    def workflows(self, url: str) -> Mapping[str, Callable[[Run[object]], Awaitable[object]]]:
+    def workflows(self, url: str) -> Mapping[str, Callable[[Run[Never]], Awaitable[object]]]:
         @BlockingClient(url).job(name="job", retry=Retry.forever())
         async def job(queue: str, number: int) -> None:
             await self._note(queue, str(number))
@@ -115,7 +115,7 @@ class _Application:
         self.tallies[kind].moments.append(time.monotonic())
         await asyncio.sleep(_WORK)
 
-    async def _limited(self, run: Run[object]) -> None:
+    async def _limited(self, run: Run[Never]) -> None:
         limit = Limit("scanner", at_once=SLOTS)
         await run.step("scan", self._scan, await run.input(int), limit=limit)
 
@@ -127,7 +127,7 @@ class _Application:
         finally:
             self._slots -= 1
 
-    async def _saga(self, run: Run[object]) -> None:
+    async def _saga(self, run: Run[Never]) -> None:
         order = await run.input(int)
         with suppress(Undone):
             async with Saga(run) as saga:
@@ -141,7 +141,7 @@ class _Application:
             raise _Refused
         await self._note("saga", f"ship {order}")
 
-    async def _tick(self, run: Run[object]) -> None:
+    async def _tick(self, run: Run[Never]) -> None:
         due = await run.input(datetime)
         await run.step("tick", self._note, "schedule", str(round(due.timestamp())))
 

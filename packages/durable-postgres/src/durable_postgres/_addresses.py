@@ -169,7 +169,7 @@ class _Route:
         addresses = await self._addresses()
         with _Race() as race:
             first_round = race.start(self._try_each(addresses, self.timeout))
-            race.start(self._keep_trying())
+            _ = race.start(self._keep_trying())
             return await race.wait() or first_round.result()
 
     async def _keep_trying(self) -> Connection:

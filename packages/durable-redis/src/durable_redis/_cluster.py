@@ -167,7 +167,7 @@ class Cluster(Primaries):
     def _note_silence(self, node: str) -> None:
         if node not in self._silent and node in self._owners.values():
             self._silent.add(node)
-            self._background(self._watch_silent(node), f"durable-redis silence of {node}")
+            _ = self._background(self._watch_silent(node), f"durable-redis silence of {node}")
 
     async def _watch_silent(self, node: str) -> None:
         """Returns when a node responds again, or has a successor to which its calls can go."""

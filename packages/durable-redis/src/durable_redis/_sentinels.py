@@ -95,7 +95,7 @@ class Sentinels(Primaries):
             for sentinel in self._service.manager.sentinels:
                 contact = _Contact(sentinel, self._service)
                 self._answers[contact] = None
-                self._background(self._keep_asking(contact), "durable-redis sentinel")
+                _ = self._background(self._keep_asking(contact), "durable-redis sentinel")
         # as the pool of a service makes them
         made = cast("SentinelManagedConnection", connection_like(self._client))
         route = _RouteToPrimary(made, self._find_primary)

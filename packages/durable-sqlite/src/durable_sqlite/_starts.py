@@ -70,8 +70,8 @@ def start_if_new(tx: Tx, start: Encoded) -> bool:
 
 def _start_once(tx: Tx, start: Encoded) -> Stored | None:
     """Returns the input that the workflow had before, if any. [STA-ONCE]"""
-    stored: Stored | None
-    stored, was_woken = tx.execute(_sql.BEFORE_START, (start.workflow,)).fetchone()
+    row: tuple[Stored | None, bool] = tx.execute(_sql.BEFORE_START, (start.workflow,)).fetchone()
+    stored, was_woken = row
     if stored is None:
         _start(tx, start, was_woken=was_woken)
     elif start.is_plain and _was_only_supplied(tx, start.workflow):

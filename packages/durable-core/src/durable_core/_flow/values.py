@@ -2,7 +2,7 @@
 
 from durable_core import keys
 from durable_core._engine.records.copies import copy_of
-from durable_core._values.classes import annotation_of, fields_of, real_class
+from durable_core._values.classes import annotation_of, cached_by_class, fields_of, real_class
 from durable_core._values.comparison import Comparison, Path
 from durable_core._values.conversions import unread
 from durable_core._values.hints import class_of, members_of
@@ -14,6 +14,7 @@ __all__ = [
     "Comparison",
     "Path",
     "annotation_of",
+    "cached_by_class",
     "class_of",
     "copy_of",
     "fields_of",

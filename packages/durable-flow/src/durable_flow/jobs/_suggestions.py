@@ -15,7 +15,7 @@ from durable_core._flow.values import annotation_of, is_plain, real_class
 from durable_core.parsing import as_declared, check_parser, parsed
 from durable_flow.jobs._values import as_stored, kept_fields, lost_types
 
-_BASES = (bool, int, float, str, dict, list, tuple, set, frozenset, Path)
+_BASES: tuple[type[object], ...] = (bool, int, float, str, dict, list, tuple, set, frozenset, Path)
 _COLLECTIONS = (list, tuple, set, frozenset)
 _MOST_KEYS = 8  # of a larger dict, only the keys that need a type are shown
 _MOST_POSITIONS = 8
@@ -31,7 +31,7 @@ class _Annotation:
 def is_accepted(declared: object, value: object) -> bool:
     """Returns whether a job would get a value with its types, under an annotation."""
     try:
-        parser = check_parser(declared)
+        parser = check_parser(cast("type[object]", declared))
         read = parsed("", keys.INPUT, parser, as_stored(as_declared(parser, value)))
         return not any(lost_types(value, read, ""))
     except Exception:  # also of the application's constructors
@@ -65,9 +65,9 @@ def _for_fields(values: Iterable[object]) -> Iterator[str]:
             yield from _for_fields(cast("Mapping[object, object]", value).values())
         elif issubclass(kind, _COLLECTIONS):
             yield from _for_fields(cast("Iterable[object]", value))
-        for name in kept_fields(kind):
+        for name in kept_fields(type(value)):
             part = getattr(value, name, None)
-            if is_accepted(annotation_of(kind, name), part):
+            if is_accepted(annotation_of(type(value), name), part):
                 continue
             if (text := _declaration(name, [part])) is None:
                 yield from _for_fields([part])

@@ -109,5 +109,9 @@ def _paired(given: object, read: object) -> Iterable[tuple[object, object, objec
     if isinstance(given, (set, frozenset)) and isinstance(read, (set, frozenset)):
         sent, got = cast("Set[object]", given), cast("Set[object]", read)
         return zip(range(len(sent)), sent - got, got - sent, strict=False)
+    return _paired_fields(given, read)  # pyright: ignore[reportUnknownArgumentType]
+
+
+def _paired_fields(given: object, read: object) -> list[tuple[str, object, object]]:
     names = kept_fields(type(read)) if type(read) is type(given) else ()
     return [(name, getattr(given, name, None), getattr(read, name, None)) for name in names]

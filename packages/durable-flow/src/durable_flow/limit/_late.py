@@ -187,7 +187,7 @@ class AttemptRates:
                     return None  # an async function may block the loop until this thread ends
         finally:
             reply.cancel()
-        return 0.0
+        return 0.0  # type: ignore[unreachable]  # another thread sets `has_ended`
 
     def take_extra_time(self) -> float:
         """Returns for how many seconds the rates have held the function up since the last call."""
