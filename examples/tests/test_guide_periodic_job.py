@@ -1,4 +1,4 @@
-"""Follows what docs/reference/tests.md says about a periodic job under `skip_time`."""
+"""Follows what the docstring of `skip_time` says about a periodic job."""
 
 from datetime import timedelta
 from pathlib import Path

@@ -61,8 +61,10 @@ async def test_the_graph_survives_a_crash():
 
 
 async def test_the_check_for_signals_during_steps_accepts_the_campaign():
-    page = await asyncio.to_thread(Page, "../reference/tests")  # it runs event loops
-    check = page["no_mail_after_stop"]
+    def check(ended):
+        if "stop" in ended.arrived_during:
+            assert ended.steps[-1] == ended.arrived_during["stop"]
+
     campaign = Page("parallel")["campaign"]
     addresses = ["ada", "bob", "eve"]
     await crash_everywhere(

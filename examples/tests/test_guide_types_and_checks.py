@@ -1,15 +1,13 @@
-"""Follows the remedies of docs/how-to/types.md and docs/reference/tests.md."""
+"""Follows the remedies of docs/how-to/types.md and the `check=` of a crash test."""
 
-import asyncio
-import re
+from datetime import timedelta
 
 import pytest
 from pydantic import BaseModel
 
 from durable_conformance.testing import crash_everywhere
-from durable_flow import Finished, Run, Worker, workflow
+from durable_flow import Finished, Retry, Run, Saga, Worker, workflow
 from durable_flow import open as open_store
-from examples.tests.pages import GUIDE, Page
 
 
 class Form(BaseModel):
@@ -33,11 +31,27 @@ async def test_only_an_assigned_field_keeps_a_value_that_equals_its_default(tmp_
         assert await echo.result(store, "assigned") == Finished("[False]")
 
 
+async def charge(key: str) -> None: ...
+async def refund(key: str) -> None: ...
+
+
+@workflow
+async def booking(run: Run, has_undo: bool) -> None:
+    key = run.idempotency_key("charge")
+    async with Saga(run) as saga:
+        if has_undo:
+            saga.undo("refund", refund, key)
+        await run.step("charge", charge, key, retry=Retry.forever())
+        await run.sleep("free cancellation", timedelta(days=14))
+
+
+def refunded_if_cancelled(ended):
+    if "charge" in ended.steps:
+        assert isinstance(ended.result, Finished) != ("undo: refund" in ended.steps)
+
+
 @pytest.mark.slow
-def test_the_check_rejects_a_saga_without_its_undo():
-    page = Page("../reference/tests")
-    text = (GUIDE / "../reference/tests.md").read_text("utf-8")
-    (code,) = re.findall(r"@workflow\nasync def booking.*?\n\n", text, re.DOTALL)
-    exec(re.sub(r" +saga\.undo.*\n", "", code), page)
+async def test_the_check_rejects_a_saga_only_without_its_undo():
+    await crash_everywhere(booking, value=True, check=refunded_if_cancelled)
     with pytest.raises(AssertionError, match="cancelled just after 'charge'"):
-        asyncio.run(crash_everywhere(page["booking"], check=page["refunded_if_cancelled"]))
+        await crash_everywhere(booking, value=False, check=refunded_if_cancelled)

@@ -58,6 +58,13 @@ class DurableSaver(BaseCheckpointSaver[str], Generic[E]):
     A thread is stored as the workflow `langgraph/` followed by its id, and is read whole when a run
     starts.
 
+    The cost of that grows quadratically, so keep threads short, and remove them with
+    `adelete_thread`. The console lists each thread as a waiting workflow, unless you give the saver
+    its own file, `schema=` or `namespace=`.
+
+    Invoke the graph with `durability="sync"`, or an early crash may lose the run and its input.
+    After a crash, resume it with `graph.ainvoke(None, config)`.
+
     Args:
         store: Where the threads are kept.
         serde: A LangGraph serializer, such as `EncryptedSerializer`. It gets all values and

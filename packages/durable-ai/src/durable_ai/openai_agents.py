@@ -1,4 +1,14 @@
-"""OpenAI Agents SDK: in a workflow function, `Runner.run` runs agents that survive a crash."""
+"""OpenAI Agents SDK: in a workflow function, `Runner.run` runs agents that survive a crash.
+
+Model calls, tools, handoffs, guardrails and session access are steps, and an `as_tool` agent has
+steps of its own. A run with a `sandbox` or an `input_queue` is refused.
+
+`Runner.run_streamed` yields its events only once the response is recorded. It does not wait for
+approvals, so resolve them as the SDK documents.
+
+Sentry's integration counts the tokens of replayed calls again, unless you list it in
+`disabled_integrations=`.
+"""
 
 from __future__ import annotations
 

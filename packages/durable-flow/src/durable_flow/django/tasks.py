@@ -89,6 +89,16 @@ class DurableBackend(BaseTaskBackend):
 
     A task that is enqueued inside `transaction.atomic` is part of that transaction.
 
+    It supports `run_after`, `get_result`, `takes_context`, async tasks and signals. Arguments and
+    results come back as from JSON, so `{7: 2}` becomes `{"7": 2}`.
+
+    For a `queue_name`, list it in the backend's `"QUEUES"`, and run `durable_worker --queue NAME`.
+    A task is queued as if it had come `priority + 100` minutes earlier.
+
+    A task is `FAILED` if it raises, exits, or returns a value that cannot be stored. To run it
+    again, retry its workflow `django-task/<id>`. If that workflow is cancelled or fails first, the
+    task is `FAILED` too, with the reason in `errors`, but `task_finished` is not sent.
+
     Attributes:
         within: How long a task may take before counting as stuck, and possibly running again: the
             option `WITHIN`, as a `timedelta` or in seconds. By default a day.
