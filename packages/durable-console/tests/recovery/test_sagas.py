@@ -260,3 +260,50 @@ async def test_the_lists_name_an_undo_that_a_finished_run_has_left_out(stored):
         assert "Do by hand: 'undo: release' of checkout/2." in said
     for said in await views(stored, "checkout/2"):
         assert "Do by hand: 'undo: release'." in said
+
+
+async def fail_at_the_refund(shop):
+    async def checkout(run):
+        async with Saga(run) as saga:
+            saga.undo("release", shop.call, "release")
+            saga.undo("refund", shop.call, "refund", retry=Retry.forever(first=HOUR, most=HOUR))
+            await run.step("charge", shop.call, "charge")
+            raise GiveUp("sold out")
+
+    shop.functions["checkout"] = checkout
+    shop.down.add("refund")
+    await shop.fail("checkout/1")
+
+
+async def test_a_safe_retry_skips_the_backoff_of_an_undo(outage):
+    await fail_at_the_refund(outage)
+    assert "checkout/1 retrying" in await outage.cli("show checkout/1")
+    assert outage.done == ["charge"]
+    outage.down.clear()
+    await outage.do("retry checkout/1 --safe")
+    assert outage.done == ["charge", "refund", "release"]
+
+
+@pytest.mark.parametrize("which", ["checkout/1", "--all"])
+async def test_giving_up_an_undo_without_its_prefix_is_refused(outage, which):
+    await fail_at_the_refund(outage)
+    before = dict(await outage.store.checkpointer.load("checkout/1"))
+    refusal = await outage.cli(f"cancel {which} --give-up refund --yes", exit_code=1)
+    assert await outage.store.checkpointer.load("checkout/1") == before
+    command = "cancel checkout/1 --give-up 'undo: refund'"
+    assert command in refusal
+    await outage.do(f"{command} --yes")
+    assert outage.done == ["charge", "release"]
+
+
+async def test_twin_a_step_with_the_name_of_its_undo_can_be_given_up(outage):
+    async def checkout(run):
+        async with Saga(run) as saga:
+            saga.undo("ship", outage.call, "recall")
+            await asyncio.shield(ship(outage, retry=FOREVER)(run))
+
+    outage.functions["checkout"] = checkout
+    await outage.fail("checkout/1")
+    await outage.do("cancel checkout/1 --yes")
+    await outage.do("cancel checkout/1 --give-up ship --yes")
+    assert outage.done == ["recall"]
