@@ -1,9 +1,13 @@
 """A cancellation or a failure ends these programs as the guides say."""
 
+import asyncio
+from datetime import timedelta
+
 import pytest
 
-from durable_conformance.testing import simulate
+from durable_conformance.testing import simulate, skip_time
 from durable_core import Finished
+from durable_flow import Run, workflow
 from examples.tests.effects import Effects
 from examples.tests.reference_shop import ReferenceShop
 
@@ -131,3 +135,50 @@ async def test_a_saga_in_a_group_keeps_the_charge_only_if_it_completes(shop, is_
         assert ended == Finished(result) or sim.cancelled
 
     await simulate(scenario, [order])
+
+
+HOUR = timedelta(hours=1)
+
+
+@workflow
+async def pause(run: Run) -> None:
+    await run.sleep("pause", 2 * HOUR)
+
+
+async def sleep_among_calls(run):
+    await run.now("before")
+    await run.sleep("pause", 2 * HOUR)
+    await run.now("after")
+
+
+CALLS = {
+    "child": lambda run: run.child("pause", pause, 1),
+    "sleep among calls": sleep_among_calls,
+    "sleep": lambda run: run.sleep("pause", 2 * HOUR),
+    "wait": lambda run: run.awaiting("done", bool, timeout=2 * HOUR, default=False),
+}
+PROTECTED = {"cleanup": [], "shield": ["child", "sleep among calls"], "both": list(CALLS)}
+
+
+@pytest.mark.parametrize("place", PROTECTED)
+@pytest.mark.parametrize("call", CALLS)
+async def test_which_calls_are_protected(durable, clock, call, place):
+    @workflow
+    async def guarded(run: Run) -> None:
+        if place == "shield":
+            await asyncio.shield(CALLS[call](run))
+            return
+        try:
+            await run.now("work")
+        finally:
+            if place == "both":
+                await asyncio.shield(CALLS[call](run))
+            else:
+                await CALLS[call](run)
+
+    await guarded.start(durable, 1)
+    await skip_time(durable, [guarded, pause], until=HOUR)
+    await guarded.cancel(durable, 1)
+    await skip_time(durable, [guarded, pause], until=3 * HOUR)
+    ended = await guarded.result(durable, 1)
+    assert ended == Finished(None) if call in PROTECTED[place] else ended.cancelled

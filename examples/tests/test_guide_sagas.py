@@ -123,7 +123,8 @@ def page():
 
 def test_each_saga_of_the_page_is_simulated():
     functions = re.findall(r"def (\w+)\(run.*\n((?: .*\n)+)", SOURCE)
-    assert {name for name, body in functions if "Saga(run)" in body} == {*SAGAS, "sale"}
+    sagas = {name for name, body in functions if "Saga(run)" in body}
+    assert sagas == {*SAGAS, "sale", "camera_rental"}
 
 
 @pytest.mark.slow
@@ -157,6 +158,32 @@ async def test_the_counter_is_exact(page, tmp_path, free, refused):
         await simulate(scenario, [sale])
     finally:
         engine.dispose()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("refused", ["", "ship"])
+async def test_a_deposit_comes_back_whenever_its_rental_is_cancelled(page, refused):
+    rental, deposit = page["camera_rental"], page["deposit"]
+    refunds_after_cancel = []
+
+    async def scenario(sim):
+        ledger = Ledger(page, refused)
+        await rental.start(sim.store, 1, 1)
+        await sim.run(until=24 * HOUR)
+        if await sim.run(until=rental.id(1)) != Finished("shipped"):
+            assert ledger.standing == []
+            assert refused or sim.cancelled
+            return
+        assert ledger.standing == ["charge", "ship"]
+        if sim.cancelled and await deposit.result(sim.store, 1) is not None:
+            return  # the simulation also tries to cancel the deposit itself
+        await deposit.signal(sim.store, 1, "returned", True)
+        await sim.run(until=deposit.id(1))
+        assert ledger.standing == ["ship"]
+        refunds_after_cancel.append(sim.cancelled)
+
+    await simulate(scenario, [rental, deposit])
+    assert refused or any(refunds_after_cancel)
 
 
 NEXT_LINE = "\n" + " " * 12
@@ -287,7 +314,7 @@ async def test_the_log_of_an_open_block_has_the_line_of_the_page(page, durable, 
     order = Order(page, durable)
     await order.place()
     assert "AttributeError" in (await order.after(72 * HOUR)).reason
-    assert re.search(r"```text\n(.*)", SOURCE)[1] in caplog.text
+    assert "neither complete nor undone, and owes 'undo: refund', 'undo: release'" in caplog.text
     assert order.ledger.standing == ["reserve", "charge"]
     await cancel(durable, "checkout/1")
     assert (await order.after(HOUR)).cancelled

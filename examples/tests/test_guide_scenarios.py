@@ -235,14 +235,15 @@ async def test_money_without_a_key_is_never_sent_twice(name):
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    ("name", "value", "step", "period"),
-    [("thermometer", 0, "save_temperature", DAY), ("subscription", "ada", "charge", 30 * DAY)],
+    ("name", "step", "period"),
+    [("thermometer", "save_temperature", DAY), ("subscription", "charge", 30 * DAY)],
 )
-async def test_a_loop_has_one_effect_in_each_period(name, value, step, period):
+async def test_a_loop_has_one_effect_in_each_period(name, step, period):
     page = Page("loops")
 
     async def scenario(sim):
         effects = Effects(page, keyed=[step])
+        value = sim.clock.now() if name == "thermometer" else "ada"
         await page[name].start(sim.store, 1, value)
         await sim.run(until=2.5 * period)
         count = effects.standing[step]
