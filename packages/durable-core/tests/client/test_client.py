@@ -101,8 +101,8 @@ async def test_a_second_start_learns_what_the_first_one_gave(
     assert await client.start(durable, "w", 2) == Recorded(1, False)
     assert caplog.messages == [
         (
-            "w was started before with another input, and keeps it: take another id for another "
-            "workflow"
+            "w was started before with another input, and keeps it: if this is new work and not a "
+            "repeat, take another id"
         )
     ]
 
