@@ -10,7 +10,8 @@ import httpx
 import pytest
 
 from durable_conformance.testing import simulate
-from durable_flow import Finished
+from durable_core import delete
+from durable_flow import Finished, NotAsked
 from examples.tests.effects import Effects, strike_calls
 from examples.tests.pages import GUIDE, Page, blocks_of
 from examples.tests.redelivery import NO_FAULTS, redeliver
@@ -211,5 +212,9 @@ async def test_the_deadline_of_an_approval_holds_without_workers(hours, is_in_ti
             await sim.run(until=support.id(1))
         refunds = effects.standing["send_refund"]
         assert refunds == is_in_time or (sim.cancelled and not refunds)
+        await delete(sim.store, support.id(1))
+        for question in asked:
+            with pytest.raises(NotAsked, match="there is no workflow"):
+                await page["approve"](sim.store, 1, question.key)
 
     await simulate(scenario, [support])

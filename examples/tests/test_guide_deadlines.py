@@ -7,7 +7,8 @@ import pytest
 from sqlalchemy import create_engine, text
 
 from durable_conformance.testing import crash_everywhere, simulate, skip_time
-from durable_flow import Again, BlockingClient, Finished, Run, Worker, workflow
+from durable_core import delete
+from durable_flow import Again, BlockingClient, Finished, NotAsked, Run, Worker, workflow
 from examples.tests.pages import Page
 from examples.tests.redelivery import NO_FAULTS, redeliver
 
@@ -50,6 +51,64 @@ async def test_each_click_is_told_the_result(seconds_late, buyer, workers, remin
         assert [await accept("ada"), await accept("bob")] == [reply, reply]
         sim.clock.advance(HOUR)
         assert await redeliver(sim, accept, ["ada", "bob"]) == [reply, reply]
+        assert await page["offer"].result(sim.store, 1) == Finished(buyer)
+
+    await simulate(scenario, [page["offer"]], skip=NO_FAULTS)
+
+
+@pytest.mark.parametrize(
+    ("name", "value", "sender", "arguments", "reply"),
+    [
+        ("offer", [FUTURE], "accept_offer", [FUTURE, "ada"], "sold to ada"),
+        ("order", ["tea"], "payment_webhook", [], "received"),
+        ("basket", [], "add_item", ["tea", "click"], "added"),
+    ],
+)
+async def test_an_unknown_workflow_is_not_called_closed(
+    durable, name, value, sender, arguments, reply
+):
+    page = Page("signals", "messages")
+    flow, send = page[name], partial(page[sender], durable, 1, *arguments)
+    with pytest.raises(NotAsked, match="there is no workflow"):
+        await send()
+    await flow.start(durable, 1, *value)
+    assert await send() == reply
+    await skip_time(durable, [flow], until=flow.id(1))
+    assert await send() == reply
+    await delete(durable, flow.id(1))
+    with pytest.raises(NotAsked, match="there is no workflow"):
+        await send()
+
+
+async def test_a_buyer_of_the_wrong_type_is_not_told_closed(durable):
+    page = Page("signals")
+    await page["offer"].start(durable, 1, FUTURE)
+    await Worker(durable).settle(page["offer"])
+    with pytest.raises(NotAsked, match="has to be"):
+        await page["accept_offer"](durable, 1, FUTURE, 7)
+
+
+@pytest.mark.parametrize("workers_run", [True, False])
+@pytest.mark.parametrize(("days_late", "buyer"), [(1, "ada"), (3, None)])
+async def test_a_webhook_counts_by_the_time_of_its_event(days_late, buyer, workers_run):
+    page = Page("signals")
+
+    async def scenario(sim):
+        due = sim.clock.now() + DAY
+        signed = {"bob": due, "ada": due - SECOND}  # the late event is delivered first
+
+        async def report(name):
+            await page["open_for_signing"](sim.store, 1, due)
+            return await page["on_signed"](sim.store, 1, due, name, signed[name])
+
+        await page["open_for_signing"](sim.store, 1, due)
+        if workers_run:
+            await sim.run(until=DAY + days_late * DAY)
+        else:
+            sim.clock.advance(DAY + days_late * DAY)
+        replies = ["too late", "sold to ada" if buyer else "closed"]
+        assert [await report(name) for name in signed] == replies
+        assert await redeliver(sim, report, signed) == replies
         assert await page["offer"].result(sim.store, 1) == Finished(buyer)
 
     await simulate(scenario, [page["offer"]], skip=NO_FAULTS)

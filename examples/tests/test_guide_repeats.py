@@ -192,6 +192,28 @@ async def test_a_message_during_the_last_step_is_handled_and_a_later_one_refused
     assert await page["add_item"](durable, 1, "sugar", "c") == "closed"
 
 
+async def test_a_second_loop_handles_the_messages_that_follow_a_last_step(durable):
+    billed = []
+
+    async def bill(item: str) -> None:
+        billed.append(item)
+        if len(billed) < 3:
+            await billing.send(durable, 1, f"extra {len(billed)}")
+
+    @workflow
+    async def billing(run: Run) -> None:
+        await run.step("invoice", bill, "basket")
+        last = None
+        while messages := await run.pending(f"rest after {last}", str, after=last):
+            for message in messages:
+                await run.step(f"bill {message.key}", bill, message.value)
+            last = messages[-1].key
+
+    await billing.start(durable, 1)
+    await skip_time(durable, [billing], until="billing/1")
+    assert billed == ["basket", "extra 1", "extra 2"]
+
+
 AMOUNTS = {"uncovered": -50, "deposit": 100, "withdrawal": -30}
 
 
