@@ -254,3 +254,35 @@ def test_the_plugin_brings_nothing_of_the_kit_into_other_peoples_sessions(folder
     )
     done = ran(folder, "pytest", "-q", "-p", "no:hypothesispytest", "-p", "no:cacheprovider")
     assert done.returncode == 0, done.stdout + done.stderr
+
+
+UNTIL_A_NOTICE = """
+import threading
+from durable_conformance._runner import pytest_class, run
+
+written, write_notice, start = threading.Event(), run.write_notice, SomeHarness.start
+
+def write_and_go_on(text):
+    write_notice(text)
+    written.set()
+
+def start_after_a_notice(self):
+    assert written.wait(60)
+    return start(self)
+
+run._NOTICE_SECONDS = 0.01
+run.write_notice = pytest_class.write_notice = write_and_go_on
+SomeHarness.start = start_after_a_notice
+"""
+
+
+@pytest.mark.slow
+def test_a_long_case_is_named_while_it_runs(folder: Path) -> None:
+    (folder / "test_some.py").write_text(STORE + UNTIL_A_NOTICE)
+    name = "test_CKP_LOAD_SHARED_a_second_instance_sees_the_same"
+    for done in (
+        pytest_run(folder, "-k", name),
+        ran(folder, "durable_conformance", "test_some.py:SomeHarness", "--only", name),
+    ):
+        assert done.returncode == 0, done.stdout + done.stderr
+        assert f"{name} is still running after" in done.stderr

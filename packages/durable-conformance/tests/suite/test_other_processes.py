@@ -85,3 +85,28 @@ def test_twin_the_first_calls_after_a_kill_may_raise():
 def test_twin_a_harness_without_processes_needs_no_new_gap(only, monkeypatch):
     monkeypatch.setattr(InFolder, "offers", frozenset())
     assert check(InFolder, only=only).exit_code == 0
+
+
+class OnlyOneProcessOpensIt(InFolder):
+    @asynccontextmanager
+    async def open(self, at):
+        owner = at.folder / "owner"
+        if owner.exists() and owner.read_text() != str(os.getpid()):
+            raise OSError("another process has the store open")
+        owner.write_text(str(os.getpid()))
+        async with super().open(at) as store:
+            yield store
+
+
+@pytest.mark.parametrize(
+    ("only", "verdict"),
+    [("ANY-TOGETHER", "held"), ("ANY-KILLED", "gap"), ("when_a_removal_is_killed", "gap")],
+)
+def test_twin_a_gap_for_the_second_process_is_enough(only, verdict, tmp_path, monkeypatch):
+    monkeypatch.setattr(search, "_SEARCH", 0)
+    gaps = tmp_path / "gaps.toml"
+    gaps.write_text(
+        '[OnlyOneProcessOpensIt]\ntest_CKP_LOAD_SHARED_a_second_process_sees_the_same = "a lock"'
+    )
+    (result,) = check(OnlyOneProcessOpensIt, gaps=gaps, only=only, quick=True).results
+    assert result.verdict == verdict, str(result)

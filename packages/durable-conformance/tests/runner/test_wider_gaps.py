@@ -1,0 +1,33 @@
+"""A gaps file stays valid when a later clause meets the same gap."""
+
+import pytest
+
+from durable_conformance import check
+from durable_conformance._runner.gaps import _BUILDS_ON
+from durable_conformance.clauses import clauses
+from mutants.harness import LabHarness
+from mutants.tables import MUTANTS
+
+CASE = "DUR_KEEP_LONG_by_renew_with_waits"
+
+
+def verdict_with(gap, harness, folder):
+    gaps = folder / "gaps.toml"
+    gaps.write_text(f'["{harness.title()}"]\n{gap} = "known"')
+    (result,) = check(harness, gaps=gaps, only=CASE).results
+    return result.verdict
+
+
+@pytest.mark.parametrize(("gap", "verdict"), [("SCH-WAKE-COUNT", "gap"), ("ANY-ENDS", "broken")])
+def test_only_a_related_gap_excuses_a_failure(gap, verdict, tmp_path):
+    (mutant,) = [one for one in MUTANTS if str(one) == "DUR-KEEP-LONG: renew resets the counts"]
+    with mutant.applied() as harness:
+        assert verdict_with(gap, harness, tmp_path) == verdict
+
+
+def test_a_later_clause_that_holds_does_not_close_the_gap(tmp_path):
+    assert verdict_with("SCH-WAKE-COUNT", LabHarness, tmp_path) == "held"
+
+
+def test_the_table_names_clauses():
+    assert set(_BUILDS_ON).union(*_BUILDS_ON.values()) <= clauses().keys()
