@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from asyncio.tasks import sleep
+from collections.abc import Sequence
 from datetime import timedelta
 from functools import partial
 
@@ -25,7 +26,7 @@ from durable_conformance._suite._trials import (
     observe,
     prepare_trials,
 )
-from durable_conformance._suite._writes import for_another_process, writes_of
+from durable_conformance._suite._writes import Write, for_another_process, writes_of
 from durable_conformance._support.case import shows
 from durable_conformance._support.context import LONG, NOW, Bench
 from durable_conformance._support.expect import Broken, answers, fenced, holds, same
@@ -35,6 +36,8 @@ from durable_core.contract import Finished, Pass, Recorded
 
 HOUR = timedelta(hours=1)
 TICK = timedelta(milliseconds=2)
+
+_WRITES_AT_ONCE = 10  # a store may read all its data in each call
 
 
 async def killed_at_work(bench: Bench, process: Process, work: asyncio.Task[object]) -> None:
@@ -57,12 +60,17 @@ async def killed_at_work(bench: Bench, process: Process, work: asyncio.Task[obje
 async def a_second_process_sees_the_same(bench: Bench) -> None:
     """Two processes take turns at each write: one makes it, and the other repeats or reads it."""
     writes = for_another_process(writes_of(bench))
+    for first in range(0, len(writes), _WRITES_AT_ONCE):
+        await _take_turns(bench, writes[first : first + _WRITES_AT_ONCE])
+
+
+async def _take_turns(bench: Bench, writes: Sequence[Write]) -> None:
     controls = await Controls.measure(bench, writes)
     await delete_trials(bench, controls.trials)
     for is_writer_here in (False, True):
         trials = await prepare_trials(bench, writes)
-        here = bench.durable
-        there = (await bench.process()).like(here)  # it opens the store amid all those scenes
+        process = await bench.process()  # it opens the store amid all those scenes
+        here, there = bench.durable, process.like(bench.durable)
         writer, reader = (here, there) if is_writer_here else (there, here)
         await for_each(trials, partial(Trial.run, through=writer))
         for trial in trials:
@@ -74,6 +82,7 @@ async def a_second_process_sees_the_same(bench: Bench) -> None:
         await observe(bench, trials, reader)
         for trial in trials:
             controls.judge(trial, f"{'repeated' if is_writer_here else 'made'} by another process")
+        await process.aclose()
         await delete_trials(bench, trials)
 
 
