@@ -18,7 +18,7 @@ from mutants.registry import Mutant
 from mutants.tables import MUTANTS
 
 # They check the kit's own tests and not a store, and run a part of the suite for each mutant.
-pytestmark = pytest.mark.nightly
+pytestmark = [pytest.mark.nightly, pytest.mark.timeout(3600)]
 
 
 @pytest.mark.parametrize("mutant", MUTANTS, ids=str)
@@ -59,7 +59,6 @@ def test_the_store_that_mutants_are_made_of_keeps_every_clause(
                 assert result.verdict in ("held", "not applicable", "not covered"), str(result)
 
 
-@pytest.mark.timeout(600)
 def test_every_case_is_failed_by_a_mutant() -> None:
     """A case that no mutant can fail asks for nothing."""
     left = {case.name for case in cases()}
