@@ -67,8 +67,11 @@ async def test_a_schedule_outlasts_a_store_that_refuses_its_own_writes(write):
 @pytest.mark.parametrize("delay", [SECOND, None])
 async def test_the_policy_of_the_worker_needs_only_again_in(delay):
     class Constant:
+        def __init__(self):
+            self.delay = delay  # in `Retry`, this name is a method
+
         def again_in(self, failures, error):
-            return delay
+            return self.delay
 
     shop, functions = await hourly()
     with pytest.MonkeyPatch.context() as patch:
