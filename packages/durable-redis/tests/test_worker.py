@@ -26,8 +26,10 @@ CHILD = Path(__file__).with_name("worker_child.py")
 
 
 @pytest.mark.slow
-async def test_the_books_balance_under_kills_of_workers_and_of_the_server(namespace: str) -> None:
-    """Thirty orders, twenty pianos, two workers of which each is killed, one SIGKILL of the server
+async def test_the_books_balance_under_kills_of_workers_and_of_the_server(
+    lose, namespace: str
+) -> None:
+    """Thirty orders, twenty pianos, two workers of which each is killed, one loss of the server
     (AOF, everysec).
     """
     orders = [f"order/{number}" for number in range(30)]
@@ -50,6 +52,8 @@ async def test_the_books_balance_under_kills_of_workers_and_of_the_server(namesp
                     workers[victim].kill()
                     workers[victim].wait()
                     if victim:
+                        await asyncio.to_thread(lose, server)
+                        await asyncio.sleep(2)  # longer than the workers' lease
                         await asyncio.to_thread(server.kill)
                         await asyncio.to_thread(server.start)
                     workers[victim] = worker()
