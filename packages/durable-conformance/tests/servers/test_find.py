@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import pydoc
 import socket
 import stat
 import threading
@@ -259,3 +260,10 @@ def test_the_command_fails_when_a_named_kind_is_missing(
 
     assert main(["pgbouncer"]) == 1
     assert "no pgbouncer to test with" in capsys.readouterr().err
+
+
+def test_help_does_not_print_the_environment(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("DURABLE_TEST_ALLOW_MISSING", "a-private-value")
+    assert servers.may_be_missing("a-private-value")
+    times_printed = pydoc.render_doc(servers).count("a-private-value")
+    assert times_printed == 0
