@@ -216,3 +216,20 @@ async def test_a_step_that_hangs_after_a_wait_for_its_rate_times_out():
     async with office.exporting([], mails=12):
         await asyncio.sleep(60)
     assert own_times == pytest.approx([10] * 12, abs=0.2)
+
+
+@pytest.mark.parametrize("options", [{}, {"timeout": seconds(150)}, {"within": seconds(150)}])
+@in_virtual_time
+async def test_twin_a_wait_for_the_rate_costs_no_step_its_claim(options, caplog):
+    class Slow(ShortOfConnections):
+        async def send(self) -> None:
+            await super().send()
+            await asyncio.sleep(9)
+
+    office = Slow(Limit("mail", per_minute=1), lambda: max(130 - now(), 0), **options)
+    async with Worker(office.store, budget=seconds(175)).running({"mail": office.mail}):
+        for number in range(3):
+            await start(office.store, f"mail/{number}")
+        await office.finish(3)
+    assert len(office.sent) == 3
+    assert not caplog.text

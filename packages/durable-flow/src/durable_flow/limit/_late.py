@@ -28,9 +28,9 @@ from concurrent import futures
 from contextlib import suppress
 from contextvars import ContextVar
 from functools import partial
-from typing import Protocol
+from typing import Protocol, cast
 
-from durable_core.contract import KeptSlots, Places, Recorded, Slot, offers
+from durable_core.contract import Checkpointer, KeptSlots, Places, Recorded, Slot, offers
 from durable_core.execution.limits import Call, Claim
 from durable_flow.limit._slots import give_back, period_of, renumbered
 
@@ -67,7 +67,8 @@ async def attempt_within_rates(
     if not rates or not offers(checkpointer, Places) or not offers(claim.store, KeptSlots):
         return await attempt()
     grants = [_Grant(claim, checkpointer, call.key, slot) for slot in rates]
-    own = AttemptRates(grants)
+    of_pass = cast("Checkpointer", checkpointer)  # as the engine has passed it to `entrance`
+    own = AttemptRates(grants, partial(claim.ready, of_pass, call.key, None))
     call._take_extra_time = own.take_extra_time  # pyright: ignore[reportPrivateUsage]
     call._before_function = own.use  # pyright: ignore[reportPrivateUsage]
     try:
@@ -103,10 +104,13 @@ class AttemptRates:
         is_settled: Whether the attempt has had a connection, so that later waits do not count.
     """
 
-    def __init__(self, grants: Sequence[_Grant]) -> None:
+    def __init__(
+        self, grants: Sequence[_Grant], restart_budget: Callable[[], Awaitable[None]]
+    ) -> None:
         self.is_settled = False
         self.has_ended = False
         self._grants = grants
+        self._restart_budget = restart_budget
         self._loop = asyncio.get_running_loop()
         self._process = os.getpid()
         self._thread = threading.get_ident()
@@ -217,11 +221,14 @@ class AttemptRates:
         """Returns `None` if the function may go on, or else the seconds until it asks again."""
         self._renewing = self._renewing or asyncio.Lock()
         async with self._renewing:
+            if self._held_since is not None:  # the step is not stuck, so it must keep its claim
+                await self._restart_budget()
             # In one order, or two attempts could each keep the slot that the other one needs.
             for grant in sorted(self._grants, key=_Grant.rank):
                 if not await grant.resume():
                     if self._held_since is None:
                         self._held_since = self._loop.time()
+                        await self._restart_budget()
                     return grant.free_in
         self._end_hold()
         return None
