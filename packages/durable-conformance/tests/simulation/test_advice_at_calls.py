@@ -193,7 +193,8 @@ async def test_a_last_step_that_cannot_be_undone_is_advised_to_finish_its_saga()
 
         return scenario, [order]
 
-    assert "with `saga.finish`" in await failure_of(*checkout(finishes=False))
+    advice = await failure_of(*checkout(finishes=False))
+    assert "with `saga.finish`. Keep the steps that must follow it inside the block" in advice
     await simulate(*checkout(finishes=True))
 
 
