@@ -153,10 +153,9 @@ async def a_supply_outlives_its_process(bench: Bench) -> None:
 @shows("CKP-CLAIM-ONE", "processes", real=True)
 async def of_several_processes_one_is_granted(bench: Bench) -> None:
     """Concurrent claims, in this process and two others: one pass for each workflow."""
-    stores = [bench.checkpointer]
-    for _ in range(2):
-        stores.append((await bench.process()).checkpointer)
-    for _ in range(15):
+    stores = [(await bench.process()).checkpointer for _ in range(2)]
+    stores.append(bench.checkpointer)  # last, or it may be done before the others are asked
+    for _ in range(30):
         workflow = bench.workflow()
         given = await answers(
             together(*(store.claim(workflow, LONG, LONG) for store in stores * 2)),
