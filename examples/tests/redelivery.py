@@ -3,10 +3,21 @@
 from dataclasses import replace
 from datetime import timedelta
 
+import pytest
+
 from durable_conformance.memory import _starts
 from examples.tests.pages import GUIDE, blocks_of
 
 NO_FAULTS = ("crash", "lost reply", "outage", "cancel")
+
+# A cancel rightly discards requests.
+with_and_without_faults = pytest.mark.parametrize(
+    "skip",
+    [
+        pytest.param(NO_FAULTS, id="plain"),
+        pytest.param(["cancel"], id="faults", marks=pytest.mark.slow),
+    ],
+)
 
 
 def forget_ids_at_a_new_run(monkeypatch):
@@ -30,7 +41,8 @@ def helper_of_the_guide():
 async def redeliver(sim, handler, requests):
     """Sends each request twice, again after each newer one, and again after three days.
 
-    Returns the reply to each request, which all its repeats must get too.
+    Returns the reply to each request, which all its repeats must get too. Pass at least three
+    requests to a sender with `start=`, because an id is forgotten only after two newer runs.
     """
     deliver = helper_of_the_guide()
     sent, replies = [], {}
@@ -39,11 +51,13 @@ async def redeliver(sim, handler, requests):
         reply = await handler(request)
         assert reply == replies.setdefault(request, reply), f"a repeat of {request!r} got {reply!r}"
 
-    for request in requests:
-        await deliver(sent, send, request)
-        await sim.run(until=timedelta(hours=25))
-    await sim.run(until=timedelta(days=2))
-    for call in sent:
-        await call()
-        await sim.run(until=timedelta(hours=1))
+    with pytest.MonkeyPatch.context() as monkeypatch:
+        forget_ids_at_a_new_run(monkeypatch)
+        for request in requests:
+            await deliver(sent, send, request)
+            await sim.run(until=timedelta(hours=25))
+        await sim.run(until=timedelta(days=2))
+        for call in sent:
+            await call()
+            await sim.run(until=timedelta(hours=1))
     return list(replies.values())

@@ -2,9 +2,11 @@
 
 import asyncio
 import sqlite3
+import sys
 from contextlib import closing, suppress
 from datetime import timedelta
 from functools import partial
+from types import SimpleNamespace
 
 import pytest
 
@@ -13,19 +15,15 @@ from durable_core import delete
 from durable_flow import Finished, Run, Worker, workflow
 from durable_flow import open as open_store
 from examples.tests.effects import Effects
-from examples.tests.pages import Page
-from examples.tests.redelivery import NO_FAULTS, forget_ids_at_a_new_run, redeliver
+from examples.tests.pages import GUIDE, Page, blocks_of
+from examples.tests.redelivery import (
+    NO_FAULTS,
+    forget_ids_at_a_new_run,
+    redeliver,
+    with_and_without_faults,
+)
 
 HOUR = timedelta(hours=1)
-
-# A cancel rightly discards requests.
-with_and_without_faults = pytest.mark.parametrize(
-    "skip",
-    [
-        pytest.param(NO_FAULTS, id="plain"),
-        pytest.param(["cancel"], id="faults", marks=pytest.mark.slow),
-    ],
-)
 
 
 @pytest.fixture(autouse=True)
@@ -63,9 +61,30 @@ def reader_into(seen):
     return reader
 
 
+async def run_anew(sim, flow, value):
+    """Runs a workflow's steps again, as if a worker had died before it could record them."""
+    await flow.start(sim.store, 1, value)
+    assert await sim.run(until=flow.id(1)) == Finished(None)
+    await delete(sim.store, flow.id(1))
+
+
 def age_ids(url):
     with closing(sqlite3.connect(url.removeprefix("sqlite:///"), timeout=60)) as file, file:
         file.execute("UPDATE workflow_sent SET at = 0 WHERE once != ''")
+
+
+class SqliteDays:
+    """Replaces `sim` where only real files will do. Their ids age, but timers do not move."""
+
+    def __init__(self, flow, urls):
+        self.flow, self.urls = flow, urls
+
+    async def run(self, until):
+        for url in self.urls:
+            async with open_store(url) as sqlite:
+                await Worker(sqlite).settle(self.flow)
+            if until > 24 * HOUR:
+                age_ids(url)
 
 
 async def test_redelivery_finds_a_workflow_that_relies_on_once():
@@ -331,7 +350,7 @@ async def test_a_repeated_step_starts_and_reports_once():
     page = Page("steps")
 
     @workflow
-    async def digest(run: Run) -> int:
+    async def album(run: Run) -> int:
         await run.sleep("collect", 2 * HOUR)
         return len(await run.pending("uploads", str, after=None))
 
@@ -339,13 +358,113 @@ async def test_a_repeated_step_starts_and_reports_once():
     async def document(run: Run) -> None: ...
 
     async def scenario(sim):
+        await album.start(sim.store, 7)
         await page["upload"].start(sim.store, 1)
         await sim.run(until=4 * HOUR)
-        assert await digest.result(sim.store, "today") == Finished(1)
+        assert await album.result(sim.store, 7) == Finished(1)
         assert len(await document.runs(sim.store)) == 1
 
     page["document"] = document
-    await simulate(scenario, [page["upload"], document, digest], skip=["outage", "cancel"])
+    await simulate(scenario, [page["upload"], document, album], skip=["outage", "cancel"])
+
+
+async def test_a_step_that_runs_again_after_days_starts_and_reports_once():
+    page, reported = Page("steps"), []
+
+    async def note(key: str) -> None:
+        reported.append(key)
+
+    @workflow
+    async def album(run: Run) -> None:
+        await run.sleep("collect", 96 * HOUR)
+        for message in await run.pending("uploads", str, after=None):
+            await run.step(f"note {message.key}", note, message.value)
+
+    @workflow
+    async def document(run: Run) -> None: ...
+
+    @workflow
+    async def attempt(run: Run, key: str) -> None:
+        await run.step("start", page["start_document"], key)
+        await run.step("report", page["report_upload"], key)
+
+    async def scenario(sim):
+        await album.start(sim.store, 7)
+        await redeliver(sim, partial(run_anew, sim, attempt), "abc")
+        assert reported == ["a", "b", "c"]
+        assert len(await document.runs(sim.store)) == 3
+
+    page["document"] = document
+    await simulate(scenario, [attempt, document, album], skip=NO_FAULTS)
+
+
+async def test_a_step_that_runs_again_after_days_refunds_one_deposit():
+    page, refunded = Page("sagas"), []
+
+    async def refund(payment: str) -> None:
+        refunded.append(payment)
+
+    @workflow
+    async def attempt(run: Run, number: int) -> None:
+        await run.step("deposit", page["start_deposit"], number, f"payment {number}")
+
+    async def scenario(sim):
+        async def rent_and_return(number):
+            await run_anew(sim, attempt, number)
+            await page["deposit"].signal(sim.store, number, "returned", True)
+
+        await redeliver(sim, rent_and_return, [1, 2])
+        assert refunded == ["payment 1", "payment 2"]
+
+    page["refund"] = refund
+    await simulate(scenario, [attempt, page["deposit"]], skip=NO_FAULTS)
+
+
+async def test_a_transactional_start_reserves_once_for_each_request(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    page, url = Page("exactly-once"), "sqlite:///shop.db"
+    async with open_store(url) as sqlite:
+        with closing(sqlite3.connect("shop.db", isolation_level=None)) as file:
+            file.execute("CREATE TABLE orders (number INTEGER PRIMARY KEY, request_id TEXT UNIQUE)")
+            file.execute("CREATE TABLE stock AS SELECT 'piano' AS item, 9 AS free")
+            place = partial(page["place_order"], sqlite, item="piano")
+            await redeliver(SqliteDays(page["order"], [url]), place, "ab")
+            assert file.execute("SELECT free FROM stock").fetchall() == [(7,)]
+
+
+async def test_each_tenant_is_billed_once_in_its_own_store(tmp_path):
+    page, cents = Page("growing"), {"acme": 100, "globex": 99}
+    page["URLS"] = {group: f"sqlite:///{tmp_path / group}.db" for group in page["URLS"]}
+    invoice = page["invoice"]
+
+    async def bill_and_pay(tenant):
+        await page["bill"](stores, tenant, 1, 100)
+        await page["on_payment"](stores, tenant, 1, cents[tenant])
+
+    async with page["open_stores"]() as stores:
+        await redeliver(SqliteDays(invoice, page["URLS"].values()), bill_and_pay, cents)
+        for group, key, is_paid in ("a", "acme-1", True), ("b", "globex-1", False):
+            assert len(await stores[group].workflows()) == 1
+            assert await invoice.result(stores[group], key) == Finished(is_paid)
+
+
+async def test_the_script_of_the_tutorial_buys_one_ticket_for_each_number(monkeypatch):
+    blocks = blocks_of(GUIDE.parent / "tutorial" / "failed-payment.md")
+    (script,) = [one for one in blocks if one.startswith("# buy.py")]
+
+    @workflow
+    async def ticket(run: Run, customer: str) -> None: ...
+
+    async def buy(number):
+        monkeypatch.setattr(sys, "argv", ["buy.py", number, "Ada"])
+        await asyncio.to_thread(exec, script, {})
+
+    async def scenario(sim):
+        await redeliver(sim, buy, "12")
+        assert len(await ticket.runs(sim.store)) == 2
+
+    monkeypatch.setitem(sys.modules, "tickets", SimpleNamespace(ticket=ticket))
+    await simulate(scenario, [ticket], skip=NO_FAULTS)
 
 
 async def test_a_repeated_cancel_refunds_only_its_own_order():

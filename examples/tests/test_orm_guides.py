@@ -149,9 +149,10 @@ class RecipeTest(TestCase):
             charged = {}
             bank = sim.service(lambda one, key: charged.update({key: one}), raises=TimeoutError)
             with mock.patch("shop.tasks.charge", bank):
-                for invoices in [1], [1, 2]:
-                    await sync_to_async(collect_all)(invoices)
-                    await sim.run(until=DAY)
+                for invoices in [1], [1, 2], [1], [1, 2]:
+                    for _ in range(2):
+                        await sync_to_async(collect_all)(invoices)
+                    await sim.run(until=3 * DAY)
             assert sorted(charged.values()) == [1, 2] or (sim.cancelled and len(charged) == 1)
 
         simulate(scenario, [collect])

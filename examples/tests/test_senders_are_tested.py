@@ -1,16 +1,18 @@
-"""Each sender in a guide or an example has a test with repeats, or says that it suits a button."""
+"""Each sender in the docs or an example has a test with repeats, or says that it suits a button."""
 
 import ast
 import re
+from textwrap import dedent
 
-from examples.tests.pages import GUIDE, blocks_of
+from examples.tests.pages import GUIDE
 
 ROOT = GUIDE.parents[1]
+PAGES = ("README.md", "docs/**/*.md", "docs/llms.txt", "examples/**/*.md", "packages/**/README.md")
 SENDS = re.compile(
     r"\.(start|start_many|start_next|signal|answer|send|ask|cancel|a?delay)\(\s*[^)\s]"
 )
 # These serve no request: they are scripts and tests, and a job that commits exactly once.
-NO_HANDLERS = re.compile(r"main|scenario|late_confirmation|test_\w+|rename")
+NO_HANDLERS = re.compile(r"main|scenario|late_confirmation|test_\w+|\w+Test|rename")
 
 # The senders of each source, under the file whose tests repeat their requests.
 TESTED = {
@@ -20,7 +22,10 @@ TESTED = {
         "document_changed",
         "cancellation.md": "cancel_order",
         "runs.md": "place_order",
-        "sagas.md": "place_order",
+        "sagas.md": "place_order start_deposit",
+        "exactly-once.md": "place_order",
+        "growing.md": "bill on_payment",
+        "failed-payment.md": "<script>",
         "starting.md": "place_order import_orders approve_deploy",
         "steps.md": "start_document report_upload",
         "synchronous.md": "register",
@@ -31,33 +36,35 @@ TESTED = {
         "fastapi.md": "place confirm",
         "sqlalchemy.md": "signup",
     },
-    "test_guide_sagas.py": {"sagas.md": "start_deposit"},
-    "test_guide_frame.py": {"exactly-once.md": "place_order"},
     "test_orm_guides.py": {"jobs.md": "on_invoice_due on_change collect_all"},
-    "test_guide_several_stores.py": {"growing.md": "bill on_payment"},
     "test_agent.py": {"web.py": "site"},
-    "test_documents.py": {"service.py": "submit approve stop"},
-    "test_orm_shops.py": {"flask_shop.py": "place_order pay", "urls.py": "paid"},
+    "test_example_repeats.py": {
+        "service.py": "submit approve stop",
+        "flask_shop.py": "place_order pay",
+        "urls.py": "paid",
+    },
 }
 
 
 def sources():
-    pages = [*GUIDE.glob("*.md"), ROOT / "README.md", *ROOT.glob("packages/*/README.md")]
-    for page in pages:
-        for block in blocks_of(page):
-            yield page.name, block
+    for page in [page for pattern in PAGES for page in ROOT.glob(pattern)]:
+        # Unlike `blocks_of`, this also finds the blocks in lists and tabs.
+        for block in re.findall(r"```python[^\n]*\n(.*?)```", page.read_text(), re.DOTALL):
+            yield page.name, dedent(block)
     for file in ROOT.glob("examples/**/*.py"):
         if file.parent.name not in ("tests", "payments"):  # the payments demo audits itself
             yield file.name, file.read_text()
 
 
 def senders_in(code):
+    if not SENDS.search(code):
+        return
     for node in ast.parse(code).body:
-        if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
-            text = ast.get_source_segment(code, node)
-            is_excused = NO_HANDLERS.fullmatch(node.name) or "only for a button" in text.lower()
-            if SENDS.search(text) and not is_excused:
-                yield node.name
+        name = getattr(node, "name", "<script>")
+        text = ast.get_source_segment(code, node)
+        is_excused = NO_HANDLERS.fullmatch(name) or "only for a button" in text.lower()
+        if SENDS.search(text) and not is_excused:
+            yield name
 
 
 def test_each_sender_is_tested_with_repeats_or_is_only_for_a_button():
