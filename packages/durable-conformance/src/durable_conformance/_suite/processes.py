@@ -155,7 +155,11 @@ async def of_several_processes_one_is_granted(bench: Bench) -> None:
     """Concurrent claims, in this process and two others: one pass for each workflow."""
     stores = [(await bench.process()).checkpointer for _ in range(2)]
     stores.append(bench.checkpointer)  # last, or it may be done before the others are asked
-    for _ in range(30):
+    races, is_time_up = 200, bench.allow(0.5)
+    for done in range(races):
+        if done >= 15 and is_time_up():
+            bench.leave_out(f"{races - done} of {races} races for a claim")
+            return
         workflow = bench.workflow()
         given = await answers(
             together(*(store.claim(workflow, LONG, LONG) for store in stores * 2)),
