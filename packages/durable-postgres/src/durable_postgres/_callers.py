@@ -60,8 +60,8 @@ class Caller(Generic[T]):
 
     __slots__ = ("_called_at", "_goes_on", "reply")
 
-    def __init__(self, text: str, params: Params) -> None:
-        self.reply: asyncio.Future[T] = asyncio.get_running_loop().create_future()
+    def __init__(self, text: str, params: Params, loop: asyncio.AbstractEventLoop) -> None:
+        self.reply: asyncio.Future[T] = loop.create_future()
         self._goes_on = _outlives_caller(text, params)
         self._called_at = time.monotonic()
 

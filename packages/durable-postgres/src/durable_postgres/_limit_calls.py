@@ -101,8 +101,8 @@ class LimitCalls:
         return await self._enqueue(self._leaving, params)
 
     def _enqueue(self, lane: _Lane, params: Call) -> asyncio.Future[Rows]:
-        self._connections.home.check()
-        call = QueuedCall(params, PATIENCE, Caller(lane.text, params))
+        loop = self._connections.home.check()
+        call = QueuedCall(params, PATIENCE, Caller(lane.text, params, loop))
         lane.waiting.append(call)
         if len(lane.senders) < lane.width:
             sender = object()

@@ -71,7 +71,7 @@ class Writer:
 
         Raises: `Fenced`, and the driver's errors.
         """
-        self._connections.home.check()
+        loop = self._connections.home.check()
         lasted = None if took is None else span(took)
         params = workflow, token, key, value, lasted
         if (self._connections.layout or await self._connections.read_layout()).is_distributed:
@@ -90,7 +90,7 @@ class Writer:
             except psycopg.Error:
                 # to repeat it does no harm, and the usual way knows what to do about each error
                 pass
-        caller: Caller[str | None] = Caller(_sql.RECORD, params)
+        caller: Caller[str | None] = Caller(_sql.RECORD, params, loop)
         self._put(_Record(*params, caller, time.monotonic() + PATIENCE, at_once))
         return _stored_instead(workflow, token, key, await caller.reply)
 
