@@ -74,13 +74,14 @@ class _LongTurn:
         refusals: dict[str, object] = {}
         if has_method(bench, "checkpointer.enter"):
             enter = bench.as_a(Places, self._worker.checkpointer).enter
-            refusals["enter"] = await enter(holder, f"{name}.a", "step", most=1)
+            refusals["enter"] = await enter(holder, f"{name}.a", "a", most=1)
+            refusals["enter of another step"] = await enter(holder, f"{name}.d", "d", most=1)
             refusals["enter with keep"] = await enter(
-                holder, f"{name}.b", "step", most=1, keep=self._lease
+                holder, f"{name}.b", "b", most=1, keep=self._lease
             )
         if has_method(bench, "acquire"):
             acquire = bench.as_a(WaitList, self._worker).acquire
-            refusals["acquire"] = await acquire(holder, [Slot(f"{name}.c", "step", 1)], LONG)
+            refusals["acquire"] = await acquire(holder, [Slot(f"{name}.c", "c", 1)], LONG)
         return [kind for kind, refusal in refusals.items() if refusal is None]
 
 
@@ -141,6 +142,22 @@ async def by_records(bench: Bench) -> None:
         return await _renew_delivery(worker, turn)
 
     await _outlasts_its_lease(bench, record)
+
+
+@shows("DUR-KEEP-LONG")
+async def not_beyond_the_budget(bench: Bench) -> None:
+    """Heartbeats do not keep a turn that hangs."""
+    lease = bench.window
+    worker = await bench.open(lease=lease)
+    await started(bench)
+    (turn,) = await answers(worker.begin(EVENTUALLY, lease), "begin")
+    for _ in range(_BEATS):
+        await bench.elapse(lease / _PER_LEASE)
+        renewed = await answers(worker.renew(turn), "renew")
+        if renewed is None:
+            return
+        turn = renewed
+    raise Broken("renew returns None once the budget is spent", "a turn, after twice the budget")
 
 
 async def _renew_delivery(worker: Durable[object], turn: Turn) -> Turn:

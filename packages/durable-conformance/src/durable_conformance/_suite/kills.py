@@ -26,7 +26,7 @@ from durable_conformance._suite._writes import (
 )
 from durable_conformance._support.case import shows
 from durable_conformance._support.context import Bench
-from durable_conformance._support.expect import Broken, answers
+from durable_conformance._support.expect import Broken, answers, same, told
 from durable_conformance._support.processes import Died
 
 _KILLS = 4  # of each write
@@ -62,6 +62,7 @@ async def _kill_around_the_commit(bench: Bench, write: Write) -> None:
         try:
             if is_judged:
                 controls.judge(trial, "whose process was killed", repeats_the_case=False)
+                await _add_a_record(bench, trial)
         except Broken:
             if is_suspect:
                 raise
@@ -69,6 +70,20 @@ async def _kill_around_the_commit(bench: Bench, write: Write) -> None:
         else:
             step = max(0.5 / 2**kills, 0.1)
             fraction += step if trial.state == absent.state else -step
+            await delete_trials(bench, [trial])  # that of a suspect may be beyond deleting
+
+
+async def _add_a_record(bench: Bench, trial: Trial) -> None:
+    """What the dead process has left uncommitted, as at the end of a log, must not surface."""
+    store, workflow = bench.checkpointer, trial.target.workflow
+    what = f"the records after a kill in {trial.write.name} and one more write"
+    before = dict(await store.load(workflow))
+    try:
+        await store.supply(workflow, "later", 1)
+        after = dict(await store.load(workflow))
+    except Exception as raised:
+        raise Broken(f"{what} can be read", told(raised)) from raised
+    same(after, {**before, "later": 1}, what)
 
 
 async def _kill_and_observe(bench: Bench, write: Write, fraction: float) -> Trial:
@@ -77,7 +92,7 @@ async def _kill_and_observe(bench: Bench, write: Write, fraction: float) -> Tria
     await sleep(settling_time().total_seconds())
     await write_after_a_kill(bench, trial.target.workflow, write.name)
     await observe(bench, [trial], bench.durable, is_settled=True)
-    await delete_trials(bench, [*rehearsals, trial])
+    await delete_trials(bench, rehearsals)
     return trial
 
 

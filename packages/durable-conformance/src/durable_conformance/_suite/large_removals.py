@@ -7,7 +7,7 @@ until it has changed something. By then it must have changed everything.
 from __future__ import annotations
 
 from asyncio.tasks import sleep
-from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
+from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequence
 from contextlib import aclosing, suppress
 from dataclasses import dataclass
 from functools import partial
@@ -24,7 +24,7 @@ from durable_conformance._support.context import LONG, NOW, Bench
 from durable_conformance._support.expect import Broken, answers, same
 from durable_conformance._support.processes import Died
 from durable_conformance._support.progress import note_milestone
-from durable_core.contract import Durable, Start, Turn
+from durable_core.contract import Durable, Start, Starter, Turn
 from durable_core.keys import INBOX, INPUT, LIFE
 
 _NAMES = [f"n{number}" for number in range(OVER_A_PAGE)]
@@ -121,12 +121,14 @@ class _Large:
         if not removal.leaves and has_method(bench, "checkpointer.published"):
             entries = await bench.streams.published(self.workflow)
             same(len(entries), 0, f"the number of stream entries {after}")
-        if removal.method != "deliver_or_start":
-            repeated = sample(list(self.messages))
-            for name in repeated:
+        repeated = sample(list(self.messages))
+        for name in repeated:
+            if removal.method == "deliver_or_start":  # see STA-REPEAT
+                await bench.as_a(Starter).deliver_or_start(Start(self.workflow), 2, once=name)
+            else:
                 await bench.checkpointer.append(self.workflow, 2, once=name)
-            promised = removal.leaves or [INBOX] * len(repeated)  # see DUR-RESTART-ONCE
-            exactly(await self.keys(), promised, f"the records {after} and repeated messages")
+        promised = removal.leaves or [INBOX] * len(repeated)  # see DUR-RESTART-ONCE
+        exactly(await self.keys(), promised, f"the records {after} and repeated messages")
 
 
 _Interruptions: TypeAlias = Callable[[_Large, str], AsyncGenerator[str]]
@@ -239,12 +241,29 @@ async def when_the_retention_is_over(bench: Bench) -> None:
 
 
 @shows("ANY-WHOLE-LARGE")
-async def when_a_pass_with_many_slots_is_deleted(bench: Bench) -> None:
-    """All its slots are free."""
+async def when_a_pass_with_many_slots_ends(bench: Bench) -> None:
+    """All its slots are free for the next pass."""
     require(bench, "places")
-    holder, enter = (await begun(bench)).holder, bench.places.enter
-    await for_each(_NAMES, lambda name: enter(holder, name, "step", most=1))
-    await answers(bench.durable.delete(holder.workflow), "delete", times=_TIMES)
-    rival = await bench.claim(bench.workflow())
-    refusals = await for_each(_NAMES, lambda name: enter(rival, name, "step", most=1))
-    same(sum(one is not None for one in refusals), 0, "how many slots are taken after the delete")
+    store, enter = bench.durable, bench.places.enter
+    ends: dict[str, Callable[[Turn], Awaitable[object]]] = {
+        "delete": lambda turn: store.delete(turn.holder.workflow),
+        "pause": lambda turn: store.pause(turn, None),
+        "finish": lambda turn: store.finish(turn, 1),
+        "fail": lambda turn: store.fail(turn, "reason", None),
+        "release": lambda turn: store.checkpointer.release(turn.holder),
+    }
+
+    async def take_all_slots(when: str) -> Turn:
+        turn = await begun(bench)
+        refusals = await for_each(_NAMES, lambda name: enter(turn.holder, name, "step", most=1))
+        same(sum(one is not None for one in refusals), 0, f"how many slots are taken {when}")
+        return turn
+
+    is_time_up = bench.allow(_SECONDS)
+    running = await take_all_slots("at first")
+    for done, (method, end) in enumerate(ends.items()):
+        if done and is_time_up():
+            bench.leave_out(f"{len(ends) - done} ends of a pass with many slots")
+            return
+        await answers(end(running), method, times=_TIMES)
+        running = await take_all_slots(f"after {method}")

@@ -5,8 +5,10 @@ from __future__ import annotations
 import asyncio
 from asyncio.tasks import sleep
 from datetime import timedelta
+from functools import partial
 
-from durable_conformance._suite._common import begun, lists, superseded, unencodable
+from durable_conformance._suite._common import begun, lists, require, superseded, unencodable
+from durable_conformance._suite._edges import FULL_PAGE, all_pages, in_batches
 from durable_conformance._support.case import shows
 from durable_conformance._support.context import LONG, NOW, Bench
 from durable_conformance._support.expect import NotApplicable, answers, fenced, holds, raises, same
@@ -136,6 +138,12 @@ async def the_last_stay(bench: Bench) -> None:
     same(left[-50:], list(range(2_350, 2_400)), "the last fifty")
     holds(len(left) <= 1_050, "at most a thousand older ones are left", len(left))
 
+    await in_batches(partial(bench.streams.publish, holder, "s", keep=50), [-1] * 2_400)
+    entries: list[Published[object]] = await all_pages(
+        lambda last: read(bench, holder.workflow, last.number if last else 0, FULL_PAGE), FULL_PAGE
+    )
+    holds(len(entries) <= 1_050, "no more are left after one large batch", len(entries))
+
 
 @shows("STR-PUBLISH-APART", "streams")
 async def they_are_no_records(bench: Bench) -> None:
@@ -203,6 +211,20 @@ async def it_waits_for_the_first(bench: Bench) -> None:
     same([one.value for one in found], [2], "what it gives with a limit of one")
     same(await bench.checkpointer.load(holder.workflow, skip=0), {}, "load")
     await bench.no_turn("nothing woke the workflow", wait=NOW)
+
+
+@shows("STR-READ", real=True)
+async def a_reader_sees_another_process(bench: Bench) -> None:
+    """A reader that waits gets what a worker in another process publishes."""
+    require(bench, "streams")
+    require(bench, "processes")
+    worker = await bench.process()
+    holder = await bench.claim(bench.workflow(), by=worker.checkpointer)
+    waiting = asyncio.create_task(bench.streams.published(holder.workflow, wait=LONG))
+    await bench.elapse(bench.window)
+    await worker.ask("checkpointer", "publish", (holder, "s", [1]), {})
+    found = await answers(waiting, "published, when another process publishes meanwhile")
+    same([one.value for one in found], [1], "what it gives")
 
 
 @shows("STR-END", "streams")

@@ -6,15 +6,16 @@ import asyncio
 from asyncio.tasks import sleep
 from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager
+from dataclasses import replace
 from functools import partial
 from typing import TypeVar
 
-from durable_conformance._suite._common import for_each, require, started
+from durable_conformance._suite._common import begun, for_each, require, started
 from durable_conformance._suite._edges import exactly, turns_of
 from durable_conformance._support.case import shows
 from durable_conformance._support.context import LONG, Bench
-from durable_conformance._support.expect import Broken, answers, same, told
-from durable_core.contract import Durable, Finished, Turn
+from durable_conformance._support.expect import Broken, NotApplicable, answers, same, told
+from durable_core.contract import Durable, Finished, Turn, Watchable, Watcher, offers
 from durable_core.keys import INPUT
 
 T = TypeVar("T")
@@ -37,13 +38,22 @@ async def _waiting(
             raise Broken(f"{_CALLERS} calls of {method} wait", told(raised)) from raised
         return found
 
+    turn = await begun(bench)
     async with asyncio.TaskGroup() as group:
         tasks = [group.create_task(wait(call)) for call in calls]
         await bench.elapse(bench.window)
-        workflow, beside = bench.workflow(), f"beside {_CALLERS} calls of {method}"
-        await answers(bench.checkpointer.supply(workflow, "k", 1), f"supply {beside}", times=_TIMES)
-        await answers(bench.checkpointer.load(workflow), f"load {beside}", times=_TIMES)
+        what = f"each call of a running turn, beside {_CALLERS} calls of {method}"
+        await _run_turn(bench.durable, turn, what)
         yield tasks
+
+
+async def _run_turn(store: Durable[object], turn: Turn, what: str) -> None:
+    """Calls the store and both halves, since each may have a pool of its own."""
+    workflow = turn.holder.workflow
+    await answers(store.checkpointer.supply(workflow, "k", 1), what, times=_TIMES)
+    await answers(store.checkpointer.load(workflow), what, times=_TIMES)
+    delivery = await answers(store.scheduler.renew(turn.delivery), what, times=_TIMES)
+    await answers(store.finish(replace(turn, delivery=delivery), 1), what, times=_TIMES)
 
 
 async def _each_sees_its_event(
@@ -71,19 +81,36 @@ async def _each_sees_its_event(
         await check(workflows[:-1])
 
 
+async def _watch(watcher: Watcher, workflow: str) -> object:
+    await watcher.watch(workflow, LONG)
+    result = await watcher.result(workflow)
+    return result.value if isinstance(result, Finished) else None
+
+
+async def _finish(worker: Durable[object], turn: Turn) -> None:
+    await worker.finish(turn, turn.holder.workflow)
+
+
 @shows("ANY-WAITERS", real=True)
 async def many_watch_for_results(bench: Bench) -> None:
     """Each `watch` returns when its workflow finishes."""
+    await _each_sees_its_event(bench, "watch", partial(_watch, bench.durable), _finish)
+
+
+@shows("ANY-WAITERS", real=True)
+async def many_watch_through_watchers(bench: Bench) -> None:
+    """So does the `watch` of each watcher, which clients use if the store has `watching`."""
     store = bench.durable
+    if not offers(store, Watchable):
+        raise NotApplicable("the store is not a Watchable")
+    watching = store.watching
 
     async def wait(workflow: str) -> object:
-        await store.watch(workflow, LONG)
-        result = await store.result(workflow)
-        return result.value if isinstance(result, Finished) else None
+        with watching(workflow) as watcher:
+            result = await watcher.result(workflow)
+            return result.value if isinstance(result, Finished) else await _watch(watcher, workflow)
 
-    await _each_sees_its_event(
-        bench, "watch", wait, lambda worker, turn: worker.finish(turn, turn.holder.workflow)
-    )
+    await _each_sees_its_event(bench, "a watcher's watch", wait, _finish)
 
 
 @shows("ANY-WAITERS", real=True)

@@ -7,7 +7,7 @@ from contextlib import asynccontextmanager
 from durable_conformance._suite import large_removals
 from mutants.harness import FileHarness
 from mutants.registry import Whole, claimed, listed, mutant, records
-from mutants.store import RULES, Checkpointer, Durable, FileDatastore
+from mutants.store import RULES, Checkpointer, Durable, FileDatastore, MachineClock
 from mutants.together import change
 
 # -------------------------------------------------------------------- ANY-TOGETHER, CKP-LOAD-SHARED
@@ -52,6 +52,19 @@ mutant(
     FileHarness,
     on=FileHarness,
     open=cleans_up_at_the_end,
+)
+
+
+class StreamingFileHarness(FileHarness):
+    offers = FileHarness.offers | {"streams"}
+
+
+mutant(
+    "STR-READ",
+    "only its own process wakes a reader",
+    MachineClock,
+    on=StreamingFileHarness,
+    timer=lambda _old, _self, seconds: seconds,
 )
 
 # ---------------------------------------------------------------------- ANY-KILLED, ANY-WHOLE-LARGE

@@ -2,9 +2,13 @@
 # mypy: ignore-errors
 
 import asyncio
+from contextlib import nullcontext
 from dataclasses import replace
 from datetime import timedelta
+from functools import partial
+from types import SimpleNamespace
 
+from mutants.harness import LabHarness
 from mutants.registry import listed, mutant, records, woken
 from mutants.store import Checkpointer, Datastore, Durable, Scheduler
 from mutants.together import change
@@ -38,6 +42,25 @@ def frees_a_page_of_slots(old, self, holder, name, step, most, keep):
     return old(self, holder, name, step, most, timedelta(days=1) if is_beyond_the_page else keep)
 
 
+def leaves_slots_beyond_a_page(old, self, turn, *arguments, **options):
+    for name in list(self.memory._slots)[1_000:]:
+        self.memory.enter(turn.holder, name, "left", 2, self._lease)
+    return old(self, turn, *arguments, **options)
+
+
+def keeps_a_page_of_message_ids(old, self, start, message, *, once=None):
+    kept = listed(self.memory.see(start.workflow))
+    if len(kept) > 1_000:
+        self.memory.store.forgotten = [one.once for one in kept if one.once][1_000:]
+    is_forgotten = once in getattr(self.memory, "forgotten", ())
+    return old(self, start, message, once=None if is_forgotten else once)
+
+
+def trims_a_page(old, self, holder, step, encoded, keep):
+    length = len(self.see(holder.workflow).ledger.stream) + len(encoded)
+    return old(self, holder, step, encoded, max(keep, length - 1_000))
+
+
 for owner, methods in {
     Durable: ("delete", "restart", "sweep", "deliver_or_start"),
     Checkpointer: ("discard", "restart"),
@@ -55,6 +78,14 @@ mutant(
     _keep_expiry=expires_only_short_histories,
 )
 mutant("ANY-WHOLE-LARGE", "1,000 slots end with a pass", Datastore, enter=frees_a_page_of_slots)
+mutant("ANY-WHOLE-LARGE", "pause frees 1,000 slots", Durable, pause=leaves_slots_beyond_a_page)
+mutant(
+    "ANY-WHOLE-LARGE",
+    "a new run keeps the ids of 1,000 messages",
+    Durable,
+    deliver_or_start=keeps_a_page_of_message_ids,
+)
+mutant("STR-PUBLISH-KEEP", "a call removes 1,000 entries at most", Datastore, publish=trims_a_page)
 
 # -------------------------------------------------------------------------------------- ANY-WAITERS
 
@@ -70,6 +101,20 @@ async def refuses_the_101st(old, self, *arguments, **options):
     return await holds_one_of_100_connections(old, self, *arguments, **options)
 
 
+class WithGreedyWatchers(Durable):
+    def watching(self, _workflow, /):
+        watch = partial(refuses_the_101st, Durable.watch, self)
+        return nullcontext(SimpleNamespace(result=self.result, watch=watch))
+
+
+class GreedyWatchersHarness(LabHarness):
+    durable = WithGreedyWatchers
+
+
+mutant("ANY-WAITERS", "each watcher opens a connection", on=GreedyWatchersHarness)
+for owner, methods in {Durable: ("begin", "finish"), Scheduler: ("next_delivery", "renew")}.items():
+    text = f"the callers of {methods[0]} use up the pool that {methods[1]} needs"
+    mutant("ANY-WAITERS", text, owner, **dict.fromkeys(methods, holds_one_of_100_connections))
 for owner, method in [
     (Durable, "watch"),
     (Durable, "begin"),
@@ -104,6 +149,20 @@ def ends_with_the_first_lease(old, self, now, place):
     return old(self, now, place) if first and first > now else None
 
 
+def prolongs_one_step(old, self, now, place):
+    first_steps = vars(self).setdefault("first_steps", {})
+    if not place.step or first_steps.setdefault(place.token, place.step) == place.step:
+        return old(self, now, place)
+    return ends_with_the_first_lease(old, self, now, place)
+
+
+async def extends_the_budget(old, self, turn, **options):
+    await self.checkpointer.extend(turn.holder, self._lease, self._lease)
+    return await old(self, turn, **options)
+
+
+mutant("DUR-KEEP-LONG", "only one step keeps its slots", Datastore, _lapses_at=prolongs_one_step)
+mutant("DUR-KEEP-LONG", "renew extends the budget", Durable, renew=extends_the_budget)
 mutant("DUR-KEEP-LONG", "renew forgets a newer wakeup", Durable, renew=forgets_a_newer_wakeup)
 mutant("DUR-KEEP-LONG", "renew resets the counts", Durable, renew=resets_the_counts)
 mutant(
