@@ -9,6 +9,7 @@ import pytest
 from durable_conformance import check
 from durable_conformance._support.context import Bench
 from durable_conformance.clauses import clause
+from durable_conformance.memory import _starts
 from durable_core.contract import Entry
 from durable_core.keys import inbox_key, inbox_number
 from mutants.edges import changing, first
@@ -109,6 +110,14 @@ def test_twin_inbox_numbers_may_have_gaps(monkeypatch):
 
     monkeypatch.setattr(Checkpointer, "append", append)
     assert_green(LabHarness, "it_sorts_above_what_was_copied")
+
+
+def test_twin_a_start_need_not_wake_a_supplied_input(monkeypatch):
+    (result,) = check(LabHarness, only="a_supplied_input").results
+    assert result.verdict == "held"
+    monkeypatch.setattr(_starts, "_was_only_supplied", lambda *_: False)
+    (result,) = check(LabHarness, only="a_supplied_input").results
+    assert result.verdict == "not applicable"
 
 
 async def never_suspends(old, *arguments, **options):

@@ -9,7 +9,15 @@ from durable_conformance._suite._edges import in_batches
 from durable_conformance._suite._lost_replies import lose_each_reply, writes_named
 from durable_conformance._support.case import shows
 from durable_conformance._support.context import EVENTUALLY, LONG, NOW, Bench
-from durable_conformance._support.expect import Broken, answers, fenced, holds, raises, same
+from durable_conformance._support.expect import (
+    Broken,
+    NotApplicable,
+    answers,
+    fenced,
+    holds,
+    raises,
+    same,
+)
 from durable_core.contract import Entry, Prioritizer, Recorded, Start, Starter, StartReporter, Turn
 from durable_core.errors import NotAsked, NotEncodable
 from durable_core.keys import ENDING, INPUT, LIFE, STARTED
@@ -94,6 +102,22 @@ async def a_second_start_changes_nothing(bench: Bench) -> None:
     same(await start(bench, starts[1]), Recorded(1, False), "what a later call gives")
     same(await bench.checkpointer.load(workflow), {INPUT: 1}, "load")
     await bench.nothing_due("a second start does not end the delay")
+
+
+@shows("STA-ONCE", of=Starter)
+async def a_supplied_input_is_woken_once(bench: Bench) -> None:
+    """If a start wakes it, as it should, it runs with that input, and a repeat wakes nothing."""
+    workflow = bench.workflow()
+    await bench.checkpointer.supply(workflow, INPUT, 1)
+    recorded = await start(bench, Start(workflow, 2))
+    turns = await answers(bench.durable.begin(NOW, LONG), "begin")
+    if not turns:
+        raise NotApplicable("a start does not wake a supplied input, which STA-ONCE recommends")
+    same(recorded, Recorded(1, False), "what the start gives")
+    same(await bench.checkpointer.load(workflow), {INPUT: 1}, "load")
+    await bench.durable.pause(turns[0], None)
+    await start(bench, Start(workflow, 2))
+    await bench.nothing_due("a start does not wake a workflow that has run")
 
 
 @shows("STA-ONCE", of=Starter)
