@@ -286,3 +286,26 @@ def test_a_long_case_is_named_while_it_runs(folder: Path) -> None:
     ):
         assert done.returncode == 0, done.stdout + done.stderr
         assert f"{name} is still running after" in done.stderr
+
+
+LOSES_THE_TURN = """
+async def renew(self, turn, **options):
+    return None
+
+MemoryDurable.renew = renew
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("gap", "is_shown"), [("DUR-KEEP", True), ("DUR-KEEP-LONG", False)])
+def test_the_summary_shows_what_another_gap_hides(folder: Path, gap: str, is_shown: bool) -> None:
+    (folder / "test_some.py").write_text(STORE + LOSES_THE_TURN)
+    (folder / "gaps.toml").write_text(f'[some]\n{gap} = "known"\nCKP-LOAD-SHARED = "a lock"')
+    name = "test_DUR_KEEP_LONG_by_renew_with_waits"
+    command = ("durable_conformance", "test_some.py:SomeHarness", "--gaps", "gaps.toml")
+    for done in (pytest_run(folder, "-k", name), ran(folder, *command, "--only", name)):
+        assert done.returncode == 0, done.stdout + done.stderr
+        untested = done.stdout.partition("NOT TESTED")[2]
+        assert "random programs in several processes" in untested
+        assert (f"{name}, which FAILED" in untested) is is_shown
+        assert ("the turn is lost" in untested) is is_shown

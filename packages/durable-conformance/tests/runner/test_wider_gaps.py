@@ -3,7 +3,9 @@
 import pytest
 
 from durable_conformance import check
-from durable_conformance._runner.gaps import _BUILDS_ON
+from durable_conformance._runner.discovery import cases
+from durable_conformance._runner.engine import Result
+from durable_conformance._runner.gaps import _BUILDS_ON, _WITH_A_SECOND_PROCESS, Gaps
 from durable_conformance.clauses import clauses
 from mutants.harness import LabHarness
 from mutants.tables import MUTANTS
@@ -29,5 +31,23 @@ def test_a_later_clause_that_holds_does_not_close_the_gap(tmp_path):
     assert verdict_with("SCH-WAKE-COUNT", LabHarness, tmp_path) == "held"
 
 
-def test_the_table_names_clauses():
-    assert set(_BUILDS_ON).union(*_BUILDS_ON.values()) <= clauses().keys()
+@pytest.mark.parametrize(
+    ("gap", "failing", "verdict"),
+    [
+        ("STR-PUBLISH-APART", "when_a_removal_is_cancelled", "gap"),
+        ("PLC-END", "by_renew_with_waits", "gap"),
+        ("SCH-NEXT-WAIT", "many_wait_for_work", "gap"),
+        ("test_SCH_NEXT_WAIT_and_it_asks_seldom", "many_wait_for_work", "broken"),
+        ("STR-READ", "many_wait_for_work", "broken"),
+        ("DUR-RETENTION", "when_a_removal_is_cancelled", "broken"),
+    ],
+)
+def test_a_gap_excuses_only_the_tests_that_can_meet_it(gap, failing, verdict):
+    (case,) = [one for one in cases() if one.name.endswith(failing)]
+    assert Gaps({gap: "known"}).applied(Result(case, "broken")).verdict == verdict
+
+
+def test_the_table_names_tests_and_clauses():
+    assert set().union(*_BUILDS_ON.values()) <= clauses().keys()
+    for start in (*_BUILDS_ON, *_WITH_A_SECOND_PROCESS):
+        assert any(case.name.startswith(start) for case in cases()), start
