@@ -1,4 +1,4 @@
-"""Right stores pass the cases in which other processes call them, leave or die."""
+"""The cases in which other processes call, leave or die, on variants of the guide's store."""
 
 import os
 import time
@@ -7,10 +7,11 @@ from dataclasses import replace
 from types import MappingProxyType
 
 import pytest
-from folder_store import FolderCheckpointer, FolderScheduler
+from folder_store import Folder, FolderCheckpointer, FolderScheduler, Log
 
 from durable_conformance import Harness, check
 from durable_conformance._runner import search
+from durable_conformance._suite import kills
 from durable_split import SplitDurable
 
 pytestmark = pytest.mark.slow
@@ -46,7 +47,7 @@ class ClosingRemovesTheData(InFolder):
     async def open(self, at):
         async with super().open(at) as store:
             yield store
-        for file in at.folder.iterdir():
+        for file in at.folder.rglob("*.json*"):
             file.unlink()
 
 
@@ -110,3 +111,36 @@ def test_twin_a_gap_for_the_second_process_is_enough(only, verdict, tmp_path, mo
     )
     (result,) = check(OnlyOneProcessOpensIt, gaps=gaps, only=only, quick=True).results
     assert result.verdict == verdict, str(result)
+
+
+class UntruncatedLog(Log):
+    def append(self, size, records):
+        end = self.path.stat().st_size if self.path.exists() else 0
+        added = super().append(end, records) - end
+        time.sleep(0.02)  # as a flush would, so that most kills come before the commit
+        return size + added
+
+
+class UntruncatedFolder(Folder):
+    def _log(self, path):
+        return UntruncatedLog(path)
+
+
+class UntruncatedCheckpointer(FolderCheckpointer):
+    def __init__(self, path, codec):
+        super().__init__(path, codec)
+        self._folder = UntruncatedFolder(path)
+
+
+class KeepsWhatAKillHasLeft(InFolder):
+    checkpointer = UntruncatedCheckpointer
+
+
+def test_uncommitted_lines_at_the_end_of_a_log_are_found(monkeypatch):
+    def only_supplies(writes):
+        return [one for one in writes if one.method == "checkpointer.supply"] * 10
+
+    monkeypatch.setattr(kills, "one_of_each_method", only_supplies)
+    (result,) = check(KeepsWhatAKillHasLeft, only="ANY-KILLED", quick=False).results
+    assert result.verdict == "broken"
+    assert "one more write" in result.promised
