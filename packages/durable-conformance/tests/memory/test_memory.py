@@ -14,7 +14,7 @@ import pytest
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import Memory, MemoryCheckpointer, MemoryDurable, MemoryScheduler
 from durable_core.codec import JsonCodec
-from durable_core.contract import Delivery, Finished, Pass, Recorded, Turn
+from durable_core.contract import Delivery, Finished, Pass, Recorded, Start, Turn
 from durable_core.errors import Fenced, Misconfigured, NotEncodable
 
 LEASE = timedelta(seconds=10)
@@ -751,3 +751,18 @@ def test_manual_clock_advanced_in_a_thread_wakes_a_sleeper_in_another_loop() -> 
         thread.join()
 
     asyncio.run(work())
+
+
+@pytest.mark.parametrize("is_deleted", [True, False], ids=["deleted", "started again"])
+async def test_the_late_wakeups_of_a_finished_run_leave_all_queues(is_deleted: bool) -> None:
+    memory = Memory()
+    home, *others = (MemoryDurable(memory=memory, queue=name) for name in "abc")
+    await home.start_many([Start("w")])
+    (turn,) = await home.begin(ZERO, BUDGET)
+    await home.finish(turn, None)
+    for store in others:
+        await store.scheduler.make_due("w")
+
+    await (home.delete("w") if is_deleted else home.deliver_or_start(Start("w"), 1))
+
+    assert [await store.begin(ZERO, BUDGET) for store in others] == [[], []]

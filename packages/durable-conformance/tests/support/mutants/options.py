@@ -111,6 +111,7 @@ mutant(
     emptied=lambda old, *rest: ledger(old(*rest), gone=0),
 )
 mutant("STA-AGAIN", "every sender begins a run", _starts, deliver_or_start=always_anew)
+mutant("STA-AGAIN", "the wakeup in the old queue stays", Datastore, _woken_in=lambda *_: [])
 mutant("STA-ENDING", "the pass may finish", _starts, stop_ending_pass=lambda _, state, now: state)
 mutant("STA-REPEAT", "a repeat begins a new run", _starts, is_repeat=lambda *_: False)
 mutant("STA-REPEAT", "a lost reply doubles the message", Link, change=forgets)

@@ -14,7 +14,7 @@ from durable_core.keys import LIFE, OUTCOME
 from durable_split import SplitDurable
 from mutants.harness import SplitHarness
 from mutants.registry import as_current, claimed, ledger, mutant, records, then, without, woken
-from mutants.store import RULES, Checkpointer, Durable
+from mutants.store import RULES, Checkpointer, Datastore, Durable
 
 HOUR = timedelta(hours=1)
 
@@ -244,6 +244,8 @@ mutant(
     RULES,
     pause=lambda old, *rest: old(*rest[:-1]),
 )
+mutant("DUR-ARRIVE-QUEUE", "a new one goes to the caller", Datastore, _woken_in=lambda *_: [])
+mutant("DUR-REVIVE", "delete misses the other queues", Datastore, _woken_in=lambda *_: [])
 mutant("DUR-REVIVE", "revives nothing", Durable, revive=lambda old, self, _: old(self, "nobody"))
 mutant(
     "DUR-ARRIVE-AHEAD", "goes behind all others", RULES, arrive=lambda old, *rest: old(*rest[:4])
