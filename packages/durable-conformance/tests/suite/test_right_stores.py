@@ -1,6 +1,7 @@
 """A store with a harmless limit passes, and one gap excuses each of three unusual designs."""
 
 import asyncio
+import time
 from dataclasses import replace
 from datetime import timedelta
 
@@ -146,6 +147,18 @@ def test_twin_a_method_may_be_an_attribute_of_the_instance(monkeypatch):
 
     monkeypatch.setattr(Durable, "describe", None)
     assert_green(Delegating, "ANY-POSITIONAL")
+
+
+def blocks_for_a_large_batch(starts):
+    time.sleep(2 if len(starts) > 100 else 0)
+    return starts
+
+
+def test_twin_a_large_batch_may_outlast_the_patience(monkeypatch):
+    monkeypatch.setattr(LabHarness, "patience", timedelta(seconds=1))
+    twin = Mutant(clause("QUE-PUT-BACK"), "a slow disk", LabHarness)
+    with twin.also(Durable, start_many=changing(0, blocks_for_a_large_batch)).applied() as harness:
+        assert_green(harness, "a_priority_counts_once")
 
 
 async def polls_through_a_small_pool(_old, self, workflow, _wait):

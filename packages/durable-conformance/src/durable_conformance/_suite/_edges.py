@@ -23,10 +23,8 @@ from durable_conformance._suite._common import (
 )
 from durable_conformance._support.case import Applies, shows
 from durable_conformance._support.context import EVENTUALLY, LONG, Bench
-from durable_conformance._support.expect import (
-    answers,
-    holds,
-)
+from durable_conformance._support.expect import answers, good_time, holds
+from durable_conformance._support.progress import allowing
 from durable_core.contract import (
     Listed,
     Turn,
@@ -44,6 +42,7 @@ Names: TypeAlias = Sequence[str]
 Probe: TypeAlias = Callable[[Bench, T], Awaitable[None]]
 
 FULL_PAGE = 1_000  # the largest `limit` whose callers take a shorter page for the last
+LARGE_CALL = 30  # a call on much data may take so many times as long as an ordinary one
 OVER_A_PAGE = 1_100
 CENTURY = timedelta(days=36_500)
 
@@ -141,7 +140,8 @@ async def all_pages(read: Callable[[T | None], Awaitable[Sequence[T]]], limit: i
 async def in_batches(write: Callable[[Sequence[T]], Awaitable[object]], items: Sequence[T]) -> None:
     """Writes all items in one call or, if the store refuses so many, ten at a time."""
     try:
-        await write(items)
+        with allowing(good_time.get() * LARGE_CALL):
+            await write(items)
     except Exception:
         for first in range(0, len(items), 10):
             await answers(write(items[first : first + 10]), "a batch of ten")

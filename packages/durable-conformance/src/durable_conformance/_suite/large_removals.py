@@ -15,7 +15,7 @@ from typing import TypeAlias
 
 from durable_conformance._models.programs.model import find, has_method
 from durable_conformance._suite._common import begun, for_each, require, survives_kill
-from durable_conformance._suite._edges import OVER_A_PAGE, exactly, in_batches, sample
+from durable_conformance._suite._edges import LARGE_CALL, OVER_A_PAGE, exactly, in_batches, sample
 from durable_conformance._suite._later_writes import write_after_a_kill
 from durable_conformance._suite._trials import settling_time
 from durable_conformance._support.cancelling import at_each_turn
@@ -28,7 +28,6 @@ from durable_core.contract import Durable, Start, Starter, Turn
 from durable_core.keys import INBOX, INPUT, LIFE
 
 _NAMES = [f"n{number}" for number in range(OVER_A_PAGE)]
-_TIMES = 30  # as long as an ordinary call may such a removal take
 _SECONDS = 3
 _FIRST_KILL = 0.0005  # seconds after the call has begun
 _LATER = 1.5  # times as late comes each further kill
@@ -111,7 +110,9 @@ class _Large:
 
     async def keys(self) -> list[str]:
         """Returns the sorted keys of the records, without the numbers of messages."""
-        records = await answers(self.bench.checkpointer.load(self.workflow), "load", times=_TIMES)
+        records = await answers(
+            self.bench.checkpointer.load(self.workflow), "load", times=LARGE_CALL
+        )
         return sorted(INBOX if key.startswith(INBOX) else key for key in records)
 
     async def check_what_is_left(self, removal: _Removal) -> None:
@@ -138,7 +139,7 @@ _Interruptions: TypeAlias = Callable[[_Large, str], AsyncGenerator[str]]
 async def _cancellations(large: _Large, method: str) -> AsyncGenerator[str]:
     call = partial(large.remove, method, await large.bench.open())
     for cancellation in at_each_turn():
-        await answers(cancellation.interrupt(call), f"{method}, {cancellation}", times=_TIMES)
+        await answers(cancellation.interrupt(call), f"{method}, {cancellation}", times=LARGE_CALL)
         yield str(cancellation)
 
 
@@ -155,7 +156,7 @@ async def _kills(large: _Large, method: str) -> AsyncGenerator[str]:
         process = await answers(bench.process(), "a new process that opens the store", times=6)
         await process.durable.delete(bench.workflow())  # a first call takes longer
         process.die_in_next_call(after=delay)
-        has_returned = await answers(returns(process.like(bench.durable)), method, times=_TIMES)
+        has_returned = await answers(returns(process.like(bench.durable)), method, times=LARGE_CALL)
         await process.aclose()
         await write_after_a_kill(bench, large.workflow, method)
         yield f"killed after {delay * 1000:.1f} ms"
@@ -206,7 +207,7 @@ async def _complete(large: _Large, removal: _Removal) -> None:
     """Repeats the call. A `sweep` may skip a workflow that the interrupted call still locks."""
     for _ in range(100):
         call = large.remove(removal.method, large.bench.durable)
-        await answers(call, f"a repeat of {removal.method}", times=_TIMES)
+        await answers(call, f"a repeat of {removal.method}", times=LARGE_CALL)
         if removal.method != "sweep" or not await large.keys():
             return
         await sleep(settling_time().total_seconds())
@@ -234,7 +235,7 @@ async def when_the_retention_is_over(bench: Bench) -> None:
         await store.finish(large.turn, 1)
         for _ in range(40):
             await bench.elapse(bench.window / 2)
-            await answers(store.begin(NOW, LONG), "begin", times=_TIMES)
+            await answers(store.begin(NOW, LONG), "begin", times=LARGE_CALL)
             if not await large.keys():
                 break
     await large.check_what_is_left(_Removal("the retention period"))
@@ -265,5 +266,5 @@ async def when_a_pass_with_many_slots_ends(bench: Bench) -> None:
         if done and is_time_up():
             bench.leave_out(f"{len(ends) - done} ends of a pass with many slots")
             return
-        await answers(end(running), method, times=_TIMES)
+        await answers(end(running), method, times=LARGE_CALL)
         running = await take_all_slots(f"after {method}")
