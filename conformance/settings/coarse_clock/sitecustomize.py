@@ -3,6 +3,7 @@
 It applies to each process that has this folder in its `PYTHONPATH`.
 """
 
+import os
 import time
 from types import SimpleNamespace
 
@@ -16,3 +17,7 @@ time.monotonic = lambda: time.monotonic_ns() / 1e9
 
 # asyncio asks for this, and would otherwise spin until the next tick.
 time.get_clock_info = lambda _: SimpleNamespace(resolution=_TICK / 1e9)
+
+# Nor has Windows `fork`, so the suite stays in one process. Each process estimates the time between
+# two ticks by itself, and the random programs would take that difference for a fault.
+del os.fork

@@ -12,7 +12,13 @@ from durable_conformance._runner import gaps
 from durable_conformance._runner.discovery import cases
 from durable_conformance._runner.engine import Result, Verdict
 from durable_conformance._runner.gaps import Gaps
-from durable_conformance._runner.report import Report, terminal, to_junit, to_markdown
+from durable_conformance._runner.report import (
+    Report,
+    terminal,
+    to_junit,
+    to_markdown,
+    untested_faults,
+)
 from durable_core.contract import Description
 
 SAID = Description(
@@ -178,3 +184,9 @@ def test_the_terminal_tells_clause_promise_sight_and_where_to_read() -> None:
     ):
         assert part in text
     assert "1 broken" in text.splitlines()[-1]
+
+
+def test_a_system_without_fork_has_not_tested_processes(monkeypatch):
+    monkeypatch.delattr("os.fork", raising=False)
+    untested = untested_faults({"processes"}, None)
+    assert "several processes, or a killed one (this system has no fork)" in untested
