@@ -38,6 +38,9 @@ def test_a_later_clause_that_holds_does_not_close_the_gap(tmp_path):
         ("PLC-END", "by_renew_with_waits", "gap"),
         ("SCH-NEXT-WAIT", "many_wait_for_work", "gap"),
         ("test_SCH_NEXT_WAIT_and_it_asks_seldom", "many_wait_for_work", "broken"),
+        ("CKP-DISCARD-ALL", "when_the_retention_is_over", "gap"),
+        ("test_STA_ONCE_a_second_start_changes_nothing", "input_is_woken_once", "gap"),
+        ("test_ANY_WHOLE_a_cancelled_read_disturbs_no_other", "costs_no_later_write", "gap"),
         ("STR-READ", "many_wait_for_work", "broken"),
         ("DUR-RETENTION", "when_a_removal_is_cancelled", "broken"),
     ],
@@ -45,6 +48,21 @@ def test_a_later_clause_that_holds_does_not_close_the_gap(tmp_path):
 def test_a_gap_excuses_only_the_tests_that_can_meet_it(gap, failing, verdict):
     (case,) = [one for one in cases() if one.name.endswith(failing)]
     assert Gaps({gap: "known"}).applied(Result(case, "broken")).verdict == verdict
+
+
+@pytest.mark.parametrize(
+    ("gap", "holding", "verdict"),
+    [
+        ("STR-READ", "a_reader_sees_another_process", "held"),
+        ("STR-READ", "it_waits_for_the_first", "closed"),
+        ("test_STR_READ_a_reader_sees_another_process", "a_reader_sees_another_process", "closed"),
+        ("ANY-WHOLE", "spares_concurrent_ones", "held"),
+        ("ANY-WAITERS", "many_wait_for_work", "closed"),
+    ],
+)
+def test_a_later_test_does_not_close_the_gap_of_an_older_clause(gap, holding, verdict):
+    (case,) = [one for one in cases() if one.name.endswith(holding)]
+    assert Gaps({gap: "known"}).applied(Result(case, "held")).verdict == verdict
 
 
 def test_the_table_names_tests_and_clauses():

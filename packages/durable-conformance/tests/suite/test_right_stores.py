@@ -150,12 +150,11 @@ def test_twin_a_method_may_be_an_attribute_of_the_instance(monkeypatch):
 
 
 def blocks_for_a_large_batch(starts):
-    time.sleep(2 if len(starts) > 100 else 0)
+    time.sleep(LabHarness.patience.total_seconds() + 2 if len(starts) > 100 else 0)
     return starts
 
 
-def test_twin_a_large_batch_may_outlast_the_patience(monkeypatch):
-    monkeypatch.setattr(LabHarness, "patience", timedelta(seconds=1))
+def test_twin_a_large_batch_may_outlast_the_patience():
     twin = Mutant(clause("QUE-PUT-BACK"), "a slow disk", LabHarness)
     with twin.also(Durable, start_many=changing(0, blocks_for_a_large_batch)).applied() as harness:
         assert_green(harness, "a_priority_counts_once")
