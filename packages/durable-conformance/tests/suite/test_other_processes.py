@@ -144,3 +144,10 @@ def test_uncommitted_lines_at_the_end_of_a_log_are_found(monkeypatch):
     (result,) = check(KeepsWhatAKillHasLeft, only="ANY-KILLED", quick=False).results
     assert result.verdict == "broken"
     assert "one more write" in result.promised
+
+
+@pytest.mark.parametrize("only", ["ANY_KILLED", "a_removal_is_killed"])
+def test_twin_a_kill_is_not_applicable_without_fork(only, monkeypatch):
+    monkeypatch.delattr("os.fork", raising=False)
+    (result,) = check(InFolder, only=only).results
+    assert (result.verdict, result.seen) == ("not applicable", "this system has no fork")
