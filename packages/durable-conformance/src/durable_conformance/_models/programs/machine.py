@@ -70,6 +70,7 @@ class Machine:
         self._written = now
         self._answered = time.monotonic()
         self._longest_write = ZERO
+        self._longest_begin = 0.0  # seconds
         self._remember(Ref("instant"), now - BRIEF)
         self._forget_messages()
 
@@ -133,6 +134,7 @@ class Machine:
         else:
             await answers(self._compare(await self.store(call.client), call), call.method, times=4)
         if call.method in WRITES:
+            await self._wait_for_clock_of_pass(call)
             await (self._tick() if self._needs_a_tick(call) else self._pass_rounding())
             self.freedoms.after_write()
             self._forget_messages()
@@ -142,6 +144,7 @@ class Machine:
             self.codec.reads_all = UNREADABLE in call.args
         if call.method in WRITES:
             self.freedoms.before_write(call)
+        asked = time.monotonic()
         seen = await ask(store, self._resolve(call, for_model=False))
         if call.method in WRITES:
             self._answered = time.monotonic()
@@ -149,6 +152,7 @@ class Machine:
             self._longest_write = max(self._longest_write, self._written - self.model.now)
         match call.method:
             case "begin":
+                self._longest_begin = max(self._longest_begin, self._answered - asked)
                 holds(seen not in REFUSALS, "begin is not refused", seen)
                 await self._follow_begin(call, seen)
             case "checkpointer.claim":
@@ -205,6 +209,11 @@ class Machine:
         return BRIEF in [
             getattr(one, "delay", one) for one in (*arguments, *write.options.values())
         ]
+
+    async def _wait_for_clock_of_pass(self, write: Call) -> None:
+        """Lets a pause until now end. The clock of a pass lags by the reply to its claim."""
+        if write.method == "pause" and FromNow(0) in write.args and self.abilities.has_two_clocks:
+            await sleep(self._longest_begin)
 
     async def _pass_rounding(self) -> None:
         """Lets a wakeup become due whose time the store has rounded up."""
