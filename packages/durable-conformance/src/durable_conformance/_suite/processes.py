@@ -32,7 +32,7 @@ from durable_conformance._support.context import LONG, NOW, Bench
 from durable_conformance._support.expect import Broken, answers, fenced, holds, same
 from durable_conformance._support.processes import Died, Process
 from durable_conformance._support.subprocess_main import EffectOf
-from durable_core.contract import Finished, Pass, Recorded
+from durable_core.contract import Finished, Pass, Recorded, Turn
 
 HOUR = timedelta(hours=1)
 TICK = timedelta(milliseconds=2)
@@ -513,13 +513,16 @@ async def a_killed_worker_shows_both_or_neither(bench: Bench) -> None:
     for workflow in workflows:
         await bench.durable.arrive(workflow, "input", workflow)
 
-    async def work() -> object:
-        while turns := await process.durable.begin(NOW, LONG):
+    async def work(turns: Sequence[Turn]) -> object:
+        while turns:
             for turn in turns:
                 await process.durable.finish(turn, turn.holder.workflow)
+            turns = await process.durable.begin(NOW, LONG)
         return None
 
-    await killed_at_work(bench, process, asyncio.create_task(work()))
+    # or a slow worker would die before its first finish
+    first = await answers(process.durable.begin(NOW, LONG), "begin by another process")
+    await killed_at_work(bench, process, asyncio.create_task(work(first)))
     await bench.elapse(bench.scheduler.lease)
     back: set[str] = set()
     # the server may have taken one after the kill
