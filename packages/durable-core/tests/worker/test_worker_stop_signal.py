@@ -38,6 +38,7 @@ class Job:
         self.function = self.work_in_thread if is_plain else self.work
         self.runs = 0
         self.go = threading.Event()
+        self.has_answer = threading.Event()
 
     async def work(self) -> int:
         self.runs += 1
@@ -56,6 +57,7 @@ class Job:
     def end(self):
         if self.errors:
             self.was_told = is_interrupted_by_stop(self.errors[0])
+            self.has_answer.set()
             raise self.errors.pop(0)
         return self.runs
 
@@ -158,6 +160,44 @@ async def test_work_interrupted_also_if_the_subprocess_has_the_signal_first(monk
         await until(lambda: not job.errors)
         await send(TERM)
     assert await job.outcome() == Finished(2)
+
+
+async def test_a_thread_is_told_if_its_subprocess_has_the_signal_first(monkeypatch):
+    """RUN-WORK-INTERRUPTED"""
+    monkeypatch.setattr("durable_core.worker._stop_signal._SIGNAL_DELAY", 60)
+    job = Job(subprocess.CalledProcessError(-TERM, "convert"), is_plain=True)
+    async with job.running():
+        job.go.set()
+        await asyncio.to_thread(job.has_answer.wait, 0.1)
+        await send(TERM)
+    assert job.was_told
+    assert await job.outcome() == Finished(2)
+
+
+async def test_a_thread_is_told_of_a_signal_that_the_loop_has_yet_to_handle():
+    """RUN-WORK-INTERRUPTED"""
+    job = Job(OSError(), is_plain=True)
+    async with job.running():
+        signal.raise_signal(TERM)
+        job.go.set()
+        job.has_answer.wait(0.1)  # blocks the loop
+    assert job.was_told
+    assert await job.outcome() == Finished(2)
+
+
+@pytest.mark.parametrize("is_loop_blocked", [False, True])
+async def test_a_thread_gets_its_answer_if_no_signal_comes(monkeypatch, is_loop_blocked):
+    """RUN-WORK-INTERRUPTED"""
+    monkeypatch.setattr("durable_core.worker._stop_signal._SIGNAL_DELAY", 0.01)
+    monkeypatch.setattr("durable_core.worker._stop_signal._LOOP_DELAY", 0.05)
+    job = Job(subprocess.CalledProcessError(-TERM, "convert"), is_plain=True)
+    async with job.running() as worker:
+        job.go.set()
+        if is_loop_blocked:
+            assert job.has_answer.wait(30)
+        worker.drain()
+    assert not job.was_told
+    assert isinstance(await job.outcome(), Failed)
 
 
 @pytest.mark.parametrize(

@@ -12,6 +12,8 @@ systemd and Heroku send SIGTERM to every process of a service, so this fails dur
 """
 
 import asyncio
+import threading
+from concurrent.futures import CancelledError
 from contextlib import suppress
 from signal import SIGINT, SIGTERM
 
@@ -25,6 +27,8 @@ from durable_core.worker._settings import WorkerSettings
 
 # seconds by which a signal to all processes may reach a subprocess before it reaches the worker
 _SIGNAL_DELAY = 1.0
+# seconds for which a step's thread waits for an event loop that is blocked
+_LOOP_DELAY = 10.0
 # of a program that such a signal has ended: as `subprocess` reports that, and as a shell does
 _EXIT_STATUSES = (-SIGTERM, -SIGINT, 128 + SIGTERM, 128 + SIGINT)
 
@@ -33,8 +37,24 @@ class StopSignal:
     """Whether a worker handles signals, and whether one has come."""
 
     def __init__(self, *, is_handled: bool) -> None:
-        self.is_handled = is_handled
+        self._is_handled = is_handled
+        self._event_loop = asyncio.get_running_loop()
+        self._loop_thread = threading.current_thread()
         self.has_come = asyncio.Event()
+
+    async def expect(self, error: BaseException) -> None:
+        """Gives the signal time to come, if the error says that a subprocess has had one."""
+        if self._is_handled and _is_of_stopped_program(error):
+            with suppress(TimeoutError):
+                async with asyncio.timeout(_SIGNAL_DELAY):
+                    await self.has_come.wait()
+
+    def expect_in_thread(self, error: BaseException) -> None:
+        """Waits for `expect` in the event loop, which first handles a signal that is pending."""
+        if self._is_handled and threading.current_thread() is not self._loop_thread:
+            with suppress(TimeoutError, CancelledError, RuntimeError):  # a blocked or ended loop
+                expecting = asyncio.run_coroutine_threadsafe(self.expect(error), self._event_loop)
+                expecting.result(_SIGNAL_DELAY + _LOOP_DELAY)
 
 
 class InterruptedAttempts:
@@ -54,6 +74,7 @@ class InterruptedAttempts:
 
     def would_excuse(self, step: str, error: BaseException) -> bool:
         """Returns whether an attempt that fails now runs again. Any thread may call this."""
+        self._stop_signal.expect_in_thread(error)
         if not self._stop_signal.has_come.is_set() or not is_retryable(error):
             return False
         is_final = is_marked_final(error) or isinstance(error, tuple(self._settings.give_up_on))
@@ -61,10 +82,7 @@ class InterruptedAttempts:
 
     async def excuse(self, step: str, error: BaseException) -> bool:
         """Returns whether a failed attempt runs again, and if so records the excuse."""
-        if self._stop_signal.is_handled and _is_of_stopped_program(error):
-            with suppress(TimeoutError):
-                async with asyncio.timeout(_SIGNAL_DELAY):
-                    await self._stop_signal.has_come.wait()
+        await self._stop_signal.expect(error)
         if not self.would_excuse(step, error):
             return False
         await self._records.note(self._marker_of(step), None)

@@ -85,7 +85,8 @@ def is_interrupted_by_stop(error: BaseException) -> bool:
     """Returns whether the calling step runs again after raising this, as the worker is stopping.
 
     This check is for a library whose step function would otherwise return the failure as its
-    result.
+    result. If a signal has ended the step's subprocess, a plain step waits up to a second here for
+    the worker's own signal.
     """
     if (found := _running_step("is_interrupted_by_stop")) is None:
         return False
