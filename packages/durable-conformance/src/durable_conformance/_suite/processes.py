@@ -520,9 +520,15 @@ async def a_killed_worker_shows_both_or_neither(bench: Bench) -> None:
             turns = await process.durable.begin(NOW, LONG)
         return None
 
-    # or a slow worker would die before its first finish
-    first = await answers(process.durable.begin(NOW, LONG), "begin by another process")
-    await killed_at_work(bench, process, asyncio.create_task(work(first)))
+    # One finish shows how long they take, so that a slow worker dies in the middle of the next.
+    for turn in await answers(process.durable.begin(NOW, LONG), "begin by another process"):
+        finishing = process.durable.finish(turn, turn.holder.workflow)
+        await answers(finishing, "finish by another process")
+    finish_seconds = process.last_call_seconds
+    taken = await answers(process.durable.begin(NOW, LONG), "begin by another process")
+    working = asyncio.create_task(work(taken))
+    await sleep(finish_seconds / 2)
+    await killed_at_work(bench, process, working)
     await bench.elapse(bench.scheduler.lease)
     back: set[str] = set()
     # the server may have taken one after the kill
