@@ -103,7 +103,7 @@ async def _kill_inside(
     process = await answers(bench.process(), "a new process that opens the store", times=6)
     for rehearsal in rehearsals:
         await answers(rehearsal.run(process.like(bench.durable)), trial.write.name, times=3)
-    process.die_in_next_call(after=fraction * process.last_call_seconds)
+    process.die_in_next_call(after=fraction * process.call_seconds[-1])
     with suppress(Died):
         await trial.run(process.like(bench.durable))
     await process.aclose()

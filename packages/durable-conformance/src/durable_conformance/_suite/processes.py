@@ -38,11 +38,28 @@ HOUR = timedelta(hours=1)
 TICK = timedelta(milliseconds=2)
 
 _WRITES_AT_ONCE = 10  # a store may read all its data in each call
+_SLOW_CALL = 0.02  # seconds; a kill from here cannot be aimed at a part of a shorter call
+_FRACTIONS = (0.25, 0.5, 0.75)  # of a slow call, after which successive processes are killed
 
 
-async def killed_at_work(bench: Bench, process: Process, work: asyncio.Task[object]) -> None:
-    """Kills a process at some moment of its work."""
-    await sleep(0.02 + bench.random.random() * 0.08)
+async def killed_at_work(
+    bench: Bench, process: Process, work: asyncio.Task[object], fraction: float = 0.5
+) -> None:
+    """Kills a process at some moment of its work, which repeats one call or a pair of calls.
+
+    Two calls are answered first. A slow store is then killed after `fraction` of the third.
+    """
+    first = len(process.call_seconds)
+
+    async def time_first_call() -> float:
+        while not work.done():
+            if len(process.call_seconds) >= first + 2:
+                return process.call_seconds[first]
+            await sleep(TICK.total_seconds())
+        return 0
+
+    seconds = await answers(time_first_call(), "two calls by another process", times=2)
+    await sleep(seconds * fraction if seconds > _SLOW_CALL else bench.random.uniform(0.02, 0.1))
     await process.kill()
     await asyncio.wait([work])
     failure = None if work.cancelled() else work.exception()
@@ -382,16 +399,18 @@ async def it_is_applied_once_over_crashes(bench: Bench) -> None:
     is applied once.
     """
     workflow, keys = bench.workflow(), [f"k{number}" for number in range(40)]
-    for _ in range(3):
+    unanswered = list(keys)  # a kill in the replay of a recorded effect would show nothing
+    for fraction in _FRACTIONS:
         process = await bench.process()
         holder = await bench.claim(workflow, LONG, bench.window, by=process.checkpointer)
 
         async def work(process: Process = process, holder: object = holder) -> object:
-            for key in keys:
-                await _transact(process, holder, key, EffectOf(key))
+            while unanswered:
+                await _transact(process, holder, unanswered[0], EffectOf(unanswered[0]))
+                del unanswered[0]
             return None
 
-        await killed_at_work(bench, process, asyncio.create_task(work()))
+        await killed_at_work(bench, process, asyncio.create_task(work()), fraction)
         await bench.elapse(bench.window)
     last = await bench.claim(workflow)
     for key in keys:
@@ -473,7 +492,7 @@ async def a_killed_client_shows_both_or_neither(bench: Bench) -> None:
     """Of a client that is killed while it starts one workflow after another, each has its value and
     its wakeup, or neither.
     """
-    for life in range(3):
+    for life, fraction in enumerate(_FRACTIONS):
         process, prefix = await bench.process(), bench.workflow(f"life{life}")
 
         started = [0]
@@ -486,7 +505,7 @@ async def a_killed_client_shows_both_or_neither(bench: Bench) -> None:
                 await process.durable.arrive(f"{prefix}.{number}", "input", number)
             return None
 
-        await killed_at_work(bench, process, asyncio.create_task(start()))
+        await killed_at_work(bench, process, asyncio.create_task(start()), fraction)
         # A server may still commit what the client had sent when it was killed: whoever has a value
         # before the look at the queue must be in it, and whoever is in it must have a value
         # afterwards.
@@ -520,15 +539,8 @@ async def a_killed_worker_shows_both_or_neither(bench: Bench) -> None:
             turns = await process.durable.begin(NOW, LONG)
         return None
 
-    # One finish shows how long they take, so that a slow worker dies in the middle of the next.
-    for turn in await answers(process.durable.begin(NOW, LONG), "begin by another process"):
-        finishing = process.durable.finish(turn, turn.holder.workflow)
-        await answers(finishing, "finish by another process")
-    finish_seconds = process.last_call_seconds
-    taken = await answers(process.durable.begin(NOW, LONG), "begin by another process")
-    working = asyncio.create_task(work(taken))
-    await sleep(finish_seconds / 2)
-    await killed_at_work(bench, process, working)
+    first = await answers(process.durable.begin(NOW, LONG), "begin by another process")
+    await killed_at_work(bench, process, asyncio.create_task(work(first)))
     await bench.elapse(bench.scheduler.lease)
     back: set[str] = set()
     # the server may have taken one after the kill

@@ -1,0 +1,84 @@
+"""A kill comes after a write and inside the next, however long those take."""
+
+import asyncio
+from contextlib import asynccontextmanager
+
+import pytest
+
+from durable_conformance import check
+from mutants.harness import FileHarness
+
+pytestmark = pytest.mark.slow
+
+
+class OneCommit(FileHarness):
+    """Its `finish` outlasts a short lease."""
+
+    acknowledges_first = False
+
+    @asynccontextmanager
+    async def open(self, at):
+        async with super().open(at) as store:
+            finish = store.finish
+
+            async def finish_slowly(turn, value):
+                await asyncio.sleep(0.2)
+                if self.acknowledges_first:
+                    await store.scheduler.done(turn.delivery)
+                await asyncio.sleep(2)
+                return await finish(turn, value)
+
+            store.finish = finish_slowly
+            yield store
+
+
+class TwoCommits(OneCommit):
+    acknowledges_first = True
+
+
+def test_two_slow_commits_are_found():
+    (result,) = check(TwoCommits, only="a_killed_worker_shows").results
+    assert (result.verdict, result.seen) == ("broken", "(False, False)")
+
+
+def test_twin_one_slow_commit_passes():
+    (result,) = check(OneCommit, only="a_killed_worker_shows").results
+    assert result.verdict == "held", str(result)
+
+
+class SlowWrites(FileHarness):
+    loses_writes = False
+
+    @asynccontextmanager
+    async def open(self, at):
+        async with super().open(at) as store:
+            for name in ("record", "supply", "transact"):
+                setattr(store.checkpointer, name, self.slowly(getattr(store.checkpointer, name)))
+            yield store
+
+    def slowly(self, write):
+        async def write_slowly(*arguments, **options):
+            await asyncio.sleep(0.15)
+            return None if self.loses_writes else await write(*arguments, **options)
+
+        return write_slowly
+
+
+class LostWrites(SlowWrites):
+    loses_writes = True
+
+
+OUTLIVING = ["it_outlives_the_process", "a_supply_outlives"]
+
+
+@pytest.mark.parametrize("case", OUTLIVING)
+def test_a_slow_write_that_is_lost_is_found(case):
+    (result,) = check(LostWrites, only=case).results
+    assert result.verdict == "broken"
+    assert "are missing" in result.seen
+
+
+@pytest.mark.parametrize("case", [*OUTLIVING, "it_is_applied_once_over_crashes"])
+def test_twin_slow_writes_pass(case):
+    (result,) = check(SlowWrites, only=case).results
+    assert result.verdict == "held", str(result)
