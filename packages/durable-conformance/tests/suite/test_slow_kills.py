@@ -2,10 +2,14 @@
 
 import asyncio
 from contextlib import asynccontextmanager
+from random import Random
+from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
 
 from durable_conformance import check
+from durable_conformance._suite._killing import killed_at_work
 from mutants.harness import FileHarness
 
 pytestmark = pytest.mark.slow
@@ -82,3 +86,17 @@ def test_a_slow_write_that_is_lost_is_found(case):
 def test_twin_slow_writes_pass(case):
     (result,) = check(SlowWrites, only=case).results
     assert result.verdict == "held", str(result)
+
+
+async def test_a_slow_first_call_does_not_delay_the_kill():
+    process = SimpleNamespace(call_seconds=[])
+
+    async def answer_calls():
+        process.call_seconds += [3600, 0.001, 0.001]
+        await asyncio.Event().wait()
+
+    work = asyncio.create_task(answer_calls())
+    process.kill = AsyncMock(side_effect=work.cancel)
+    async with asyncio.timeout(60):
+        await killed_at_work(SimpleNamespace(random=Random(0)), process, work)
+    assert work.cancelled()

@@ -19,6 +19,7 @@ from durable_conformance._suite._common import (
     transacts,
     undoes,
 )
+from durable_conformance._suite._killing import FRACTIONS, killed_at_work
 from durable_conformance._suite._trials import (
     Controls,
     Trial,
@@ -29,8 +30,8 @@ from durable_conformance._suite._trials import (
 from durable_conformance._suite._writes import Write, for_another_process, writes_of
 from durable_conformance._support.case import shows
 from durable_conformance._support.context import LONG, NOW, Bench
-from durable_conformance._support.expect import Broken, answers, fenced, holds, same
-from durable_conformance._support.processes import Died, Process
+from durable_conformance._support.expect import answers, fenced, holds, same
+from durable_conformance._support.processes import Process
 from durable_conformance._support.subprocess_main import EffectOf
 from durable_core.contract import Finished, Pass, Recorded, Turn
 
@@ -38,36 +39,6 @@ HOUR = timedelta(hours=1)
 TICK = timedelta(milliseconds=2)
 
 _WRITES_AT_ONCE = 10  # a store may read all its data in each call
-_SLOW_CALL = 0.02  # seconds; a kill from here cannot be aimed at a part of a shorter call
-_FRACTIONS = (0.25, 0.5, 0.75)  # of a slow call, after which successive processes are killed
-
-
-async def killed_at_work(
-    bench: Bench, process: Process, work: asyncio.Task[object], fraction: float = 0.5
-) -> None:
-    """Kills a process at some moment of its work, which repeats one call or a pair of calls.
-
-    Two calls are answered first. A slow store is then killed after `fraction` of the third.
-    """
-    first = len(process.call_seconds)
-
-    async def time_first_call() -> float:
-        while not work.done():
-            if len(process.call_seconds) >= first + 2:
-                return process.call_seconds[first]
-            await sleep(TICK.total_seconds())
-        return 0
-
-    seconds = await answers(time_first_call(), "two calls by another process", times=2)
-    await sleep(seconds * fraction if seconds > _SLOW_CALL else bench.random.uniform(0.02, 0.1))
-    await process.kill()
-    await asyncio.wait([work])
-    failure = None if work.cancelled() else work.exception()
-    if failure is not None and not isinstance(failure, Died):
-        raise Broken(
-            "the work of a process that is killed ends with it",
-            f"{type(failure).__name__}: {failure}",
-        )
 
 
 # ------------------------------------------------------------------------------------- checkpointer
@@ -400,7 +371,7 @@ async def it_is_applied_once_over_crashes(bench: Bench) -> None:
     """
     workflow, keys = bench.workflow(), [f"k{number}" for number in range(40)]
     unanswered = list(keys)  # a kill in the replay of a recorded effect would show nothing
-    for fraction in _FRACTIONS:
+    for fraction in FRACTIONS:
         process = await bench.process()
         holder = await bench.claim(workflow, LONG, bench.window, by=process.checkpointer)
 
@@ -492,7 +463,7 @@ async def a_killed_client_shows_both_or_neither(bench: Bench) -> None:
     """Of a client that is killed while it starts one workflow after another, each has its value and
     its wakeup, or neither.
     """
-    for life, fraction in enumerate(_FRACTIONS):
+    for life, fraction in enumerate(FRACTIONS):
         process, prefix = await bench.process(), bench.workflow(f"life{life}")
 
         started = [0]
