@@ -12,6 +12,7 @@ import pytest
 
 from durable_conformance import check
 from durable_conformance._runner.discovery import cases
+from durable_conformance._runner.run import wants_long, wants_quick
 from durable_conformance.clauses import clause
 from mutants.harness import LabHarness
 from mutants.tables import MUTANTS
@@ -221,6 +222,23 @@ def test_the_command_line_lists_what_it_would_ask(folder: Path) -> None:
     done = ran(folder, "durable_conformance", "--list", "--only", "CKP-LOAD-EMPTY")
     assert done.returncode == 0
     assert "test_CKP_LOAD_EMPTY_reading_creates_nothing: After load and history" in done.stdout
+
+
+@pytest.mark.parametrize("only", ["nosuch", "ckp-record"])
+def test_the_command_line_refuses_to_run_no_test(folder: Path, only: str) -> None:
+    done = ran(folder, "durable_conformance", "test_some.py:SomeHarness", "--only", only)
+    assert done.returncode == 2
+    assert f"--only {only!r} selects no test" in done.stderr
+
+
+@pytest.mark.parametrize(
+    ("text", "is_on"),
+    [("1", True), ("true", True), ("", False), ("0 ", False), ("False", False), ("off", False)],
+)
+def test_the_environment_turns_a_mode_on_or_off(monkeypatch, text: str, is_on: bool) -> None:
+    monkeypatch.setenv("DURABLE_CONFORMANCE_QUICK", text)
+    monkeypatch.setenv("DURABLE_CONFORMANCE_LONG", text)
+    assert (wants_quick(), wants_long()) == (is_on, is_on)
 
 
 def test_the_function_returns_a_report() -> None:
