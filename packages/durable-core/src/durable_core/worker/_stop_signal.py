@@ -73,7 +73,7 @@ class InterruptedAttempts:
         self._settings = settings
 
     def would_excuse(self, step: str, error: BaseException) -> bool:
-        """Returns whether an attempt that fails now runs again. Any thread may call this."""
+        """Returns whether an attempt that fails now runs again. It may block a step's thread."""
         self._stop_signal.expect_in_thread(error)
         if not self._stop_signal.has_come.is_set() or not is_retryable(error):
             return False
