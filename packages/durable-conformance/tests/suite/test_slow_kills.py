@@ -1,6 +1,7 @@
 """A kill comes after a write and inside the next, however long those take."""
 
 import asyncio
+import time
 from contextlib import asynccontextmanager
 from random import Random
 from types import SimpleNamespace
@@ -9,8 +10,11 @@ from unittest.mock import AsyncMock
 import pytest
 
 from durable_conformance import check
+from durable_conformance._suite import processes
 from durable_conformance._suite._killing import killed_at_work
+from durable_conformance._support.context import Bench
 from mutants.harness import FileHarness
+from mutants.store import Checkpointer
 
 pytestmark = pytest.mark.slow
 
@@ -85,6 +89,44 @@ def test_a_slow_write_that_is_lost_is_found(case):
 @pytest.mark.parametrize("case", [*OUTLIVING, "it_is_applied_once_over_crashes"])
 def test_twin_slow_writes_pass(case):
     (result,) = check(SlowWrites, only=case).results
+    assert result.verdict == "held", str(result)
+
+
+class LateRecords(Checkpointer):
+    """Its first effects are whole, so only a kill after much work finds the two commits."""
+
+    def keep(self, hand):
+        super().keep(hand)
+        if len(self.data) > 40:
+            self.memory.write()
+            time.sleep(0.01)
+
+
+class FastEffects(FileHarness):
+    checkpointer = LateRecords
+
+
+def test_a_fast_store_is_killed_among_its_effects():
+    (result,) = check(FastEffects, only="it_is_applied_once_over_crashes", quick=False).results
+    assert (result.verdict, result.seen) == ("broken", "2")
+
+
+def test_twin_a_call_of_a_killed_process_may_renew_its_lease(monkeypatch):
+    """As when a server commits that call after the kill."""
+    holders = []
+    transact = processes._transact
+
+    async def note_holder(process, holder, *arguments):
+        holders.append(holder)
+        return await transact(process, holder, *arguments)
+
+    async def renew_late(bench, duration):
+        await asyncio.sleep(duration.total_seconds())
+        assert await bench.checkpointer.renew(holders[-1], bench.window)
+
+    monkeypatch.setattr(processes, "_transact", note_holder)
+    monkeypatch.setattr(Bench, "elapse", renew_late)
+    (result,) = check(FileHarness, only="it_is_applied_once_over_crashes").results
     assert result.verdict == "held", str(result)
 
 

@@ -33,7 +33,7 @@ from durable_conformance._support.context import LONG, NOW, Bench
 from durable_conformance._support.expect import answers, fenced, holds, same
 from durable_conformance._support.processes import Process
 from durable_conformance._support.subprocess_main import EffectOf
-from durable_core.contract import Finished, Pass, Recorded, Turn
+from durable_core.contract import Checkpointer, Finished, Pass, Recorded, Turn
 
 HOUR = timedelta(hours=1)
 TICK = timedelta(milliseconds=2)
@@ -364,26 +364,28 @@ async def _transact(process: Process, holder: object, key: str, effect: EffectOf
     return await process.ask("checkpointer", "transact", (holder, key, effect), {})
 
 
-@shows("CKP-TRANSACT-ONCE", "processes", "effects", real=True, when=transacts, short=True)
+@shows("CKP-TRANSACT-ONCE", "processes", "effects", real=True, when=transacts)
 async def it_is_applied_once_over_crashes(bench: Bench) -> None:
     """Processes that are killed at any moment of a run of effects, and a last one that is not: each
     is applied once.
     """
-    workflow, keys = bench.workflow(), [f"k{number}" for number in range(40)]
-    unanswered = list(keys)  # a kill in the replay of a recorded effect would show nothing
-    for fraction in FRACTIONS:
+    workflow, keys = bench.workflow(), ["k0"]  # only the last has had no answer
+
+    async def work(process: Process, holder: Pass) -> None:
+        while True:
+            await _transact(process, holder, keys[-1], EffectOf(keys[-1]))
+            keys.append(f"k{len(keys)}")
+
+    fractions, is_time_up = FRACTIONS * 4, bench.allow(1)
+    for done, fraction in enumerate(fractions):
+        if done >= len(FRACTIONS) and is_time_up():
+            bench.leave_out(f"{len(fractions) - done} of {len(fractions)} kills among effects")
+            break
         process = await bench.process()
-        holder = await bench.claim(workflow, LONG, bench.window, by=process.checkpointer)
-
-        async def work(process: Process = process, holder: object = holder) -> object:
-            while unanswered:
-                await _transact(process, holder, unanswered[0], EffectOf(unanswered[0]))
-                del unanswered[0]
-            return None
-
-        await killed_at_work(bench, process, asyncio.create_task(work()), fraction)
+        holder = await _claim_when_free(bench, process.checkpointer, workflow, bench.window)
+        await killed_at_work(bench, process, asyncio.create_task(work(process, holder)), fraction)
         await bench.elapse(bench.window)
-    last = await bench.claim(workflow)
+    last = await _claim_when_free(bench, bench.checkpointer, workflow, LONG)
     for key in keys:
         same(
             await answers(
@@ -395,8 +397,21 @@ async def it_is_applied_once_over_crashes(bench: Bench) -> None:
         same(
             await bench.effects.applied(key),
             1,
-            f"how often the effect of {key!r} is applied, over three crashes",
+            f"how often the effect of {key!r} is applied, over several crashes",
         )
+
+
+async def _claim_when_free(
+    bench: Bench, store: Checkpointer, workflow: str, lease: timedelta
+) -> Pass:
+    """A server may still commit the last call of a killed holder, which renews its lease."""
+
+    async def claim() -> Pass:
+        while (holder := await store.claim(workflow, LONG, lease)) is None:
+            await sleep(bench.window.total_seconds() / 4)
+        return holder
+
+    return await answers(claim(), "a claim of a workflow whose holder was killed", times=6)
 
 
 # ------------------------------------------------------------------------------- scheduler, durable
