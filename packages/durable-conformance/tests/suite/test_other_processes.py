@@ -13,6 +13,7 @@ from durable_conformance import Harness, check
 from durable_conformance._runner import search
 from durable_conformance._suite import kills
 from durable_split import SplitDurable
+from mutants.processes import TWO_COMMITS
 
 pytestmark = pytest.mark.slow
 
@@ -78,8 +79,8 @@ def test_twin_passes_the_programs(harness, monkeypatch):
 
 
 def test_twin_the_first_calls_after_a_kill_may_raise():
-    (result,) = check(LockOutlivesItsProcessBriefly, only="ANY-KILLED", quick=True).results
-    assert result.verdict == "held", str(result)
+    results = check(LockOutlivesItsProcessBriefly, only="ANY-KILLED", quick=True).results
+    assert {one.verdict for one in results} == {"held"}, list(map(str, results))
 
 
 @pytest.mark.parametrize("only", ["ANY-KILLED", "when_a_removal_is_killed"])
@@ -109,8 +110,8 @@ def test_twin_a_gap_for_the_second_process_is_enough(only, verdict, tmp_path, mo
     gaps.write_text(
         '[OnlyOneProcessOpensIt]\ntest_CKP_LOAD_SHARED_a_second_process_sees_the_same = "a lock"'
     )
-    (result,) = check(OnlyOneProcessOpensIt, gaps=gaps, only=only, quick=True).results
-    assert result.verdict == verdict, str(result)
+    results = check(OnlyOneProcessOpensIt, gaps=gaps, only=only, quick=True).results
+    assert {one.verdict for one in results} == {verdict}, list(map(str, results))
 
 
 class UntruncatedLog(Log):
@@ -136,17 +137,30 @@ class KeepsWhatAKillHasLeft(InFolder):
     checkpointer = UntruncatedCheckpointer
 
 
-def test_uncommitted_lines_at_the_end_of_a_log_are_found(monkeypatch):
-    def only_supplies(writes):
-        return [one for one in writes if one.method == "checkpointer.supply"] * 10
+def result_of_kills_in(method, harness, monkeypatch):
+    def only_the_method(writes):
+        return [one for one in writes if one.method == method] * 10
 
-    monkeypatch.setattr(kills, "one_of_each_method", only_supplies)
-    (result,) = check(KeepsWhatAKillHasLeft, only="ANY-KILLED", quick=False).results
+    monkeypatch.setattr(kills, "for_another_process", only_the_method)
+    (result,) = check(harness, only="processes_die_inside_each_write", quick=False).results
+    return result
+
+
+@pytest.mark.parametrize("method", TWO_COMMITS)
+def test_two_commits_that_only_a_kill_can_part_are_found(method, monkeypatch):
+    with TWO_COMMITS[method].applied() as harness:
+        result = result_of_kills_in(method, harness, monkeypatch)
+    assert result.verdict == "broken"
+    assert method in result.promised
+
+
+def test_uncommitted_lines_at_the_end_of_a_log_are_found(monkeypatch):
+    result = result_of_kills_in("checkpointer.supply", KeepsWhatAKillHasLeft, monkeypatch)
     assert result.verdict == "broken"
     assert "one more write" in result.promised
 
 
-@pytest.mark.parametrize("only", ["ANY_KILLED", "a_removal_is_killed"])
+@pytest.mark.parametrize("only", ["processes_die", "no_take_or_renewal", "a_removal_is_killed"])
 def test_twin_a_kill_is_not_applicable_without_fork(only, monkeypatch):
     monkeypatch.delattr("os.fork", raising=False)
     (result,) = check(InFolder, only=only).results

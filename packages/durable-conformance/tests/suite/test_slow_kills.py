@@ -1,8 +1,8 @@
 """A kill comes after a write and inside the next, however long those take."""
 
 import asyncio
-import time
 from contextlib import asynccontextmanager
+from datetime import timedelta
 from random import Random
 from types import SimpleNamespace
 from unittest.mock import AsyncMock
@@ -13,8 +13,8 @@ from durable_conformance import check
 from durable_conformance._suite import processes
 from durable_conformance._suite._killing import killed_at_work
 from durable_conformance._support.context import Bench
+from durable_conformance._support.processes import Died
 from mutants.harness import FileHarness
-from mutants.store import Checkpointer
 
 pytestmark = pytest.mark.slow
 
@@ -92,23 +92,19 @@ def test_twin_slow_writes_pass(case):
     assert result.verdict == "held", str(result)
 
 
-class LateRecords(Checkpointer):
-    """Its first effects are whole, so only a kill after much work finds the two commits."""
+def test_effects_do_not_run_out_before_a_kill(monkeypatch):
+    ends = []
 
-    def keep(self, hand):
-        super().keep(hand)
-        if len(self.data) > 40:
-            self.memory.write()
-            time.sleep(0.01)
+    async def kill_late(bench, process, work, _fraction):
+        while len(process.call_seconds) < 50 and not work.done():
+            await bench.elapse(timedelta(0))
+        await process.kill()
+        ends.extend(await asyncio.gather(work, return_exceptions=True))
 
-
-class FastEffects(FileHarness):
-    checkpointer = LateRecords
-
-
-def test_a_fast_store_is_killed_among_its_effects():
-    (result,) = check(FastEffects, only="it_is_applied_once_over_crashes", quick=False).results
-    assert (result.verdict, result.seen) == ("broken", "2")
+    monkeypatch.setattr(processes, "killed_at_work", kill_late)
+    (result,) = check(FileHarness, only="it_is_applied_once_over_crashes", quick=True).results
+    assert result.verdict == "held", str(result)
+    assert {type(end) for end in ends} == {Died}
 
 
 def test_twin_a_call_of_a_killed_process_may_renew_its_lease(monkeypatch):

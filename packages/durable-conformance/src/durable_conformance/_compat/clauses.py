@@ -39,7 +39,7 @@
     id, and SHOULD ask only the workflow's shard.
 [DUR-KEEP-LONG] Heartbeats MUST keep a turn for any number of leases within its budget: the
     claim, the delivery with its counts, the slots, and a wakeup that has come meanwhile.
-    They MUST NOT keep it beyond its budget.
+    They MUST NOT keep it beyond its budget, or for more than a lease after the last one.
 [CAT-TAKEN] Each entry MUST be one that `Catalog.workflows` lists as running. Unless the
     page is full, it MUST have each of those that `begin` has taken from the store's queue.
 [AFF-FIRST] Despite DUR-BEGIN-ALL, a `begin` of another store object that waits SHOULD leave

@@ -108,6 +108,11 @@ def sample(items: Sequence[T]) -> Sequence[T]:
     return items if len(items) < FULL_PAGE else [*items[:3], *items[-2:]]
 
 
+def every_tenth(items: Sequence[T]) -> Sequence[T]:
+    """Returns all of few items, and of many so many that some are beyond a page in any order."""
+    return items if len(items) < FULL_PAGE else [*items[:-1:10], items[-1]]
+
+
 def shorten(name: str, most: int = 200) -> str:
     """Returns a name of at most so many characters, which still differs from the others."""
     return name if len(name) <= most else f"{name}{len(name)}"[-most:]

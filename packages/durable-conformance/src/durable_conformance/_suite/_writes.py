@@ -34,6 +34,7 @@ class Write:
         commits: Whether all changes are "one" commit, only where the store co-commits ("shared"),
             or each "apart".
         is_repeatable: Whether a second call changes nothing more.
+        has_once: Whether it sends a message with an id.
     """
 
     method: str
@@ -43,6 +44,7 @@ class Write:
     inspect: Action | None = None
     commits: Literal["one", "shared", "apart"] = "one"
     is_repeatable: bool = True
+    has_once: bool = False
 
     @property
     def name(self) -> str:
@@ -82,6 +84,7 @@ def _of_row(row: Row) -> Iterator[Write]:
                 inspection_for(row.clause),
                 _commits(row),
                 _is_repeatable(row, example),
+                has_once="once" in example.options,
             )
 
 

@@ -7,7 +7,7 @@ from dataclasses import replace
 from typing import TypeAlias
 
 from durable_conformance._models.programs.model import has_method
-from durable_conformance._suite._common import held, require, started
+from durable_conformance._suite._common import free, held, require, started
 from durable_conformance._support.case import shows
 from durable_conformance._support.context import EVENTUALLY, LONG, NOW, Bench
 from durable_conformance._support.expect import Broken, answers, same
@@ -17,6 +17,7 @@ from durable_core.errors import Fenced
 _Heartbeat: TypeAlias = Callable[[Durable[object], Turn], Awaitable[Turn | None]]
 
 _BEATS = 9
+_MANY_BEATS = 100
 _PER_LEASE = 4
 
 
@@ -53,8 +54,8 @@ class _LongTurn:
         await held(bench, workflow, "after two leases with heartbeats")
         await bench.nothing_due("after two leases with heartbeats")
         # The slot with `keep` has ended, since no heartbeat prolongs it.
-        free = [name for name in slots if name == "enter with keep"]
-        same(await self._take_slots(rival), free, "the slots that a rival gets after two leases")
+        ended = [name for name in slots if name == "enter with keep"]
+        same(await self._take_slots(rival), ended, "the slots that a rival gets after two leases")
         counts = turn.delivery.attempt, turn.delivery.lapses
         same(counts, (3, 1), "the attempt and the lapses of the renewed delivery")
         await self._worker.pause(turn, None)
@@ -158,6 +159,21 @@ async def not_beyond_the_budget(bench: Bench) -> None:
             return
         turn = renewed
     raise Broken("renew returns None once the budget is spent", "a turn, after twice the budget")
+
+
+@shows("DUR-KEEP-LONG")
+async def nor_beyond_a_lease_after_the_last(bench: Bench) -> None:
+    """Heartbeats do not add up, so a worker that dies late is followed as soon as any."""
+    worker = await bench.open(lease=bench.window)
+    workflow = await started(bench)
+    (turn,) = await answers(worker.begin(EVENTUALLY, LONG), "begin")
+    for _ in range(_MANY_BEATS):
+        turn = await answers(worker.renew(turn), "renew") or turn
+    await bench.elapse(bench.window)
+    when = f"one lease after the last of {_MANY_BEATS} heartbeats"
+    delivery = await answers(bench.scheduler.next_delivery(EVENTUALLY), f"next_delivery, {when}")
+    same(delivery and delivery.workflow, workflow, f"the workflow that is delivered {when}")
+    await free(bench, workflow, when)
 
 
 async def _renew_delivery(worker: Durable[object], turn: Turn) -> Turn:

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from asyncio.tasks import sleep
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
+from functools import partial
+from itertools import product
 
-from durable_conformance._suite._common import require, survives_kill
+from durable_conformance._suite._common import require, started, survives_kill
 from durable_conformance._suite._later_writes import write_after_a_kill
 from durable_conformance._suite._trials import (
     Controls,
@@ -20,17 +22,18 @@ from durable_conformance._suite._writes import (
     RENEWALS,
     TAKES,
     Write,
-    all_writes_of,
     for_another_process,
-    one_of_each_method,
+    writes_of,
 )
 from durable_conformance._support.case import shows
-from durable_conformance._support.context import Bench
-from durable_conformance._support.expect import Broken, answers, same, told
-from durable_conformance._support.processes import Died
+from durable_conformance._support.context import EVENTUALLY, LONG, Bench
+from durable_conformance._support.expect import Broken, answers, holds, same, told
+from durable_conformance._support.processes import Died, Process
+from durable_core.keys import INBOX
 
 _KILLS = 4  # of each write
 _KILLS_OF_A_SUSPECT = 24
+_FRACTIONS = (0.2, 0.3, 0.4, 0.5, 0.6, 0.7, 0.8, 0.9)  # of a take or a renewal
 _SECONDS = 3
 
 
@@ -38,7 +41,7 @@ _SECONDS = 3
 async def processes_die_inside_each_write(bench: Bench) -> None:
     """The write is whole or absent, another client writes, and the next process opens the store."""
     require(bench, "processes")
-    writes = for_another_process(one_of_each_method(all_writes_of(bench)))
+    writes = for_another_process(writes_of(bench))
     bench.random.shuffle(writes)
     is_time_up = bench.allow(_SECONDS)
     for done, write in enumerate(writes):
@@ -53,16 +56,13 @@ async def _kill_around_the_commit(bench: Bench, write: Write) -> None:
     controls = await Controls.measure(bench, [write])
     absent = controls.absent[write.name]
     await delete_trials(bench, controls.trials)
-    # Without its answer, nobody knows the workflow of a take or the receipt of a renewal.
-    is_judged = survives_kill(bench.description) and write.method not in (*TAKES, *RENEWALS)
     fraction, kills, is_suspect = 0.5, 0, False
     while kills < (_KILLS_OF_A_SUSPECT if is_suspect else _KILLS):
         trial = await _kill_and_observe(bench, write, fraction)
         kills += 1
         try:
-            if is_judged:
-                controls.judge(trial, "whose process was killed", repeats_the_case=False)
-                await _add_a_record(bench, trial)
+            if survives_kill(bench.description):
+                await _judge(bench, controls, trial)
         except Broken:
             if is_suspect:
                 raise
@@ -71,6 +71,24 @@ async def _kill_around_the_commit(bench: Bench, write: Write) -> None:
             step = max(0.5 / 2**kills, 0.1)
             fraction += step if trial.state == absent.state else -step
             await delete_trials(bench, [trial])  # that of a suspect may be beyond deleting
+
+
+async def _judge(bench: Bench, controls: Controls, trial: Trial) -> None:
+    write, state = trial.write, trial.state
+    controls.judge(trial, "whose process was killed", repeats_the_case=False)
+    if write.method == "checkpointer.discard" and not state["records"]:  # it may fence first
+        same(state["claim"], "free", f"the claim, once a killed {write.name} has left no records")
+    if write.has_once:
+        await _repeat_the_message(bench, trial)
+    await _add_a_record(bench, trial)
+
+
+async def _repeat_the_message(bench: Bench, trial: Trial) -> None:
+    """Only a repeat shows whether the message and its id were committed together."""
+    what = f"{trial.write.name}, repeated after a kill"
+    await answers(trial.write.call(trial.target), what)
+    records = await bench.checkpointer.load(trial.target.workflow)
+    same(sum(key.startswith(INBOX) for key in records), 1, f"how many messages {what}, leaves")
 
 
 async def _add_a_record(bench: Bench, trial: Trial) -> None:
@@ -109,3 +127,56 @@ async def _kill_inside(
     await process.aclose()
     if trial.write.method == "checkpointer.claim":  # which may end with its connection
         trial.has_answered = False
+
+
+@shows("ANY-KILLED", real=True)
+async def no_take_or_renewal_loses_a_workflow(bench: Bench) -> None:
+    """Whatever a killed process was taking or renewing is delivered again."""
+    require(bench, "processes")
+    kills = list(product((*TAKES, *RENEWALS), _FRACTIONS))
+    bench.random.shuffle(kills)
+    is_time_up = bench.allow(_SECONDS / 2)
+    awaited: set[str] = set()
+    for done, (method, fraction) in enumerate(kills):
+        if done and is_time_up():
+            bench.leave_out(f"{len(kills) - done} of {len(kills)} kills in takes and renewals")
+            break
+        workflows = [await started(bench) for _ in range(3)]
+        awaited.update(workflows)
+        process = await answers(bench.process(lease=bench.window), "a new process", times=6)
+        await answers(_die_in_third_call(process, method, fraction), method, times=6)
+        await process.aclose()
+        await write_after_a_kill(bench, workflows[-1], method)
+
+    await bench.elapse(bench.window)
+    while awaited and survives_kill(bench.description):
+        what = f"after kills in takes and renewals, {len(awaited)} more workflows are delivered"
+        delivery = await answers(bench.scheduler.next_delivery(EVENTUALLY), what, times=2)
+        if delivery is None:
+            raise Broken(what, "none came")
+        awaited.discard(delivery.workflow)
+
+
+async def _die_in_third_call(process: Process, method: str, fraction: float) -> None:
+    """The first call warms the process up, and the second shows how long one takes."""
+    for _ in range(2):
+        await (await _prepare_call(process, method))()
+    seconds = process.call_seconds[-1]
+    call = await _prepare_call(process, method)
+    process.die_in_next_call(after=fraction * seconds)
+    with suppress(Died):
+        await call()
+
+
+async def _prepare_call(process: Process, method: str) -> Callable[[], Awaitable[object]]:
+    """Returns a call of the method. For a renewal, it first takes a workflow."""
+    begin = partial(process.durable.begin, EVENTUALLY, LONG)
+    if method == "begin":
+        return begin
+    if method == "scheduler.next_delivery":
+        return partial(process.scheduler.next_delivery, EVENTUALLY)
+    turns = await begin()
+    holds(bool(turns), "begin returns a workflow that was started", "no turn")
+    if method == "renew":
+        return partial(process.durable.renew, turns[0])
+    return partial(process.scheduler.renew, turns[0].delivery)

@@ -15,7 +15,13 @@ from typing import TypeAlias
 
 from durable_conformance._models.programs.model import find, has_method
 from durable_conformance._suite._common import begun, for_each, require, survives_kill
-from durable_conformance._suite._edges import LARGE_CALL, OVER_A_PAGE, exactly, in_batches, sample
+from durable_conformance._suite._edges import (
+    LARGE_CALL,
+    OVER_A_PAGE,
+    every_tenth,
+    exactly,
+    in_batches,
+)
 from durable_conformance._suite._later_writes import write_after_a_kill
 from durable_conformance._suite._trials import settling_time
 from durable_conformance._support.cancelling import at_each_turn
@@ -122,7 +128,7 @@ class _Large:
         if not removal.leaves and has_method(bench, "checkpointer.published"):
             entries = await bench.streams.published(self.workflow)
             same(len(entries), 0, f"the number of stream entries {after}")
-        repeated = sample(list(self.messages))
+        repeated = every_tenth(list(self.messages))
         for name in repeated:
             if removal.method == "deliver_or_start":  # see STA-REPEAT
                 await bench.as_a(Starter).deliver_or_start(Start(self.workflow), 2, once=name)

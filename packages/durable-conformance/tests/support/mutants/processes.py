@@ -2,7 +2,9 @@
 # mypy: ignore-errors
 
 import os
+import time
 from contextlib import asynccontextmanager
+from dataclasses import replace
 
 from durable_conformance._suite import large_removals
 from mutants.harness import FileHarness
@@ -92,6 +94,45 @@ async def finishes_in_two_commits(old, self, turn, *rest, **options):
     return await old(self, turn, *rest, **options)
 
 
+def commits_first(halve):
+    """Commits `halve(before, after)` ahead of each change, under the same lock."""
+
+    def keep(old, self, before, after, queue, now):
+        if (half := halve(before, after)) is not None:
+            old(self, before, half, queue, now)
+            self.write()
+            time.sleep(0.02)
+            before = half
+        old(self, before, after, queue, now)
+
+    return keep
+
+
+def message_without_its_id(before, after):
+    if len(listed(after)) > len(listed(before)) and listed(after)[-1].once:
+        return records(after, [*listed(after)[:-1], replace(listed(after)[-1], once=None)])
+
+
+def no_records_and_the_old_claim(before, after):
+    if listed(before) and not listed(after):
+        return records(before, [])
+
+
+def no_wakeup_before_the_newer_one(before, after):
+    if before.wakeup and before.wakeup.newer and after.wakeup and not after.wakeup.receipt:
+        return replace(after, wakeup=None)
+
+
+def no_wakeup_amid_a_take(before, after):
+    if before.wakeup and after.wakeup and after.wakeup.receipt not in (None, before.wakeup.receipt):
+        return replace(before, wakeup=None)
+
+
+def in_two_commits(text, halve):
+    text = f"two commits under one lock: {text}"
+    return mutant("ANY-KILLED", text, FileDatastore, on=FileHarness, _keep=commits_first(halve))
+
+
 async def deletes_in_batches(_old, self, workflow):
     """It does not suspend between them, so no cancellation can fall there."""
     while len(listed(self.memory.see(workflow))) > 20:
@@ -114,6 +155,12 @@ mutant(
     arrive=arrives_in_two_commits,
     finish=finishes_in_two_commits,
 )
+TWO_COMMITS = {
+    "checkpointer.append": in_two_commits("a message and its id", message_without_its_id),
+    "checkpointer.discard": in_two_commits("records and fence", no_records_and_the_old_claim),
+    "scheduler.done": in_two_commits("done and a newer wakeup", no_wakeup_before_the_newer_one),
+}
+in_two_commits("a take removes the wakeup, and adds it again", no_wakeup_amid_a_take)
 mutant(
     "ANY-WHOLE-LARGE",
     "a blocking delete commits each batch of records",

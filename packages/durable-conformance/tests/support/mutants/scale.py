@@ -56,6 +56,16 @@ def keeps_a_page_of_message_ids(old, self, start, message, *, once=None):
     return old(self, start, message, once=None if is_forgotten else once)
 
 
+def deletes_a_page_of_message_ids(old, self, workflow, before, after, now):
+    """The page is in the order of the ids, and not of their arrival."""
+    old(self, workflow, before, after, now)
+    if len(before.records) > 1_000 and not len(after.records):
+        sent = sorted(
+            (one for one in before.records.since(0) if one.once), key=lambda one: one.once
+        )
+        self._ledgers[workflow] = replace(after, sent=tuple(sent[1_000:]))
+
+
 def trims_a_page(old, self, holder, step, encoded, keep):
     length = len(self.see(holder.workflow).ledger.stream) + len(encoded)
     return old(self, holder, step, encoded, max(keep, length - 1_000))
@@ -76,6 +86,12 @@ mutant(
     "a long history outlasts its retention",
     Datastore,
     _keep_expiry=expires_only_short_histories,
+)
+mutant(
+    "ANY-WHOLE-LARGE",
+    "delete removes the ids of 1,000 messages",
+    Datastore,
+    _keep_ledger=deletes_a_page_of_message_ids,
 )
 mutant("ANY-WHOLE-LARGE", "1,000 slots end with a pass", Datastore, enter=frees_a_page_of_slots)
 mutant("ANY-WHOLE-LARGE", "pause frees 1,000 slots", Durable, pause=leaves_slots_beyond_a_page)
@@ -161,6 +177,13 @@ async def extends_the_budget(old, self, turn, **options):
     return await old(self, turn, **options)
 
 
+async def adds_a_lease(old, self, turn, **options):
+    state = self.memory.see(turn.holder.workflow, self._queue)
+    self.memory.put(woken(state, due=state.wakeup.due + self._lease), self._queue)
+    return await old(self, turn, **options)
+
+
+mutant("DUR-KEEP-LONG", "each renew adds a lease", Durable, renew=adds_a_lease)
 mutant("DUR-KEEP-LONG", "only one step keeps its slots", Datastore, _lapses_at=prolongs_one_step)
 mutant("DUR-KEEP-LONG", "renew extends the budget", Durable, renew=extends_the_budget)
 mutant("DUR-KEEP-LONG", "renew forgets a newer wakeup", Durable, renew=forgets_a_newer_wakeup)
