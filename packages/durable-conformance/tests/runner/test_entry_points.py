@@ -52,7 +52,7 @@ class TestSome(Conformance):
 '''
 
 
-BY_KEY = [str(one) for one in MUTANTS].index("CKP-LOAD-ORDER: by key")
+BY_KEY = next(one for one in MUTANTS if str(one) == "CKP-LOAD-ORDER: by key")
 
 
 @pytest.fixture
@@ -201,7 +201,7 @@ def test_the_command_line_runs_a_harness_by_name(folder: Path) -> None:
 @pytest.mark.parametrize(
     ("name", "only", "code"),
     [
-        (f"mutants.registry:mutant_{BY_KEY}", "CKP-LOAD-ORDER", 1),
+        (f"mutants.registry:{BY_KEY.name}", "CKP-LOAD-ORDER", 1),
         ("mutants.harness:LabHarness", "LOAD-SHARED", 3),
         ("mutants.harness:NoSuchHarness", "CKP-LOAD", 2),
         ("test_some.py:STORE", "CKP-LOAD", 2),
@@ -254,7 +254,7 @@ def test_the_function_returns_a_report() -> None:
 
 def test_a_report_of_a_mutant_is_broken_in_its_clause() -> None:
     """By the function, too."""
-    with MUTANTS[BY_KEY].applied() as harness:
+    with BY_KEY.applied() as harness:
         report = check(harness, only="CKP-LOAD-ORDER")
     assert report.by_clause["CKP-LOAD-ORDER"] == "broken"
     assert report.exit_code == 1

@@ -4,6 +4,7 @@
 from __future__ import annotations
 
 import functools
+import zlib
 from collections.abc import Callable, Generator
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
@@ -30,6 +31,11 @@ class Mutant:
 
     def __str__(self) -> str:
         return f"{self.clause.id}: {self.text}"
+
+    @property
+    def name(self) -> str:
+        """Its name in this module, whatever the order of imports."""
+        return f"mutant_{zlib.crc32(str(self).encode())}"
 
     def cases(self) -> list[Case]:
         """Give the cases of its clause, those that ask for one thing first: they take less time
@@ -59,7 +65,7 @@ class Mutant:
             yield type(
                 "Mutated",
                 (self.on,),
-                {"importable": classmethod(lambda _: f"{__name__}:mutant_{MUTANTS.index(self)}")},
+                {"importable": classmethod(lambda _: f"{__name__}:{self.name}")},
             )
         finally:
             for owner, name, old in before:
@@ -108,7 +114,7 @@ def __getattr__(name: str) -> type[LabHarness]:
         raise AttributeError(name)
     import mutants.tables
 
-    one = mutants.tables.MUTANTS[int(name.removeprefix("mutant_"))]
+    (one,) = (one for one in mutants.tables.MUTANTS if one.name == name)
 
     class Permanent(one.on):
         def __init__(self) -> None:
