@@ -83,6 +83,22 @@ def test_twin_the_first_calls_after_a_kill_may_raise():
     assert {one.verdict for one in results} == {"held"}, list(map(str, results))
 
 
+class WithoutRenew(SplitDurable):
+    async def renew(self, turn, /, **options):
+        raise NotImplementedError
+
+
+class HasNoHeartbeat(InFolder):
+    durable = WithoutRenew
+    absent = MappingProxyType({"renew": "its turns are short"})
+
+
+def test_twin_no_process_is_killed_in_an_absent_method(monkeypatch):
+    monkeypatch.setattr(kills, "_FRACTIONS", [0.5])
+    (result,) = check(HasNoHeartbeat, only="no_take_or_renewal", quick=False).results
+    assert result.verdict == "held", str(result)
+
+
 @pytest.mark.parametrize("only", ["ANY-KILLED", "when_a_removal_is_killed"])
 def test_twin_a_harness_without_processes_needs_no_new_gap(only, monkeypatch):
     monkeypatch.setattr(InFolder, "offers", frozenset())

@@ -171,7 +171,7 @@ async def nor_beyond_a_lease_after_the_last(bench: Bench) -> None:
         turn = await answers(worker.renew(turn), "renew") or turn
     await bench.elapse(bench.window)
     when = f"one lease after the last of {_MANY_BEATS} heartbeats"
-    delivery = await answers(bench.scheduler.next_delivery(EVENTUALLY), f"next_delivery, {when}")
+    delivery = await answers(worker.scheduler.next_delivery(EVENTUALLY), f"next_delivery, {when}")
     same(delivery and delivery.workflow, workflow, f"the workflow that is delivered {when}")
     await free(bench, workflow, when)
 

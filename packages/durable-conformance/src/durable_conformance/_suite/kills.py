@@ -8,6 +8,7 @@ from contextlib import suppress
 from functools import partial
 from itertools import product
 
+from durable_conformance._models.programs.model import has_method
 from durable_conformance._suite._common import require, started, survives_kill
 from durable_conformance._suite._later_writes import write_after_a_kill
 from durable_conformance._suite._trials import (
@@ -133,7 +134,8 @@ async def _kill_inside(
 async def no_take_or_renewal_loses_a_workflow(bench: Bench) -> None:
     """Whatever a killed process was taking or renewing is delivered again."""
     require(bench, "processes")
-    kills = list(product((*TAKES, *RENEWALS), _FRACTIONS))
+    methods = (*TAKES, *RENEWALS) if has_method(bench, "begin") else TAKES
+    kills = list(product([one for one in methods if has_method(bench, one)], _FRACTIONS))
     bench.random.shuffle(kills)
     is_time_up = bench.allow(_SECONDS / 2)
     awaited: set[str] = set()
@@ -148,13 +150,15 @@ async def no_take_or_renewal_loses_a_workflow(bench: Bench) -> None:
         await process.aclose()
         await write_after_a_kill(bench, workflows[-1], method)
 
+    scheduler = (await bench.open(lease=bench.window)).scheduler
     await bench.elapse(bench.window)
     while awaited and survives_kill(bench.description):
         what = f"after kills in takes and renewals, {len(awaited)} more workflows are delivered"
-        delivery = await answers(bench.scheduler.next_delivery(EVENTUALLY), what, times=2)
+        delivery = await answers(scheduler.next_delivery(EVENTUALLY), what, times=2)
         if delivery is None:
             raise Broken(what, "none came")
         awaited.discard(delivery.workflow)
+        await scheduler.done(delivery)
 
 
 async def _die_in_third_call(process: Process, method: str, fraction: float) -> None:
