@@ -21,7 +21,7 @@ def suite_modules() -> dict[str, ModuleType]:
 
 @cache
 def cases() -> Sequence[Case]:
-    """Returns all cases, in the order of the contract's clauses."""
+    """Returns all cases, in the order of the contract's clauses, whatever was imported first."""
     suite_modules()
     order = {name: place for place, name in enumerate(clauses())}
-    return sorted(registered(), key=lambda case: order[case.clause.id])
+    return sorted(registered(), key=lambda case: (order[case.clause.id], case.body.__module__))
