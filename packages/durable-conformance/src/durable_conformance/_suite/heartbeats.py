@@ -168,7 +168,9 @@ async def nor_beyond_a_lease_after_the_last(bench: Bench) -> None:
     workflow = await started(bench)
     (turn,) = await answers(worker.begin(EVENTUALLY, LONG), "begin")
     for _ in range(_MANY_BEATS):
-        turn = await answers(worker.renew(turn), "renew") or turn
+        renewed = await answers(worker.renew(turn), "renew")
+        if renewed is not None:  # on a busy machine the lease may have expired
+            turn = renewed
     await bench.elapse(bench.window)
     when = f"one lease after the last of {_MANY_BEATS} heartbeats"
     delivery = await answers(worker.scheduler.next_delivery(EVENTUALLY), f"next_delivery, {when}")
