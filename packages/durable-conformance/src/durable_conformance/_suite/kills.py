@@ -118,11 +118,11 @@ async def _kill_and_observe(bench: Bench, write: Write, fraction: float) -> Tria
 async def _kill_inside(
     bench: Bench, rehearsals: Sequence[Trial], trial: Trial, fraction: float
 ) -> None:
-    """The first rehearsal warms a new process up, and the second shows how long the write takes."""
+    """The rehearsals warm a new process up, and the faster one shows how long the write takes."""
     process = await answers(bench.process(), "a new process that opens the store", times=6)
     for rehearsal in rehearsals:
         await answers(rehearsal.run(process.like(bench.durable)), trial.write.name, times=3)
-    process.die_in_next_call(after=fraction * process.call_seconds[-1])
+    process.die_in_next_call(after=fraction * min(process.call_seconds[-len(rehearsals) :]))
     with suppress(Died):
         await trial.run(process.like(bench.durable))
     await process.aclose()

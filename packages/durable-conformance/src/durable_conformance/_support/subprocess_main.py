@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import gc
 import importlib
 import importlib.util
 import inspect
@@ -179,6 +180,7 @@ def main(harness: str) -> None:
     That way the store is imported only once.
     """
     found(harness)
+    gc.freeze()  # or a child's first full collection would outlast the call that a kill aims at
     os.dup2(2, 1)  # what a store prints is not the parent's output
     # nobody waits for them: a child is gone when its connection is
     signal.signal(signal.SIGCHLD, signal.SIG_IGN)
