@@ -10,7 +10,7 @@ from redis.exceptions import ResponseError
 
 from durable_core.backend.sizes import VALUE_REMEDY
 from durable_core.errors import TooLarge
-from durable_redis._connection import Argument, Reply, SharedConnection, flat, packed
+from durable_redis._connection import Argument, Reply, SharedConnection, as_bytes, flat, packed
 
 SETTINGS = ("proto-max-bulk-len", "client-query-buffer-limit")
 _SPARE = 32 * 1024  # bytes of the query buffer for what is read together with a value
@@ -34,7 +34,7 @@ class LargeValue(bytes):
 
 def named(argument: Argument, workflow: str, key: str) -> Argument:
     """Returns an argument of a script, as a `LargeValue` if a server may refuse it."""
-    data = _as_bytes(argument)
+    data = as_bytes(argument)
     return LargeValue.of(data, workflow, key) if len(data) > ALWAYS_TAKEN else argument
 
 
@@ -50,7 +50,7 @@ class Capacity:
 
     async def check(self, command: tuple[Argument, ...]) -> None:
         """Raises `TooLarge` if an argument is larger than the server accepts."""
-        largest = max(map(_as_bytes, command), key=len)
+        largest = max(map(as_bytes, command), key=len)
         size = len(largest)
         if size <= self._taken:
             return
@@ -112,10 +112,6 @@ class Capacity:
             return await connection.send(packed(*command))
         finally:
             await connection.aclose()
-
-
-def _as_bytes(argument: Argument) -> bytes:
-    return argument if isinstance(argument, bytes) else str(argument).encode()
 
 
 def _value(reply: Reply) -> int | None:

@@ -12,7 +12,7 @@ from typing import NamedTuple
 from durable_core.contract import KeptSlot, Pass, Slot
 from durable_core.errors import Fenced
 from durable_redis._coding import micros, number, parts, text
-from durable_redis._connection import Argument, Reply
+from durable_redis._connection import Argument, Reply, as_bytes
 from durable_redis._schema import Layout
 from durable_redis._server import Server
 
@@ -58,7 +58,7 @@ async def take(server: Server, layout: Layout, holder: Pass, slot: Slot) -> int:
     ends: tuple[Argument, ...] = (
         (str(holder.token), "") if slot.keep is None else ("", micros(slot.keep))
     )
-    asked = (_member(holder, slot), slot.most, *ends, slot.name)
+    asked = (_member(holder, slot), as_bytes(slot.most), *ends, slot.name)
     ended = list[bytes]()
     while True:
         reply = await server.run("enter", layout.of_places(slot.name), *asked, *ended)
@@ -75,7 +75,7 @@ async def take(server: Server, layout: Layout, holder: Pass, slot: Slot) -> int:
 async def usage(server: Server, layout: Layout, holder: Pass, slot: Slot) -> Usage:
     """Returns the usage of a limit's slots. Claims are checked only when all are taken."""
     keys = layout.of_places(slot.name)
-    reply = await server.run("vacancy", keys, slot.most, _member(holder, slot))
+    reply = await server.run("vacancy", keys, as_bytes(slot.most), _member(holder, slot))
     clock, taken, own_score, first_kept, held = parts(reply)
     now = number(clock)
     left = await left_of_held(server, layout, held)

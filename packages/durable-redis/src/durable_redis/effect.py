@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from durable_core.errors import Misconfigured
+from durable_redis._connection import as_bytes
 
 
 @dataclass(frozen=True, slots=True)
@@ -19,7 +20,8 @@ class LuaEffect:
 
     Redis has no rollback: check everything before the first write, or an error after it leaves the
     key torn. [CKP-TRANSACT-TORN] Every key carries the hash tag of the workflow's partition: see
-    `hash_key`. Arguments are sent as their digits or their text.
+    `hash_key`. Arguments are sent as their digits or their text. A subclass of `int`, `float`,
+    `str` or `bytes`, such as an `IntEnum`, is sent as its value. A `bool` is refused.
     """
 
     source: str
@@ -49,12 +51,8 @@ def check(effect: object) -> None:
 
 
 def _wire(value: object) -> bytes:
-    if isinstance(value, bytes):
-        return value
-    if isinstance(value, str):
-        return value.encode()
-    if isinstance(value, (int, float)) and not isinstance(value, bool):
-        return repr(value).encode()
+    if isinstance(value, (bytes, str, int, float)) and not isinstance(value, bool):
+        return as_bytes(value)
     raise TypeError(
         f"a LuaEffect sends str, bytes, int and float, not {type(value).__name__}: {value!r}"
     )
