@@ -13,20 +13,23 @@ HOUR, WEEK, CENTURY = timedelta(hours=1), timedelta(weeks=1), timedelta(days=36_
 
 async def seconds_listed(client: Redis, names: bytes, name: str) -> float:
     now, _ = await client.time()
-    return min(await client.zscore(names, name) / 1e6 - now, await client.ttl(names))
+    return await client.zscore(names, name) / 1e6 - now
 
 
 async def test_a_name_is_listed_while_it_has_a_slot_and_leaves_nothing_behind(durable, client):
-    places, names, lasting = durable._layout.of_places("stock")
+    places, names, lasting, cleanups = durable._layout.of_places("stock")
     holder = await durable.checkpointer.claim("w", HOUR, HOUR)
     await durable.acquire(holder, [Slot("stock", "hold", 5, CENTURY)], HOUR)
     await durable.acquire(holder, [Slot("stock", "short", 5, HOUR)], HOUR)
     assert await seconds_listed(client, names, "stock") > (CENTURY - WEEK).total_seconds()
 
     await durable.drop("stock", KeptSlot("w", "hold", holder.token))
-    assert 0 < await client.ttl(places) <= HOUR.total_seconds() + 1
-    assert 0 < await client.ttl(names) <= WEEK.total_seconds() + 1
+    assert 0 < await seconds_listed(client, cleanups, "stock") <= HOUR.total_seconds() + 1
+    assert 0 < await seconds_listed(client, names, "stock") <= WEEK.total_seconds() + 1
     assert not await client.exists(lasting)
+
+    await durable.drop("stock", KeptSlot("w", "short", holder.token))
+    assert not await client.exists(places, cleanups)
 
 
 async def test_the_slot_of_one_workflow_is_found_without_reading_the_others(durable, client):
@@ -34,7 +37,7 @@ async def test_the_slot_of_one_workflow_is_found_without_reading_the_others(dura
     for one, step in (holder, "s"), (other, "s"), (other, "t"):
         await durable.acquire(one, [Slot("stock", step, 5, CENTURY)], HOUR)
     # Whoever read all slots would meet this one, which has the prefix and no token.
-    places, _, _ = durable._layout.of_places("stock")
+    places, *_ = durable._layout.of_places("stock")
     await client.zadd(places, {"a\0unreadable": 8e15})
     assert await durable.kept("stock", "a") == [KeptSlot("a", "s", holder.token)]
 

@@ -75,7 +75,7 @@ async def take(server: Server, layout: Layout, holder: Pass, slot: Slot) -> int:
 async def usage(server: Server, layout: Layout, holder: Pass, slot: Slot) -> Usage:
     """Returns the usage of a limit's slots. Claims are checked only when all are taken."""
     keys = layout.of_places(slot.name)
-    reply = await server.run("vacancy", keys, as_bytes(slot.most), _member(holder, slot))
+    reply = await server.run("vacancy", keys, as_bytes(slot.most), _member(holder, slot), slot.name)
     clock, taken, own_score, first_kept, held = parts(reply)
     now = number(clock)
     left = await left_of_held(server, layout, held)

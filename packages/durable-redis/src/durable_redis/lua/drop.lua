@@ -8,6 +8,6 @@
 --@include places
 if redis.call('ZREM', PLACES, ARGV[1]) == 1 then
   redis.call('ZREM', LASTING, ARGV[1])
-  set_expiries(ARGV[2])
+  note_use(ARGV[2])
 end
 return 1

@@ -34,5 +34,5 @@ else
     redis.call('ZADD', LASTING, 0, place)
   end
 end
-set_expiries(ARGV[5])
+note_use(ARGV[5])
 return 1

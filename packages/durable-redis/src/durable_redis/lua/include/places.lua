@@ -2,16 +2,15 @@
 -- PLACES: its slots, as a sorted set. The score is the time when a slot expires or, if it ends with a pass, the negated token of that pass.
 -- NAMES: the names in use, by when they may be deleted. [LIM-LIST]
 -- LASTING: the slots that were taken for more than a DAY, all with the same score, so that those of a workflow are found by name. [PLC-KEPT]
-local PLACES, NAMES, LASTING = KEYS[1], KEYS[2], KEYS[3]
+-- CLEANUPS: the names whose slots expire, by when to clean up after them. It is the LASTING of the empty name, which no limit has, so the
+-- `durable copy` of any release knows that it can leave it behind.
+-- None has a time to live, or a server with a volatile-* policy could evict locks and quotas. Releases up to 0.12 give them one.
+local PLACES, NAMES, LASTING, CLEANUPS = unpack(KEYS)
 local DAY = 24 * 3600 * 1e6
 
 -- Returns the highest score of a sorted set, or zero.
 local function last_score(set)
   return tonumber(redis.call('ZRANGE', set, -1, -1, 'WITHSCORES')[2] or 0)
-end
-
-local function expire_at(key, time)
-  redis.call('PEXPIREAT', key, int(math.ceil(time / 1000)))
 end
 
 local function remove_expired()
@@ -23,16 +22,43 @@ local function remove_expired()
   redis.call('ZREMRANGEBYSCORE', PLACES, 0, clock)
 end
 
--- Call it after the slots have changed: a name that nobody uses again leaves nothing behind.
-local function set_expiries(name)
-  local last_end = last_score(PLACES)
-  if redis.call('ZCOUNT', PLACES, '-inf', '(0') == 0 then
-    expire_at(PLACES, last_end)
-  else
-    redis.call('PERSIST', PLACES)
+-- Removes the slots that expire by time if all of them have expired, and otherwise schedules that. It takes any limit of the partition, and returns
+-- when its last such slot expires.
+local function clean_up_or_schedule(name)
+  local tag = string.match(NAMES, '^{[^}]*}')
+  local places, lasting = tag .. ':e:' .. name, tag .. ':lasting:' .. name
+  local last_end = last_score(places)
+  redis.call('PERSIST', places)
+  if last_end > now then
+    redis.call('PERSIST', lasting)
+    -- Within a day, because a hold lasts for a century, and 0.12 ends it without a look at CLEANUPS.
+    redis.call('ZADD', CLEANUPS, int(math.min(last_end, now + DAY)), name)
+    return last_end
   end
-  expire_at(LASTING, math.max(last_end, 0))
+  if redis.call('ZCOUNT', places, '-inf', '(0') == 0 then
+    redis.call('UNLINK', places, lasting) -- which frees a large quota in the background
+  else -- steps are running in the others
+    redis.call('ZREMRANGEBYSCORE', places, 0, clock)
+    redis.call('UNLINK', lasting)
+  end
+  redis.call('ZREM', CLEANUPS, name)
+  return last_end
+end
+
+-- Cleans up after the limits whose time has come, so many at most. Returns how many there were.
+local function clean_up_due(most)
+  local names = redis.call('ZRANGEBYSCORE', CLEANUPS, 0, clock, 'LIMIT', 0, most)
+  for _, name in ipairs(names) do
+    clean_up_or_schedule(name)
+  end
   redis.call('ZREMRANGEBYSCORE', NAMES, 0, clock)
+  return #names
+end
+
+-- Call it after the slots have changed: a name that nobody uses again leaves nothing behind.
+local function note_use(name)
+  local last_end = clean_up_or_schedule(name)
   redis.call('ZADD', NAMES, int(math.max(now + 7 * DAY, last_end)), name)
-  expire_at(NAMES, last_score(NAMES))
+  redis.call('PERSIST', NAMES)
+  clean_up_due(16) -- more than the one that this call has scheduled, so a backlog shrinks
 end
