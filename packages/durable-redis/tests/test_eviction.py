@@ -2,7 +2,9 @@
 """A server that also serves as a cache, and evicts the keys that have a time to live."""
 
 import asyncio
+import re
 from datetime import timedelta
+from pathlib import Path
 
 import pytest
 
@@ -139,3 +141,35 @@ async def test_a_cached_workflow_is_still_woken(own_redis, durable, namespace):
     async with durable_redis.open(own_redis.url, namespace=namespace) as other:
         (turn,) = await other.begin(HOUR, HOUR)
     assert turn.holder.workflow == "w"
+
+
+async def test_the_doctor_warns_of_a_volatile_policy_and_the_store_opens(own_redis):
+    own_redis.call("CONFIG", "SET", "maxmemory-policy", "volatile-lru")
+    async with durable_redis.open(own_redis.url) as store:
+        ((verdict, said),) = [one for one in await store.diagnose() if "evict" in one[1]]
+    assert verdict == "warning"
+    assert "locks and quotas" in said
+
+
+def test_it_is_known_what_the_eviction_of_each_key_does():
+    """If a script gives another key a time to live, decide to which list it belongs."""
+    harmless = {
+        "begin",  # idle queues are looked for sooner
+        "ended_since",  # a result is found by the next poll
+        "watch",
+        "keepers",  # another worker replays a cached workflow
+        "wakeups",
+        "sweep",  # a repeated call counts fewer workflows than it has purged
+        "lock",  # a migration begins again, and the earlier one is fenced
+        "privileges",  # removed by the same script
+    }
+    named_by_the_doctor = {
+        "finish",  # with a retention
+        "workflow",  # the same, in a migration
+        "discard",  # a repeated call deletes the next run
+        "publish",  # a repeated call adds its entries again
+    }
+    scripts = Path(durable_redis.__file__).parent.rglob("*.lua")
+    gives_time_to_live = re.compile(r"'(P?EXPIRE(AT)?|P?SETEX|[EP]X(AT)?)'")
+    found = {one.stem for one in scripts if gives_time_to_live.search(one.read_text("utf-8"))}
+    assert found == harmless | named_by_the_doctor

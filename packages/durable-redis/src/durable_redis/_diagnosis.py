@@ -47,6 +47,13 @@ def _eviction(policy: str | None, *, retention: bool) -> Finding:
     if may_evict(policy, retention=retention):
         harm = "the server evicts workflows when its memory is full"
         return "bad", f"maxmemory-policy is {policy}, so {harm}: set it to noeviction"
+    if policy != "noeviction":
+        harm = (
+            "a full server can evict the locks and quotas that a release before 0.13 wrote last, "
+            "finished workflows if workers have retention=, and the keys that keep a delete or an "
+            "entry of a stream from being repeated after a lost connection"
+        )
+        return "warning", f"maxmemory-policy is {policy}, so {harm}: set it to noeviction"
     return "good", f"maxmemory-policy is {policy}: the server evicts no workflow"
 
 
@@ -93,7 +100,9 @@ def _memory(fields: Mapping[str, str]) -> Iterator[Finding]:
     most = int(fields.get("maxmemory", 0))
     used = int(fields.get("used_memory", 0))
     if most and used > most * _NEARLY_FULL:
-        found = f"the server uses {used / most:.0%} of maxmemory, and refuses writes at 100%"
+        evicts = fields.get("maxmemory_policy", "noeviction") != "noeviction"
+        reaction = "evicts keys or refuses writes" if evicts else "refuses writes"
+        found = f"the server uses {used / most:.0%} of maxmemory, and {reaction} at 100%"
         remedy = "raise it, or delete finished workflows with retention= or `durable sweep`"
         yield "bad" if used >= most else "warning", f"{found}: {remedy}"
 
