@@ -171,8 +171,8 @@ async def test_places_leave_nothing_behind(
     await durable.checkpointer.leave(next_pass, "name", "s")
     assert await client.exists(key) == 0
     await durable.checkpointer.enter(next_pass, "name", "s", most=9, keep=HOUR)
-    # the server rounds up to milliseconds
-    assert 0 < await client.pttl(key) <= (HOUR + SECOND) / SECOND * 1000
+    ((_, last_end),) = await client.zrange(key, 0, -1, withscores=True)
+    assert await client.zscore(f"{{{namespace}}}:lasting:", "name") == last_end  # its cleanup
 
 
 async def test_a_bytes_codec_is_carried_as_it_is(client: Redis, namespace: str) -> None:
