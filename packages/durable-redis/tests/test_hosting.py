@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from redis.asyncio import Redis
 from redis.asyncio.connection import Connection
-from redis.exceptions import AuthenticationError, ReadOnlyError
+from redis.exceptions import AuthenticationError, OutOfMemoryError, ReadOnlyError
 
 import durable_core
 import durable_redis
@@ -41,6 +41,24 @@ async def test_a_full_server_is_reported(own_redis):
     async with durable_redis.open(own_redis.url) as store:
         own_redis.call("CONFIG", "SET", "maxmemory", 100_000)
         assert await verdicts(store, "raise it") == ["bad"]
+
+
+async def test_a_store_opens_on_a_full_server_and_can_make_room(own_redis):
+    async with durable_redis.open(own_redis.url) as store:
+        await store.arrive("w", "input", 1)
+        (turn,) = await store.begin(timedelta(0), HOUR)
+        await store.finish(turn, "done")
+    own_redis.call("CONFIG", "SET", "maxmemory", 100_000)
+
+    async with durable_redis.open(own_redis.url) as store:
+        assert await verdicts(store, "raise it") == ["bad"]
+        assert await store.sweep(turn.holder.at + HOUR) == 1
+    with pytest.raises(Misconfigured, match="partitions 1"):
+        async with durable_redis.open(own_redis.url, partitions=2):
+            pass
+    with pytest.raises(OutOfMemoryError):
+        async with durable_redis.open(own_redis.url, namespace="new"):
+            pass
 
 
 async def test_a_replica_is_reported(own_redis, monkeypatch):
