@@ -24,7 +24,7 @@ class LimitCleaner:
         """Cleans up a partition in the background, if it is time to."""
         if time.monotonic() - self._last_cleanups[partition] >= _INTERVAL:
             self._last_cleanups[partition] = math.inf
-            self._server.background(self._clean_up(partition), "durable-redis limit cleanup")
+            _ = self._server.background(self._clean_up(partition), "durable-redis limit cleanup")
 
     async def _clean_up(self, partition: int) -> None:
         keys = self._layout.of_all_limits(partition)
