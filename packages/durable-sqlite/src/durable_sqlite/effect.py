@@ -20,6 +20,7 @@ def codes(names: str) -> frozenset[int]:
 
 
 _DENIED = codes("TRANSACTION SAVEPOINT ATTACH DETACH PRAGMA")
+_READ_BY_MODULES = ("data_version", "page_size")  # PRAGMAs that FTS5 and R*Tree run for themselves
 _WRITES = codes(
     "INSERT UPDATE DELETE DROP_TABLE DROP_INDEX ALTER_TABLE CREATE_TRIGGER CREATE_INDEX"
 )
@@ -180,6 +181,8 @@ class Guard:
         _trigger: str | None,
     ) -> int:
         """Returns whether SQLite may prepare it."""
+        if action == sqlite3.SQLITE_PRAGMA and first in _READ_BY_MODULES and second is None:
+            return sqlite3.SQLITE_OK
         if self.effect and (
             action in _DENIED or (action in _WRITES and (first in _OURS or second in _OURS))
         ):
