@@ -13,7 +13,7 @@ import sys
 from durable_core.errors import DurableError, Misconfigured
 from durable_sqlite import _access, _schema
 from durable_sqlite._connection import BUSY_TIMEOUT
-from durable_sqlite._file import open_file
+from durable_sqlite._file import Options, open_file
 
 
 def main(arguments: list[str]) -> int:
@@ -41,7 +41,8 @@ def _migrate(path: str) -> None:
     if not os.path.isfile(path) or not _access.may_write(os.path.realpath(path)):
         raise Misconfigured(f"{path!r} does not exist, or this user may not write to it")
     change = _change(path)
-    opened = open_file(os.path.realpath(path), "FULL", BUSY_TIMEOUT.total_seconds(), create=True)
+    options = Options("FULL", BUSY_TIMEOUT.total_seconds(), create=True, foreign_keys=False)
+    opened = open_file(os.path.realpath(path), options)
     opened.connection.close()
     print(f"{path!r} is up to date: {change}")
 

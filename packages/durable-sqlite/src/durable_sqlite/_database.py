@@ -1,6 +1,6 @@
 """One connection to the file, for one thread.
 
-It is opened on first use, and again after an error that may have broken it.
+It is opened on first use, and again after a fork or an error that may have broken it.
 """
 
 from __future__ import annotations
@@ -9,14 +9,18 @@ import os
 import sqlite3
 import time
 from collections.abc import Callable
+from contextlib import suppress
 from types import TracebackType
 from typing import TypeVar, TypeVarTuple
 
+from durable_core.errors import DurableError
 from durable_sqlite import _access, _schema, _sql
-from durable_sqlite._file import open_file, unless_busy
+from durable_sqlite._file import Options, close_without_checkpoint, is_busy, open_file, unless_busy
+from durable_sqlite._forks import Gate
+from durable_sqlite._open_files import OpenFiles, StoreFile
 from durable_sqlite._process_lock import Alive
 from durable_sqlite._transaction import Changes, Clock, Tx
-from durable_sqlite.effect import codes
+from durable_sqlite.effect import GuardedConnection, codes
 
 T = TypeVar("T")
 Ts = TypeVarTuple("Ts")
@@ -26,39 +30,10 @@ _SUSPECT = codes("READONLY IOERR CORRUPT CANTOPEN PROTOCOL NOTADB NOMEM")
 _LONG_LOG = 32 << 20  # bytes; above this size the log is truncated, which waits for readers
 _COMMITS = 32  # between two checks of the size of the log
 _FOR_READERS = 1.0  # seconds to wait for them at most, and a tenth of the time
-
-# A forked process must not close its parent's connections. This set keeps them from the garbage
-# collector until `close`.
-_open: set[sqlite3.Connection] = set()
-
-
-class StoreFile:
-    """The path of a store, and the file that it had when the store was opened."""
-
-    def __init__(self, path: str) -> None:
-        self.path = path
-        self._file: tuple[int, int] | None = None
-
-    def __repr__(self) -> str:
-        return f"<StoreFile {self.path!r}>"
-
-    def opened(self) -> None:
-        """Notes which file it is."""
-        self._file = self._found()
-
-    def check(self) -> None:
-        """Raises if the open file was removed or replaced: writes to it would be lost."""
-        if self._file is not None and self._found() != self._file:
-            raise sqlite3.OperationalError(
-                f"{self.path!r} was removed or replaced while it was open: open the store again"
-            )
-
-    def _found(self) -> tuple[int, int] | None:
-        try:
-            found = os.stat(self.path)
-        except OSError:
-            return None
-        return found.st_dev, found.st_ino
+_FORKED_DURING_WRITE = (
+    "database is locked, and stays so in this process, because it was forked during a write. Fork "
+    "outside transactional steps and keep those short, or start processes with `spawn`"
+)
 
 
 class Database:
@@ -68,45 +43,43 @@ class Database:
     """
 
     def __init__(
-        self,
-        store_file: StoreFile,
-        synchronous: str,
-        patience: float,
-        create: bool,
-        clock: Clock,
-        *,
-        writes: bool = False,
+        self, store_file: StoreFile, options: Options, clock: Clock, *, writes: bool = False
     ) -> None:
         self.path: str = store_file.path
         self._store_file = store_file
-        self._synchronous, self._patience, self._create = synchronous, patience, create
+        self._options = options
         self._clock, self._alive, self._writes = clock, Alive(store_file.path), writes
         self._tx: Tx | None = None
+        self._files: OpenFiles  # these two belong to the connection: see `_connect`
+        self._process: int
         self._stamp: _access.Stamp | None = None  # see `OpenFile`
         self._commits = 0
         self._no_waiting_before = 0.0
         # when the next transaction was requested, by the monotonic clock
         self.asked: float | None = None
+        self._gate = Gate(self)
 
     def __repr__(self) -> str:
         return f"<Database {self.path!r}{'' if self._tx is None else ', open'}>"
 
     def _opened(self) -> Tx:
         if self._is_outdated():
-            self._close()
-        if self._tx is None:
-            self._store_file.check()
-            connection, writable, self._stamp = open_file(
-                self.path, self._synchronous, self._patience, self._create
-            )
-            self._store_file.opened()
-            _open.add(connection)
-            if self._writes and writable:
+            self._disconnect()
+        return self._tx or self._connect()
+
+    def _connect(self) -> Tx:
+        self._store_file.check()
+        connection, writable, self._stamp = open_file(self.path, self._options)
+        self._files = self._store_file.add_connection(connection, is_writable=writable)
+        self._process = os.getpid()
+        tx = self._tx = Tx(connection, self._clock, self._alive)
+        if writable:
+            self._files.check_index_is_own()
+            if self._writes:
                 self._alive.open()
-            self._tx = Tx(connection, self._clock, self._alive)
-            _schema.adapt(self._tx)
-            self._clock.resume_from(self._tx.execute(_sql.LAST_NUMBER_AT).fetchall()[0][0])
-        return self._tx
+        _schema.adapt(tx)
+        self._clock.resume_from(tx.execute(_sql.LAST_NUMBER_AT).fetchall()[0][0])
+        return tx
 
     def _is_outdated(self) -> bool:
         """Returns whether it reads without locks, and a writer has come since it was opened."""
@@ -121,16 +94,17 @@ class Database:
 
         A read of several statements has to take its own snapshot.
         """
-        tx = self._opened()
-        self._store_file.check()
-        tx.tick()
-        if self._stamp is None:
-            return unless_busy(self._patience, work, tx, *args)
-        return self._read_without_locks(tx, work, *args)
+        with self._gate:
+            tx = self._opened()
+            self._files.check()
+            tx.tick()
+            if self._stamp is None:
+                return unless_busy(self._options.patience, work, tx, *args)
+            return self._read_without_locks(tx, work, *args)
 
     def _read_without_locks(self, tx: Tx, work: Callable[[Tx, *Ts], T], *args: *Ts) -> T:
         """Reads, and reads again if a writer may have changed the file during that."""
-        deadline = time.monotonic() + self._patience
+        deadline = time.monotonic() + self._options.patience
         while time.monotonic() < deadline:
             try:
                 found = work(tx, *args)
@@ -149,11 +123,31 @@ class Database:
 
         It is committed at the end of the block, or rolled back if the block raises.
         """
-        tx = self._opened()
+        if self._tx is None:
+            with self._gate:
+                self._opened()  # which has retries of its own
         waited = 0.0 if self.asked is None else time.monotonic() - self.asked
         self.asked = None
-        unless_busy(self._patience - waited, tx.execute, _sql.BEGIN)
+        try:
+            tx = unless_busy(self._options.patience - waited, self._begin)
+        except sqlite3.OperationalError as error:
+            if is_busy(error) and self._files.has_inherited_transaction:
+                error.args = (_FORKED_DURING_WRITE,)
+            raise
         tx.changes = Changes()
+        return tx
+
+    def _begin(self) -> Tx:
+        """Tries once. A fork can pass between two tries: its thread may have the write lock."""
+        self._gate.__enter__()
+        try:
+            tx = self._opened()
+            if self._files.lost:
+                self._files.check()  # which raises, before a step's function runs in vain
+            tx.execute(_sql.BEGIN)
+        except BaseException:
+            self._gate.__exit__()
+            raise
         return tx
 
     def __exit__(
@@ -163,30 +157,30 @@ class Database:
         trace: TracebackType | None,
     ) -> None:
         tx = self._tx
-        assert tx is not None  # only this thread closes the file, and between transactions
+        assert tx is not None  # the gate has kept it from being closed
         try:
             if kind is None:
-                tx.execute(_sql.COMMIT)
-                self._store_file.check()  # before the commit is acknowledged
+                self._commit(tx)
         finally:
             if tx.connection.in_transaction:
-                try:
+                # else SQLite has rolled back by itself, or will when the connection is closed
+                with suppress(sqlite3.Error):
                     tx.execute(_sql.ROLLBACK)
-                except sqlite3.Error:
-                    pass  # SQLite has rolled back by itself, or will when the connection is closed
+            self._gate.__exit__()
+
+    def _commit(self, tx: Tx) -> None:
+        self._files.check_index()
+        tx.execute(_sql.COMMIT)
+        self._files.check_commit()  # before it is acknowledged
         self._commits += 1
-        if kind is None and not self._commits % _COMMITS:
-            self._empty_long_log(tx)
+        # SQLite never truncates the log by itself as long as there is always a reader.
+        if not self._commits % _COMMITS and _access.size(self.path + "-wal") >= _LONG_LOG:
+            self._empty_log(tx)
 
-    def _empty_long_log(self, tx: Tx) -> None:
-        """Truncates the log when it is large.
-
-        SQLite never does that by itself as long as there is always a reader.
-        """
-        try:
-            if os.path.getsize(self.path + "-wal") < _LONG_LOG:
-                return
-            begun = time.monotonic()
+    def _empty_log(self, tx: Tx) -> None:
+        """Copies the log into the database and truncates it, unless a reader prevents that."""
+        begun = time.monotonic()
+        with suppress(sqlite3.Error):  # the next call will report what is wrong
             while tx.execute(_sql.EMPTY_LOG).fetchall()[0][0]:  # a reader still uses it
                 if begun < self._no_waiting_before or time.monotonic() > begun + _FOR_READERS:
                     self._no_waiting_before = max(
@@ -194,40 +188,64 @@ class Database:
                     )
                     return
                 time.sleep(0.001)
-        except (OSError, sqlite3.Error):
-            pass  # the commit has succeeded, and the next one will report what is wrong
 
     def close_if_broken(self, error: BaseException) -> None:
         """Closes the connection after an error that may have broken it.
 
-        The next call opens a new one.
+        The next call opens a new one, unless the log is lost.
         """
-        if (
-            isinstance(error, sqlite3.Error)
-            and getattr(error, "sqlite_errorcode", 0) & 0xFF in _SUSPECT
-        ):
-            self._close()
+        if self._tx is None or not isinstance(error, sqlite3.Error):
+            return
+        is_suspect = getattr(error, "sqlite_errorcode", 0) & 0xFF in _SUSPECT
+        if is_suspect or self._files.lost:
+            with self._gate:
+                self._disconnect()
 
     def close(self) -> None:
         """Closes the file permanently.
 
         Claims that are still held are left to their lease: this process lives on.
         """
-        if self._tx is not None and self._alive.name:
-            try:
-                if self._tx.execute(_sql.HOLDS, (self._alive.name,)).fetchall():
-                    with self as tx:
-                        tx.execute(_sql.LEAVE_CLAIMS, (self._alive.name,))
-            except sqlite3.Error:
-                pass  # then they end now, as those of a dead process: nobody can use them any more
-        self._close()
+        with self._gate:
+            # After an error they end now, as those of a dead process: nobody can use them any more.
+            with suppress(sqlite3.Error):
+                self._leave_claims()
+            self._disconnect()
         self._alive.close()
 
-    def _close(self) -> None:
+    def _leave_claims(self) -> None:
+        name = self._alive.name
+        if self._tx is not None and name and self._tx.execute(_sql.HOLDS, (name,)).fetchall():
+            with self as tx:
+                tx.execute(_sql.LEAVE_CLAIMS, (name,))
+
+    def _disconnect(self) -> None:
         tx, self._tx = self._tx, None
-        if tx is not None:
-            try:
-                tx.connection.close()
-            except sqlite3.Error:
-                pass  # nothing more can be done with it
-            _open.discard(tx.connection)
+        if tx is None:
+            return
+        self._store_file.remove_connection(tx.connection)
+        with suppress(sqlite3.Error):  # nothing more can be done with it
+            if not self._files.lost:
+                return tx.connection.close()
+            if self._files.may_save_log:  # nobody else can reach its commits
+                self._empty_log(tx)
+            close_without_checkpoint(tx.connection, self.path)
+
+    # For `Gate`, whose `Connected` documents them
+
+    @property
+    def is_in_step(self) -> bool:
+        connection = None if (tx := self._tx) is None else tx.connection
+        return isinstance(connection, GuardedConnection) and connection.guard.effect
+
+    def disconnect_for_fork(self) -> bool:
+        is_connected = self._tx is not None and self._process == os.getpid()
+        if is_connected:
+            self._disconnect()
+        return is_connected
+
+    def reconnect(self) -> None:
+        # Not only at the next call: a child that has inherited a connection of the application has
+        # no locks, and relies on this one to keep the log in place.
+        with suppress(sqlite3.Error, DurableError):  # the next call reports it
+            self._opened()

@@ -1,4 +1,4 @@
-"""Opening the file: what is refused, and how the connection is set up."""
+"""Opening and closing the file: what is refused, and how the connection is set up."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ import sqlite3
 import sys
 import time
 from collections.abc import Callable
+from contextlib import closing, suppress
 from typing import NamedTuple, TypeVar, TypeVarTuple
 
 from durable_core.errors import Misconfigured, SchemaMismatch
@@ -26,6 +27,15 @@ vboxsf virtiofs
 _NETWORK = frozenset(_NETWORK_NAMES.split())
 
 
+class Options(NamedTuple):
+    """The options of `SqliteConnection`. `patience` is its `busy_timeout` in seconds."""
+
+    synchronous: str
+    patience: float
+    create: bool
+    foreign_keys: bool
+
+
 class OpenFile(NamedTuple):
     """A connection. With a `stamp` it reads without locks, and is valid while the file has that."""
 
@@ -34,7 +44,7 @@ class OpenFile(NamedTuple):
     stamp: _access.Stamp | None = None
 
 
-def open_file(path: str, synchronous: str, patience: float, create: bool) -> OpenFile:
+def open_file(path: str, options: Options) -> OpenFile:
     """Opens the database in WAL mode, with its schema.
 
     Raises: `Misconfigured`, `SchemaMismatch`, `sqlite3.Error`.
@@ -45,34 +55,32 @@ def open_file(path: str, synchronous: str, patience: float, create: bool) -> Ope
             "here"
         )
     refuse_network(path, mounts())
-    _refuse_no_file(path, create)
+    _refuse_no_file(path, options.create)
     _refuse_orphan(path)
     if not _access.may_write(path):
-        return _open_read_only(path, synchronous, patience)
-    mode = "mode=rwc" if create else "mode=rw"
+        return _open_read_only(path, options._replace(create=False))
+    mode = "mode=rwc" if options.create else "mode=rw"
     try:
-        connection = _connect(path, mode, synchronous, patience, create)
+        connection = _connect(path, mode, options)
     except _schema.Unmigrated:
-        if not create:
+        if not options.create:
             raise
         from durable_sqlite._compat import format1
 
-        unless_busy(patience, format1.migrate, path)
-        connection = _connect(path, mode, synchronous, patience, create)
+        unless_busy(options.patience, format1.migrate, path)
+        connection = _connect(path, mode, options)
     _access.share(path, "-wal")
     _access.share(path, "-shm")
     return OpenFile(connection, writable=True)
 
 
-def _open_read_only(path: str, synchronous: str, patience: float) -> OpenFile:
-    deadline = time.monotonic() + patience
+def _open_read_only(path: str, options: Options) -> OpenFile:
+    deadline = time.monotonic() + options.patience
     while True:
         stamp = _access.at_rest(path)
         try:
-            options = _access.read_only_options(path, stamp)
-            connection = _connect(
-                path, options, synchronous, patience, create=False, writable=False
-            )
+            mode = _access.read_only_options(path, stamp)
+            connection = _connect(path, mode, options, writable=False)
         except sqlite3.DatabaseError:
             _access.remove_own_log(path)
             # unless a writer has opened or closed the file meanwhile
@@ -82,11 +90,9 @@ def _open_read_only(path: str, synchronous: str, patience: float) -> OpenFile:
             return OpenFile(connection, writable=False, stamp=stamp)
 
 
-def _connect(
-    path: str, options: str, synchronous: str, patience: float, create: bool, writable: bool = True
-) -> sqlite3.Connection:
+def _connect(path: str, mode: str, options: Options, writable: bool = True) -> sqlite3.Connection:
     connection = GuardedConnection(
-        _access.uri(path, options),
+        _access.uri(path, mode),
         timeout=0,
         isolation_level=None,
         uri=True,
@@ -94,11 +100,30 @@ def _connect(
     )
     try:
         connection.guarded()
-        unless_busy(patience, _set_up, connection, path, synchronous, create, writable)
+        unless_busy(options.patience, _set_up, connection, path, options, writable)
     except BaseException:
         connection.close()
         raise
     return connection
+
+
+def close_without_checkpoint(connection: sqlite3.Connection, path: str) -> None:
+    """Closes a connection whose log is lost.
+
+    The last connection to close copies its log over the database, and deletes the files at the
+    log's path, which may hold the commits of other processes by now. A read-only connection cannot
+    do that, so one of those is made the last.
+    """
+    with closing(connection):
+        last = sqlite3.connect(_access.uri(path, "mode=ro"), timeout=0, uri=True)
+        with suppress(sqlite3.Error):  # it has its lock by then
+            last.execute(_sql.ANY_READ).fetchall()
+    last.close()
+
+
+def is_busy(error: sqlite3.Error) -> bool:
+    """Returns whether an error means that another connection has a lock."""
+    return getattr(error, "sqlite_errorcode", 0) & 0xFF == sqlite3.SQLITE_BUSY
 
 
 def unless_busy(patience: float, attempt: Callable[[*Ts], T], *args: *Ts) -> T:
@@ -112,7 +137,7 @@ def unless_busy(patience: float, attempt: Callable[[*Ts], T], *args: *Ts) -> T:
         try:
             return attempt(*args)
         except sqlite3.OperationalError as error:
-            if getattr(error, "sqlite_errorcode", 0) & 0xFF != sqlite3.SQLITE_BUSY:
+            if not is_busy(error):
                 raise
             now = time.monotonic()
             deadline = now + patience if deadline is None else deadline
@@ -190,14 +215,12 @@ def _refuse_orphan(path: str) -> None:
         )
 
 
-def _set_up(
-    connection: sqlite3.Connection, path: str, synchronous: str, create: bool, writable: bool
-) -> None:
-    connection.execute(_sql.SYNCHRONOUS[synchronous])
+def _set_up(connection: sqlite3.Connection, path: str, options: Options, writable: bool) -> None:
+    connection.execute(_sql.SYNCHRONOUS[options.synchronous])
     connection.execute(_sql.FULL_SYNC)
     connection.execute(_sql.CACHE_SIZE)
     # it waits for the disk only when the log is copied into the file, so do that less often
-    if synchronous == "NORMAL":
+    if options.synchronous == "NORMAL":
         connection.execute(_sql.LONGER_LOG)
     if writable:
         mode: str = connection.execute(_sql.JOURNAL_MODE).fetchall()[0][0]
@@ -205,10 +228,12 @@ def _set_up(
             raise Misconfigured(
                 f"{path!r} cannot use SQLite's write-ahead log: its journal mode is still {mode!r}"
             )
-    if create:
+    if options.create:
         _schema.create(connection, path)
     elif not _schema.verify(connection, path):
         raise SchemaMismatch(
             f"{path!r} lacks tables that the store needs: apply `python -m durable_sqlite schema "
             f"{path}`, or use create=True"
         )
+    if options.foreign_keys:
+        connection.execute(_sql.FOREIGN_KEYS)

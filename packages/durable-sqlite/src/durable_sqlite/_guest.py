@@ -20,8 +20,9 @@ from durable_sqlite import _claims, _records, _schema, _sql, _streams
 from durable_sqlite._borrowed import Borrowed
 from durable_sqlite._client import ClientHalf
 from durable_sqlite._coding import SqliteCoding, Stored
+from durable_sqlite._connection import SqliteConnection
 from durable_sqlite._process_lock import Alive
-from durable_sqlite._transaction import Clock, Tx
+from durable_sqlite._transaction import Tx
 from durable_sqlite.effect import codes
 
 T = TypeVar("T")
@@ -33,9 +34,10 @@ _WRITES = codes("INSERT UPDATE DELETE")
 class SqliteGuest:
     """A `Guest`. It uses no connection of the store, and no event loop."""
 
-    def __init__(self, path: str, clock: Clock, queue: str, coding: SqliteCoding) -> None:
-        self.path: str = path
-        self._clock = clock
+    def __init__(self, connection: SqliteConnection, queue: str, coding: SqliteCoding) -> None:
+        self.path: str = connection.path
+        self._clock = connection.clock
+        self._store_file = connection._store_file  # pyright: ignore[reportPrivateUsage]
         self._queue = queue
         self._coding = coding
 
@@ -69,6 +71,7 @@ class SqliteGuest:
         result = await _without_commit(borrowed, work, f"step {key!r} of workflow {workflow!r}")
         took = (time.monotonic_ns() - began) // 1_000
         stored, value = self._coding.encode(workflow, key, result)
+        self.check_files()
         await self.write(borrowed, _record, holder, key, stored, took)
         return Recorded(value, True)
 
@@ -80,6 +83,10 @@ class SqliteGuest:
         stored = [self._coding.encode(workflow, step, value)[0] for value in values]
         borrowed = await Borrowed.of(connection)
         await self.write(borrowed, _streams.publish, workflow, holder.token, step, stored, keep)
+
+    def check_files(self) -> None:
+        """Raises if this process has lost the log, as the application's connections then have."""
+        self._store_file.check()
 
     async def write(self, borrowed: Borrowed, work: Callable[[Tx, *Ts], T], *args: *Ts) -> T:
         """Writes atomically under the write lock, and leaves the caller's transaction open."""
@@ -108,7 +115,7 @@ class SqliteGuest:
         borrowed.need_transaction()
         tx = Tx(borrowed.connection, self._clock, Alive(self.path))
         files = {name: path for _, name, path in tx.execute(_sql.DATABASES).fetchall()}
-        if not os.path.exists(files["main"]) or not os.path.samefile(files["main"], self.path):
+        if not _is_same_file(files["main"], self.path):
             raise Misconfigured(
                 "joined() and transactional steps take a connection whose main database is "
                 f"{self.path!r}, not {files['main'] or ':memory:'!r}: no commit can hold both"
@@ -123,6 +130,13 @@ class SqliteGuest:
     def _verify_schema(self, tx: Tx) -> None:
         if not _schema.verify(tx.connection, self.path):
             raise Misconfigured(f"{self.path!r} has no schema yet: prepare the store first")
+
+
+def _is_same_file(one: str, other: str) -> bool:
+    try:
+        return os.path.samefile(one, other)
+    except OSError:
+        return False
 
 
 def _find_record(tx: Tx, holder: Pass, key: str) -> Stored | None:
@@ -223,6 +237,7 @@ class JoinedClient(ClientHalf):
     async def _write(self, work: Callable[[Tx, *Ts], T], *args: *Ts) -> T:
         borrowed = await Borrowed.of(self._connection)
         await borrowed.run(borrowed.need_transaction)
+        self._guest.check_files()
         try:
             return await self._guest.write(borrowed, work, *args)
         except sqlite3.Error as error:

@@ -22,6 +22,7 @@ def open(
     busy_timeout: timedelta = BUSY_TIMEOUT,
     create: bool = True,
     retention: timedelta | None = None,
+    foreign_keys: bool = False,
 ) -> SqliteDurable:
     """Returns the store at a URL or a path: see `durable_core.backend.urls.normalize`.
 
@@ -41,6 +42,7 @@ def open(
         busy_timeout=busy_timeout,
         create=create,
         retention=retention,
+        foreign_keys=foreign_keys,
     )
 
 

@@ -1,0 +1,130 @@
+"""Keeps the store's connections from crossing a fork. [ANY-FORK]
+
+A child inherits SQLite's notes of the locks that the process has, but not the locks. Even its new
+connections then take none, or wait for a write that will never end. So each connection is closed
+before a fork, between two calls, and the parent opens it again afterwards.
+"""
+
+from __future__ import annotations
+
+import _thread
+import os
+import time
+from contextlib import ExitStack, suppress
+from importlib import import_module
+from typing import Protocol
+from weakref import ref
+
+# Seconds from the beginning of a call, for which a fork waits for its end. A transactional step
+# gets less, because it may itself be waiting for the fork.
+_FOR_CALL = 10.0
+_FOR_STEP = 2.0
+_POLL = 0.05
+
+
+class Connected(Protocol):
+    """The owner of a connection."""
+
+    @property
+    def is_in_step(self) -> bool:
+        """Whether the function of a transactional step is running."""
+        ...
+
+    def disconnect_for_fork(self) -> bool:
+        """Closes the connection, and returns whether this process had one."""
+        ...
+
+    def reconnect(self) -> None:
+        """Opens the connection again. It raises nothing."""
+        ...
+
+
+class Gate:
+    """Is held while a connection is in use, and during a fork. It is reentrant."""
+
+    def __init__(self, owner: Connected) -> None:
+        self._lock = _thread.RLock()  # gevent does not patch this kind
+        self._depth = 0
+        self._since = 0.0
+        _gates[ref(owner, _gates.pop)] = self
+
+    def __repr__(self) -> str:
+        return f"<Gate{' in use' if self._depth else ''}>"
+
+    def __enter__(self) -> None:
+        if not self._depth:
+            if _forks:  # locks are not fair, so a busy thread could keep a fork waiting
+                with _forking:
+                    pass
+            self._since = time.monotonic()
+        self._lock.acquire()
+        self._depth += 1
+
+    def __exit__(self, *_: object) -> None:
+        self._depth -= 1
+        self._lock.release()
+
+    def shut(self, owner: Connected, until: ExitStack) -> bool:
+        """Keeps calls out until the stack is closed, and returns whether none is in progress."""
+        wait = 0.0
+        while not self._lock.acquire(timeout=wait):
+            patience = _FOR_STEP if owner.is_in_step else _FOR_CALL
+            if time.monotonic() > self._since + patience:
+                return False
+            wait = _POLL
+        until.callback(self._lock.release)
+        return not self._depth  # or a transactional step is forking
+
+
+class _Fork:
+    """What one fork holds, and whom it has disconnected."""
+
+    def __init__(self) -> None:
+        self.thread = _thread.get_ident()
+        self.locks = ExitStack()
+        self.disconnected: list[Connected] = []
+        self.in_use: list[ref[Connected]] = []
+
+
+_gates: dict[ref[Connected], Gate] = {}
+_forking = _thread.RLock()
+_forks: list[_Fork] = []  # of the thread that has this lock; a signal's handler may fork too
+
+
+def _before() -> None:
+    fork = _Fork()
+    fork.locks.enter_context(_forking)
+    _forks.append(fork)
+    for reference, gate in _gates.copy().items():
+        if (owner := reference()) is None:
+            continue
+        if not gate.shut(owner, fork.locks):
+            fork.in_use.append(reference)
+        elif owner.disconnect_for_fork():
+            fork.disconnected.append(owner)
+
+
+def _end_fork() -> _Fork:
+    """Returns the calling thread's fork, which holds nothing if `_before` was not called."""
+    is_own = _forks and _forks[-1].thread == _thread.get_ident()
+    return _forks.pop() if is_own else _Fork()
+
+
+def _after_in_parent() -> None:
+    fork = _end_fork()
+    with fork.locks:
+        for owner in fork.disconnected:
+            owner.reconnect()
+
+
+def _after_in_child() -> None:
+    fork = _end_fork()
+    fork.locks.close()
+    for reference in fork.in_use:  # their calls never end here
+        _gates.pop(reference, None)
+
+
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_parent=_after_in_parent, after_in_child=_after_in_child)
+    with suppress(ImportError):  # durable-core has it since 0.13
+        import_module("durable_core.backend.forks").call_before_fork(_before)

@@ -1,0 +1,201 @@
+"""Notices that the files which SQLite has open are no longer those at their paths.
+
+The last connection that closes deletes the log, `-wal`, and its index, `-shm`. SQLite knows of the
+others by their locks, and a process loses its locks when it closes any descriptor of the file. It
+would then go on writing to a log that nobody else sees.
+
+So nothing here opens one of these files.
+"""
+
+from __future__ import annotations
+
+import logging
+import os
+import sqlite3
+import sys
+from typing import NamedTuple, TypeAlias
+
+log = logging.getLogger("durable_sqlite")
+
+_Identity: TypeAlias = tuple[int, int]  # the device and the inode
+
+# On a FAT disk, other systems may give an empty file a new number when it grows, as the log does.
+_WATCHES_LOG = sys.platform == "linux"
+_WATCHES_INDEX = sys.platform != "win32"  # which deletes no open file
+
+
+class FileLost(sqlite3.OperationalError):
+    """The database or its log was removed or replaced while this process had it open."""
+
+    durable_needs_restart = True  # [RUN-WORK-RESTART]
+
+
+class StoreFile:
+    """The path of a store, and the database that was there when the store was opened."""
+
+    def __init__(self, path: str) -> None:
+        self.path = path
+        self._database: _Identity | None = None
+        self._lost = ""
+
+    def __repr__(self) -> str:
+        return f"<StoreFile {self.path!r}>"
+
+    def check(self) -> None:
+        """Raises `FileLost` if this store or another one in the process has lost a file."""
+        if self._lost:
+            raise FileLost(self._lost)
+        database = _identity_of(self.path)
+        if self._database not in (None, database):
+            raise _database_lost(self.path)
+        for files in _files_in_use():
+            if database is not None and files.database == database:
+                try:
+                    files.check()
+                except FileLost:
+                    if files in _files_in_use():  # or their last connection has just been closed
+                        raise
+
+    def add_connection(self, connection: sqlite3.Connection, *, is_writable: bool) -> OpenFiles:
+        """Notes a new connection, and returns its files."""
+        own = OpenFiles(self.path, has_log=is_writable)
+        files = next(filter(own.is_same, _files_in_use()), own)
+        _connections[connection] = _User(files, os.getpid())
+        self._database = files.database
+        return files
+
+    def remove_connection(self, connection: sqlite3.Connection) -> None:
+        """Forgets a connection that is about to be closed. What it has lost stays an error."""
+        files = _connections[connection].files
+        was_reported = bool(files.lost)
+        try:
+            files.check()
+        except FileLost as error:
+            self._lost = str(error)
+        del _connections[connection]
+        if files.lost and not was_reported:
+            log.warning("%s", files.lost)
+
+
+class OpenFiles:
+    """A database, its log and its index, which all connections of a process share.
+
+    Attributes:
+        lost: Why the log cannot be used any more, or "". That never changes back.
+    """
+
+    def __init__(self, path: str, *, has_log: bool) -> None:
+        self._path = path
+        self._log_path = path + "-wal"
+        self._index_path = path + "-shm"
+        self.database = _identity_of(path)
+        self._log = _identity_of(self._log_path) if has_log and _WATCHES_LOG else None
+        self._index = _identity_of(self._index_path) if has_log and _WATCHES_INDEX else None
+        self._modified: int | None = None  # the database, when its log was last seen
+        self.lost = ""
+
+    def __repr__(self) -> str:
+        return f"<OpenFiles {self._path!r}{', lost' if self.lost else ''}>"
+
+    def is_same(self, other: OpenFiles) -> bool:
+        """Returns whether both stand for the same three files, at the same path."""
+        own = self._path, self.database, self._log, self._index
+        return own == (other._path, other.database, other._log, other._index)
+
+    def check(self) -> None:
+        """Raises `FileLost` unless all three are in place."""
+        self.check_index()
+        self.check_commit()
+
+    def check_index(self) -> None:
+        """Raises `FileLost` if a commit could overwrite those of a process with another index."""
+        if self.lost or (self._index and _identity_of(self._index_path) != self._index):
+            self._check_database()  # which is the cause, if it has gone too
+            self._lose(self._index_path)
+
+    def check_commit(self) -> None:
+        """Raises `FileLost` if the latest commit has gone to a file that nobody else can open."""
+        modified = self._check_database()
+        if self.lost or (self._log and _identity_of(self._log_path) != self._log):
+            self._lose(self._log_path)
+        self._modified = modified
+
+    def check_index_is_own(self) -> None:
+        """Raises `FileLost` if a new connection shares a deleted index with an older one.
+
+        The older one may be the application's, and inherited through a fork.
+        """
+        if _WATCHES_INDEX and (self._index is None or not _may_be_open(self._index)):
+            self._lose(self._index_path)
+
+    @property
+    def may_save_log(self) -> bool:
+        """Whether nobody has opened or written to the database since its log was deleted."""
+        try:
+            is_unchanged = self._check_database() == self._modified
+        except FileLost:
+            return False
+        return is_unchanged and not os.path.exists(self._log_path)
+
+    @property
+    def has_inherited_transaction(self) -> bool:
+        """Whether this process was forked while a store had a transaction on the database."""
+        process = os.getpid()
+        return any(
+            user.files is self and user.process != process and connection.in_transaction
+            for connection, user in _connections.copy().items()
+        )
+
+    def _check_database(self) -> int:
+        """Returns when the database was modified. Raises: `FileLost`."""
+        try:
+            found = os.stat(self._path)
+        except OSError:
+            raise _database_lost(self._path) from None
+        if (found.st_dev, found.st_ino) != self.database:
+            raise _database_lost(self._path)
+        return found.st_mtime_ns
+
+    def _lose(self, path: str) -> None:
+        self.lost = self.lost or (
+            f"{path!r} was removed or replaced while it was open, so writes would be lost: restart "
+            "this process. Unless someone has deleted it, this process has lost SQLite's locks: "
+            "it has read or copied the database's files, as a backup of their folder does, or was "
+            "forked while a connection to them was open"
+        )
+        raise FileLost(self.lost)
+
+
+class _User(NamedTuple):
+    files: OpenFiles
+    process: int  # which has opened the connection
+
+
+# A forked process must not close its parent's connections, so this also keeps them from the garbage
+# collector. Threads share it without a lock, because a fork could leave that locked.
+_connections: dict[sqlite3.Connection, _User] = {}
+
+
+def _files_in_use() -> set[OpenFiles]:
+    return {user.files for user in _connections.copy().values()}
+
+
+def _identity_of(file: str | int) -> _Identity | None:
+    try:
+        found = os.stat(file)
+    except OSError:
+        return None
+    return found.st_dev, found.st_ino
+
+
+def _may_be_open(file: _Identity) -> bool:
+    """Returns whether this process has a descriptor of a file, or the system does not say."""
+    try:
+        descriptors = os.listdir("/proc/self/fd")
+    except OSError:
+        return True
+    return any(_identity_of(int(number)) == file for number in descriptors)
+
+
+def _database_lost(path: str) -> FileLost:
+    return FileLost(f"{path!r} was removed or replaced while it was open: open the store again")
