@@ -99,6 +99,15 @@ def _(_real, thread):
 
 
 @breaks(
+    "RUN-CLIENT-FOLDER",
+    "durable_flow._bridge.folder:Folder.keep_opened",
+    "a fork lets a relative path follow the working directory",
+)
+def _(_real, _folder):
+    return None
+
+
+@breaks(
     "RUN-CLIENT-EXIT",
     "durable_flow._bridge.store_thread:_Session.close",
     "closing waits for every write",
