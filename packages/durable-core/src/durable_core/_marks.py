@@ -5,6 +5,7 @@ A mark, unlike a wrapper, lets the exception keep its type for the workflow.
 | attribute | set by | read by |
 | --- | --- | --- |
 | `durable_final`, `retry_after` | applications and `durable-ai`: both are public | retries |
+| `durable_needs_restart` | stores: it is public | the worker |
 | `durable_step` | the call that raises | the log, revivals, cancellation and sagas |
 | `durable_killed` | `--kill-after` | the attempt that records the failure |
 | `_durable_undone`, `_durable_open_saga` | a saga | the worker's log |
@@ -35,6 +36,11 @@ def is_final(error: BaseException) -> bool:
 def retry_after_of(error: BaseException) -> object:
     """Returns the delay that an exception asks for, unchecked, or `None`."""
     return getattr(error, "retry_after", None)
+
+
+def needs_restart(error: BaseException) -> bool:
+    """Returns whether a store's exception says that the store cannot recover in this process."""
+    return getattr(error, "durable_needs_restart", False) is True
 
 
 # Where an exception comes from

@@ -112,9 +112,16 @@ class Serving(Event):
 
 
 class StoreLost(Event):
-    """The store is unavailable; emitted once for each outage."""
+    """The store is unavailable; emitted once for each outage.
+
+    Attributes:
+        reason: The store's error.
+        needs_restart: The store cannot recover in this process, as when SQLite's log was deleted.
+            This is also emitted during an outage.
+    """
 
     reason: str
+    needs_restart: bool = False
 
 
 class StoreBack(Event):

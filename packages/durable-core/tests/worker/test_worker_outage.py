@@ -17,6 +17,7 @@ from polling import until
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryCheckpointer, MemoryDurable
 from durable_core import Failed, Finished, Run, answer, result, start, status
+from durable_core._flow.worker import end_for_restart
 from durable_core.contract import Recorded, Turn, Wait
 from durable_core.errors import Misconfigured, NotEncodable
 from durable_core.events import (
@@ -169,6 +170,50 @@ def test_work_the_store_is_back_when_everything_is_answered_again() -> None:
     outage.note_success("begin")
     outage.note_success("begin")
     assert events == [StoreLost("ConnectionError: x"), StoreBack()]
+
+
+class LogDeleted(OSError):
+    durable_needs_restart = True
+
+
+async def test_work_says_once_that_the_process_needs_a_restart(caplog):
+    """RUN-WORK-RESTART: also during an outage. Inside an application the worker goes on trying."""
+    store = Faulty(lease=SECOND)
+    store.faults["begin"] = [ConnectionError("refused"), LogDeleted("gone"), LogDeleted("gone")]
+    events = []
+    async with Worker(store, observer=events.append).running({"job": quick}):
+        await until(lambda: StoreBack() in events)
+    assert [event for event in events if isinstance(event, StoreLost)][1:] == [
+        StoreLost(f"{LogDeleted.__name__}: gone", needs_restart=True)
+    ]
+    errors = [one.getMessage() for one in caplog.records if one.levelno == logging.ERROR]
+    assert errors == ["this worker runs nothing until its process is restarted: gone"]
+
+
+@pytest.mark.parametrize("call", ["begin", "renew"])
+async def test_work_of_the_command_ends_for_a_restart(call):
+    """RUN-WORK-RESTART: without a grace period, and also while no slot is free."""
+
+    async def hang(run):
+        await run.step("hang", asyncio.Event().wait, returns=bool)
+
+    store = Faulty(lease=SECOND / 2)
+    store.faults[call] = [LogDeleted("gone")]
+    await start(store, "job/1")
+    worker = Worker(store, limit=1, grace=60 * MINUTE)
+    end_for_restart(worker)
+    with pytest.raises(Misconfigured, match="needs a restart: gone"):
+        await asyncio.wait_for(worker.run({"job": hang}), 30)
+
+
+async def test_twin_work_of_the_command_outlasts_an_outage():
+    store = Faulty(lease=SECOND)
+    store.faults["begin"] = [OSError("disk I/O error")]
+    await start(store, "job/1")
+    worker = Worker(store)
+    end_for_restart(worker)
+    async with worker.running({"job": quick}):
+        assert await result(store, "job/1", int, wait=MINUTE) == Finished(1)
 
 
 async def test_work_a_begin_that_never_answers_is_given_up(
