@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from durable_core.errors import Misconfigured, NotEncodable
-from durable_sqlite import SqliteDurable, _access, _coding, _file, _schema
+from durable_sqlite import SqliteDurable, _access, _coding, _mounts, _schema
 
 APPLICATION, OPERATOR, GROUP = 65534, 65533, 65532
 as_root = pytest.mark.skipif(
@@ -185,5 +185,17 @@ async def test_diagnosis_names_the_wal_reset_bug(durable, monkeypatch, version, 
     ],
 )
 async def test_diagnosis_judges_the_file_system(durable, monkeypatch, mounts, verdict, words):
-    monkeypatch.setattr(_file, "mounts", lambda: mounts)
+    monkeypatch.setattr(_mounts, "mounts", lambda: mounts)
     assert [said for said, text in await durable.diagnose() if words in text] == [verdict]
+
+
+@pytest.mark.skipif(os.name != "posix", reason="Windows has no table of mounts")
+@pytest.mark.parametrize("is_alone", [True, False], ids=["file", "twin-folder"])
+async def test_a_file_that_is_mounted_alone_is_named_once(path, monkeypatch, caplog, is_alone):
+    point = str(path if is_alone else path.parent).replace(" ", r"\040")
+    monkeypatch.setattr(_mounts, "mounts", lambda: f"1 0 0:1 / {point} rw - ext4 none rw")
+    async with SqliteDurable.at(path) as store:
+        await store.arrive("w", "key", 1)
+        verdicts = [said for said, text in await store.diagnose() if "mount the folder" in text]
+    assert verdicts == (["bad"] if is_alone else [])
+    assert caplog.text.count("mount the folder") == is_alone

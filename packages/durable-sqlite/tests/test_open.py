@@ -17,8 +17,8 @@ import pytest
 
 import durable_sqlite
 from durable_core.errors import Misconfigured, SchemaMismatch
-from durable_sqlite import SqliteConnection, SqliteDurable, _file
-from durable_sqlite._file import file_system, refuse_network
+from durable_sqlite import SqliteConnection, SqliteDurable, _mounts
+from durable_sqlite._mounts import file_system, refuse_network
 
 LONG = timedelta(hours=1)
 
@@ -347,7 +347,7 @@ async def test_network_file_systems_are_refused_when_opening(
     """
     durable = SqliteDurable.at(path)
     with monkeypatch.context() as patch:
-        patch.setattr(_file, "mounts", lambda: "22 1 0:36 / / rw - nfs4 server:/ rw")
+        patch.setattr(_mounts, "mounts", lambda: "22 1 0:36 / / rw - nfs4 server:/ rw")
         with pytest.raises(Misconfigured, match="nfs4"):
             await durable.arrive("w", "k", 1)
         assert files(path) == []

@@ -7,7 +7,7 @@ import shutil
 import sqlite3
 from typing import Literal, TypeAlias
 
-from durable_sqlite import _access, _file, _schema
+from durable_sqlite import _access, _mounts, _schema
 from durable_sqlite._clock_lead import check_clock
 from durable_sqlite._transaction import Tx
 
@@ -46,7 +46,10 @@ def _check_version() -> Check:
 
 
 def _check_file_system(path: str) -> Check:
-    found = _file.file_system(path, _file.mounts())
+    mounts = _mounts.mounts()
+    if _mounts.is_mounted_alone(path, mounts):
+        return "bad", _mounts.MOUNTED_ALONE
+    found = _mounts.file_system(path, mounts)
     if found is None:
         return "unknown", "whether the file is on a local disk: do not put it on a network drive"
     if found in _VOLATILE:

@@ -4,14 +4,13 @@ from __future__ import annotations
 
 import os
 import sqlite3
-import sys
 import time
 from collections.abc import Callable
 from contextlib import closing, suppress
 from typing import NamedTuple, TypeVar, TypeVarTuple
 
 from durable_core.errors import Misconfigured, SchemaMismatch
-from durable_sqlite import _access, _schema, _sql
+from durable_sqlite import _access, _mounts, _schema, _sql
 from durable_sqlite.effect import GuardedConnection
 
 T = TypeVar("T")
@@ -19,12 +18,6 @@ Ts = TypeVarTuple("Ts")
 
 _OLDEST = (3, 37, 0)  # STRICT tables
 _PAUSE = 0.0005  # seconds between two attempts to get a lock
-_NETWORK_NAMES = """
-9p afs ceph cifs coda davfs drvfs fuse.davfs fuse.glusterfs fuse.grpcfuse fuse.gvfsd-fuse
-fuse.rclone fuse.s3fs fuse.sshfs glusterfs gpfs lustre ncpfs nfs nfs4 prl_fs smb3 smbfs
-vboxsf virtiofs
-"""
-_NETWORK = frozenset(_NETWORK_NAMES.split())
 
 
 class Options(NamedTuple):
@@ -54,7 +47,7 @@ def open_file(path: str, options: Options) -> OpenFile:
             f"durable-sqlite needs SQLite 3.37 or newer, and Python has {sqlite3.sqlite_version} "
             "here"
         )
-    refuse_network(path, mounts())
+    _mounts.check(path)
     _refuse_no_file(path, options.create)
     _refuse_orphan(path)
     if not _access.may_write(path):
@@ -144,50 +137,6 @@ def unless_busy(patience: float, attempt: Callable[[*Ts], T], *args: *Ts) -> T:
             if now >= deadline:
                 raise
         time.sleep(_PAUSE)
-
-
-def refuse_network(path: str, mounts: str) -> None:
-    """Refuses a file system whose locks and shared memory do not reach the other machine.
-
-    `mounts` is /proc/self/mountinfo.
-    """
-    found = file_system(os.path.realpath(path), mounts)
-    if found in _NETWORK:
-        raise Misconfigured(
-            f"{path!r} is on a {found} file system, where SQLite's write-ahead log corrupts: use "
-            "a local disk, or another store"
-        )
-
-
-def file_system(path: str, mounts: str) -> str | None:
-    """Returns the type of a path's file system, or `None` if the mounts do not say."""
-    longest, found = -1, None
-    for line in mounts.splitlines():
-        left, _, right = line.partition(" - ")
-        fields = left.split(" ")
-        if len(fields) < 5 or not right:
-            continue
-        point = _unescaped(fields[4])
-        if (path == point or path.startswith(point.rstrip("/") + "/")) and len(point) >= longest:
-            longest, found = len(point), right.split(" ")[0]
-    return found
-
-
-def _unescaped(point: str) -> str:
-    for code, character in (("\\040", " "), ("\\011", "\t"), ("\\012", "\n"), ("\\134", "\\")):
-        point = point.replace(code, character)
-    return point
-
-
-def mounts() -> str:
-    """Returns /proc/self/mountinfo, or an empty text where there is none."""
-    if not sys.platform.startswith("linux"):
-        return ""
-    try:
-        with open("/proc/self/mountinfo", encoding="utf-8", errors="surrogateescape") as file:
-            return file.read()
-    except OSError:
-        return ""
 
 
 def _refuse_no_file(path: str, create: bool) -> None:

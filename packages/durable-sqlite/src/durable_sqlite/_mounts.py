@@ -1,0 +1,88 @@
+"""What Linux's table of mounts says about the place of the file."""
+
+from __future__ import annotations
+
+import logging
+import os
+import sys
+from collections.abc import Iterator
+
+from durable_core.errors import Misconfigured
+
+log = logging.getLogger("durable_sqlite")
+
+_NETWORK_NAMES = """
+9p afs ceph cifs coda davfs drvfs fuse.davfs fuse.glusterfs fuse.grpcfuse fuse.gvfsd-fuse
+fuse.rclone fuse.s3fs fuse.sshfs glusterfs gpfs lustre ncpfs nfs nfs4 prl_fs smb3 smbfs
+vboxsf virtiofs
+"""
+_NETWORK = frozenset(_NETWORK_NAMES.split())
+
+MOUNTED_ALONE = (
+    "the file is mounted without its folder, so the latest commits are in a log that is lost with "
+    "the container: mount the folder"
+)
+_warned: set[str] = set()  # the paths for which that was logged
+
+
+def check(path: str) -> None:
+    """Refuses a network file system, and warns once of a file that is mounted alone."""
+    mounted = mounts()
+    refuse_network(path, mounted)
+    if path not in _warned and is_mounted_alone(path, mounted):
+        _warned.add(path)
+        log.warning("%r: %s", path, MOUNTED_ALONE)
+
+
+def refuse_network(path: str, mounts: str) -> None:
+    """Refuses a file system whose locks and shared memory do not reach the other machine.
+
+    `mounts` is /proc/self/mountinfo.
+    """
+    found = file_system(os.path.realpath(path), mounts)
+    if found in _NETWORK:
+        raise Misconfigured(
+            f"{path!r} is on a {found} file system, where SQLite's write-ahead log corrupts: use "
+            "a local disk, or another store"
+        )
+
+
+def file_system(path: str, mounts: str) -> str | None:
+    """Returns the type of a path's file system, or `None` if the mounts do not say."""
+    longest, found = -1, None
+    for point, kind in _points(mounts):
+        if (path == point or path.startswith(point.rstrip("/") + "/")) and len(point) >= longest:
+            longest, found = len(point), kind
+    return found
+
+
+def is_mounted_alone(path: str, mounts: str) -> bool:
+    """Returns whether a database is mounted without its log, as by `docker run -v shop.db:…`."""
+    points = {point for point, _ in _points(mounts)}
+    return path in points and path + "-wal" not in points
+
+
+def _points(mounts: str) -> Iterator[tuple[str, str]]:
+    """Yields each mount point with the type of its file system."""
+    for line in mounts.splitlines():
+        left, _, right = line.partition(" - ")
+        fields = left.split(" ")
+        if len(fields) >= 5 and right:
+            yield _unescaped(fields[4]), right.split(" ")[0]
+
+
+def _unescaped(point: str) -> str:
+    for code, character in (("\\040", " "), ("\\011", "\t"), ("\\012", "\n"), ("\\134", "\\")):
+        point = point.replace(code, character)
+    return point
+
+
+def mounts() -> str:
+    """Returns /proc/self/mountinfo, or an empty text where there is none."""
+    if not sys.platform.startswith("linux"):
+        return ""
+    try:
+        with open("/proc/self/mountinfo", encoding="utf-8", errors="surrogateescape") as file:
+            return file.read()
+    except OSError:
+        return ""
