@@ -185,6 +185,15 @@ async def test_twin_checkpoints_and_a_vacuum_of_others_replace_no_log(path, dura
     assert len(await stored(path)) == 4
 
 
+async def test_a_symbolic_link_leads_to_the_same_log(path, durable):
+    link = path.with_name("link.db")
+    link.symlink_to(path)
+    await durable.arrive("w", "before", 1)
+    write_elsewhere(link, "through the link")
+    await durable.arrive("w", "after", 1)
+    assert await stored(path) == ["before", "through the link", "after"]
+
+
 async def test_twin_a_folder_that_is_moved_back_works_again(tmp_path):
     folder = tmp_path / "data"
     folder.mkdir()
