@@ -1,5 +1,8 @@
 """The clauses that the contract of durable-core 0.9 lacks, for a suite that runs beside it.
 
+[ANY-FORK] A process may fork while its store is open, and the child may open a store of its own. A
+    write that returns in either process MUST be stored, also after the other has closed its store.
+    A store that cannot ensure this MUST raise instead, when it is opened or at the write.
 [ANY-NAMES] Two names that differ in a code point MUST be different names, and no character is
     special. That holds for ids, keys, `once`, queues, tags, limits, steps and workers.
 [ANY-MANY] A call MUST NOT stop silently at a page or a batch of the database, nor skip entries of

@@ -169,6 +169,7 @@ class Bench:
         skew: timedelta = NOW,
         queue: str | None = None,
         codec: CheckpointCodec[str] | None = None,
+        may_fork: bool = False,
     ) -> Process:
         """Starts another process on the same datastore, with its clocks skewed.
 
@@ -177,13 +178,19 @@ class Bench:
         at = replace(
             self.at, queue=queue or self.at.queue, lease=lease or self.at.lease, codec=codec
         )
-        process = await Process.started(self.harness, at, skew=skew.total_seconds())
+        process = await Process.started(
+            self.harness, at, skew=skew.total_seconds(), may_fork=may_fork
+        )
         self._exits.push_async_callback(process.aclose)
         return process
 
+    async def close(self) -> None:
+        """Closes every instance, and ends every other process."""
+        await self._exits.aclose()
+
     async def reopen(self) -> None:
         """Closes every instance, restarts the store, and opens it again."""
-        await self._exits.aclose()
+        await self.close()
         await self.harness.restart(self.at)
         self._durable = await self.open()
 

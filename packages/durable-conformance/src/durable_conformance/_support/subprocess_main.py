@@ -15,6 +15,8 @@ import sys
 import threading
 import time
 import traceback
+import warnings
+from collections.abc import Sequence
 from contextlib import AsyncExitStack
 from dataclasses import dataclass, replace
 from datetime import datetime
@@ -108,11 +110,38 @@ def _packed_reply(reply: Reply) -> bytes:
     return packed(reply)
 
 
+@dataclass(frozen=True, slots=True)
+class Forker:
+    """Forks a process that serves its own connection, with a new harness and a new store."""
+
+    harness: str
+    connection: int
+    inherited: Sequence[int]
+
+    def fork(self) -> int:
+        """Returns the new process's id."""
+        with warnings.catch_warnings():
+            # of a fork beside threads: that is what the case is about
+            warnings.simplefilter("ignore", DeprecationWarning)
+            pid = os.fork()
+        if pid == 0:
+            try:
+                for descriptor in self.inherited:  # or the end of its parent would go unnoticed
+                    os.close(descriptor)
+                _serve(self.harness, self.connection, is_fork=True)
+            finally:
+                os._exit(1)  # it must not return to the event loop of its parent
+        os.close(self.connection)
+        return pid
+
+
 class Child:
     """Carries out requests, each in a task of its own."""
 
-    def __init__(self, harness: AnyHarness, at: Opening, output: BinaryIO) -> None:
-        self._harness, self._at, self._output = harness, at, output
+    def __init__(
+        self, harness: AnyHarness, at: Opening, output: BinaryIO, forker: Forker | None
+    ) -> None:
+        self._harness, self._at, self._output, self._forker = harness, at, output, forker
 
     async def serve(self, requests: asyncio.Queue[Request | None]) -> None:
         """Opens the datastore and carries out requests until there are no more."""
@@ -123,6 +152,7 @@ class Child:
                 "durable": durable,
                 "checkpointer": durable.checkpointer,
                 "scheduler": durable.scheduler,
+                "process": self._forker,
             }
             self._send(Reply(0, os.getpid(), None))
             async with asyncio.TaskGroup() as group:
@@ -186,24 +216,32 @@ def main(harness: str) -> None:
     signal.signal(signal.SIGCHLD, signal.SIG_IGN)
     signal.signal(signal.SIGINT, signal.SIG_IGN)  # on Ctrl+C the parent ends them
     with socket.socket(fileno=0) as parent:
-        while connections := socket.recv_fds(parent, 1, 1)[1]:
+        while connections := socket.recv_fds(parent, 1, 2)[1]:
             if os.fork() == 0:
                 parent.close()
                 signal.signal(signal.SIGCHLD, signal.SIG_DFL)
-                _serve(harness, connections[0])
-            os.close(connections[0])
+                _serve(harness, *connections)
+            for connection in connections:
+                os.close(connection)
 
 
-def _serve(harness: str, connection: int) -> NoReturn:
+def _serve(
+    harness: str, connection: int, for_fork: int | None = None, *, is_fork: bool = False
+) -> NoReturn:
     """Does what the parent asks, until it closes the connection."""
     source = os.fdopen(connection, "rb")
     output = os.fdopen(os.dup(connection), "wb")
     at = read(source)
     assert isinstance(at, Opening)
+    forker = None if for_fork is None else Forker(harness, for_fork, (connection, output.fileno()))
     try:
-        asyncio.run(_run(Child(found(harness), at, output), source))
-    except BaseException:
-        traceback.print_exc()
+        asyncio.run(_run(Child(found(harness), at, output, forker), source))
+    except BaseException as raised:
+        if is_fork:  # a store may refuse to open there
+            output.write(packed(Reply(0, None, RuntimeError(repr(raised)))))
+            output.flush()
+        else:
+            traceback.print_exc()
     os._exit(1)
 
 
