@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Final
 
 from conformance.compatibility.releases import LAST
-from conformance.faults.drive import Plan, ran
+from conformance.faults.drive import Corrupt, Plan, ran
 from conformance.faults.faults import faults_of
 from conformance.faults.places import PLACES
 
@@ -59,6 +59,10 @@ def main(arguments: list[str]) -> int:
     plan = Plan(options.store, options.seed, options.minutes * 60, tuple(only), beside=beside)
     try:
         report = asyncio.run(ran(plan, room))
+    except Corrupt as damage:
+        traceback.print_exc()
+        print(f"RED: the run broke off, and {damage}. {LOGS} {room}")
+        return 1
     except Exception:
         traceback.print_exc()
         print(f"NOT JUDGED: the run broke off, for the reason above. {LOGS} {room}")

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import TypeAlias
 
@@ -11,6 +11,7 @@ from conformance.faults.exports import Export
 from conformance.faults.payouts import Payout
 from conformance.faults.sagas import Purchase
 from conformance.faults.workload import Ended, Transfer
+from conformance.faults.writers import Writer
 from durable_core import Failed
 from examples.payments.ledger import Charge
 
@@ -135,6 +136,21 @@ def judge_exports(verdict: Verdict, exports: Sequence[Export], charges: Sequence
             verdict.failed.append(f"{name}: {export.ended.reason}")
         else:
             verdict.compare(f"{name}: fee", [export.reference], fees.get(name, []))
+
+
+def judge_writers(verdict: Verdict, writers: Sequence[Writer], stored: Collection[str]) -> None:
+    """Each start that has returned must be stored, and each writer must work until it is ended."""
+    for writer in writers:
+        missing = [workflow for workflow in writer.started if workflow not in stored]
+        verdict.lost += [
+            f"{workflow}: its start has returned, and is missing" for workflow in missing
+        ]
+        if writer.error:
+            verdict.failed.append(f"{writer.name}: {writer.error}")
+        elif writer.hangs:
+            verdict.stuck.append(f"{writer.name}: hangs after {len(writer.started)} starts")
+        elif not (writer.has_closed or writer.is_killed):
+            verdict.failed.append(f"{writer.name}: has died after {len(writer.started)} starts")
 
 
 def _by_name(lines: Sequence[Line]) -> dict[str, list[tuple[str, int]]]:

@@ -7,16 +7,17 @@ answers before the disk has it. "writes late" is no defect, and must leave the c
 from __future__ import annotations
 
 import asyncio
+import os
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import asdict, replace
 from datetime import datetime, timedelta
 from itertools import count
-from typing import Final, TypeVar
+from typing import Final, TypeVar, cast
 
 from conformance.faults.workload import Ended, Transfer, transfer_of
 from durable_core import keys
-from durable_core.contract import Durable, Pass, Recorded, Turn, Wait
+from durable_core.contract import Durable, Pass, Recorded, Start, Starter, Turn, Wait
 from durable_core.errors import Fenced
 from durable_core.parsing import parsed
 
@@ -27,6 +28,8 @@ TOKENS: Final = 300
 
 LATE: Final = "late"
 """The key of a late write, and the id under which the workers note that they have made one."""
+
+_IMPORTER: Final = os.getpid()  # in a fork, its parent
 
 
 def _forgets_effects(durable: Durable[object]) -> None:
@@ -153,6 +156,18 @@ def _ends_differently(durable: Durable[object]) -> None:
     _replace(durable, finish)
 
 
+def _forgets_orphans(durable: Durable[object]) -> None:
+    """In a forked process whose parent has gone, a start returns, and nobody will find it."""
+    start_many = cast("Starter", durable).start_many  # as each of the places has it
+
+    async def misplacing(starts: Sequence[Start], /) -> Sequence[Recorded]:
+        if _IMPORTER not in (os.getpid(), os.getppid()):
+            starts = [replace(start, workflow=f"deleted/{start.workflow}") for start in starts]
+        return await start_many(starts)
+
+    setattr(durable, "start_many", misplacing)  # noqa: B010 - not in `Durable`
+
+
 def _replace(store: object, method: Callable[..., Awaitable[object]]) -> None:
     setattr(store, method.__name__, method)
 
@@ -164,4 +179,5 @@ BROKEN: Final[Mapping[str, Callable[[Durable[object]], None]]] = {
     "does not fence": _does_not_fence,
     "sleeps for ever": _sleeps_for_ever,
     "reads twice": _ends_differently,
+    "forgets orphans": _forgets_orphans,
 }

@@ -6,8 +6,8 @@ import asyncio
 import math
 import time
 from collections import Counter
-from collections.abc import Sequence
-from contextlib import ExitStack, closing
+from collections.abc import Generator, Sequence
+from contextlib import ExitStack, closing, contextmanager
 from dataclasses import dataclass, field
 from datetime import timedelta
 from itertools import count
@@ -22,16 +22,19 @@ from conformance.faults.books import (
     judge_exports,
     judge_payouts,
     judge_purchases,
+    judge_writers,
     judged,
 )
-from conformance.faults.faults import DISKS, Door, Scene, faults_of
+from conformance.faults.faults import DISKS, faults_of
 from conformance.faults.fleet import Fleet
 from conformance.faults.operators import Operators
 from conformance.faults.places import PLACES, Place
+from conformance.faults.scene import Door, Scene
 from conformance.faults.worker import Order
 from conformance.faults.workload import FULL_CARD, Ended, planned, stored
+from conformance.faults.writers import Writer
 from durable_conformance.servers import disk
-from durable_core import Failed, Finished, result, start
+from durable_core import Failed, Finished, keys, result, start
 from examples.payments.bank import Bank
 from examples.payments.fleet import line_of, program
 from examples.payments.ledger import Ledger
@@ -73,7 +76,10 @@ class Plan:
 
 @dataclass(slots=True)
 class Report:
-    """The figures of a run: one line. `said` counts the events of the workers."""
+    """The figures of a run: one line. `said` counts the events of the workers.
+
+    `writers` are those of the fault `fork`. `damage` is what `PRAGMA integrity_check` has found.
+    """
 
     plan: Plan
     seconds: float
@@ -85,11 +91,14 @@ class Report:
     struck: Counter[str]
     verdict: Verdict
     unasked: list[str] = field(default_factory=list[str])
+    writers: Sequence[Writer] = ()
+    damage: list[str] | None = None
 
     @property
     def faults(self) -> list[str]:
         """All that is wrong."""
-        return [*self.verdict.faults, *self.unasked]
+        damage = [f"integrity_check: {line}" for line in self.damage or ()]
+        return [*damage, *self.verdict.faults, *self.unasked]
 
     @property
     def unproved(self) -> list[str]:
@@ -115,7 +124,18 @@ class Report:
             f"cached workflows stayed {self.said['Stayed']} and moved {self.said['Moved']} times"
         )
         end = ": RED" if self.faults else ": NOT PROVED" if self.unproved else ""
-        return f"{head} in {passes}; {cached}; {struck or 'no faults'}; {self.verdict}{end}"
+        parts = [f"{head} in {passes}", cached]
+        if self.writers:
+            starts = sum(len(writer.started) for writer in self.writers)
+            parts.append(f"{len(self.writers)} forks and clients made {starts} starts")
+        parts += [struck or "no faults", str(self.verdict)]
+        if self.damage is not None:
+            parts.append(f"integrity_check {'failed' if self.damage else 'ok'}")
+        return "; ".join(parts) + end
+
+
+class Corrupt(Exception):
+    """A run has broken off, and its database is damaged."""
 
 
 class Diary:
@@ -206,12 +226,15 @@ async def ran(plan: Plan, room: Path) -> Report:
     """Make a run.
 
     In the folder are afterwards the gateway's ledger, the log of the workers, and when what broke.
+
+    Raises: `Corrupt`.
     """
     older = plan.beside.unpack(room / "release").environment() if plan.beside else None
     began = time.monotonic()
     with ExitStack() as exits:
         drive = exits.enter_context(disk()) if set(plan.only) & set(DISKS) else None
         place = PLACES[plan.store](exits, room, drive)
+        exits.enter_context(_blaming_damage(place))
         async with program(
             "examples.payments.gateway", str(room / "gateway.db"), str(plan.seed)
         ) as gateway:
@@ -229,14 +252,16 @@ async def ran(plan: Plan, room: Path) -> Report:
             customers = Customers(scene.door, plan.seed, LONGEST if plan.only else math.inf)
             operators = Operators(scene.door, plan.seed)
             diary = Diary(room / "faults.log")
-            changed = await _lived(plan, scene, customers, operators, diary)
+            changed, stored_starts = await _lived(plan, scene, customers, operators, diary)
         with closing(Ledger(room / "gateway.db")) as ledger:
             charges = ledger.statement().charges
+        damage = place.damage()
         lines = place.lines()
     verdict = judged(customers.seen, lines, charges)
     judge_purchases(verdict, operators.purchases, lines, charges)
     judge_payouts(verdict, operators.payouts, charges)
     judge_exports(verdict, operators.exports, charges)
+    judge_writers(verdict, scene.writers, stored_starts)
     verdict.lost += changed
     fleet = scene.fleet
     return Report(
@@ -250,13 +275,26 @@ async def ran(plan: Plan, room: Path) -> Report:
         diary.struck,
         verdict,
         fleet.unasked,
+        scene.writers,
+        damage,
     )
+
+
+@contextmanager
+def _blaming_damage(place: Place) -> Generator[None]:
+    """Damage can keep a run from ending, or its ledger from being read. That is a verdict too."""
+    try:
+        yield
+    except Exception as error:
+        if damage := place.damage():
+            raise Corrupt(f"integrity_check: {damage[0]}") from error
+        raise
 
 
 async def _lived(
     plan: Plan, scene: Scene, customers: Customers, operators: Operators, diary: Diary
-) -> list[str]:
-    """Let everything happen, and say which ends did not last."""
+) -> tuple[list[str], set[str]]:
+    """Let everything happen. Say which ends did not last, and which writers' starts are stored."""
     until = time.monotonic() + plan.seconds
     await right(scene.place)
     await scene.door.open()
@@ -274,8 +312,18 @@ async def _lived(
         await _seen_through([*buying, *reviving], plan.patience)
         changed = await customers.look_again()
         keeping.cancel()
+    stored_starts = await _stored_starts(scene)
     await scene.door.close()
-    return changed
+    return changed, stored_starts
+
+
+async def _stored_starts(scene: Scene) -> set[str]:
+    async def has_input(workflow: str) -> bool:
+        records = await scene.door.call(lambda durable: durable.checkpointer.load(workflow))
+        return keys.INPUT in records
+
+    started = [workflow for writer in scene.writers for workflow in writer.started]
+    return {workflow for workflow in started if await has_input(workflow)}
 
 
 async def _broken(scene: Scene, plan: Plan, lane: int, until: float, diary: Diary) -> None:

@@ -9,37 +9,30 @@ import asyncio
 import os
 import signal
 import sqlite3
-import time
-from collections.abc import AsyncGenerator, Awaitable, Callable, Collection, Mapping, Sequence
-from contextlib import AsyncExitStack, asynccontextmanager, closing
-from dataclasses import dataclass
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
+from contextlib import closing
 from datetime import timedelta
 from functools import partial
 from random import Random
-from typing import Final, TypeAlias, TypeVar, cast
+from typing import Final, TypeAlias, cast
 
 from conformance.faults import supervised
 from conformance.faults.clock import environment, library
-from conformance.faults.fleet import LONGEST, Fleet
+from conformance.faults.fleet import LONGEST
+from conformance.faults.forks import fork
 from conformance.faults.places import (
     CitusPlace,
-    Place,
     RedisClusterPlace,
     RedisPlace,
     ReplicatedPlace,
     ServerPlace,
     SqlitePlace,
 )
-from conformance.faults.worker import LEASE, opened
+from conformance.faults.scene import Door, Scene
+from conformance.faults.worker import LEASE
 from durable_conformance.servers import CitusCluster, Disk, Server
-from durable_core import Catalog, Durable
-from durable_core.errors import DurableError
+from durable_core import Catalog
 from examples.payments.fleet import line_of
-
-T = TypeVar("T")
-
-AWAY: Final = 300.0
-"""Seconds for which the store may be away before a customer gives up, and the run with it."""
 
 HOUR: Final = 3_600
 LARGE: Final = 10_000_000
@@ -47,71 +40,6 @@ LARGE: Final = 10_000_000
 
 STRIKES: Final = 10.0
 """Seconds within which a fault that waits for its moment must strike."""
-
-
-class Door:
-    """The store as its customers use it: a call is repeated until it is answered.
-
-    It can be shut, and then calls wait.
-    """
-
-    def __init__(self, place: Place, broken: str = "") -> None:
-        self._place, self._broken, self._exits = place, broken, AsyncExitStack()
-        self._opened = asyncio.Event()
-        self._inside = 0
-
-    async def open(self) -> None:
-        """Open the store."""
-        self.durable = await self._exits.enter_async_context(
-            opened(self._place.url, self._place.replicas, self._broken)
-        )
-        self._opened.set()
-
-    async def close(self) -> None:
-        """Let those that are inside leave, and close the store."""
-        self._opened.clear()
-        while self._inside:  # noqa: ASYNC110 - each leaves within seconds
-            await asyncio.sleep(0.01)
-        await self._exits.aclose()
-
-    @asynccontextmanager
-    async def shut(self) -> AsyncGenerator[None]:
-        """Close the store for as long as the block runs."""
-        await self.close()
-        try:
-            yield
-        finally:
-            await self.open()
-
-    async def call(self, what: Callable[[Durable[object]], Awaitable[T]]) -> T:
-        """Ask until there is an answer.
-
-        Errors of the driver say that the store is away; those of the library are ours.
-        """
-        until = time.monotonic() + AWAY
-        while True:
-            await self._opened.wait()
-            self._inside += 1
-            try:
-                return await what(self.durable)
-            except DurableError:
-                raise
-            except Exception:
-                if time.monotonic() > until:
-                    raise
-            finally:
-                self._inside -= 1
-            await asyncio.sleep(0.1)
-
-
-@dataclass(frozen=True, slots=True)
-class Scene:
-    """Everything that can break."""
-
-    place: Place
-    fleet: Fleet
-    door: Door
-
 
 Fault: TypeAlias = Callable[[Scene, Random], Awaitable[bool]]
 
@@ -417,11 +345,13 @@ def faults_of(
 
     One of each breaks at a time. `takeover` has to be `named`: its command does not start beside a
     store that is unavailable. So has `vanish`: its server would keep a failing disk in use.
+
+    `fork` is among the rest, so that its children never meet an outage, and have to succeed.
     """
     if store == "sqlite":  # its clock is the machine's, which all its clients share
-        return WORKERS, {**DISKS, "lock": lock}
+        return WORKERS, {**DISKS, "lock": lock, "fork": fork}
     if store == "redis-cluster":  # clients learn the nodes' addresses, and would bypass a proxy
-        return {**WORKERS, "clock": clock}, NODES
+        return {**WORKERS, "clock": clock}, {**NODES, "fork": fork}
     own: dict[str, Mapping[str, Fault]] = {
         "postgres": {"promote": promote},
         "pgbouncer": {},
@@ -431,4 +361,9 @@ def faults_of(
     on_request: dict[str, Fault] = {"takeover": takeover} if "takeover" in named else {}
     if "vanish" in named and "promote" in own[store]:
         own[store] = {**own[store], "vanish": vanish}
-    return {**WORKERS, "clock": clock, **on_request}, {**SERVERS, **DISKS, **own[store]}
+    return {**WORKERS, "clock": clock, **on_request}, {
+        **SERVERS,
+        **DISKS,
+        **own[store],
+        "fork": fork,
+    }

@@ -6,6 +6,7 @@ import asyncio
 import os
 import signal
 import sys
+from asyncio.subprocess import PIPE
 from collections import Counter
 from collections.abc import AsyncGenerator, Callable, Mapping
 from contextlib import asynccontextmanager, suppress
@@ -23,8 +24,10 @@ LONGEST: Final = 60.0
 class Member:
     """One worker process, and what it has said."""
 
-    def __init__(self, process: asyncio.subprocess.Process, release: int) -> None:
-        self.process, self.release = process, release
+    def __init__(
+        self, process: asyncio.subprocess.Process, release: int, *, can_fork: bool = True
+    ) -> None:
+        self.process, self.release, self.can_fork = process, release, can_fork
         self.said = Counter[str]()
         self.asked_to_end = False
 
@@ -42,10 +45,17 @@ class Member:
             with suppress(ProcessLookupError):
                 os.kill(self.process.pid, number)
 
+    def order(self, line: bytes) -> None:
+        """Write to its standard input, unless it is gone."""
+        assert self.process.stdin is not None
+        if not self.process.stdin.is_closing():
+            self.process.stdin.write(line)
+
     def end(self) -> None:
-        """Ask it to finish what it is doing."""
-        self.asked_to_end = True
-        self.send(signal.SIGTERM)
+        """Ask it to finish what it is doing, once: a second signal would not let it."""
+        if not self.asked_to_end:
+            self.asked_to_end = True
+            self.send(signal.SIGTERM)
 
 
 class Fleet:
@@ -89,7 +99,11 @@ class Fleet:
     async def _keep_one(self, older: Mapping[str, str] | None) -> None:
         while True:
             await self._power.wait()
-            member = Member(await self.started("conformance.faults.worker", older), self.release)
+            # A release may lose writes in a fork, and libfaketime's lock may be held across one.
+            can_fork = older is None and not self.env
+            env = {**(older or os.environ), **self.env}
+            process = await self.started("conformance.faults.worker", env=env)
+            member = Member(process, self.release, can_fork=can_fork)
             self.members.append(member)
             try:
                 await self._tell()
@@ -101,15 +115,15 @@ class Fleet:
                 await self._tell()
 
     async def started(
-        self, module: str, older: Mapping[str, str] | None = None
+        self, module: str, *arguments: str, env: Mapping[str, str] | None = None
     ) -> asyncio.subprocess.Process:
         """Start a module with the workers' order and log."""
-        command = [sys.executable, "-m", module, self._order(self.release)]
+        command = [sys.executable, "-m", module, self._order(self.release), *arguments]
         # they start often, and should not compile each time
-        env = {**(older or os.environ), "PYTHONDONTWRITEBYTECODE": "", **self.env}
+        env = {**(env or os.environ), "PYTHONDONTWRITEBYTECODE": ""}
         with self._log.open("ab") as log:
             return await asyncio.create_subprocess_exec(
-                *command, stdout=asyncio.subprocess.PIPE, stderr=log, env=env
+                *command, stdin=PIPE, stdout=PIPE, stderr=log, env=env
             )
 
     async def _listen(self, member: Member, *, is_older: bool) -> None:
@@ -148,10 +162,25 @@ class Fleet:
         async with asyncio.timeout(LONGEST), self._changed:
             await self._changed.wait_for(seen)
 
-    async def busy(self, chance: Random) -> Member:
+    async def busy(
+        self, chance: Random, is_fit: Callable[[Member], bool] = lambda _: True
+    ) -> Member:
         """Wait for a worker that has work in hand, and give it."""
-        await self.until(lambda: any(member.in_hand for member in self.members))
-        return chance.choice([member for member in self.members if member.in_hand])
+
+        def candidates() -> list[Member]:
+            return [member for member in self.members if member.in_hand and is_fit(member)]
+
+        await self.until(lambda: bool(candidates()))
+        return chance.choice(candidates())
+
+    @asynccontextmanager
+    async def drained(self) -> AsyncGenerator[None]:
+        """Have all workers close their stores and exit. New ones start when the block ends."""
+        async with self._not_replaced():
+            for member in self.members:
+                member.end()
+            await self.until(lambda: not self.members)
+            yield
 
     @asynccontextmanager
     async def killed(self, beside: Callable[[], None]) -> AsyncGenerator[None]:
@@ -159,14 +188,19 @@ class Fleet:
 
         New ones start when the block ends.
         """
-        # one that is just being started could not be stopped
-        await self.until(lambda: len(self.members) == len(self._libraries))
-        self._power.clear()
-        try:
+        async with self._not_replaced():
             self._send(signal.SIGSTOP)
             beside()
             self._send(signal.SIGKILL)
             await self.until(lambda: not self.members)
+            yield
+
+    @asynccontextmanager
+    async def _not_replaced(self) -> AsyncGenerator[None]:
+        # one that is just being started could not be stopped
+        await self.until(lambda: len(self.members) == len(self._libraries))
+        self._power.clear()
+        try:
             yield
         finally:
             self._power.set()

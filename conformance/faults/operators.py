@@ -11,9 +11,9 @@ from random import Random
 from typing import Final
 
 from conformance.faults.exports import QUEUES, Export
-from conformance.faults.faults import Door
 from conformance.faults.payouts import Payout
 from conformance.faults.sagas import Purchase
+from conformance.faults.scene import Door
 from durable_core import Durable, Failed, Finished, NotAsked, cancel, result, revive, start
 
 _LOOK: Final = timedelta(seconds=2)

@@ -61,13 +61,20 @@ class Place(ABC):
         if self.disk is not None:
             self.disk.free()
 
+    def damage(self) -> list[str] | None:
+        """Return what the database's own check finds wrong, or `None` if it has no such check."""
+        return None
+
     @abstractmethod
     def lines(self) -> list[Line]:
         """Read the ledger, past the library that is under test."""
 
 
 class SqlitePlace(Place):
-    """A file."""
+    """A file.
+
+    Only SQLite may open it or its log here: closing such a file drops the locks of the process.
+    """
 
     def __init__(self, exits: ExitStack, room: Path, disk: Disk | None) -> None:
         super().__init__(exits, room, disk)
@@ -75,6 +82,14 @@ class SqlitePlace(Place):
         self.url = f"sqlite:///{self.path}"
         with closing(sqlite3.connect(self.path)) as connection:
             connection.execute(TABLE.format("INTEGER"))
+
+    def damage(self) -> list[str]:
+        try:
+            with closing(sqlite3.connect(self.path)) as connection:
+                found = [str(row) for (row,) in connection.execute("PRAGMA integrity_check")]
+        except sqlite3.DatabaseError as error:  # too damaged to be checked
+            return [repr(error)]
+        return [] if found == ["ok"] else found
 
     def lines(self) -> list[Line]:
         with closing(sqlite3.connect(self.path)) as connection:

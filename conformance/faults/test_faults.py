@@ -2,8 +2,9 @@
 own colour.
 """
 
+import sqlite3
 from collections.abc import Sequence
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
 from pathlib import Path
 
 import pytest
@@ -14,15 +15,17 @@ from conformance.faults.books import (
     judge_exports,
     judge_payouts,
     judge_purchases,
+    judge_writers,
     judged,
 )
-from conformance.faults.drive import Plan, ran, right
+from conformance.faults.drive import Corrupt, Plan, ran, right
 from conformance.faults.exports import Export
 from conformance.faults.faults import faults_of
 from conformance.faults.payouts import Payout
-from conformance.faults.places import PLACES, RedisPlace
+from conformance.faults.places import PLACES, RedisPlace, SqlitePlace
 from conformance.faults.sagas import Purchase
 from conformance.faults.workload import FULL_CARD, Ended, Transfer
+from conformance.faults.writers import Writer
 from durable_conformance import servers
 from durable_core import Failed, Finished
 from examples.payments.ledger import Charge
@@ -54,6 +57,7 @@ async def test_transfers_outlive_their_workers(tmp_path: Path) -> None:
     assert report.sagas
     assert report.exports
     assert report.said["Stayed"]
+    assert report.damage == []
 
 
 def test_the_count_finds_nothing_where_nothing_is_wrong() -> None:
@@ -159,6 +163,67 @@ def test_the_count_judges_an_export(
     charges = [Charge(Export("export/1", queue).reference, 1, 0) for queue in paid_from]
     judge_exports(verdict, [Export("export/1", "mail", ended)], charges)
     assert str(verdict) == expected
+
+
+@pytest.mark.parametrize(
+    ("writer", "expected"),
+    [
+        (Writer("child", ["a"], has_closed=True), "lost 0, doubled 0, stuck 0, failed 0"),
+        (Writer("child", ["a"], is_killed=True), "lost 0, doubled 0, stuck 0, failed 0"),
+        (Writer("child", ["a", "b"], is_killed=True), "lost 1, doubled 0, stuck 0, failed 0"),
+        (Writer("child", hangs=True, is_killed=True), "lost 0, doubled 0, stuck 1, failed 0"),
+        (Writer("child", error="database is locked"), "lost 0, doubled 0, stuck 0, failed 1"),
+        (Writer("child", ["a"]), "lost 0, doubled 0, stuck 0, failed 1"),
+    ],
+)
+def test_the_count_judges_a_forked_child(writer: Writer, expected: str) -> None:
+    verdict = Verdict()
+    judge_writers(verdict, [writer], stored={"a"})
+    assert str(verdict) == expected
+
+
+def test_a_file_that_sqlite_cannot_read_is_damaged(tmp_path: Path) -> None:
+    place = SqlitePlace(ExitStack(), tmp_path, None)
+    place.path.write_bytes(b"no database" * 100)
+    assert "not a database" in place.damage()[0]
+
+
+@pytest.mark.slow
+async def test_damage_that_no_workflow_meets_turns_the_run_red(tmp_path: Path) -> None:
+    with closing(sqlite3.connect(tmp_path / "store.db")) as connection:
+        connection.executescript("""
+            CREATE TABLE notes (text TEXT);
+            INSERT INTO notes VALUES (NULL);
+            PRAGMA writable_schema = ON;
+            UPDATE sqlite_schema SET sql = 'CREATE TABLE notes (text TEXT NOT NULL)';
+        """)
+    report = await ran(Plan("sqlite", seed=1, seconds=1, only=(), customers=1), tmp_path)
+    assert report.faults == ["integrity_check: NULL value in notes.text"]
+
+
+@pytest.mark.slow
+async def test_damage_that_breaks_the_run_off_is_named(tmp_path: Path, monkeypatch) -> None:
+    async def overwrite(place: SqlitePlace) -> None:
+        place.path.write_bytes(b"no database" * 100)
+
+    monkeypatch.setattr("conformance.faults.drive.right", overwrite)  # before any store is open
+    with pytest.raises(Corrupt, match="not a database"):
+        await ran(Plan("sqlite", seed=1, seconds=0, only=()), tmp_path)
+
+
+@pytest.mark.slow
+async def test_the_starts_that_a_forked_child_loses_are_found(tmp_path: Path) -> None:
+    plan = Plan("sqlite", seed=1, seconds=0, only=("fork",), customers=6, broken="forgets orphans")
+    report = await ran(plan, tmp_path)
+    assert report.verdict.lost, report
+    assert all("-child/" in fault for fault in report.faults), report.faults
+
+
+@pytest.mark.slow
+async def test_forked_children_keep_their_starts(tmp_path: Path) -> None:
+    report = await ran(Plan("sqlite", seed=1, seconds=0, only=("fork",), customers=6), tmp_path)
+    assert not report.faults, report
+    assert not report.unproved, report
 
 
 @pytest.mark.slow

@@ -3,7 +3,7 @@
 Run as `python -m conformance.faults.worker ORDER`, with the order as JSON.
 
 It says on its standard output when a pass begins and ends, so that a fault can be aimed at a worker
-that has work in hand.
+that has work in hand. On its standard input, it takes orders to fork.
 """
 
 from __future__ import annotations
@@ -13,8 +13,8 @@ import json
 import logging
 import sqlite3
 import sys
-from collections.abc import Awaitable, Callable
-from contextlib import AbstractAsyncContextManager, AsyncExitStack
+from collections.abc import AsyncGenerator, Awaitable, Callable
+from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager
 from dataclasses import asdict, dataclass, replace
 from datetime import timedelta
 from functools import partial
@@ -24,6 +24,7 @@ from typing import TYPE_CHECKING, Final, TypeAlias, cast
 import durable_core
 from conformance.faults.broken import BROKEN
 from conformance.faults.exports import QUEUES, export_job
+from conformance.faults.forking import Start, fork_on_order, start_in
 from conformance.faults.payouts import PayoutWorkflows
 from conformance.faults.sagas import SagaWorkflows
 from conformance.faults.workload import Bodies, Move
@@ -85,13 +86,30 @@ def opened(
     store: str, replicas: int, broken: str = "", lease: timedelta = LEASE
 ) -> AbstractAsyncContextManager[Durable[object]]:
     """Give the store at a URL. Its effects are those of `move_in`."""
+    options = options_of(store, replicas, broken, lease)
+    return cast("AbstractAsyncContextManager[Durable[object]]", durable_core.open(store, **options))
+
+
+def options_of(
+    store: str, replicas: int, broken: str = "", lease: timedelta = LEASE
+) -> dict[str, object]:
+    """Give the options with which every process opens the store."""
     options: dict[str, object] = {"lease": lease}
     if broken == "flushes late":
         options["synchronous"] = "NORMAL"
     if store.startswith("redis"):
         partitions = PARTITIONS if store.startswith("redis+cluster") else 1
         options |= {"partitions": partitions, "replicas": replicas}
-    return cast("AbstractAsyncContextManager[Durable[object]]", durable_core.open(store, **options))
+    return options
+
+
+@asynccontextmanager
+async def starting(order: Order) -> AsyncGenerator[Start]:
+    """Open another store, as a client or a forked child does, and give what starts a workflow."""
+    async with opened(order.store, order.replicas, order.broken) as durable:
+        if order.broken in BROKEN:
+            BROKEN[order.broken](durable)
+        yield partial(start_in, durable)
 
 
 def move_in(durable: Durable[object]) -> Move[object]:
@@ -201,6 +219,7 @@ async def work(order: Order) -> None:
         worker = Worker(durable, limit=AT_ONCE, retry=retry, observer=say, cache=CACHE)
         if not order.broken:  # the view of a broken store would lack the defect
             worker = replace(worker, queues=QUEUES)
+        fork_on_order(partial(starting, order))
         await worker.run(functions_of(order, durable), signals=(SIGTERM,))
 
 

@@ -1,0 +1,88 @@
+"""What the faults act on, and the door through which customers reach the store meanwhile."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import AsyncGenerator, Awaitable, Callable
+from contextlib import AsyncExitStack, asynccontextmanager
+from dataclasses import dataclass, field
+from typing import Final, TypeVar
+
+from conformance.faults.fleet import Fleet
+from conformance.faults.places import Place
+from conformance.faults.worker import opened
+from conformance.faults.writers import Writer
+from durable_core import Durable
+from durable_core.errors import DurableError
+
+T = TypeVar("T")
+
+AWAY: Final = 300.0
+"""Seconds for which the store may be away before a customer gives up, and the run with it."""
+
+
+class Door:
+    """The store as its customers use it: a call is repeated until it is answered.
+
+    It can be shut, and then calls wait.
+    """
+
+    def __init__(self, place: Place, broken: str = "") -> None:
+        self._place, self._broken, self._exits = place, broken, AsyncExitStack()
+        self._opened = asyncio.Event()
+        self._inside = 0
+
+    async def open(self) -> None:
+        """Open the store."""
+        self.durable = await self._exits.enter_async_context(
+            opened(self._place.url, self._place.replicas, self._broken)
+        )
+        self._opened.set()
+
+    async def close(self) -> None:
+        """Let those that are inside leave, and close the store."""
+        self._opened.clear()
+        while self._inside:  # noqa: ASYNC110 - each leaves within seconds
+            await asyncio.sleep(0.01)
+        await self._exits.aclose()
+
+    @asynccontextmanager
+    async def shut(self) -> AsyncGenerator[None]:
+        """Close the store for as long as the block runs."""
+        await self.close()
+        try:
+            yield
+        finally:
+            await self.open()
+
+    async def call(self, what: Callable[[Durable[object]], Awaitable[T]]) -> T:
+        """Ask until there is an answer.
+
+        Errors of the driver say that the store is away; those of the library are ours.
+        """
+        until = time.monotonic() + AWAY
+        while True:
+            async with asyncio.timeout(AWAY):  # it may have failed to open again
+                await self._opened.wait()
+            self._inside += 1
+            try:
+                return await what(self.durable)
+            except DurableError:
+                raise
+            except Exception:
+                if time.monotonic() > until:
+                    raise
+            finally:
+                self._inside -= 1
+            await asyncio.sleep(0.1)
+
+
+@dataclass(frozen=True, slots=True)
+class Scene:
+    """Everything that can break. `writers` are the processes that the fault `fork` has made."""
+
+    place: Place
+    fleet: Fleet
+    door: Door
+    writers: list[Writer] = field(default_factory=list[Writer])
