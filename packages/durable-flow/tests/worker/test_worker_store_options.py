@@ -7,3 +7,9 @@ def test_names_stay_text_even_if_they_look_like_numbers():
     typed = "schema=2024", "queue=1.50", 'namespace="12"', "partitions=4"
     expected = {"schema": "2024", "queue": "1.50", "namespace": "12", "partitions": 4}
     assert dict(map(parse_option, typed)) == expected
+
+
+def test_foreign_keys_takes_the_words_of_python_and_sqlite():
+    typed = "true", "True", "ON", "yes", "false", "False", "off", "No", "maybe"
+    read = [parse_option(f"foreign_keys={word}")[1] for word in typed]
+    assert read == [True] * 4 + [False] * 4 + ["maybe"]
