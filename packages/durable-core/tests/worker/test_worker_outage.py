@@ -202,7 +202,7 @@ async def test_work_of_the_command_ends_for_a_restart(call):
     await start(store, "job/1")
     worker = Worker(store, limit=1, grace=60 * MINUTE)
     end_for_restart(worker)
-    with pytest.raises(Misconfigured, match="needs a restart: gone"):
+    with pytest.raises(Misconfigured, match="cannot be used any more: gone"):
         await asyncio.wait_for(worker.run({"job": hang}), 30)
 
 

@@ -159,9 +159,9 @@ class OpenFiles:
     def _lose(self, path: str) -> None:
         self.lost = self.lost or (
             f"{path!r} was removed or replaced while it was open, so writes would be lost: restart "
-            "this process. Unless someone has deleted it, this process has lost SQLite's locks: "
-            "it has read or copied the database's files, as a backup of their folder does, or was "
-            "forked while a connection to them was open"
+            "this process, and check the database with PRAGMA integrity_check. Either something "
+            "has deleted that file, or this process has read or copied the database's files, as a "
+            "backup of their folder does, or it was forked while a connection to them was open"
         )
         raise FileLost(self.lost)
 
@@ -198,4 +198,7 @@ def _may_be_open(file: _Identity) -> bool:
 
 
 def _database_lost(path: str) -> FileLost:
-    return FileLost(f"{path!r} was removed or replaced while it was open: open the store again")
+    return FileLost(
+        f"{path!r} was removed or replaced while it was open: if that was a mistake, put it back "
+        "or restore a backup. Then open the store again"
+    )
