@@ -6,7 +6,7 @@ import shutil
 import sqlite3
 import subprocess
 import sys
-from contextlib import ExitStack, closing
+from contextlib import ExitStack, closing, suppress
 from datetime import timedelta
 
 import pytest
@@ -15,7 +15,7 @@ from supervised import PATIENCE, supervised
 from durable_conformance.servers._server import wait_until
 from durable_core import Finished
 from durable_flow import BlockingClient
-from examples.tests.pages import GUIDE, blocks_of
+from examples.tests.pages import GUIDE, Page, blocks_of
 
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(os.name != "posix", reason="needs signals")]
 
@@ -83,8 +83,10 @@ def test_the_backup_job_runs_beside_two_busy_writers(tmp_path):
     assert [one.name for one in (tmp_path / "backups").iterdir()] == ["shop.db"]
 
     # The restore, as the guide has it
-    for suffix in "-wal", "-shm":
-        (tmp_path / f"shop.db{suffix}").unlink(missing_ok=True)
+    (tmp_path / "old").mkdir()
+    for name in "shop.db", "shop.db-wal", "shop.db-shm":
+        with suppress(FileNotFoundError):
+            (tmp_path / name).rename(tmp_path / "old" / name)
     shutil.copy(tmp_path / "backups" / "shop.db", tmp_path / "shop.db")
     assert missing_in(tmp_path / "shop.db", before_backup) == []
     with supervised(tmp_path, command) as worker:
@@ -92,7 +94,17 @@ def test_the_backup_job_runs_beside_two_busy_writers(tmp_path):
         assert worker.stop() == 0
 
 
-def test_the_check_tells_a_whole_file_from_a_corrupt_one(tmp_path):
+def test_a_missing_database_replaces_no_backup(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    backup = tmp_path / "backups" / "shop.db"
+    backup.parent.mkdir()
+    backup.write_text("the last backup")
+    with pytest.raises(subprocess.CalledProcessError):
+        Page("sqlite")["back_up"]()
+    assert (list(backup.parent.iterdir()), backup.read_text()) == ([backup], "the last backup")
+
+
+def test_the_check_tells_an_intact_file_from_a_corrupt_one(tmp_path):
     (program,) = re.findall(r'^python -c "(.*)"$', PAGE.read_text(), re.MULTILINE)
 
     def check():
