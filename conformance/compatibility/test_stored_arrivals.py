@@ -1,9 +1,12 @@
 """In a backoff that a release has noted, arrivals use up no attempts. [RUN-WORK-ARRIVAL]"""
 
+from datetime import timedelta
+
 from conformance.compatibility import arrivals
 from conformance.compatibility.arrivals import Billing, send_receipt
 from conformance.compatibility.test_stored_in_flight import cases_of, restored
 from durable_core import Finished, result, send, signal, status
+from durable_core.worker import _throttling
 
 
 async def check_arrivals_use_no_attempt(store, billing):
@@ -28,7 +31,9 @@ async def check_runs_to_the_end(store, billing):
 
 
 @cases_of("arrivals")
-async def test_noted_backoffs_keep_their_meaning(release, fixture):
+async def test_noted_backoffs_keep_their_meaning(release, fixture, monkeypatch):
+    # From 0.12 on, `FLOODED` is stored with a throttle: see `test_stored_throttles.py`.
+    monkeypatch.setattr(_throttling, "_INTERVAL", timedelta(0))
     billing = Billing()
     async with restored(fixture) as (store, _):
         await check_arrivals_use_no_attempt(store, billing)
