@@ -254,6 +254,66 @@ async def test_a_lost_log_stays_an_error_across_a_fork(path, durable):
     assert await stored(path) == ["before", "child"]
 
 
+INTERRUPTED = """
+import asyncio, os, signal, sys, threading, time
+from durable_sqlite import SqliteDurable, _forks
+
+signal.signal(signal.SIGINT, signal.default_int_handler)
+store, has_begun = SqliteDurable.at(sys.argv[1]), threading.Event()
+
+def interrupt_the_fork(tx):
+    has_begun.set()
+    while not _forks._forks:
+        time.sleep(0.001)
+    time.sleep(0.2)
+    signal.pthread_kill(threading.main_thread().ident, signal.SIGINT)
+    time.sleep(0.2)
+
+write = store.checkpointer.connection.write(interrupt_the_fork)
+threading.Thread(target=asyncio.run, args=(write,)).start()
+has_begun.wait()
+try:
+    if not os.fork():
+        asyncio.run(SqliteDurable.at(sys.argv[1]).arrive("w", "child", 1))
+        os._exit(0)
+    for _ in range(3000):
+        time.sleep(0.01)
+except KeyboardInterrupt:
+    print("interrupted", os.wait()[1])
+"""
+
+UNPRIVILEGED = """
+import asyncio, os, tempfile
+from durable_sqlite import SqliteDurable
+
+with tempfile.TemporaryDirectory() as folder:
+    os.chmod(folder, 0o755)
+    store = SqliteDurable.at(folder + "/shop.db")
+    asyncio.run(store.arrive("w", "as root", 1))
+    os.seteuid(65534)
+    if not os.fork():
+        os._exit(0)
+    print(asyncio.run(store.arrive("w", "as nobody", 1)).first)
+    os.seteuid(0)
+"""
+
+
+def output_of(program, path):
+    command = [sys.executable, "-W", "ignore", "-c", program, path]
+    return subprocess.check_output(command, text=True, timeout=PATIENCE).strip()
+
+
+@pytest.mark.slow
+def test_ctrl_c_while_a_fork_waits_is_not_lost(path):
+    assert output_of(INTERRUPTED, path) == "interrupted 0"
+
+
+def test_twin_a_process_that_has_dropped_its_privileges_writes_on_after_a_fork(path):
+    if os.geteuid():
+        pytest.skip("only root can change its user")
+    assert output_of(UNPRIVILEGED, path) == "True"
+
+
 DAEMON = """
 import asyncio, os, sys
 from durable_sqlite import SqliteDurable

@@ -76,6 +76,8 @@ async def test_concurrent_writes_are_all_refused(path, durable, suffixes):
     writes = [durable.arrive("w", f"key {number}", 1) for number in range(20)]
     for outcome in await asyncio.gather(*writes, return_exceptions=True):
         assert isinstance(outcome, sqlite3.OperationalError)
+    await durable.aclose()
+    assert await stored(path) == ["before"]
 
 
 @LOGS
@@ -104,10 +106,13 @@ async def test_a_call_that_waits_for_work_ends_with_the_error(path, durable, suf
     assert pickle.loads(pickle.dumps(refused.value)).durable_needs_restart is True
 
 
-async def test_the_commits_of_a_deleted_log_are_saved_before_the_store_is_closed(path, durable):
+@pytest.mark.parametrize("has_empty_log", [False, True])
+async def test_the_commits_of_a_deleted_log_are_saved_immediately(path, durable, has_empty_log):
     """Its process may be killed, or live on for days."""
     await durable.arrive("w", "before", 1)
     delete(path, ("-wal", "-shm"))
+    if has_empty_log:  # as from another process that has lost the log
+        path.with_name("shop.db-wal").touch()
     with is_refused():
         await durable.checkpointer.load("w")
     write_elsewhere(path, "other")
@@ -131,6 +136,53 @@ async def test_a_process_that_has_read_the_files_spoils_no_later_write(
     await durable.aclose()
     assert caplog.text.count("removed or replaced") == (0 if notices else 1)
     assert await stored(path) == ["before", "deletes the log", "has a new log"]
+
+
+async def test_a_refused_write_spoils_no_index_that_others_share(path, durable, child):
+    """Only the log is deleted. One process notices, another is started, and then a third writes."""
+    await durable.arrive("w", "before", 1)
+    idle = child("hold", "held", 60)
+    assert idle.stdout.readline()
+    await durable.checkpointer.load("w")
+    delete(path, ["-wal"])
+    with is_refused():
+        await durable.checkpointer.load("w")
+    await durable.aclose()
+    write_elsewhere(path, "restarted")
+    idle.communicate('["record", "refused"]\n')
+    write_elsewhere(path, "after")
+    assert await stored(path) == ["before", "restarted", "after"]
+
+
+APPLICATION = """
+import asyncio, os, sqlite3, sys
+from contextlib import suppress
+from durable_sqlite import SqliteDurable
+path = sys.argv[1]
+store = SqliteDurable.at(path)
+asyncio.run(store.arrive("w", "before", 1))
+own = sqlite3.connect(path)
+own.execute("SELECT * FROM sqlite_schema").fetchall()
+os.unlink(path + "-wal")
+os.unlink(path + "-shm")
+asyncio.run(store.aclose())
+print(flush=True)
+if input() == "closes":
+    own.close()
+"""
+
+
+@pytest.mark.parametrize("ending", ["closes", "exits"])
+async def test_the_applications_connection_spoils_no_later_write(path, ending):
+    def run_application():
+        pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
+        with subprocess.Popen([sys.executable, "-c", APPLICATION, path], text=True, **pipes) as app:
+            assert app.stdout.readline()
+            write_elsewhere(path, "later")
+            app.communicate(ending)
+
+    await asyncio.to_thread(run_application)
+    assert await stored(path) == ["before", "later"]
 
 
 async def test_a_deleted_index_lets_no_write_overwrite_another(path, durable):
@@ -173,6 +225,19 @@ async def test_the_step_of_an_orm_is_refused(path, durable, suffixes):
         own.execute("BEGIN IMMEDIATE")
         with is_refused():
             await guest.apply(own, holder, "key", work)
+
+
+async def test_twin_a_joined_write_goes_to_a_database_that_has_replaced_the_stores(path, durable):
+    """As in tests that copy a template each, and share a client."""
+    template = path.with_name("template.db")
+    await stored(template)
+    delete(path, ["", "-wal", "-shm"])
+    template.rename(path)
+    with closing(sqlite3.connect(path, isolation_level=None)) as own:
+        own.execute("BEGIN IMMEDIATE")
+        await durable.joined(own).arrive("w", "joined", 1)
+        own.execute("COMMIT")
+    assert await stored(path) == ["joined"]
 
 
 async def test_twin_checkpoints_and_a_vacuum_of_others_replace_no_log(path, durable):

@@ -14,10 +14,10 @@ from types import TracebackType
 from typing import TypeVar, TypeVarTuple
 
 from durable_core.errors import DurableError
-from durable_sqlite import _access, _schema, _sql
-from durable_sqlite._file import Options, close_without_checkpoint, is_busy, open_file, unless_busy
+from durable_sqlite import _access, _lost_log, _schema, _sql
+from durable_sqlite._file import Options, is_busy, open_file, unless_busy
 from durable_sqlite._forks import Gate
-from durable_sqlite._open_files import OpenFiles, StoreFile
+from durable_sqlite._open_files import FileLost, OpenFiles, StoreFile
 from durable_sqlite._process_lock import Alive
 from durable_sqlite._transaction import Changes, Clock, Tx
 from durable_sqlite.effect import GuardedConnection, codes
@@ -50,8 +50,9 @@ class Database:
         self._options = options
         self._clock, self._alive, self._writes = clock, Alive(store_file.path), writes
         self._tx: Tx | None = None
-        self._files: OpenFiles  # these two belong to the connection: see `_connect`
+        self._files: OpenFiles  # these three belong to the connection: see `_connect`
         self._process: int
+        self._is_writable: bool
         self._stamp: _access.Stamp | None = None  # see `OpenFile`
         self._commits = 0
         self._no_waiting_before = 0.0
@@ -69,11 +70,11 @@ class Database:
 
     def _connect(self) -> Tx:
         self._store_file.check()
-        connection, writable, self._stamp = open_file(self.path, self._options)
-        self._files = self._store_file.add_connection(connection, is_writable=writable)
+        connection, self._is_writable, self._stamp = open_file(self.path, self._options)
+        self._files = self._store_file.add_connection(connection, is_writable=self._is_writable)
         self._process = os.getpid()
         tx = self._tx = Tx(connection, self._clock, self._alive)
-        if writable:
+        if self._is_writable:
             self._files.check_index_is_own()
             if self._writes:
                 self._alive.open()
@@ -138,12 +139,15 @@ class Database:
         return tx
 
     def _begin(self) -> Tx:
-        """Tries once. A fork can pass between two tries: its thread may have the write lock."""
+        """Tries once, and on success stays in the gate until `__exit__`.
+
+        So a fork can pass between two tries: its thread may be the one that has the write lock.
+        """
         self._gate.__enter__()
         try:
             tx = self._opened()
-            if self._files.lost:
-                self._files.check()  # which raises, before a step's function runs in vain
+            if self._files.lost:  # before a step's function runs in vain
+                raise FileLost(self._files.lost)
             tx.execute(_sql.BEGIN)
         except BaseException:
             self._gate.__exit__()
@@ -166,12 +170,12 @@ class Database:
                 # else SQLite has rolled back by itself, or will when the connection is closed
                 with suppress(sqlite3.Error):
                     tx.execute(_sql.ROLLBACK)
-            self._gate.__exit__()
+            self._gate.__exit__()  # which `_begin` has entered
 
     def _commit(self, tx: Tx) -> None:
-        self._files.check_index()
+        self._files.check()
         tx.execute(_sql.COMMIT)
-        self._files.check_commit()  # before it is acknowledged
+        self._files.check_log()  # again, before the commit is acknowledged
         self._commits += 1
         # SQLite never truncates the log by itself as long as there is always a reader.
         if not self._commits % _COMMITS and _access.size(self.path + "-wal") >= _LONG_LOG:
@@ -225,11 +229,12 @@ class Database:
             return
         self._store_file.remove_connection(tx.connection)
         with suppress(sqlite3.Error):  # nothing more can be done with it
-            if not self._files.lost:
-                return tx.connection.close()
-            if self._files.may_save_log:  # nobody else can reach its commits
-                self._empty_log(tx)
-            close_without_checkpoint(tx.connection, self.path)
+            if self._files.lost:
+                if self._files.may_save_log:  # nobody else can reach its commits
+                    self._empty_log(tx)
+                _lost_log.close(tx.connection, self.path, self._files)
+            else:
+                tx.connection.close()
 
     # For `Gate`, whose `Connected` documents them
 
@@ -239,10 +244,12 @@ class Database:
         return isinstance(connection, GuardedConnection) and connection.guard.effect
 
     def disconnect_for_fork(self) -> bool:
-        is_connected = self._tx is not None and self._process == os.getpid()
-        if is_connected:
-            self._disconnect()
-        return is_connected
+        if self._tx is None or self._process != os.getpid():
+            return False
+        if self._is_writable and not _access.may_write(self.path):
+            return False  # the process has dropped its privileges, and could not connect again
+        self._disconnect()
+        return True
 
     def reconnect(self) -> None:
         # Not only at the next call: a child that has inherited a connection of the application has

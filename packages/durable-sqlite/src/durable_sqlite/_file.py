@@ -1,4 +1,4 @@
-"""Opening and closing the file: what is refused, and how the connection is set up."""
+"""Opening the file: what is refused, and how the connection is set up."""
 
 from __future__ import annotations
 
@@ -6,7 +6,6 @@ import os
 import sqlite3
 import time
 from collections.abc import Callable
-from contextlib import closing, suppress
 from typing import NamedTuple, TypeVar, TypeVarTuple
 
 from durable_core.errors import Misconfigured, SchemaMismatch
@@ -98,20 +97,6 @@ def _connect(path: str, mode: str, options: Options, writable: bool = True) -> s
         connection.close()
         raise
     return connection
-
-
-def close_without_checkpoint(connection: sqlite3.Connection, path: str) -> None:
-    """Closes a connection whose log is lost.
-
-    The last connection to close copies its log over the database, and deletes the files at the
-    log's path, which may hold the commits of other processes by now. A read-only connection cannot
-    do that, so one of those is made the last.
-    """
-    with closing(connection):
-        last = sqlite3.connect(_access.uri(path, "mode=ro"), timeout=0, uri=True)
-        with suppress(sqlite3.Error):  # it has its lock by then
-            last.execute(_sql.ANY_READ).fetchall()
-    last.close()
 
 
 def is_busy(error: sqlite3.Error) -> bool:

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import _thread
 import os
+import threading
 import time
 from contextlib import ExitStack, suppress
 from importlib import import_module
@@ -31,7 +32,7 @@ class Connected(Protocol):
         ...
 
     def disconnect_for_fork(self) -> bool:
-        """Closes the connection, and returns whether this process had one."""
+        """Closes the connection that this process has opened, and returns whether it has."""
         ...
 
     def reconnect(self) -> None:
@@ -64,16 +65,25 @@ class Gate:
         self._depth -= 1
         self._lock.release()
 
-    def shut(self, owner: Connected, until: ExitStack) -> bool:
-        """Keeps calls out until the stack is closed, and returns whether none is in progress."""
+    def shut(self, owner: Connected, fork: _Fork) -> bool:
+        """Keeps calls out until the end of a fork, and returns whether none is in progress."""
         wait = 0.0
-        while not self._lock.acquire(timeout=wait):
+        while not self._acquire(wait, fork):
             patience = _FOR_STEP if owner.is_in_step else _FOR_CALL
             if time.monotonic() > self._since + patience:
                 return False
             wait = _POLL
-        until.callback(self._lock.release)
+        fork.locks.callback(self._lock.release)
         return not self._depth  # or a transactional step is forking
+
+    def _acquire(self, seconds: float, fork: _Fork) -> bool:
+        try:
+            return self._lock.acquire(timeout=seconds)
+        except BaseException as error:  # of a signal's handler; Python would fork all the same
+            fork.interruption = error
+            with suppress(RuntimeError):  # unless it came just after the lock
+                self._lock.release()
+            return False
 
 
 class _Fork:
@@ -84,6 +94,7 @@ class _Fork:
         self.locks = ExitStack()
         self.disconnected: list[Connected] = []
         self.in_use: list[ref[Connected]] = []
+        self.interruption: BaseException | None = None
 
 
 _gates: dict[ref[Connected], Gate] = {}
@@ -98,7 +109,7 @@ def _before() -> None:
     for reference, gate in _gates.copy().items():
         if (owner := reference()) is None:
             continue
-        if not gate.shut(owner, fork.locks):
+        if not gate.shut(owner, fork):
             fork.in_use.append(reference)
         elif owner.disconnect_for_fork():
             fork.disconnected.append(owner)
@@ -115,6 +126,11 @@ def _after_in_parent() -> None:
     with fork.locks:
         for owner in fork.disconnected:
             owner.reconnect()
+    # Python only prints what a hook raises, so Ctrl+C is repeated when the hooks have returned.
+    if isinstance(fork.interruption, KeyboardInterrupt):
+        threading.Timer(_POLL, _thread.interrupt_main).start()
+    elif fork.interruption is not None:
+        raise fork.interruption
 
 
 def _after_in_child() -> None:

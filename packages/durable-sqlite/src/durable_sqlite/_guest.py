@@ -86,7 +86,7 @@ class SqliteGuest:
 
     def check_files(self) -> None:
         """Raises if this process has lost the log, as the application's connections then have."""
-        self._store_file.check()
+        self._store_file.check_current_database()
 
     async def write(self, borrowed: Borrowed, work: Callable[[Tx, *Ts], T], *args: *Ts) -> T:
         """Writes atomically under the write lock, and leaves the caller's transaction open."""

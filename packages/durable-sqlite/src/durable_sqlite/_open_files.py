@@ -13,7 +13,9 @@ import logging
 import os
 import sqlite3
 import sys
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple, NoReturn, TypeAlias
+
+from durable_sqlite import _access
 
 log = logging.getLogger("durable_sqlite")
 
@@ -45,21 +47,27 @@ class StoreFile:
         """Raises `FileLost` if this store or another one in the process has lost a file."""
         if self._lost:
             raise FileLost(self._lost)
-        database = _identity_of(self.path)
-        if self._database not in (None, database):
+        if self._database not in (None, _identity_of(self.path)):
             raise _database_lost(self.path)
-        for files in _files_in_use():
-            if database is not None and files.database == database:
-                try:
-                    files.check()
-                except FileLost:
-                    if files in _files_in_use():  # or their last connection has just been closed
-                        raise
+        self.check_current_database()
+
+    def check_current_database(self) -> None:
+        """Raises `FileLost` if this process has lost the log of the database now at the path."""
+        if (database := _identity_of(self.path)) is None:
+            return
+        if self._lost and database == self._database:
+            raise FileLost(self._lost)
+        for files in _files_of(database):
+            try:
+                files.check_log_and_index()
+            except FileLost:
+                if files in _files_of(database):  # or their last connection has just been closed
+                    raise
 
     def add_connection(self, connection: sqlite3.Connection, *, is_writable: bool) -> OpenFiles:
         """Notes a new connection, and returns its files."""
         own = OpenFiles(self.path, has_log=is_writable)
-        files = next(filter(own.is_same, _files_in_use()), own)
+        files = next(filter(own.is_same, _files_of(own.database)), own)
         _connections[connection] = _User(files, os.getpid())
         self._database = files.database
         return files
@@ -104,21 +112,20 @@ class OpenFiles:
 
     def check(self) -> None:
         """Raises `FileLost` unless all three are in place."""
-        self.check_index()
-        self.check_commit()
+        modified = self._check_database()
+        self.check_log_and_index()
+        self._modified = modified
 
-    def check_index(self) -> None:
-        """Raises `FileLost` if a commit could overwrite those of a process with another index."""
-        if self.lost or (self._index and _identity_of(self._index_path) != self._index):
-            self._check_database()  # which is the cause, if it has gone too
+    def check_log_and_index(self) -> None:
+        """Raises `FileLost` if a commit would be lost, or spoil those of other processes."""
+        self.check_log()
+        if self._index and _identity_of(self._index_path) != self._index:
             self._lose(self._index_path)
 
-    def check_commit(self) -> None:
+    def check_log(self) -> None:
         """Raises `FileLost` if the latest commit has gone to a file that nobody else can open."""
-        modified = self._check_database()
         if self.lost or (self._log and _identity_of(self._log_path) != self._log):
             self._lose(self._log_path)
-        self._modified = modified
 
     def check_index_is_own(self) -> None:
         """Raises `FileLost` if a new connection shares a deleted index with an older one.
@@ -130,12 +137,22 @@ class OpenFiles:
 
     @property
     def may_save_log(self) -> bool:
-        """Whether nobody has opened or written to the database since its log was deleted."""
+        """Whether nobody has begun anew on the database since its log was deleted.
+
+        An empty log says nothing, because any attempt to connect makes one.
+        """
         try:
             is_unchanged = self._check_database() == self._modified
         except FileLost:
             return False
-        return is_unchanged and not os.path.exists(self._log_path)
+        has_other_index = _identity_of(self._index_path) not in (None, self._index)
+        return is_unchanged and not has_other_index and not _access.size(self._log_path)
+
+    @property
+    def may_be_open_in_application(self) -> bool:
+        """Whether the process may have connections to the database, although no store has one."""
+        database = self.database
+        return database is not None and not _files_of(database) and _may_be_open(database)
 
     @property
     def has_inherited_transaction(self) -> bool:
@@ -156,7 +173,8 @@ class OpenFiles:
             raise _database_lost(self._path)
         return found.st_mtime_ns
 
-    def _lose(self, path: str) -> None:
+    def _lose(self, path: str) -> NoReturn:
+        self._check_database()  # which is the cause, if it has gone too
         self.lost = self.lost or (
             f"{path!r} was removed or replaced while it was open, so writes would be lost: restart "
             "this process, and check the database with PRAGMA integrity_check. Either something "
@@ -176,8 +194,9 @@ class _User(NamedTuple):
 _connections: dict[sqlite3.Connection, _User] = {}
 
 
-def _files_in_use() -> set[OpenFiles]:
-    return {user.files for user in _connections.copy().values()}
+def _files_of(database: _Identity | None) -> set[OpenFiles]:
+    """Returns what the stores of this process have open of a database."""
+    return {files for files, _ in _connections.copy().values() if files.database == database}
 
 
 def _identity_of(file: str | int) -> _Identity | None:

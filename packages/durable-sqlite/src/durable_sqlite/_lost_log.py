@@ -1,0 +1,40 @@
+"""Closes a connection whose log is lost, without harm to what others have written since.
+
+The last connection of a process copies its log over the database when it closes, and deletes the
+files at the log's path. A read-only connection cannot do that, so one of those is made the last.
+"""
+
+from __future__ import annotations
+
+import sqlite3
+from contextlib import closing, suppress
+
+from durable_sqlite import _access, _sql
+from durable_sqlite._open_files import OpenFiles
+
+_guarded: set[object] = set()  # the databases to which a read-only connection stays open
+
+
+def close(connection: sqlite3.Connection, path: str, files: OpenFiles) -> None:
+    """Closes a connection of the store. Raises: `sqlite3.Error`."""
+    with closing(connection):
+        last = _connect_read_only(path)
+    last.close()
+    if files.database not in _guarded and files.may_be_open_in_application:
+        _never_close(_connect_read_only(path))
+        _guarded.add(files.database)
+
+
+def _connect_read_only(path: str) -> sqlite3.Connection:
+    connection = sqlite3.connect(_access.uri(path, "mode=ro"), timeout=0, uri=True)
+    with suppress(sqlite3.Error):  # it has its lock by then
+        connection.execute(_sql.ANY_READ).fetchall()
+    return connection
+
+
+def _never_close(connection: sqlite3.Connection) -> None:
+    """A variable would not do: Python's exit clears it, perhaps before the application's."""
+    with suppress(ImportError):
+        import ctypes  # slow to import, and missing in a few builds
+
+        ctypes.pythonapi.Py_IncRef(ctypes.py_object(connection))
