@@ -201,9 +201,30 @@ async def test_work_of_the_command_ends_for_a_restart(call):
     store.faults[call] = [LogDeleted("gone")]
     await start(store, "job/1")
     worker = Worker(store, limit=1, grace=60 * MINUTE)
-    end_for_restart(worker)
+    announced = asyncio.Event()
+    end_for_restart(worker, announced.set)
     with pytest.raises(Misconfigured, match="cannot be used any more: gone"):
         await asyncio.wait_for(worker.run({"job": hang}), 30)
+    assert announced.is_set()
+
+
+async def test_work_repeats_no_request_to_a_store_that_needs_a_restart(monkeypatch):
+    """RUN-WORK-RESTART: or the command would stay for a lease duration after each step."""
+    store, refused = Faulty(), []
+
+    async def refuse(*arguments, **options):
+        refused.append(arguments)
+        raise LogDeleted("gone")
+
+    async def lose_the_log() -> None:
+        monkeypatch.setattr(MemoryCheckpointer, "record", refuse)
+
+    async def job(run):
+        await run.step("last", lose_the_log)
+
+    await start(store, "job/1")
+    await asyncio.wait_for(Worker(store).settle({"job": job}), 30)
+    assert len(refused) == 1
 
 
 async def test_twin_work_of_the_command_outlasts_an_outage():
@@ -211,7 +232,7 @@ async def test_twin_work_of_the_command_outlasts_an_outage():
     store.faults["begin"] = [OSError("disk I/O error")]
     await start(store, "job/1")
     worker = Worker(store)
-    end_for_restart(worker)
+    end_for_restart(worker, pytest.fail)
     async with worker.running({"job": quick}):
         assert await result(store, "job/1", int, wait=MINUTE) == Finished(1)
 

@@ -22,7 +22,7 @@ WAIT = timedelta(seconds=PATIENCE)
 MODES = pytest.mark.parametrize("options", ["", "--processes 2", "--preload"])
 
 SHOP = """
-import contextlib, multiprocessing, pathlib, shutil, tempfile, time
+import asyncio, contextlib, multiprocessing, pathlib, shutil, tempfile, time
 from durable_flow import BlockingClient
 
 client = BlockingClient("sqlite:///data/shop.db")
@@ -49,11 +49,15 @@ def build():
 def archive():
     shutil.make_archive("backup", "tar", "data")
 
-@client.job(name="hang")
-async def hang():
-    import asyncio
-    pathlib.Path("hangs").touch()
+@client.job(name="wait")
+async def wait():
+    pathlib.Path("runs").touch()
     await asyncio.Event().wait()
+
+@client.job(name="hang")
+def hang():
+    pathlib.Path("runs").touch()
+    time.sleep(3600)
 """
 
 
@@ -116,11 +120,12 @@ def test_the_command_exits_with_an_error_when_its_log_is_deleted(data, options):
     check_is_whole(data)
 
 
-def test_a_worker_without_a_free_slot_exits_too(data):
-    with worker(data, "--concurrency 1 --option lease=3 --grace 600") as running:
+@pytest.mark.parametrize(("job", "grace"), [("wait", 600), ("hang", 0)])
+def test_a_worker_without_a_free_slot_exits_too(data, job, grace):
+    with worker(data, f"--concurrency 1 --option lease=3 --grace {grace}") as running:
         with BlockingClient(data / "shop.db") as client:
-            client.start("hang/1", {})
-        wait_until((data.parent / "hangs").exists, "the job runs", PATIENCE)
+            client.start(f"{job}/1", {})
+        wait_until((data.parent / "runs").exists, "the job runs", PATIENCE)
         os.unlink(data / "shop.db-shm")
         assert running.wait() == 1
 

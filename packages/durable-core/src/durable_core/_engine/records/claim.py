@@ -9,6 +9,7 @@ from functools import partial
 from typing import Protocol
 
 from durable_core._engine.retry import while_store_is_away
+from durable_core._marks import needs_restart
 from durable_core.contract import Checkpointer, Pass, T
 from durable_core.errors import DurableError, Fenced, Misconfigured, SchemaMismatch
 
@@ -266,7 +267,7 @@ class Claim:
                 failures += 1
                 until = min(until, now + self._window)
                 pause = while_store_is_away(self.alive).delay(failures).total_seconds()
-                if is_closed or now + pause >= until:
+                if is_closed or needs_restart(error) or now + pause >= until:
                     reason = f"{type(error).__name__}: {error}"[:500]
                     raise Fenced(self.holder.workflow, self.holder.token, key, reason) from error
             await sleep(pause)
