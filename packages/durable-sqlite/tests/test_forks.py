@@ -259,6 +259,7 @@ import asyncio, os, signal, sys, threading, time
 from durable_sqlite import SqliteDurable, _forks
 
 signal.signal(signal.SIGINT, signal.default_int_handler)
+signal.signal(signal.SIGTERM, lambda *_: sys.exit())
 store, has_begun = SqliteDurable.at(sys.argv[1]), threading.Event()
 
 def interrupt_the_fork(tx):
@@ -266,7 +267,7 @@ def interrupt_the_fork(tx):
     while not _forks._forks:
         time.sleep(0.001)
     time.sleep(0.2)
-    signal.pthread_kill(threading.main_thread().ident, signal.SIGINT)
+    signal.pthread_kill(threading.main_thread().ident, signal.Signals[sys.argv[2]])
     time.sleep(0.2)
 
 write = store.checkpointer.connection.write(interrupt_the_fork)
@@ -276,10 +277,9 @@ try:
     if not os.fork():
         asyncio.run(SqliteDurable.at(sys.argv[1]).arrive("w", "child", 1))
         os._exit(0)
-    for _ in range(3000):
-        time.sleep(0.01)
-except KeyboardInterrupt:
-    print("interrupted", os.wait()[1])
+    time.sleep(600)
+except BaseException as error:
+    print(type(error).__name__, os.wait()[1])
 """
 
 UNPRIVILEGED = """
@@ -298,20 +298,23 @@ with tempfile.TemporaryDirectory() as folder:
 """
 
 
-def output_of(program, path):
-    command = [sys.executable, "-W", "ignore", "-c", program, path]
+def output_of(program, *arguments):
+    command = [sys.executable, "-W", "ignore", "-c", program, *arguments]
     return subprocess.check_output(command, text=True, timeout=PATIENCE).strip()
 
 
 @pytest.mark.slow
-def test_ctrl_c_while_a_fork_waits_is_not_lost(path):
-    assert output_of(INTERRUPTED, path) == "interrupted 0"
+@pytest.mark.parametrize(
+    ("name", "raised"), [("SIGINT", "KeyboardInterrupt"), ("SIGTERM", "SystemExit")]
+)
+def test_a_signal_while_a_fork_waits_is_not_lost(path, name, raised):
+    assert output_of(INTERRUPTED, path, name) == f"{raised} 0"
 
 
-def test_twin_a_process_that_has_dropped_its_privileges_writes_on_after_a_fork(path):
+def test_twin_a_process_that_has_dropped_its_privileges_writes_on_after_a_fork():
     if os.geteuid():
         pytest.skip("only root can change its user")
-    assert output_of(UNPRIVILEGED, path) == "True"
+    assert output_of(UNPRIVILEGED) == "True"
 
 
 DAEMON = """

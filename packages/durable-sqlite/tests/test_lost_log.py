@@ -12,7 +12,7 @@ from datetime import timedelta
 
 import pytest
 
-from durable_sqlite import SqliteDurable
+from durable_sqlite import SqliteDurable, _lost_log
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="only there both files are watched")
 
@@ -138,6 +138,27 @@ async def test_a_process_that_has_read_the_files_spoils_no_later_write(
     assert await stored(path) == ["before", "deletes the log", "has a new log"]
 
 
+async def test_a_deleted_log_is_not_saved_once_another_process_has_gone_on(
+    path, durable, monkeypatch
+):
+    """A reader holds the saving up until then."""
+    monkeypatch.setattr(_lost_log, "_FOR_READERS", 60)
+    await durable.arrive("w", "old", 1)
+    with closing(sqlite3.connect(path, isolation_level=None)) as reader:
+        reader.execute("PRAGMA wal_checkpoint(TRUNCATE)")
+        reader.execute("BEGIN")
+        reader.execute("SELECT * FROM sqlite_schema").fetchall()
+        for number in range(20):
+            await durable.arrive(f"deleted {number}", "key", "x" * 1000)
+        delete(path, ("-wal", "-shm"))
+        saving = asyncio.ensure_future(durable.checkpointer.load("w"))
+        await asyncio.to_thread(write_elsewhere, path, "new")
+    with is_refused():
+        await saving
+    await durable.aclose()
+    assert await stored(path) == ["old", "new"]
+
+
 async def test_a_refused_write_spoils_no_index_that_others_share(path, durable, child):
     """Only the log is deleted. One process notices, another is started, and then a third writes."""
     await durable.arrive("w", "before", 1)
@@ -259,14 +280,27 @@ async def test_a_symbolic_link_leads_to_the_same_log(path, durable):
     assert await stored(path) == ["before", "through the link", "after"]
 
 
+@pytest.mark.parametrize("is_replaced", [False, True])
+async def test_a_database_that_cannot_come_back_needs_a_restart(path, durable, is_replaced):
+    if is_replaced:
+        path.rename(path.with_name("old.db"))
+        path.touch()
+    else:
+        path.unlink()
+    with pytest.raises(sqlite3.OperationalError, match="restore a backup") as refused:
+        await durable.arrive("w", "after", 1)
+    assert refused.value.durable_needs_restart
+
+
 async def test_twin_a_folder_that_is_moved_back_works_again(tmp_path):
     folder = tmp_path / "data"
     folder.mkdir()
     async with SqliteDurable.at(folder / "shop.db") as store:
         await store.arrive("w", "before", 1)
         moved = folder.rename(tmp_path / "moved")
-        with pytest.raises(sqlite3.OperationalError, match="open the store again"):
+        with pytest.raises(sqlite3.OperationalError, match="open the store again") as refused:
             await store.arrive("w", "away", 1)
+        assert not refused.value.durable_needs_restart
         moved.rename(folder)
         assert (await store.arrive("w", "away", 1)).first
 

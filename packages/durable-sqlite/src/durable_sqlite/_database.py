@@ -230,8 +230,6 @@ class Database:
         self._store_file.remove_connection(tx.connection)
         with suppress(sqlite3.Error):  # nothing more can be done with it
             if self._files.lost:
-                if self._files.may_save_log:  # nobody else can reach its commits
-                    self._empty_log(tx)
                 _lost_log.close(tx.connection, self.path, self._files)
             else:
                 tx.connection.close()

@@ -9,9 +9,11 @@ from __future__ import annotations
 
 import _thread
 import os
+import signal
 import threading
 import time
-from contextlib import ExitStack, suppress
+from collections.abc import Generator
+from contextlib import ExitStack, contextmanager, suppress
 from importlib import import_module
 from typing import Protocol
 from weakref import ref
@@ -79,7 +81,7 @@ class Gate:
     def _acquire(self, seconds: float, fork: _Fork) -> bool:
         try:
             return self._lock.acquire(timeout=seconds)
-        except BaseException as error:  # of a signal's handler; Python would fork all the same
+        except BaseException as error:  # as in `shielded`, but the wait goes on
             fork.interruption = error
             with suppress(RuntimeError):  # unless it came just after the lock
                 self._lock.release()
@@ -96,6 +98,26 @@ class _Fork:
         self.in_use: list[ref[Connected]] = []
         self.interruption: BaseException | None = None
 
+    @contextmanager
+    def shielded(self) -> Generator[None]:
+        """Keeps what a signal's handler raises for later, since Python would fork all the same."""
+        try:
+            yield
+        except BaseException as error:
+            self.interruption = error
+
+    def repeat_interruption(self) -> None:
+        """Python only prints what a hook raises, so the signal is sent again after the hooks."""
+        if (error := self.interruption) is None:
+            return
+        if isinstance(error, KeyboardInterrupt):
+            number = signal.SIGINT
+        elif isinstance(error, SystemExit) and callable(signal.getsignal(signal.SIGTERM)):
+            number = signal.SIGTERM
+        else:
+            raise error
+        threading.Timer(_POLL, signal.pthread_kill, (threading.main_thread().ident, number)).start()
+
 
 _gates: dict[ref[Connected], Gate] = {}
 _forking = _thread.RLock()
@@ -109,10 +131,11 @@ def _before() -> None:
     for reference, gate in _gates.copy().items():
         if (owner := reference()) is None:
             continue
-        if not gate.shut(owner, fork):
-            fork.in_use.append(reference)
-        elif owner.disconnect_for_fork():
-            fork.disconnected.append(owner)
+        with fork.shielded():
+            if not gate.shut(owner, fork):
+                fork.in_use.append(reference)
+            elif owner.disconnect_for_fork():
+                fork.disconnected.append(owner)
 
 
 def _end_fork() -> _Fork:
@@ -125,12 +148,9 @@ def _after_in_parent() -> None:
     fork = _end_fork()
     with fork.locks:
         for owner in fork.disconnected:
-            owner.reconnect()
-    # Python only prints what a hook raises, so Ctrl+C is repeated when the hooks have returned.
-    if isinstance(fork.interruption, KeyboardInterrupt):
-        threading.Timer(_POLL, _thread.interrupt_main).start()
-    elif fork.interruption is not None:
-        raise fork.interruption
+            with fork.shielded():
+                owner.reconnect()
+    fork.repeat_interruption()
 
 
 def _after_in_child() -> None:

@@ -7,10 +7,13 @@ files at the log's path. A read-only connection cannot do that, so one of those 
 from __future__ import annotations
 
 import sqlite3
+import time
 from contextlib import closing, suppress
 
 from durable_sqlite import _access, _sql
 from durable_sqlite._open_files import OpenFiles
+
+_FOR_READERS = 1.0  # seconds to wait at most for those who still use the log
 
 _guarded: set[object] = set()  # the databases to which a read-only connection stays open
 
@@ -18,11 +21,24 @@ _guarded: set[object] = set()  # the databases to which a read-only connection s
 def close(connection: sqlite3.Connection, path: str, files: OpenFiles) -> None:
     """Closes a connection of the store. Raises: `sqlite3.Error`."""
     with closing(connection):
+        if files.is_database_unchanged:
+            _save_commits(connection, files)
         last = _connect_read_only(path)
     last.close()
     if files.database not in _guarded and files.may_be_open_in_application:
         _never_close(_connect_read_only(path))
         _guarded.add(files.database)
+
+
+def _save_commits(connection: sqlite3.Connection, files: OpenFiles) -> None:
+    """Copies the deleted log into the database, unless another process has gone on without it."""
+    deadline = time.monotonic() + _FOR_READERS
+    with suppress(sqlite3.Error):
+        while not files.has_successor and time.monotonic() < deadline:
+            is_blocked = connection.execute(_sql.EMPTY_LOG).fetchall()[0][0]
+            if not is_blocked:
+                return
+            time.sleep(0.001)
 
 
 def _connect_read_only(path: str) -> sqlite3.Connection:

@@ -13,6 +13,7 @@ import logging
 import os
 import sqlite3
 import sys
+from contextlib import suppress
 from typing import NamedTuple, NoReturn, TypeAlias
 
 from durable_sqlite import _access
@@ -32,6 +33,12 @@ class FileLost(sqlite3.OperationalError):
     durable_needs_restart = True  # [RUN-WORK-RESTART]
 
 
+class FileMoved(FileLost):
+    """The database is not at its path, but may come back."""
+
+    durable_needs_restart = False
+
+
 class StoreFile:
     """The path of a store, and the database that was there when the store was opened."""
 
@@ -48,7 +55,7 @@ class StoreFile:
         if self._lost:
             raise FileLost(self._lost)
         if self._database not in (None, _identity_of(self.path)):
-            raise _database_lost(self.path)
+            raise _database_lost(self.path, self._database)
         self.check_current_database()
 
     def check_current_database(self) -> None:
@@ -78,6 +85,8 @@ class StoreFile:
         was_reported = bool(files.lost)
         try:
             files.check()
+        except FileMoved:
+            self._lost = self._lost or files.lost
         except FileLost as error:
             self._lost = str(error)
         del _connections[connection]
@@ -136,17 +145,18 @@ class OpenFiles:
             self._lose(self._index_path)
 
     @property
-    def may_save_log(self) -> bool:
-        """Whether nobody has begun anew on the database since its log was deleted.
-
-        An empty log says nothing, because any attempt to connect makes one.
-        """
+    def is_database_unchanged(self) -> bool:
+        """Whether nobody has written to the database since its log was last seen."""
         try:
-            is_unchanged = self._check_database() == self._modified
+            return self._check_database() == self._modified
         except FileLost:
             return False
+
+    @property
+    def has_successor(self) -> bool:
+        """Whether another process has begun a new log. Each connection makes an empty one."""
         has_other_index = _identity_of(self._index_path) not in (None, self._index)
-        return is_unchanged and not has_other_index and not _access.size(self._log_path)
+        return has_other_index or bool(_access.size(self._log_path))
 
     @property
     def may_be_open_in_application(self) -> bool:
@@ -168,9 +178,9 @@ class OpenFiles:
         try:
             found = os.stat(self._path)
         except OSError:
-            raise _database_lost(self._path) from None
+            raise _database_lost(self._path, self.database) from None
         if (found.st_dev, found.st_ino) != self.database:
-            raise _database_lost(self._path)
+            raise _database_lost(self._path, self.database)
         return found.st_mtime_ns
 
     def _lose(self, path: str) -> NoReturn:
@@ -199,25 +209,39 @@ def _files_of(database: _Identity | None) -> set[OpenFiles]:
     return {files for files, _ in _connections.copy().values() if files.database == database}
 
 
-def _identity_of(file: str | int) -> _Identity | None:
+def _identity_of(path: str) -> _Identity | None:
     try:
-        found = os.stat(file)
+        found = os.stat(path)
     except OSError:
         return None
     return found.st_dev, found.st_ino
 
 
+def _find_open(file: _Identity | None) -> os.stat_result | None:
+    """Returns a file of which this process has a descriptor. Raises: `OSError` without /proc."""
+    for number in os.listdir("/proc/self/fd"):
+        with suppress(OSError):  # it has been closed
+            found = os.fstat(int(number))
+            if (found.st_dev, found.st_ino) == file:
+                return found
+    return None
+
+
 def _may_be_open(file: _Identity) -> bool:
-    """Returns whether this process has a descriptor of a file, or the system does not say."""
-    try:
-        descriptors = os.listdir("/proc/self/fd")
-    except OSError:
-        return True
-    return any(_identity_of(int(number)) == file for number in descriptors)
+    with suppress(OSError):
+        return _find_open(file) is not None
+    return True
 
 
-def _database_lost(path: str) -> FileLost:
-    return FileLost(
+def _is_deleted(file: _Identity | None) -> bool:
+    with suppress(OSError):
+        return (found := _find_open(file)) is not None and not found.st_nlink
+    return False
+
+
+def _database_lost(path: str, database: _Identity | None) -> FileLost:
+    is_final = _identity_of(path) not in (None, database) or _is_deleted(database)
+    return (FileLost if is_final else FileMoved)(
         f"{path!r} was removed or replaced while it was open: if that was a mistake, put it back "
         "or restore a backup. Then open the store again"
     )
