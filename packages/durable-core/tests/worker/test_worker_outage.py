@@ -227,6 +227,15 @@ async def test_work_repeats_no_request_to_a_store_that_needs_a_restart(monkeypat
     assert len(refused) == 1
 
 
+async def test_work_repeats_no_acknowledgement_to_a_store_that_needs_a_restart():
+    """RUN-WORK-RESTART: or an application would wait for the grace period when it stops."""
+    store = Faulty()
+    store.faults["finish"] = [LogDeleted("gone")]
+    await start(store, "job/1")
+    await Worker(store).settle({"job": quick})
+    assert (store.calls.count("finish"), store.calls.count("fail")) == (1, 0)
+
+
 async def test_twin_work_of_the_command_outlasts_an_outage():
     store = Faulty(lease=SECOND)
     store.faults["begin"] = [OSError("disk I/O error")]

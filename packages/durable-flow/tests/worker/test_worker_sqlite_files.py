@@ -22,7 +22,7 @@ WAIT = timedelta(seconds=PATIENCE)
 MODES = pytest.mark.parametrize("options", ["", "--processes 2", "--preload"])
 
 SHOP = """
-import asyncio, contextlib, multiprocessing, pathlib, shutil, tempfile, time
+import asyncio, contextlib, multiprocessing, pathlib, shutil, tempfile, threading, time
 from durable_flow import BlockingClient
 
 client = BlockingClient("sqlite:///data/shop.db")
@@ -53,6 +53,11 @@ def archive():
 async def wait():
     pathlib.Path("runs").touch()
     await asyncio.Event().wait()
+
+@client.job(name="leave")
+async def leave():
+    threading.Thread(target=time.sleep, args=(3600,), daemon=False).start()
+    await wait()
 
 @client.job(name="hang")
 def hang():
@@ -120,7 +125,7 @@ def test_the_command_exits_with_an_error_when_its_log_is_deleted(data, options):
     check_is_whole(data)
 
 
-@pytest.mark.parametrize(("job", "grace"), [("wait", 600), ("hang", 0)])
+@pytest.mark.parametrize(("job", "grace"), [("wait", 600), ("hang", 0), ("leave", 0)])
 def test_a_worker_without_a_free_slot_exits_too(data, job, grace):
     with worker(data, f"--concurrency 1 --option lease=3 --grace {grace}") as running:
         with BlockingClient(data / "shop.db") as client:

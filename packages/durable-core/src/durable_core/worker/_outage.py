@@ -4,7 +4,7 @@
     the store cannot recover in this process. If asking for turns or a heartbeat raises one, the
     worker logs an error and emits `StoreLost` with `needs_restart`, both once. The worker command
     then ends its passes, and exits with an error. A worker inside an application goes on trying.
-    A pass does not repeat a request that has raised one.
+    No request of a pass, and no acknowledgement, is repeated after one.
 
 Reason for RUN-WORK-RESTART: The command would stay idle forever, and its supervisor restarts it
 only if it ends. An application has other work, and learns of it from the log or its health check.

@@ -1,8 +1,6 @@
 """Ends the process when its store needs a restart, even if a step never returns."""
 
 import threading
-from collections.abc import Callable, Generator
-from contextlib import contextmanager
 
 from durable_core.events import log
 from durable_flow.worker._exit import exit_now
@@ -10,23 +8,15 @@ from durable_flow.worker._exit import exit_now
 _TIME_TO_EXIT = 10.0  # seconds after the grace period; a worker takes up to 5 to give up its turns
 
 
-@contextmanager
-def exit_countdown(grace: float) -> Generator[Callable[[], None]]:
-    """Yields a function that gives the block the grace period to end, and then ends the process.
+def begin_exit_countdown(grace: float) -> None:
+    """Ends the process if it has not ended by itself soon after the grace period.
 
-    After a signal the sender kills a process that takes too long. Here nobody would.
+    After a signal the sender kills a process that takes too long. Here nobody would. It is never
+    called off, because Python's exit waits for the threads that steps have left.
     """
     timer = threading.Timer(grace + _TIME_TO_EXIT, _exit)
     timer.daemon = True
-
-    def begin() -> None:
-        if not timer.is_alive():
-            timer.start()
-
-    try:
-        yield begin
-    finally:
-        timer.cancel()
+    timer.start()
 
 
 def _exit() -> None:
