@@ -3,6 +3,7 @@
 import asyncio
 import multiprocessing
 import os
+import signal
 import sqlite3
 import subprocess
 import sys
@@ -41,6 +42,8 @@ def forked(path, **options):
             asyncio.run(write_each_key())
         except sqlite3.Error as error:
             theirs.send(str(error))
+        finally:
+            os._exit(0)
 
     def write(key):
         if not written:
@@ -51,17 +54,16 @@ def forked(path, **options):
         return ours.recv()
 
     written = []
-    processes = multiprocessing.get_context("fork")
-    ours, theirs = processes.Pipe()
+    ours, theirs = multiprocessing.Pipe()
     with ours, theirs:
-        child = processes.Process(target=main)
-        child.start()
+        # Not a `Process`: each start of one may reap the child of another thread.
+        if not (child := os.fork()):
+            main()
         try:
             yield write
         finally:
-            child.kill()
-            child.join()
-            child.close()
+            os.kill(child, signal.SIGKILL)
+            os.waitpid(child, 0)
 
 
 def fork():
