@@ -105,11 +105,11 @@ class OpenFiles:
         self._path = path
         self._log_path = path + "-wal"
         self._index_path = path + "-shm"
-        self.database = _identity_of(path)
+        self.database: _Identity | None = _identity_of(path)
         self._log = _identity_of(self._log_path) if has_log and _WATCHES_LOG else None
         self._index = _identity_of(self._index_path) if has_log and _WATCHES_INDEX else None
         self._modified: int | None = None  # the database, when its log was last seen
-        self.lost = ""
+        self.lost: str = ""
 
     def __repr__(self) -> str:
         return f"<OpenFiles {self._path!r}{', lost' if self.lost else ''}>"
