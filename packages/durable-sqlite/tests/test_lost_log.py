@@ -126,7 +126,8 @@ async def test_a_process_that_has_read_the_files_spoils_no_later_write(
     path, durable, caplog, ending, notices
 ):
     await durable.arrive("w", "before", 1)
-    shutil.make_archive(path.parent / "backup", "tar", path.parent, path.name)
+    for file in path.parent.iterdir():  # as an archive does; newer SQLite survives a read of one
+        file.read_bytes()
     write_elsewhere(path, "deletes the log")
     write_elsewhere(path, "has a new log", ending)
     if notices:
