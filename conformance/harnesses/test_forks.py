@@ -7,7 +7,10 @@ import pytest
 from conformance.harnesses import postgres, redis, sqlite
 from durable_conformance import check
 
-pytestmark = [pytest.mark.slow, pytest.mark.skipif(not hasattr(os, "fork"), reason="needs fork")]
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.skipif(not hasattr(os, "fork"), reason="this system has no fork"),
+]
 
 
 @pytest.mark.parametrize(

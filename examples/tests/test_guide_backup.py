@@ -17,7 +17,10 @@ from durable_core import Finished
 from durable_flow import BlockingClient
 from examples.tests.pages import GUIDE, Page, blocks_of
 
-pytestmark = [pytest.mark.slow, pytest.mark.skipif(os.name != "posix", reason="needs signals")]
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.skipif(os.name != "posix", reason="Windows has no SIGTERM to stop a worker"),
+]
 
 PAGE = GUIDE / "sqlite.md"
 WAIT = timedelta(seconds=PATIENCE)
@@ -104,18 +107,32 @@ def test_a_missing_database_replaces_no_backup(tmp_path, monkeypatch):
     assert (list(backup.parent.iterdir()), backup.read_text()) == ([backup], "the last backup")
 
 
-def test_the_check_tells_an_intact_file_from_a_corrupt_one(tmp_path):
+def check_of_the_guide(folder):
     (program,) = re.findall(r'^python -c "(.*)"$', PAGE.read_text(), re.MULTILINE)
+    command = [sys.executable, "-c", program]
+    return subprocess.run(command, cwd=folder, capture_output=True, text=True).stdout
 
-    def check():
-        command = [sys.executable, "-c", program]
-        return subprocess.run(command, cwd=tmp_path, capture_output=True, text=True).stdout
 
-    assert check() == ""  # there is no file, and it makes none
+def test_the_backup_and_the_check_keep_the_log_of_a_process_without_locks(tmp_path, monkeypatch):
+    """As "Upgrading" advises them, beside a process that has archived its folder."""
+    monkeypatch.chdir(tmp_path)
+    with BlockingClient(tmp_path / "shop.db") as client:
+        client.start("order/before", None)
+        for file in tmp_path.glob("shop.db*"):
+            file.read_bytes()
+        Page("sqlite")["back_up"]()
+        assert check_of_the_guide(tmp_path) == "[('ok',)]\n"
+        client.start("order/after", None)
+    assert missing_in(tmp_path / "backups" / "shop.db", [["order/before"]]) == []
+    assert missing_in(tmp_path / "shop.db", [["order/before", "order/after"]]) == []
+
+
+def test_the_check_tells_an_intact_file_from_a_corrupt_one(tmp_path):
+    assert check_of_the_guide(tmp_path) == ""  # there is no file, and it makes none
     with BlockingClient(tmp_path / "shop.db") as client:
         client.start("order/1", None)
-        assert check() == "[('ok',)]\n"
+        assert check_of_the_guide(tmp_path) == "[('ok',)]\n"
     with (tmp_path / "shop.db").open("r+b") as file:
         file.seek(3 * 4096)
         file.write(b"\xff" * 4096)
-    assert check() != "[('ok',)]\n"
+    assert check_of_the_guide(tmp_path) != "[('ok',)]\n"

@@ -9,7 +9,7 @@ import subprocess
 import sys
 import threading
 import time
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ProcessPoolExecutor, ThreadPoolExecutor
 from contextlib import closing, contextmanager
 from datetime import timedelta
 
@@ -213,11 +213,27 @@ async def test_the_parent_keeps_the_log_for_a_child_without_locks(path, durable)
     assert await stored(path) == ["first", "second"]
 
 
-@pytest.mark.parametrize(
-    "has_new_log",
-    [False, pytest.param(True, marks=pytest.mark.skipif(sys.platform != "linux", reason="/proc"))],
-)
+@pytest.mark.slow
+async def test_a_spawned_child_keeps_its_log_beside_a_connection_of_its_parent(path, durable):
+    spawn = multiprocessing.get_context("spawn")
+    write = "import asyncio, builtins; asyncio.run(builtins.store.arrive('w', {!r}, 1))".format
+    opening = (
+        f"import builtins, durable_sqlite; builtins.store = durable_sqlite.open({str(path)!r})"
+    )
+    with ProcessPoolExecutor(1, mp_context=spawn) as pool:
+        with closing(sqlite3.connect(path)) as own:
+            own.execute("CREATE TABLE uploads (name)")
+            pool.submit(exec, opening).result(PATIENCE)
+            pool.submit(exec, write("before")).result(PATIENCE)
+        await durable.aclose()
+        pool.submit(exec, write("after")).result(PATIENCE)
+    assert await stored(path) == ["before", "after"]
+
+
+@pytest.mark.parametrize("has_new_log", [False, True])
 async def test_a_child_with_an_inherited_log_that_is_gone_opens_no_store(path, has_new_log):
+    if has_new_log and sys.platform != "linux":
+        pytest.skip("the store needs Linux's /proc to tell an inherited index from a new one")
     await stored(path)
     own = sqlite3.connect(path)
     own.execute("CREATE TABLE uploads (name)")

@@ -14,7 +14,9 @@ import pytest
 
 from durable_sqlite import SqliteDurable, _lost_log
 
-pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="only there both files are watched")
+pytestmark = pytest.mark.skipif(
+    sys.platform != "linux", reason="only on Linux does the store watch the -wal file"
+)
 
 LONG = timedelta(hours=1)
 LOGS = pytest.mark.parametrize("suffixes", [("-wal", "-shm"), ("-wal",), ("-shm",)], ids="".join)

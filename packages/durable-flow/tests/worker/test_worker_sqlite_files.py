@@ -15,7 +15,9 @@ from durable_flow import BlockingClient
 
 pytestmark = [
     pytest.mark.slow,
-    pytest.mark.skipif(sys.platform != "linux", reason="--preload and the watch of the log"),
+    pytest.mark.skipif(
+        sys.platform != "linux", reason="--preload and the check of the -wal file need Linux"
+    ),
 ]
 
 WAIT = timedelta(seconds=PATIENCE)

@@ -241,7 +241,8 @@ def _is_deleted(file: _Identity | None) -> bool:
 
 def _database_lost(path: str, database: _Identity | None) -> FileLost:
     is_final = _identity_of(path) not in (None, database) or _is_deleted(database)
-    return (FileLost if is_final else FileMoved)(
+    kind = FileLost if is_final else FileMoved
+    return kind(
         f"{path!r} was removed or replaced while it was open: if that was a mistake, put it back "
         "or restore a backup. Then open the store again"
     )

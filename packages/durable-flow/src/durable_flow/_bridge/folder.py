@@ -25,7 +25,7 @@ class Folder:
     """
 
     def __init__(self) -> None:
-        self._at_first = _working_directory()
+        self._at_creation = _working_directory()
         self._kept: str | None = None
         self._tried: str | None = None  # by the latest opening
 
@@ -52,10 +52,10 @@ class Folder:
         self._kept = self._tried = None
 
     def _of_workers_file(self, path: str) -> str | None:
-        if self._at_first is None:
+        if self._at_creation is None:
             return None
-        file = os.path.realpath(os.path.join(self._at_first, path))
-        return self._at_first if file == _file_of_worker() else None
+        file = os.path.realpath(os.path.join(self._at_creation, path))
+        return self._at_creation if file == _file_of_worker() else None
 
 
 def _relative_path(url: str) -> str | None:
