@@ -11,12 +11,13 @@ from tempfile import TemporaryDirectory
 
 import psycopg
 import pytest
+from polling import until
 from psycopg import AsyncConnection, AsyncCursor
 from psycopg.rows import TupleRow
 from psycopg_pool import AsyncConnectionPool, PoolTimeout
 
 from durable_conformance import servers
-from durable_core.client import start
+from durable_core.client import result, start
 from durable_core.contract import Finished
 from durable_core.run import Run
 from durable_core.worker import Worker
@@ -154,6 +155,33 @@ async def test_a_full_disk_is_an_error_and_no_half_transition(disk: Disk) -> Non
                 await call()
             assert mine(url) == 1
             assert isinstance(await durable.result("w"), Finished)
+
+
+@pytest.mark.slow
+async def test_a_worker_names_a_full_disk(disk: Disk, caplog: pytest.LogCaptureFixture) -> None:
+    """Heartbeats still fit into their pages, so the worker sees no outage."""
+    is_filled = asyncio.Event()
+    begun: list[str] = []
+
+    async def large() -> str:
+        begun.append("a step")
+        await is_filled.wait()
+        return "x" * MEGABYTE
+
+    async def export(run: Run[SqlEffect]) -> None:
+        await run.step("large", large)
+
+    with servers.postgres() as server:
+        url = small_database(server, disk.folder / "tables")
+        async with opened(url) as durable, Worker(durable).running(export):
+            await start(durable, "export/1")
+            await until(lambda: begun)
+            disk.fill()
+            is_filled.set()
+            await until(lambda: "could not be acknowledged" in caplog.text)
+            disk.free()
+            assert await result(durable, "export/1", wait=LONG) == Finished(None)
+    assert "export/1: the pass could not be acknowledged (DiskFull: " in caplog.text
 
 
 @pytest.mark.slow

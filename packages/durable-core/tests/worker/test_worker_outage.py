@@ -391,6 +391,19 @@ async def test_work_a_store_that_stays_away_while_answering_is_given_up_after_th
     assert [event.attempt for event in events if isinstance(event, PassBegan)] == [1, 2]
 
 
+@pytest.mark.parametrize(
+    ("log_messages", "named"), [(True, "(OSError: no space left);"), (False, "(OSError);")]
+)
+async def test_work_names_the_error_that_refuses_an_acknowledgement(caplog, log_messages, named):
+    """RUN-WORK: as on a full disk, where heartbeats need no room and show no outage."""
+    store = Faulty(clock=ManualClock(), lease=SECOND / 2)
+    store.faults = {method: [OSError("no space left")] * 3 for method in ("finish", "fail")}
+    await start(store, "job/1")
+    async with Worker(store, log_messages=log_messages).running({"job": quick}):
+        await until(lambda: "could not be acknowledged" in caplog.text)
+    assert f"job/1: the pass could not be acknowledged {named}" in caplog.text
+
+
 async def test_work_a_hung_answer_is_sent_again_after_a_lease() -> None:
     """RUN-WORK: no call holds a slot for ever, and the body does not run again."""
     durable = Faulty(lease=timedelta(seconds=0.1))

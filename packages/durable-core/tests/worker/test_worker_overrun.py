@@ -146,7 +146,8 @@ async def test_a_late_result_is_kept(caplog, options, redeliveries):
         export.go.set()
         assert await result(store, "report/1", wait=LONG) == Finished(1)
     assert failures(events) == []
-    assert caplog.text.count("still runs here") == min(redeliveries, 1)
+    warnings = [one for one in caplog.messages if "still runs here" in one]
+    assert ["timeout=" in one for one in warnings] == [True] * min(redeliveries, 1)
 
 
 async def test_it_is_kept_if_it_comes_before_the_reply_with_the_later_turn(monkeypatch):
@@ -179,6 +180,20 @@ async def test_it_is_kept_after_an_outage():
         store.is_down = False
         export.go.set()
         assert await result(store, "report/1", wait=LONG) == Finished(1)
+
+
+async def test_an_outage_is_not_blamed_on_the_step(caplog):
+    """RUN-WORK-OVERRUN: a longer `timeout=` would not have kept the lease."""
+    store, export = Store(), Export()
+    async with exporting(store, export, report_of(export)):
+        store.is_down = True
+        await store.redeliver()
+        store.is_down = False
+        await until(lambda: "still runs here" in caplog.text)
+    [warning] = [one for one in caplog.messages if "still runs here" in one]
+    assert all(part in warning for part in ("report/1", "'export'", "the store was unavailable"))
+    assert "timeout=" not in caplog.text
+    assert "outlasted" not in caplog.text
 
 
 async def test_a_late_failure_is_kept():
