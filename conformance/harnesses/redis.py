@@ -38,6 +38,32 @@ LONGEST_CALL = timedelta(seconds=20)  # as the manual says under "Errors of Redi
 FAILS_OVER = "a frozen primary is replaced by its replica, which may lack the last writes"
 ADD = "redis.call('INCR', KEYS[1]) if ARGV[1] == 'nothing' then return end return ARGV[2]"
 FAIL = "if ARGV[1] == 'later' then redis.call('INCR', KEYS[1]) end error('the effect failed')"
+# Undoes `add` and `append` of records.lua, so the next message gets the number of a lost one.
+LOSE_RECORDS = r"""
+local R, L = unpack(KEYS)
+for _ = 1, tonumber(ARGV[1]) do
+  local key, encoding = string.match(redis.call('RPOP', L), '^(%Z*)%z%Z*%z(.*)$')
+  redis.call('HDEL', R, key)
+  redis.call('HINCRBY', R, '\0z', string.format('%d', -#encoding))
+  local number = string.match(key, '^inbox:0*(%d+)$')
+  if number then
+    redis.call('HSET', R, '\0n', number - 1)
+    for _, field in ipairs(redis.call('HKEYS', R)) do
+      if string.sub(field, 1, 2) == '\0s' and redis.call('HGET', R, field) == number then
+        redis.call('HDEL', R, field)
+      end
+    end
+  end
+end
+"""
+# XDEL would not do: the stream would remember its highest number.
+LOSE_ENTRIES = """
+local entries = redis.call('XRANGE', KEYS[1], '-', '+')
+redis.call('DEL', KEYS[1])
+for place = 1, #entries - tonumber(ARGV[1]) do
+  redis.call('XADD', KEYS[1], entries[place][1], unpack(entries[place][2]))
+end
+"""
 
 
 @asynccontextmanager
@@ -129,6 +155,7 @@ class RedisHarness(Harness[LuaEffect]):
             "streams",
             "places",
             "opener",
+            "rewind",
         }
     )
     lacks: ClassVar[Mapping[Hook, str]] = {
@@ -218,6 +245,14 @@ class RedisHarness(Harness[LuaEffect]):
 
     async def lose_claim(self, at: Opening, workflow: str, /) -> None:
         await self.observer.delete(self.claim_key(at, workflow))
+
+    async def lose_records(self, at: Opening, workflow: str, count: int, /) -> None:
+        positions, records, *_ = Layout(self.observer, at.name, self.partitions).names(workflow)
+        await self.observer.eval(LOSE_RECORDS, 2, positions, records, count)
+
+    async def lose_entries(self, at: Opening, workflow: str, count: int, /) -> None:
+        stream = Layout(self.observer, at.name, self.partitions).names(workflow)[3]
+        await self.observer.eval(LOSE_ENTRIES, 1, stream, count)
 
     def claim_key(self, at: Opening, workflow: str) -> bytes:
         """Give where the claim of a workflow is."""

@@ -5,6 +5,7 @@ import pytest
 from durable_conformance._runner.discovery import cases
 from durable_conformance._runner.engine import Session
 from durable_conformance.harness import AnyHarness
+from mutants.footed import FootedHarness
 from mutants.harness import (
     FileHarness,
     LabHarness,
@@ -40,6 +41,7 @@ def test_a_case_of_its_clause_sees_the_mutant(mutant: Mutant) -> None:
         (LabHarness, ""),
         (SplitHarness, ""),
         (KeepingHarness, "AFF"),
+        (FootedHarness, "FOOTING STR"),
         (NeverHarness, "TRANSACT DESCRIBE"),
         (TearingHarness, "TRANSACT DESCRIBE"),
         (FileHarness, "processes KILLED TOGETHER"),

@@ -45,6 +45,13 @@
     They MUST NOT keep it beyond its budget, or for more than a lease after the last one.
 [CAT-TAKEN] Each entry MUST be one that `Catalog.workflows` lists as running. Unless the
     page is full, it MUST have each of those that `begin` has taken from the store's queue.
+[CKP-FOOTING] A pass has seen a record once `record`, `transact` or `load` of this object has
+    returned it during the pass's claim. If the store no longer has that record, or has another
+    under its key, the pass's `record`, `transact`, `restart`, `finish`, `pause` and `fail` MUST
+    raise `Fenced` and change nothing, and its `renew` MUST report a lost claim. `transact` MUST NOT
+    run its effect. `release` and `hand_back` MUST work.
+[CKP-FOOTING-KEPT] A pass MUST NOT be fenced for this reason while the store has all that it has
+    seen, whichever server answers.
 [AFF-FIRST] Despite DUR-BEGIN-ALL, a `begin` of another store object that waits SHOULD leave
     the wakeup to the keeper, whose own `begin` then wakes for it.
 [AFF-GRACE] The wakeup MUST be left for half a second at most. Then a `begin` that has left

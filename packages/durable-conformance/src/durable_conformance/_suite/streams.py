@@ -97,6 +97,22 @@ async def numbers_rise_for_ever(bench: Bench) -> None:
 
 
 @shows("STR-PUBLISH-RISING", "streams")
+async def a_lost_number_is_not_given_out_again(bench: Bench) -> None:
+    """A reader that has seen entries which the server then loses gets all later ones."""
+    require(bench, "rewind")
+    for lost in (2, 3):  # of three
+        holder = await bench.claim(bench.workflow())
+        await bench.streams.publish(holder, "s", ["first"])
+        last = await bench.streams.publish(holder, "s", ["second", "third"])
+        await bench.harness.lose_entries(bench.at, holder.workflow, lost)
+        await bench.elapse(bench.window)  # a failover takes time, and numbers may follow the clock
+        await answers(bench.streams.publish(holder, "s", ["new"]), "publish after a loss")
+        new = await read(bench, holder.workflow, after=last)
+        what = f"what is published after {last}, once {lost} entries up to that number are lost"
+        same([one.value for one in new], ["new"], what)
+
+
+@shows("STR-PUBLISH-RISING", "streams")
 async def a_reader_misses_nothing(bench: Bench) -> None:
     """Who asks for what came after the last number sees every entry once, though branches publish
     at the same time.
