@@ -4,7 +4,7 @@
 -- ARGV: nonce, lease, budget, how many turns at most, worker, '1' to record its heartbeat, the caller's name as a keeper or '' if it does not wait,
 --   with how many turns it is full or '' if it keeps nothing here
 -- returns: in how many microseconds to look again or '', 1 when more may be due, then for each turn: workflow, receipt, attempt, lapses,
---   due time, token, when it was granted, and its records, or nil where there are more than a turn brings
+--   due time, token, when it was granted, and its records, or nil where there are more than a turn brings; then 1 if this call is a repeat
 -- It picks the workflows itself, so their keys are not in KEYS, but they are in the same slot. It reads all of them before it writes, so that an
 -- error leaves nothing half done. [DUR-BEGIN] [DUR-BEGIN-ALL] [DUR-BEGIN-FRESH] [DUR-BEGIN-REPEAT] [DUR-CO-COMMIT] [CAT-WORKERS] [QUE-PAUSE]
 --@include keys
@@ -38,7 +38,7 @@ for place = 1, limit do
   local claim = redis.call('HMGET', C .. workflow, 't', 'l', 'n', 'g')
   if claim[3] == receipt and claim[2] ~= '0' then
     local bytes = redis.call('HGET', R .. workflow, SIZE)
-    table.insert(turns, {workflow, receipt, attempt, lapses, since, claim[1], claim[4], loaded(workflow, bytes)})
+    table.insert(turns, {workflow, receipt, attempt, lapses, since, claim[1], claim[4], loaded(workflow, bytes), 1})
   end
 end
 if turns[1] then

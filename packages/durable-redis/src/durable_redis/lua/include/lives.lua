@@ -21,7 +21,8 @@ end
 local function remove_records()
   local records = redis.call('LRANGE', L, 0, -1)
   for _, record in ipairs(records) do
-    redis.call('HDEL', R, string.match(record, '^%Z*'))
+    local key = string.match(record, '^%Z*')
+    redis.call('HDEL', R, key, TIME_OF .. key)
   end
   redis.call('UNLINK', L)
   redis.call('HDEL', R, FIRST, SIZE)

@@ -4,17 +4,20 @@
 -- message, up to which number messages went with a restart, the time of the first record, the time of the last one, the size of all encodings, and
 -- the number of each message by its sender's id, and how far ahead of others each of its wakeups goes.
 local MESSAGES, GONE, FIRST, LAST, SIZE, SENT, AHEAD = '\0n', '\0g', '\0f', '\0l', '\0z', '\0s', '\0a'
+-- R also has the time of each large record, so that include/footing.lua need not read it. Releases before 0.13 neither write nor remove that field,
+-- so it may be missing or out of date. It begins like SENT, because their `durable copy` refuses any other new field.
+local TIME_OF, LARGE = '\0st', 4096
 local INPUT, OUTCOME, MOST_MESSAGES = 'input', 'outcome:', 9007199254740992
 local size = 0
 
--- Returns what is stored under a key, with its mark in front, or nil.
+-- Returns what is stored under a key, with its mark in front, and its time; or nil.
 local function stored(key)
   local found = redis.call('HMGET', R, key, SIZE)
   size = tonumber(found[2] or '0')
   local record = found[1] and redis.call('LINDEX', L, found[1])
   if record and string.sub(record, 1, #key + 1) == key .. '\0' then -- else the server has dropped the list, and another has begun
-    local mark, encoding = string.match(record, '^%Z*%z(.)%Z*%z(.*)$')
-    return mark .. encoding
+    local mark, time, encoding = string.match(record, '^%Z*%z(.)(%d*)%Z*%z(.*)$')
+    return mark .. encoding, time
   end
 end
 
@@ -29,6 +32,9 @@ local function add(workflow, key, marked, maker)
     redis.call('ZADD', U, '0', workflow)
   else
     redis.call('HSET', R, key, int(count - 1), LAST, clock, SIZE, int(size))
+  end
+  if #encoding >= LARGE then
+    redis.call('HSET', R, TIME_OF .. key, clock)
   end
   if key == OUTCOME then
     redis.call('ZREM', U, workflow)
