@@ -17,5 +17,6 @@
 | `surveys` | which of many workflows are safe to retry |
 | `supplying` | whether a call takes a result, and whether its workflow then resumes |
 | `consequences` | what is easily missed about a cancellation, a deletion or a fork |
-| `hold_ups`, `stuck_parents` | why a cancelled or a retried workflow does not end |
+| `hold_ups`, `stuck_parents` | why a cancelled or a retried workflow, or a parent, does not end |
+| `parted_children`, `reuniting` | which children a lost write has parted, and what `wake` does |
 """

@@ -1,7 +1,8 @@
-"""Finds revived parents that wait for a child that has ended.
+"""Finds the parents that wait in vain for a child.
 
-Before 0.8, a revived child woke its parent before the store had the child's end. A parent that
-looked in between was never woken again.
+One cause is a lost write: see `parted_children`. The other concerns revived parents. Before 0.8, a
+revived child woke its parent before the store had the child's end. A parent that looked in between
+was never woken again.
 """
 
 from __future__ import annotations
@@ -14,6 +15,12 @@ from typing import NamedTuple
 
 from durable_console._service.reading.queries import name_of
 from durable_console._service.reading.screening import may_have_record
+from durable_console._service.recovery.parted_children import (
+    PartedChild,
+    find_parted,
+    may_wait_for_child,
+)
+from durable_console._service.recovery.reuniting import describe
 from durable_core import NotParsed, Store, history, status
 from durable_core._flow.history import awaits_revived_child, child_of, command_line
 from durable_core.contract import Listed, State
@@ -22,6 +29,7 @@ from durable_flow._timeline.status import ended_at
 CAUTION = "That may run a failed child again, so first check the effect of any lost attempt."
 
 _IDLE: tuple[State, ...] = ("waiting", "sleeping")
+_SUSPENDED: tuple[State, ...] = (*_IDLE, "retrying")
 _WAKEUP = timedelta(seconds=2)  # after its end, in which a child may still wake its parent
 _LATEST_LOOK = timedelta(hours=1)  # within which a parent asks again by itself
 _PAGE = 1_000
@@ -30,7 +38,7 @@ _MOST_PAGES_OF_NAME = 10
 _MOST_READ = 1_000  # histories
 
 
-class StuckParent(NamedTuple):
+class RevivedParent(NamedTuple):
     """A parent, and the child for which it waits. `end` is a predicate: "has failed"."""
 
     parent: str
@@ -47,6 +55,21 @@ class StuckParent(NamedTuple):
         )
 
 
+class PartedParent(NamedTuple):
+    """A parent, and the children from which lost writes have parted it."""
+
+    parent: str
+    children: Sequence[PartedChild]
+
+    @property
+    def advice(self) -> str:
+        """What has happened, and what to do."""
+        return describe(self.parent, self.children)
+
+
+StuckParent = RevivedParent | PartedParent
+
+
 class Search(NamedTuple):
     """The stuck parents that were found. Unless `is_complete`, there may be more."""
 
@@ -58,7 +81,7 @@ async def search_store(store: Store, queue: str = "") -> Search:
     """Searches all queues, or the `queue` that the store was opened for, at a bounded cost."""
     parents: list[Listed] = []
     are_all = True
-    for state in _IDLE:
+    for state in _SUSPENDED:
         listed, are_all_of_state = await _list_parents(store, state)
         parents += [one for one in listed if not (queue and one.other_queue)]
         are_all = are_all and are_all_of_state
@@ -68,6 +91,13 @@ async def search_store(store: Store, queue: str = "") -> Search:
 
 async def search_among(store: Store, workflows: Sequence[Listed]) -> Search:
     """Searches some workflows. It asks the store only about those that wait for a child."""
+    revived = await _search_revived(store, workflows)
+    parted = await find_parted(store, [one for one in workflows if one.state in _SUSPENDED])
+    found = [*revived.found, *(PartedParent(*pair) for pair in parted.children.items())]
+    return Search(found, revived.is_complete and parted.is_complete)
+
+
+async def _search_revived(store: Store, workflows: Sequence[Listed]) -> Search:
     parents = await _screen(store, [one for one in workflows if _child_calls(one)])
     found: list[StuckParent] = []
     checked = 0
@@ -80,14 +110,14 @@ async def search_among(store: Store, workflows: Sequence[Listed]) -> Search:
 
 
 async def _list_parents(store: Store, state: State) -> tuple[list[Listed], bool]:
-    """Returns the workflows that wait for a child, and whether it has seen all of the state."""
+    """Returns the workflows that may wait for a child, and whether it has seen the whole state."""
     parents: list[Listed] = []
     pages_by_name = Counter[str]()
     has_skipped = False
     after = None
     for _ in range(_MOST_PAGES):
         page = await store.workflows(state=state, after=after, limit=_PAGE)
-        parents += filter(_child_calls, page)
+        parents += filter(may_wait_for_child, page)
         if len(page) < _PAGE:
             return parents, not has_skipped
         after = page[-1].workflow
@@ -116,7 +146,7 @@ async def _screen(store: Store, parents: Sequence[Listed]) -> Sequence[Listed]:
     return [one for one in parents if one.workflow in revived]
 
 
-async def _check(store: Store, one: Listed) -> StuckParent | None:
+async def _check(store: Store, one: Listed) -> RevivedParent | None:
     records = await store.checkpointer.load(one.workflow)
     for call in _child_calls(one):
         if not awaits_revived_child(records, call):
@@ -126,7 +156,7 @@ async def _check(store: Store, one: Listed) -> StuckParent | None:
         if end := _describe_end(await status(store, child), now):
             # The parent is read after the child, whose end may have woken it meanwhile.
             is_stuck = await _stays_idle(store, one, now)
-            return StuckParent(one.workflow, child, end) if is_stuck else None
+            return RevivedParent(one.workflow, child, end) if is_stuck else None
     return None
 
 
