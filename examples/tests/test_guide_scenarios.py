@@ -1,6 +1,7 @@
 """The guides' recipes whose rule needs a scenario of its own: loops, senders, deploys and stock."""
 
 from datetime import timedelta
+from uuid import uuid4
 
 import pytest
 
@@ -243,7 +244,7 @@ async def test_a_loop_has_one_effect_in_each_period(name, step, period):
 
     async def scenario(sim):
         effects = Effects(page, keyed=[step])
-        value = sim.clock.now() if name == "thermometer" else "ada"
+        value = sim.clock.now() if name == "thermometer" else page["Contract"](uuid4(), "ada")
         await page[name].start(sim.store, 1, value)
         await sim.run(until=2.5 * period)
         count = effects.standing[step]

@@ -13,6 +13,9 @@ class Again(Value, Generic[T_co]):
         and so does a cancellation that the workflow has not received: see RUN-CANCEL-AGAIN. Each
         iteration has separate idempotency keys.
 
+    An iteration that runs again after a restore gets new keys from `run.idempotency_key`. So make
+    the key of a payment from your own data, as in `f"charge {contract.id} {month}"`.
+
     Example:
         ```python
         async def count(run: Run) -> Again[int]:
