@@ -1,5 +1,7 @@
 """On Citus only the schema command applies an optional migration."""
 
+import re
+
 import psycopg
 import pytest
 
@@ -9,8 +11,9 @@ from durable_postgres import _migrations, _schema
 pytestmark = pytest.mark.nightly
 
 
-async def reports_migration(store):
-    return any("migration 14 is missing" in text for _, text in await store.diagnose())
+async def missing_migrations(store):
+    findings = " ".join(text for _, text in await store.diagnose())
+    return re.findall(r"migration (\d+) is missing", findings)
 
 
 async def test_a_store_opens_beside_a_report_and_is_migrated_by_the_command(empty, monkeypatch):
@@ -26,11 +29,11 @@ async def test_a_store_opens_beside_a_report_and_is_migrated_by_the_command(empt
         async with empty.open() as store:
             await start_many(store, {"order/1": 1, "order/2": 2})
     async with empty.open() as store:
-        assert await reports_migration(store)
+        assert await missing_migrations(store) == ["14", "15"]
 
     empty.query(_schema.printed(empty.schema, layout="citus"))
     async with empty.open() as store:
-        assert not await reports_migration(store)
+        assert not await missing_migrations(store)
         await start_many(store, {"order/2": 2, "order/3": 3})
         await store.checkpointer.supply("order/4", "input", 4)
         await start(store, "order/4", 4)

@@ -176,7 +176,7 @@ async def test_transact_atomic_the_server_is_killed_around_the_commit(
 
 
 @pytest.mark.parametrize(
-    "part", [b"workflow_transact_v1", b"INSERT INTO tally", b"workflow_transacted_v1"]
+    "part", [b"workflow_transact_v2", b"INSERT INTO tally", b"workflow_transacted_v1"]
 )
 @pytest.mark.parametrize("lost", ["request", "reply"])
 async def test_transact_once_a_connection_lost_at_each_flight(
@@ -415,8 +415,8 @@ async def test_a_group_goes_in_one_statement(
     holders = [await claimed(durable, f"w{number}") for number in range(4)]
     operator.execute("CREATE EXTENSION IF NOT EXISTS pg_stat_statements")
     calls = b"""
-        SELECT coalesce(sum(calls) FILTER (WHERE query LIKE 'SELECT%workflow_record_all_v1(%'), 0),
-               coalesce(sum(calls) FILTER (WHERE query LIKE 'SELECT%workflow_record_v1(%'), 0)
+        SELECT coalesce(sum(calls) FILTER (WHERE query LIKE 'SELECT%workflow_record_all_v2(%'), 0),
+               coalesce(sum(calls) FILTER (WHERE query LIKE 'SELECT%workflow_record_v2(%'), 0)
         FROM pg_stat_statements JOIN pg_database d ON d.oid = dbid
         WHERE datname = current_database() AND toplevel
     """

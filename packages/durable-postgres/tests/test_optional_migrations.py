@@ -6,7 +6,7 @@ import pytest
 
 from durable_core import start_many
 from durable_postgres import PostgresDurable, _schema
-from durable_postgres._migrations import expected_version, latest_version
+from durable_postgres._migrations import expected_version, latest_version, made
 
 GRANTS = """
 GRANT SELECT ON ALL TABLES IN SCHEMA public TO {role};
@@ -20,7 +20,8 @@ CREATE EVENT TRIGGER refuse ON ddl_command_start EXECUTE FUNCTION refuse()
 
 @pytest.fixture(autouse=True)
 def older_schema(durable, operator):
-    operator.execute("DROP FUNCTION workflow_start_all_v1")
+    optional = set(made("function")) - set(made("function", up_to=expected_version()))
+    operator.execute(f"DROP FUNCTION {', '.join(optional)}")
     operator.execute("DELETE FROM workflow_schema WHERE version > %s", (expected_version(),))
 
 
@@ -79,7 +80,9 @@ async def test_the_store_opens_if_it_would_have_to_wait(pool, operator):
 
 
 @pytest.mark.parametrize(("create", "verdicts"), [(False, ["warning"]), (True, [])])
-async def test_the_diagnosis_says_if_it_is_missing(pool, create, verdicts):
+@pytest.mark.parametrize("number", [14, 15])
+async def test_the_diagnosis_says_if_it_is_missing(pool, create, verdicts, number):
     async with PostgresDurable.on(pool, create=create) as store:
         findings = await store.diagnose()
-    assert [verdict for verdict, text in findings if "migration 14 is missing" in text] == verdicts
+    missing = f"migration {number} is missing"
+    assert [verdict for verdict, text in findings if missing in text] == verdicts

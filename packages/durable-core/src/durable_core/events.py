@@ -49,6 +49,10 @@ class ClaimLost(OfPass):
     """The pass no longer holds the workflow."""
 
 
+class WritesLost(OfPass):
+    """The store has lost records of the workflow, as in a failover. The workflow is replayed."""
+
+
 class StepBegan(OfStep):
     """A step function is about to run.
 

@@ -36,6 +36,7 @@ _FENCED = frozenset(
         _sql.RESTART,
         _sql.TAG,
         _sql.WAITS,
+        *_sql.MARKED.values(),
     }
 )
 
@@ -45,7 +46,7 @@ def _outlives_caller(text: str, params: Params) -> bool:
     if text == _sql.MAKE_DUE:  # a split store has written the value that this wakeup is for
         _, _, revive, _ = params
         return not revive
-    if text == _sql.RECORD:
+    if text in (_sql.RECORD, _sql.RECORD_MARKED):
         _, token, *_ = params
         return token is not None  # a supply has none
     return text in _FENCED

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from durable_postgres import _schema, _sql
+from durable_postgres import _marks, _schema, _sql
 from durable_postgres._citus_diagnosis import Finding, diagnose_citus
 from durable_postgres._connection import ANSWER, Connections
 from durable_postgres._driver import fetched
@@ -40,6 +40,8 @@ async def diagnose(connections: Connections) -> list[Finding]:
         findings.append(_warn_of_missing_keepers(layout))
     elif 0 < connections.version < _sql.SHARED_START_ADDED_IN:
         findings.append(_warn_of_older_starts(layout))
+    if 0 < connections.version < _marks.ADDED_IN:
+        findings.append(_warn_of_unchecked_losses(layout))
     if idle_timeout != "0":
         findings.append(_warn_of_idle_timeout(str(idle_timeout)))
     return findings
@@ -115,6 +117,16 @@ def _warn_of_older_starts(layout: Layout) -> Finding:
     return "warning", (
         f"{missing}, so concurrent starts cost the server more, and {asleep}: have the owner run "
         f"{layout.command()}, and restart the programs that start workflows"
+    )
+
+
+def _warn_of_unchecked_losses(layout: Layout) -> Finding:
+    command = layout.command("--layout=citus") if layout.is_distributed else layout.command()
+    return "warning", (
+        f"migration {_marks.ADDED_IN} is missing, so nothing checks for lost writes. After a "
+        "failover to a standby that was behind, a running workflow may skip steps or miss "
+        "messages and cancellations, and a subscriber may miss entries of a stream: have the "
+        f"owner run {command}, and restart the workers"
     )
 
 

@@ -55,11 +55,6 @@ ORDER BY 1
 # The option `single_node`: a transaction that is pinned to a node cannot commit in two phases.
 CANNOT_PREPARE = "0A000"  # the SQLSTATE of such a commit
 PIN = "SELECT {schema}workflow_pin_v1(%s)"
-PINNED_TRANSACT = f"""
-BEGIN ISOLATION LEVEL READ COMMITTED;
-{PIN};
-SELECT {{schema}}workflow_transact_v1(%s, %s, %s)
-"""
 
 
 @dataclass(frozen=True, slots=True)

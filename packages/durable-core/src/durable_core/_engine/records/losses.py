@@ -1,0 +1,31 @@
+"""Finds the footing of a pass, and reports the records that a store has lost.
+
+[RUN-LOST-WRITES] A pass that a `Footed` store fences for lost records ends without a failed
+    attempt, and the workflow is replayed. Each such loss is logged once, as an error that names the
+    workflow, and the observer gets one `WritesLost`.
+"""
+
+from functools import partial
+
+from durable_core.backend.footing import Footing, Footings, log_loss
+from durable_core.contract import Pass
+from durable_core.events import Observer, WritesLost, notify
+
+
+def footing_of(checkpointer: object, holder: Pass) -> Footing | None:
+    """Returns the footing of a pass, if its store keeps one."""
+    footings = getattr(checkpointer, "footings", None)  # `offers` is too slow for every turn
+    found = footings.open.get(holder.workflow) if isinstance(footings, Footings) else None
+    return found if found and found.holder.token == holder.token else None
+
+
+def observe_losses(checkpointer: object, holder: Pass, observer: Observer) -> None:
+    """Has the observer hear if the store finds that records of the pass are lost."""
+    if (footing := footing_of(checkpointer, holder)) is not None:
+        footing._report = partial(report_loss, observer)  # pyright: ignore[reportPrivateUsage]
+
+
+def report_loss(observer: Observer | None, holder: Pass) -> None:
+    """Logs a loss, and tells the observer."""
+    log_loss(holder)
+    notify(observer, WritesLost(holder.workflow, holder.token))
