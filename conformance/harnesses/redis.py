@@ -43,7 +43,7 @@ LOSE_RECORDS = r"""
 local R, L = unpack(KEYS)
 for _ = 1, tonumber(ARGV[1]) do
   local key, encoding = string.match(redis.call('RPOP', L), '^(%Z*)%z%Z*%z(.*)$')
-  redis.call('HDEL', R, key)
+  redis.call('HDEL', R, key, '\0st' .. key)
   redis.call('HINCRBY', R, '\0z', string.format('%d', -#encoding))
   local number = string.match(key, '^inbox:0*(%d+)$')
   if number then
@@ -54,6 +54,10 @@ for _ = 1, tonumber(ARGV[1]) do
       end
     end
   end
+end
+local last = redis.call('LINDEX', L, -1)
+if last then
+  redis.call('HSET', R, '\0l', string.match(last, '^%Z*%z.(%d*)'))
 end
 """
 # XDEL would not do: the stream would remember its highest number.

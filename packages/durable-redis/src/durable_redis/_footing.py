@@ -34,10 +34,12 @@ async def write(
         raise footing.lost(key)
     accepted = parts(reply)
     if accepted[0] == _ADDED:
-        footing.marks.difference_update(named)  # the new record follows them, and so proves them
+        # This is `footing.wrote` with the time as the stamp. A token could be checked only by
+        # reading the record.
+        footing.marks.difference_update(named)
         footing.loaded(key, text(accepted[1]))
     elif accepted[0] == _FOUND:
-        footing.marks.add((key, text(accepted[1])))
+        footing.found(key, text(accepted[1]))
     return accepted
 
 
