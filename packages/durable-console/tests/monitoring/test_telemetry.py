@@ -21,6 +21,7 @@ from durable_conformance.memory import MemoryDurable
 from durable_console._metrics import MAX_NAMES, MAX_STEPS, Instruments
 from durable_console.telemetry import Health, Telemetry, link_to
 from durable_core import Retry, Run, Worker, cancel, start
+from durable_core.events import WritesLost
 from durable_flow import BlockingClient, Snooze
 
 
@@ -208,6 +209,13 @@ def test_a_takeover_is_one_trace_and_the_late_worker_has_lost() -> None:
         trace.StatusCode.ERROR,
         1,
     )
+
+
+async def test_each_loss_of_writes_is_counted() -> None:
+    process = Process(MemoryDurable())
+    for workflow in ("payment/1", "payment/2"):
+        process.telemetry(WritesLost(workflow, 1))
+    assert process.metric("durable.lost_writes") == 2
 
 
 async def test_failures_are_errors_with_their_type_and_are_counted() -> None:

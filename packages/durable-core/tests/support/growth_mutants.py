@@ -109,3 +109,16 @@ async def _(real, cache):
 )
 def _(real, walks, waited):
     return True
+
+
+CONTINUITY = "durable_core._engine.passes.continuity:Continuity"
+
+
+@breaks("RUN-CACHE-LOST", f"{CONTINUITY}.holds", "the history's id is enough")
+async def _(real, continuity, holder, given):
+    return await continuity._has_same_id(holder, given)
+
+
+@breaks("RUN-LOST-WRITES", "durable_core._engine.records.losses:report_loss", "a loss is silent")
+def _(real, observer, holder):
+    return None

@@ -1,0 +1,109 @@
+"""A store loses the end of a history while a worker runs or caches the workflow."""
+
+import asyncio
+from datetime import timedelta
+
+import pytest
+from lossy import LossyStore
+from orders import ORDER
+
+from durable_core import Finished, Retry, Run, Worker, WorkflowCache, result, send, start
+from durable_core.events import WritesLost
+
+
+@pytest.fixture
+def store():
+    return LossyStore()
+
+
+def reports(store, caplog):
+    """Returns the workflows of the logged losses, and of those that the observer has heard of."""
+    errors = [one.getMessage() for one in caplog.records if one.levelname == "ERROR"]
+    logged = [error.partition(": the store has lost records")[0] for error in errors]
+    return logged, [event.workflow for event in store.events if isinstance(event, WritesLost)]
+
+
+@pytest.mark.parametrize("parcels", [1, 3])
+async def test_a_workflow_goes_back_to_its_lost_step(store, caplog, parcels):
+    """RUN-LOST-WRITES"""
+    done = []
+
+    async def do(what: str) -> None:
+        done.append(what)
+        if done == ["check", "reserve", "ship"]:
+            store.go_back(ORDER, list(await store.checkpointer.history(ORDER)).index("reserve"))
+
+    async def order(run: Run):
+        await run.step("check", do, "check")
+        await run.step("reserve", do, "reserve")
+        await asyncio.gather(*(run.step(f"ship {one}", do, "ship") for one in range(parcels)))
+
+    await start(store, ORDER)
+    worker = Worker(store, retry=Retry(attempts=1), observer=store.observe)
+    async with worker.running(order):
+        assert await result(store, ORDER, wait=timedelta(seconds=30)) == Finished(None)
+    assert (done.count("check"), done.count("reserve")) == (1, 2)
+    assert reports(store, caplog) == ([ORDER], [ORDER])
+
+
+async def tab(run: Run) -> int:
+    total, last = 0, None
+    while True:
+        for message in await run.receive(f"after {last}", int, after=last):
+            if message.value == 0:
+                return total
+            total, last = total + message.value, message.key
+
+
+def caching(store, function):
+    cache = WorkflowCache(min_records=0)
+    worker = Worker(store, cache=cache, name="caching", observer=store.observe)
+    return worker.running({"order": function})
+
+
+async def add(store, cents):
+    await send(store, ORDER, cents)
+    await store.give_turn()
+
+
+async def test_a_cached_workflow_counts_the_message_that_replaced_a_lost_one(store, caplog):
+    """RUN-CACHE-LOST"""
+    await start(store, ORDER)
+    async with caching(store, tab):
+        await add(store, 1)
+        before = len(await store.checkpointer.history(ORDER))
+        await add(store, 100)
+        store.go_back(ORDER, before)
+        await send(store, ORDER, 7)
+        await Worker(store).settle({"order": tab})
+        await add(store, 0)
+    assert await result(store, ORDER) == Finished(8)
+    assert reports(store, caplog) == ([ORDER], [ORDER])
+
+
+async def test_twin_a_cached_workflow_is_not_replayed_without_a_loss(store, caplog):
+    replays = []
+
+    async def counted(run: Run) -> int:
+        replays.append(run.workflow)
+        return await tab(run)
+
+    await start(store, ORDER)
+    async with caching(store, counted):
+        for cents in (1, 100, 7, 0):
+            await add(store, cents)
+    assert await result(store, ORDER) == Finished(108)
+    assert replays == [ORDER]
+    assert reports(store, caplog) == ([], [])
+
+
+async def test_twin_a_deletion_is_not_reported_as_a_loss(store, caplog):
+    await start(store, ORDER)
+    async with caching(store, tab):
+        await add(store, 100)
+        await store.delete(ORDER)
+        await start(store, ORDER)
+        await add(store, 7)
+        await add(store, 0)
+    assert await result(store, ORDER) == Finished(7)
+    assert reports(store, caplog) == ([], [])
