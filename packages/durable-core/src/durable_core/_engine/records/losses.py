@@ -5,9 +5,10 @@
     workflow, and the observer gets one `WritesLost`.
 """
 
+# pyright: reportPrivateUsage=false
 from functools import partial
 
-from durable_core.backend.footing import Footing, Footings, log_loss
+from durable_core.backend.footing import Footing, Footings, _log_loss
 from durable_core.contract import Pass
 from durable_core.events import Observer, WritesLost, notify
 
@@ -22,10 +23,10 @@ def footing_of(checkpointer: object, holder: Pass) -> Footing | None:
 def observe_losses(checkpointer: object, holder: Pass, observer: Observer) -> None:
     """Has the observer hear if the store finds that records of the pass are lost."""
     if (footing := footing_of(checkpointer, holder)) is not None:
-        footing._report = partial(report_loss, observer)  # pyright: ignore[reportPrivateUsage]
+        footing._report = partial(report_loss, observer)
 
 
 def report_loss(observer: Observer | None, holder: Pass) -> None:
     """Logs a loss, and tells the observer."""
-    log_loss(holder)
+    _log_loss(holder)
     notify(observer, WritesLost(holder.workflow, holder.token))
