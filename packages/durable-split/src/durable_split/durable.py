@@ -36,6 +36,7 @@ from durable_core.contract import (
 )
 from durable_core.errors import Fenced, Misconfigured, NotAsked, NotEncodable, ReservedKey, Unread
 from durable_core.history.sealing import reveals
+from durable_split._footing import check_footing
 from durable_split._readable import load_readable
 
 E = TypeVar("E")
@@ -92,6 +93,9 @@ class SplitDurable(Generic[E_contra]):
     parent is not notified. If such a record arrives after the outcome, it hides the outcome, and
     the
       workflow counts as failed, until it can be decoded.
+    * [CKP-FOOTING] If the checkpointer is `Footed`, `pause` and `fail` first ask it whether the
+      records of the pass are still there. A later loss does not undo the acknowledgement, so the
+      workflow resumes only at its next wakeup.
     * Streams and limits are those of the checkpointer: ask `checkpointer` for them. If it is a
       `KeptSlots`, so is this store. There are no wait lists, so waiters have no order.
     * There is no catalog. Of what a pass reports when it ends only the reason of a failed workflow
@@ -269,8 +273,11 @@ class SplitDurable(Generic[E_contra]):
         """Releases, then acknowledges, with the next wakeup when there is a due time. [DUR-PAUSE]
 
         `waiting`, `reason` and `trace` are not kept: there is no catalog to show them.
+
+        Raises: `Fenced` if the checkpointer has lost a record of the pass. [CKP-FOOTING]
         """
         moment = None if due is None else keys.check_moment(due, "due")
+        await check_footing(self._checkpointer, turn.holder, self._scheduler.lease)
         await self._checkpointer.release(turn.holder)
         if moment is None:
             await self._scheduler.done(turn.delivery)
@@ -294,11 +301,14 @@ class SplitDurable(Generic[E_contra]):
         Clauses: [DUR-FAIL]
 
         The reason is kept only when the workflow has failed, and `trace` is not.
+
+        Raises: `Fenced` if the checkpointer has lost a record of the pass. [CKP-FOOTING]
         """
         if again_in is not None:
             keys.check_duration(again_in, "again_in")
         attempt = turn.delivery.attempt + 1 if attempt is None else attempt
         keys.check_count(attempt, 0)
+        await check_footing(self._checkpointer, turn.holder, self._scheduler.lease)
         await self._checkpointer.release(turn.holder)
         if again_in is None:
             await self._scheduler.give_up(turn.delivery, reason)
