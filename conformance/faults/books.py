@@ -1,11 +1,16 @@
-"""Compares what customers were told with the ledgers of the database and the payment gateway."""
+"""Compares what customers were told with the ledgers of the database and the payment gateway.
+
+`losses` says how often a server that lost writes has set each workflow back. The gateway keeps
+what the lost steps have done, so it may have more of such a workflow. The ledger may not.
+"""
 
 from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
-from typing import TypeAlias
+from dataclasses import dataclass, field, replace
+from types import MappingProxyType
+from typing import Final, TypeAlias
 
 from conformance.faults.exports import Export
 from conformance.faults.payouts import Payout
@@ -19,6 +24,8 @@ Line: TypeAlias = tuple[str, str, int]
 """A line of the ledger in the store's database: whose transfer, which account, how many cents came
 or went.
 """
+
+NO_LOSSES: Final[Mapping[str, int]] = MappingProxyType({})
 
 
 @dataclass(slots=True)
@@ -42,6 +49,7 @@ class Verdict:
     doubled: list[str] = field(default_factory=list[str])
     stuck: list[str] = field(default_factory=list[str])
     failed: list[str] = field(default_factory=list[str])
+    gaps: list[str] = field(default_factory=list[str])
 
     def __str__(self) -> str:
         return (
@@ -52,7 +60,7 @@ class Verdict:
     @property
     def faults(self) -> list[str]:
         """All of them."""
-        return [*self.lost, *self.doubled, *self.stuck, *self.failed]
+        return [*self.gaps, *self.lost, *self.doubled, *self.stuck, *self.failed]
 
     def compare(self, what: str, expected: Iterable[object], found: Iterable[object]) -> None:
         """Note what is missing as lost, and what is there too often as doubled."""
@@ -63,7 +71,12 @@ class Verdict:
         ]
 
 
-def judged(all_seen: Sequence[Seen], lines: Sequence[Line], charges: Sequence[Charge]) -> Verdict:
+def judged(
+    all_seen: Sequence[Seen],
+    lines: Sequence[Line],
+    charges: Sequence[Charge],
+    losses: Mapping[str, int] = NO_LOSSES,
+) -> Verdict:
     """Hold what was seen against both ledgers."""
     verdict = Verdict()
     moved = _by_name(lines)
@@ -73,6 +86,8 @@ def judged(all_seen: Sequence[Seen], lines: Sequence[Line], charges: Sequence[Ch
     for seen in all_seen:
         name = seen.transfer.name
         mine = {kind: charged.get(f"{name} {kind}", []) for kind in ("fee", "charge", "wire")}
+        if setbacks := losses.get(seen.transfer.workflow, 0):
+            mine = _without_lost_steps(seen, mine, setbacks)
         match seen.ended:
             case Ended():
                 _judge_ended(verdict, seen, seen.ended, moved.get(name, []), mine)
@@ -86,13 +101,18 @@ def judged(all_seen: Sequence[Seen], lines: Sequence[Line], charges: Sequence[Ch
     return verdict
 
 
-def judge_payouts(verdict: Verdict, payouts: Sequence[Payout], charges: Sequence[Charge]) -> None:
-    """Each payout has to finish, and may repeat its payment only once for each revival."""
+def judge_payouts(
+    verdict: Verdict,
+    payouts: Sequence[Payout],
+    charges: Sequence[Charge],
+    losses: Mapping[str, int] = NO_LOSSES,
+) -> None:
+    """Each payout has to finish, and may repeat its payment only once for each revival or loss."""
     payments = Counter(charge.reference for charge in charges)
     for payout in payouts:
         paid = payments[payout.child]
         after = f"after {payout.revivals} revivals"
-        if paid > 1 + payout.revivals:
+        if paid > 1 + payout.revivals + losses.get(payout.child, 0):
             verdict.doubled.append(f"{payout.child}: paid {paid} times {after}")
         if not payout.has_finished:
             verdict.stuck.append(f"{payout.parent}: has not finished {after}")
@@ -105,15 +125,21 @@ def judge_purchases(
     purchases: Sequence[Purchase],
     lines: Sequence[Line],
     charges: Sequence[Charge],
+    losses: Mapping[str, int] = NO_LOSSES,
 ) -> None:
-    """Each purchase ships all its parcels, or is refunded and ships none afterwards."""
+    """Each purchase ships all its parcels, or is refunded and ships none afterwards.
+
+    One that was set back may not know of its refund.
+    """
     shipments = Counter(name for name, account, _ in lines if account == "shipped")
     booked = {charge.reference: charge.cents for charge in charges}
     for purchase in purchases:
         name = purchase.workflow
         shipped = sum(shipments[f"{member}#1"] for member in purchase.members)
         refund = booked.get(f"{name} refund")
-        if refund is not None and (shipped > refund - 1 or purchase.end == "shipped"):
+        has_gone_on = refund is not None and (shipped > refund - 1 or purchase.end == "shipped")
+        was_set_back = any(member in losses for member in purchase.members)
+        if has_gone_on and not was_set_back:
             verdict.doubled.append(f"{name}: has gone on after its refund")
         if not purchase.end:
             verdict.stuck.append(f"{name}: has not ended")
@@ -158,6 +184,16 @@ def _by_name(lines: Sequence[Line]) -> dict[str, list[tuple[str, int]]]:
     for name, account, cents in lines:
         moved.setdefault(name, []).append((account, cents))
     return moved
+
+
+def _without_lost_steps(
+    seen: Seen, charged: Mapping[str, list[Charge]], setbacks: int
+) -> dict[str, list[Charge]]:
+    """Leave out a repeated wire for each loss, and the refund after a lost timeout."""
+    wires, charges = charged["wire"], charged["charge"]
+    if isinstance(seen.ended, Ended) and seen.ended.end == "yes":
+        charges = [replace(charge, refunds=max(charge.refunds - 1, 0)) for charge in charges]
+    return {**charged, "wire": wires[:1] + wires[1 + setbacks :], "charge": charges}
 
 
 def _judge_ended(

@@ -168,7 +168,17 @@ def _forgets_orphans(durable: Durable[object]) -> None:
     setattr(durable, "start_many", misplacing)  # noqa: B010 - not in `Durable`
 
 
-def _replace(store: object, method: Callable[..., Awaitable[object]]) -> None:
+def _forgets_footing(durable: Durable[object]) -> None:
+    """It does not note what a pass has seen, so the pass writes on after a loss."""
+    footings = getattr(durable.checkpointer, "footings")  # noqa: B009 - of a `Footed`
+
+    def begin(holder: Pass) -> None:
+        pass
+
+    _replace(footings, begin)
+
+
+def _replace(store: object, method: Callable[..., object]) -> None:
     setattr(store, method.__name__, method)
 
 
@@ -180,4 +190,5 @@ BROKEN: Final[Mapping[str, Callable[[Durable[object]], None]]] = {
     "sleeps for ever": _sleeps_for_ever,
     "reads twice": _ends_differently,
     "forgets orphans": _forgets_orphans,
+    "forgets footing": _forgets_footing,
 }

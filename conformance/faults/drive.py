@@ -25,8 +25,9 @@ from conformance.faults.books import (
     judge_writers,
     judged,
 )
-from conformance.faults.faults import DISKS, faults_of
+from conformance.faults.faults import DISKS, LOSSES, faults_of
 from conformance.faults.fleet import Fleet
+from conformance.faults.gaps import judge_assemblies, lost_notes
 from conformance.faults.operators import Operators
 from conformance.faults.places import PLACES, Place
 from conformance.faults.scene import Door, Scene
@@ -61,7 +62,7 @@ class Plan:
 
     `patience` is how many seconds without one more end make the transfers that are left count as
     stuck. `broken` names a defect that the workers shall have, see `broken.py`. `beside` is a
-    release that one more worker runs.
+    release that one more worker runs. Each fault comes at least `rounds` times.
     """
 
     store: str
@@ -72,6 +73,31 @@ class Plan:
     patience: float = 60
     broken: str = ""
     beside: Release | None = None
+    rounds: int = 1
+
+    @property
+    def loses_writes(self) -> bool:
+        """Whether a fault takes back what the store has acknowledged."""
+        return any(name in LOSSES for name in self.only)
+
+
+@dataclass(frozen=True, slots=True)
+class Losses:
+    """What lost writes have done within the guarantee.
+
+    `setbacks` counts each workflow once for each loss that took records of it.
+    """
+
+    assemblies: int
+    setbacks: int
+    notes: int
+    parted_parents: int
+
+    def __str__(self) -> str:
+        return (
+            f"losses set workflows back {self.setbacks} times, took {self.notes} notes of "
+            f"{self.assemblies} assemblies, and parted {self.parted_parents} parents from a child"
+        )
 
 
 @dataclass(slots=True)
@@ -93,6 +119,7 @@ class Report:
     unasked: list[str] = field(default_factory=list[str])
     writers: Sequence[Writer] = ()
     damage: list[str] | None = None
+    losses: Losses | None = None
 
     @property
     def faults(self) -> list[str]:
@@ -128,7 +155,11 @@ class Report:
         if self.writers:
             starts = sum(len(writer.started) for writer in self.writers)
             parts.append(f"{len(self.writers)} forks and clients made {starts} starts")
-        parts += [struck or "no faults", str(self.verdict)]
+        parts.append(struck or "no faults")
+        if self.losses is None:
+            parts.append(str(self.verdict))
+        else:
+            parts += [str(self.losses), f"gaps {len(self.verdict.gaps)}, {self.verdict}"]
         if self.damage is not None:
             parts.append(f"integrity_check {'failed' if self.damage else 'ok'}")
         return "; ".join(parts) + end
@@ -234,6 +265,8 @@ async def ran(plan: Plan, room: Path) -> Report:
     with ExitStack() as exits:
         drive = exits.enter_context(disk()) if set(plan.only) & set(DISKS) else None
         place = PLACES[plan.store](exits, room, drive)
+        if plan.loses_writes:
+            place.replicas = 0  # a write that waits for the replica cannot be lost
         exits.enter_context(_blaming_damage(place))
         async with program(
             "examples.payments.gateway", str(room / "gateway.db"), str(plan.seed)
@@ -257,13 +290,17 @@ async def ran(plan: Plan, room: Path) -> Report:
             charges = ledger.statement().charges
         damage = place.damage()
         lines = place.lines()
-    verdict = judged(customers.seen, lines, charges)
-    judge_purchases(verdict, operators.purchases, lines, charges)
-    judge_payouts(verdict, operators.payouts, charges)
+    verdict = judged(customers.seen, lines, charges, place.losses)
+    judge_purchases(verdict, operators.purchases, lines, charges, place.losses)
+    judge_payouts(verdict, operators.payouts, charges, place.losses)
+    judge_assemblies(verdict, operators.assemblies, lines)
     judge_exports(verdict, operators.exports, charges)
     judge_writers(verdict, scene.writers, stored_starts)
     verdict.lost += changed
-    fleet = scene.fleet
+    fleet, assemblies = scene.fleet, operators.assemblies
+    losses = Losses(
+        len(assemblies), place.losses.total(), lost_notes(assemblies), len(operators.freed)
+    )
     return Report(
         plan,
         time.monotonic() - began,
@@ -277,6 +314,7 @@ async def ran(plan: Plan, room: Path) -> Report:
         fleet.unasked,
         scene.writers,
         damage,
+        losses if plan.loses_writes else None,
     )
 
 
@@ -305,6 +343,9 @@ async def _lived(
         buying += [group.create_task(operators.buy()) for _ in range(OPERATORS)]
         if not plan.broken:  # whose workers serve one queue
             buying += [group.create_task(operators.export()) for _ in range(2 * OPERATORS)]
+        if plan.loses_writes:
+            buying += [group.create_task(operators.assemble()) for _ in range(3 * OPERATORS)]
+            group.create_task(operators.watch_parents(while_running=[*buying, *reviving]))
         async with asyncio.TaskGroup() as lanes:
             lanes.create_task(_broken(scene, plan, 0, until, diary))
             lanes.create_task(_broken(scene, plan, 1, until, diary))
@@ -313,28 +354,30 @@ async def _lived(
         changed = await customers.look_again()
         keeping.cancel()
     stored_starts = await _stored_starts(scene)
+    for assembly in operators.assemblies:
+        assembly.history = await _history(scene.door, assembly.workflow)
     await scene.door.close()
     return changed, stored_starts
 
 
-async def _stored_starts(scene: Scene) -> set[str]:
-    async def has_input(workflow: str) -> bool:
-        records = await scene.door.call(lambda durable: durable.checkpointer.load(workflow))
-        return keys.INPUT in records
+async def _history(door: Door, workflow: str) -> dict[str, object]:
+    return await door.call(lambda durable: durable.checkpointer.load(workflow))
 
+
+async def _stored_starts(scene: Scene) -> set[str]:
     started = [workflow for writer in scene.writers for workflow in writer.started]
-    return {workflow for workflow in started if await has_input(workflow)}
+    return {one for one in started if keys.INPUT in await _history(scene.door, one)}
 
 
 async def _broken(scene: Scene, plan: Plan, lane: int, until: float, diary: Diary) -> None:
-    """Inject the faults of a lane in turn until the time is over, each at least once."""
+    """Inject the faults of a lane in turn until the time is over, and the rounds are done."""
     faults = {
         name: fault
         for name, fault in faults_of(plan.store, plan.only)[lane].items()
         if name in plan.only
     }
     chance = Random(f"{plan.seed}/{lane}")
-    left = set(faults)
+    left = Counter(dict.fromkeys(faults, plan.rounds))
     while left or time.monotonic() < until:
         for name in chance.sample(sorted(faults), len(faults)):
             await asyncio.sleep(chance.uniform(0.1, 1.5))
@@ -349,7 +392,7 @@ async def _broken(scene: Scene, plan: Plan, lane: int, until: float, diary: Diar
                     await right(scene.place)
                 diary.note(f"{name} is over" if hit else f"{name} is over and hit nothing")
                 diary.struck[name] += hit
-                left.discard(name)
+                left -= Counter([name])
         if not faults:
             await asyncio.sleep(until - time.monotonic())
 

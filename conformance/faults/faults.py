@@ -9,6 +9,7 @@ import asyncio
 import os
 import signal
 import sqlite3
+import time
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from contextlib import closing
 from datetime import timedelta
@@ -197,6 +198,43 @@ async def vanish(scene: Scene, chance: Random) -> bool:
     return True
 
 
+async def promote_lagging(scene: Scene, chance: Random) -> bool:
+    """Kill the server for good, and have a replica take over that lacks its latest writes."""
+    place = scene.place
+    assert isinstance(place, ReplicatedPlace)
+    await asyncio.to_thread(place.prepare_replica)
+    await scene.fleet.busy(chance)
+    with scene.door.losing():
+        await asyncio.to_thread(place.fall_behind)
+        struck = await _ledger_grows(place, chance.uniform(0.1, 0.5))
+        await asyncio.to_thread(place.promote_lagging)
+    return struck
+
+
+async def snapshot(scene: Scene, chance: Random) -> bool:
+    """Kill the server, and have it start from a snapshot that lacks its latest writes."""
+    place = scene.place
+    assert isinstance(place, RedisPlace)
+    await scene.fleet.busy(chance)
+    with scene.door.losing():
+        saved = await asyncio.to_thread(place.take_snapshot)
+        struck = await _ledger_grows(place, chance.uniform(0.3, 1.5))
+        await asyncio.to_thread(place.restore, saved)
+    return struck
+
+
+async def _ledger_grows(place: ReplicatedPlace, seconds: float) -> bool:
+    """Wait for so long, and until a transactional step has committed. Say whether one has."""
+    before = len(await asyncio.to_thread(place.lines))
+    until = time.monotonic() + STRIKES
+    await asyncio.sleep(seconds)
+    while len(await asyncio.to_thread(place.lines)) == before:
+        if time.monotonic() > until:
+            return False
+        await asyncio.sleep(0.02)
+    return True
+
+
 async def hour(scene: Scene, chance: Random) -> bool:
     """Set the server's clock an hour forward for good, or back for some seconds.
 
@@ -336,6 +374,8 @@ SERVERS: Final[Mapping[str, Fault]] = {
 NODES: Final[Mapping[str, Fault]] = {"node-crash": node_crash, "node-hang": node_hang}
 SHARDS: Final[Mapping[str, Fault]] = {"move": move, "move-online": partial(move, blocking=False)}
 DISKS: Final[Mapping[str, Fault]] = {"disk": disk, "power": power}
+LOSSES: Final[Mapping[str, Fault]] = {"promote-lagging": promote_lagging, "snapshot": snapshot}
+ON_REQUEST: Final = frozenset({"takeover", "vanish", *LOSSES})
 
 
 def faults_of(
@@ -343,8 +383,12 @@ def faults_of(
 ) -> tuple[Mapping[str, Fault], Mapping[str, Fault]]:
     """Give what can break where a store is: the workers, and all the rest.
 
-    One of each breaks at a time. `takeover` has to be `named`: its command does not start beside a
-    store that is unavailable. So has `vanish`: its server would keep a failing disk in use.
+    One of each breaks at a time. Those `ON_REQUEST` have to be `named`. The command of `takeover`
+    does not start beside a store that is unavailable, the server of `vanish` would keep a failing
+    disk in use, and the `LOSSES` excuse some repeated steps.
+
+    Beside the `LOSSES`, clients of Redis do not wait for the replica. So `promote` and `vanish`
+    would lose writes too, and are left out.
 
     `fork` is among the rest, so that its children never meet an outage, and have to succeed.
     """
@@ -353,17 +397,18 @@ def faults_of(
     if store == "redis-cluster":  # clients learn the nodes' addresses, and would bypass a proxy
         return {**WORKERS, "clock": clock}, {**NODES, "fork": fork}
     own: dict[str, Mapping[str, Fault]] = {
-        "postgres": {"promote": promote},
+        "postgres": {"promote": promote, "vanish": vanish, "promote-lagging": promote_lagging},
         "pgbouncer": {},
         "citus": {**NODES, **SHARDS},
-        "redis": {"promote": promote, "memory": memory},
+        "redis": {"promote": promote, "memory": memory, "vanish": vanish, **LOSSES},
     }
-    on_request: dict[str, Fault] = {"takeover": takeover} if "takeover" in named else {}
-    if "vanish" in named and "promote" in own[store]:
-        own[store] = {**own[store], "vanish": vanish}
-    return {**WORKERS, "clock": clock, **on_request}, {
-        **SERVERS,
-        **DISKS,
-        **own[store],
-        "fork": fork,
-    }
+    left_out = ON_REQUEST.difference(named)
+    if store == "redis" and any(name in LOSSES for name in named):
+        left_out |= {"promote", "vanish"}
+    workers = {**WORKERS, "clock": clock, "takeover": takeover}
+    rest = {**SERVERS, **DISKS, **own[store], "fork": fork}
+    return _without(workers, left_out), _without(rest, left_out)
+
+
+def _without(faults: Mapping[str, Fault], names: Collection[str]) -> Mapping[str, Fault]:
+    return {name: fault for name, fault in faults.items() if name not in names}

@@ -3,33 +3,51 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Sequence
 from contextlib import suppress
 from datetime import timedelta
 from functools import partial
 from itertools import count
 from random import Random
-from typing import Final
+from typing import Final, cast
 
+from conformance.faults.assemblies import LAST_NOTE, PARTS, WORK, Assembly
 from conformance.faults.exports import QUEUES, Export
 from conformance.faults.payouts import Payout
 from conformance.faults.sagas import Purchase
 from conformance.faults.scene import Door
-from durable_core import Durable, Failed, Finished, NotAsked, cancel, result, revive, start
+from durable_console._service.reading.other_queues import make_due
+from durable_console._service.recovery.reuniting import reunite
+from durable_console._service.recovery.stuck_parents import PartedParent, search_store
+from durable_core import (
+    Durable,
+    Failed,
+    Finished,
+    NotAsked,
+    Store,
+    cancel,
+    result,
+    revive,
+    start,
+    status,
+)
 
 _LOOK: Final = timedelta(seconds=2)
 _HESITATIONS: Final = 0, 0, 0.1, 0.5  # seconds before a revival
 
 
 class Operators:
-    """They start one payout, purchase or export after the other, and stay with it until it ends.
+    """They start one workflow after the other, and stay with it until it ends.
 
-    They never wake a parent, so one that misses its child's end stays stuck.
+    Only `watch_parents` wakes a parent. Without it, one that misses its child's end stays stuck.
     """
 
     def __init__(self, door: Door, seed: int) -> None:
         self.payouts = list[Payout]()
         self.purchases = list[Purchase]()
         self.exports = list[Export]()
+        self.assemblies = list[Assembly]()
+        self.freed = set[str]()
         self.closed = False
         self._door, self._seed, self._numbers = door, seed, count(1)
 
@@ -105,6 +123,56 @@ class Operators:
             await self._door.call(partial(_wake, workflow))
         while export.ended is None:
             export.ended = await self._door.call(lambda store: result(store, workflow, wait=_LOOK))
+
+    async def assemble(self) -> None:
+        """Orders assemblies until the shop closes, and sees the last one through."""
+        while not self.closed:
+            assembly = Assembly(f"assembly/{self._seed}/{next(self._numbers)}")
+            self.assemblies.append(assembly)
+            await self._write_to(assembly)
+
+    async def _write_to(self, assembly: Assembly) -> None:
+        """Does not repeat a note that may be lost, so the next one can get its key."""
+        workflow = assembly.workflow
+        chance = Random(f"{workflow}/operator")
+        await self._door.call(lambda store: start(store, workflow))
+        await asyncio.sleep(chance.uniform(0.5, 1) * PARTS * WORK)
+        for number in range(chance.randint(0, 6)):
+            note = f"note {number}"
+            _, assembly.notes[note] = await self._door.risk(partial(_send, workflow, note))
+            await asyncio.sleep(chance.uniform(0.5, 1.5) * WORK)
+        assembly.is_cancelled = chance.random() < 0.2
+        if assembly.is_cancelled:
+            await self._door.call(partial(_cancel, workflow))
+        else:
+            await self._door.call(partial(_send, workflow, LAST_NOTE))
+            assembly.notes[LAST_NOTE] = True
+        while assembly.ended is None:
+            assembly.ended = await self._door.call(
+                lambda store: result(store, workflow, list[str], wait=_LOOK)
+            )
+
+    async def watch_parents(self, while_running: Sequence[asyncio.Task[None]]) -> None:
+        """Frees the parents whose child's start or report was lost."""
+        while not all(task.done() for task in while_running):
+            await asyncio.sleep(_LOOK.total_seconds())
+            self.freed.update(await self._door.call(free_parted_parents))
+
+
+async def free_parted_parents(durable: Durable[object]) -> list[str]:
+    """Does what `durable wake --start-children` does, for each that `durable doctor` names."""
+    store = cast("Store", durable)  # each of the places has a catalog
+    search = await search_store(store)
+    parted = [one for one in search.found if isinstance(one, PartedParent)]
+    for parent, children in parted:
+        if listed := await status(store, parent):
+            await reunite(store, listed, children, starts_unknown=True)
+            await make_due(store, listed)
+    return [one.parent for one in parted]
+
+
+async def _send(workflow: str, note: str, store: Durable[object]) -> None:
+    await store.deliver(workflow, note, once=note)
 
 
 async def _wake(workflow: str, store: Durable[object]) -> None:

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import json
+import shutil
 import sqlite3
 from abc import ABC, abstractmethod
+from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import ExitStack, closing
 from importlib.util import find_spec
@@ -28,6 +30,7 @@ from durable_conformance.servers import (
     redis,
     redis_cluster,
 )
+from durable_conformance.servers._server import wait_until
 
 TABLE: Final = "CREATE TABLE ledger (id {} PRIMARY KEY, name text, account text, cents integer)"
 # Co-located with the workflows. `id` orders the lines of one workflow.
@@ -37,6 +40,15 @@ CREATE INDEX ON ledger (workflow);
 SELECT create_distributed_table('ledger', 'workflow', colocate_with => 'workflow_checkpoint')
 """
 READ: Final = "SELECT name, account, cents FROM ledger ORDER BY id"
+ENDS_IN_SQL: Final = "SELECT workflow, count(*), max(at) FROM workflow_checkpoint GROUP BY workflow"
+ENDS_IN_LUA: Final = """
+local ends = {}
+for _, list in ipairs(redis.call('KEYS', '*}:l:*')) do
+  local last = redis.sha1hex(redis.call('LINDEX', list, -1))
+  table.insert(ends, {string.match(list, '}:l:(.*)$'), last})
+end
+return ends
+"""
 
 
 class Place(ABC):
@@ -52,6 +64,7 @@ class Place(ABC):
     def __init__(self, exits: ExitStack, room: Path, disk: Disk | None) -> None:
         self.disk, self._exits = disk, exits
         self._folder = None if disk is None else disk.folder
+        self.losses = Counter[str]()  # how often each workflow was set back
 
     def put_right(self) -> None:
         """Undo whatever a fault has done.
@@ -142,12 +155,14 @@ class ReplicatedPlace(ServerPlace):
     """A server whose replica can take over behind the same proxy."""
 
     _silent: Server | None = None
+    _ends_before_loss: Mapping[str, object] | None = None
 
     def promote(self, *, silently: bool = False) -> None:
         """Kill the server for good, or pause it, so that its connections stay open.
 
         Its replica, which has all that was acknowledged, takes over in `put_right`.
         """
+        self.prepare_replica()
         old = self._put_replica_first()
         if self._silent is not None:
             self._silent.remove()
@@ -156,6 +171,38 @@ class ReplicatedPlace(ServerPlace):
             old.pause()
         else:
             old.remove()
+
+    def promote_lagging(self) -> None:
+        """Kill the server for good. Its replica takes over with what it had at `fall_behind`."""
+        self._begin_loss()
+        self._put_replica_first().remove()
+
+    def _begin_loss(self) -> None:
+        """Turn clients away until `put_right`, and note how far each history has come."""
+        self.proxy.refuse()
+        self.proxy.cut()
+        self._ends_before_loss = self._ends()
+
+    def _end_loss(self) -> None:
+        if (before := self._ends_before_loss) is not None:
+            after = self._ends()
+            self.losses.update(
+                one for one in {*before, *after} if before.get(one) != after.get(one)
+            )
+            self._ends_before_loss = None
+        self.proxy.accept()
+
+    @abstractmethod
+    def _ends(self) -> Mapping[str, object]:
+        """Give a fingerprint of each history's end, as the first server has it."""
+
+    @abstractmethod
+    def prepare_replica(self) -> None:
+        """Have a replica that follows the server."""
+
+    @abstractmethod
+    def fall_behind(self) -> None:
+        """Have the replica get everything so far, and nothing more."""
 
     @abstractmethod
     def _put_replica_first(self) -> Server:
@@ -172,6 +219,7 @@ class ReplicatedPlace(ServerPlace):
             self._take_over()
             self.proxy.forward(first.url, cut=self._silent is None)
             self._reached = first
+        self._end_loss()
 
 
 class PostgresPlace(ReplicatedPlace):
@@ -192,11 +240,30 @@ class PostgresPlace(ReplicatedPlace):
     def lines(self) -> list[Line]:
         return _lines_in(self.server)
 
-    def _put_replica_first(self) -> Server:
-        standby = self._exits.enter_context(
+    def _ends(self) -> Mapping[str, object]:
+        return {str(workflow): end for workflow, *end in self.server.query(ENDS_IN_SQL)}
+
+    def prepare_replica(self) -> None:
+        self._standby = self._exits.enter_context(
             postgres_standby(self.server, folder=self._folder, env=self._env)
         )
-        old, self.server = self.server, standby
+
+    def fall_behind(self) -> None:
+        standby = self._standby
+        self._stop_waiting_for_standby()
+        ((flushed,),) = self.server.query("SELECT pg_current_wal_flush_lsn()")
+        has_all = f"SELECT pg_last_wal_replay_lsn() >= '{flushed}'"
+        wait_until(lambda: standby.query(has_all) == [["t"]], "the standby has everything")
+        standby.query("ALTER SYSTEM SET primary_conninfo = ''")
+        standby.query("SELECT pg_reload_conf()")
+        wait_until(lambda: not standby.query("SELECT 1 FROM pg_stat_wal_receiver"), "it is cut off")
+
+    def _stop_waiting_for_standby(self) -> None:
+        self.server.query("ALTER SYSTEM RESET synchronous_standby_names")
+        self.server.query("SELECT pg_reload_conf()")
+
+    def _put_replica_first(self) -> Server:
+        old, self.server = self.server, self._standby
         return old
 
     def _take_over(self) -> None:
@@ -206,8 +273,7 @@ class PostgresPlace(ReplicatedPlace):
     def put_right(self) -> None:
         super().put_right()
         # Where a standby was not finished, all commits would wait for it.
-        self.server.query("ALTER SYSTEM RESET synchronous_standby_names")
-        self.server.query("SELECT pg_reload_conf()")
+        self._stop_waiting_for_standby()
 
 
 class PgBouncerPlace(ServerPlace):
@@ -293,6 +359,37 @@ class RedisPlace(ReplicatedPlace):
 
     def lines(self) -> list[Line]:
         return list(_lines_on(self.server))
+
+    def _ends(self) -> Mapping[str, object]:
+        ends = map(_items, _items(self.server.call("EVAL", ENDS_IN_LUA, 0)))
+        return {_text(workflow): end for workflow, end in ends}
+
+    def prepare_replica(self) -> None:
+        """`put_right` has made one."""
+
+    def fall_behind(self) -> None:
+        replica = self.replica
+        assert replica is not None
+        wanted = int(self.server.info("replication")["master_repl_offset"])
+        wait_until(
+            lambda: int(replica.info("replication")["slave_repl_offset"]) >= wanted,
+            "the replica has everything",
+        )
+        replica.call("REPLICAOF", "NO", "ONE")
+
+    def take_snapshot(self) -> Path:
+        """Save the data, and give the file."""
+        _, folder = _items(self.server.call("CONFIG", "GET", "dir"))
+        self.server.call("SAVE")
+        return Path(_text(folder), "dump.rdb").rename(Path(_text(folder), "snapshot"))
+
+    def restore(self, snapshot: Path) -> None:
+        """Kill the server. It starts again in `put_right`, and has only the snapshot."""
+        self._begin_loss()
+        self.server.kill()
+        # With `appendonly`, Redis ignores dump.rdb, but reads a snapshot under the name below.
+        shutil.rmtree(snapshot.with_name("appendonlydir"), ignore_errors=True)
+        snapshot.rename(snapshot.with_name("appendonly.aof"))
 
     def _put_replica_first(self) -> Server:
         assert self.replica is not None

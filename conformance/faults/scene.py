@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import AsyncGenerator, Awaitable, Callable
-from contextlib import AsyncExitStack, asynccontextmanager
+from collections.abc import AsyncGenerator, Awaitable, Callable, Generator
+from contextlib import AsyncExitStack, asynccontextmanager, contextmanager
 from dataclasses import dataclass, field
 from typing import Final, TypeVar
 
@@ -32,6 +32,9 @@ class Door:
         self._place, self._broken, self._exits = place, broken, AsyncExitStack()
         self._opened = asyncio.Event()
         self._inside = 0
+        self._losses_begun = 0
+        self._is_safe = asyncio.Event()
+        self._is_safe.set()
 
     async def open(self) -> None:
         """Open the store."""
@@ -56,8 +59,26 @@ class Door:
         finally:
             await self.open()
 
+    @contextmanager
+    def losing(self) -> Generator[None]:
+        """Distrust the answers during a block, at whose end the server loses its latest writes."""
+        self._losses_begun += 1
+        self._is_safe.clear()
+        try:
+            yield
+        finally:
+            self._is_safe.set()
+
     async def call(self, what: Callable[[Durable[object]], Awaitable[T]]) -> T:
-        """Ask until there is an answer.
+        """Ask until there is an answer that no loss takes back."""
+        while True:
+            answer, is_safe = await self.risk(what)
+            if is_safe:
+                return answer
+            await self._is_safe.wait()
+
+    async def risk(self, what: Callable[[Durable[object]], Awaitable[T]]) -> tuple[T, bool]:
+        """Ask until there is an answer, and also say whether it is safe from a loss.
 
         Errors of the driver say that the store is away; those of the library are ours.
         """
@@ -66,8 +87,10 @@ class Door:
             async with asyncio.timeout(AWAY):  # it may have failed to open again
                 await self._opened.wait()
             self._inside += 1
+            was_safe, losses = self._is_safe.is_set(), self._losses_begun
             try:
-                return await what(self.durable)
+                answer = await what(self.durable)
+                return answer, was_safe and losses == self._losses_begun
             except DurableError:
                 raise
             except Exception:

@@ -22,6 +22,7 @@ from signal import SIGTERM
 from typing import TYPE_CHECKING, Final, TypeAlias, cast
 
 import durable_core
+from conformance.faults.assemblies import assemble
 from conformance.faults.broken import BROKEN
 from conformance.faults.exports import QUEUES, export_job
 from conformance.faults.forking import Start, fork_on_order, start_in
@@ -199,6 +200,7 @@ def functions_of(order: Order, durable: Durable[object]) -> Functions:
         **bodies.named(),
         **PayoutWorkflows(bank).named(),
         **sagas.named(),
+        "assembly": partial(assemble, move),
         "export": export_job(order.store, bank),
     }
 
