@@ -201,7 +201,7 @@ async def test_a_replica_that_is_not_promoted_yet_reports_no_loss(own_redis_repl
             address.forward(pair.replica.url)
 
             shipping = asyncio.create_task(store.checkpointer.record(holder, "ship", 1))
-            while not shipping.done() and "READONLY" not in str(pair.replica.info("errorstats")):  # noqa: ASYNC110
+            while not shipping.done() and "cmdstat_eval" not in pair.replica.info("commandstats"):  # noqa: ASYNC110
                 await asyncio.sleep(0.01)
             pair.link.thaw()
             await asyncio.to_thread(pair.wait_until_in_sync)
