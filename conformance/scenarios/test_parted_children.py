@@ -36,7 +36,7 @@ from durable_core import (
     status,
 )
 from durable_core.worker import _parent
-from durable_flow import SyncRun, job, workflow
+from durable_flow import BlockingClient, BlockingRun, workflow
 from durable_flow.fork import fork
 
 ORDER = "order/1"
@@ -58,12 +58,13 @@ class Shop:
 
     def define(self, function):
         self.functions[function.__name__] = function
+        return function
 
     async def order(self, run: Run, **options) -> object:
         try:
             return await run.child("ship", SHIPMENT, "piano", returns=object, **options)
         except StepFailed as failed:
-            return [failed.kind, failed.message, failed.details]
+            return [failed.kind, failed.message, failed.details_as(dict)]
 
     async def shipment(self, run: Run) -> object:
         if not await run.awaiting("go", bool):
@@ -143,13 +144,13 @@ async def test_the_parent_gets_the_result_and_the_child_does_not_run_again(shop)
 @pytest.mark.parametrize("most_lookups", [200, 0])
 async def test_the_parent_gets_a_failure_with_its_details(shop, is_lost, queue, most_lookups):
     shop.patch.setattr(parted_children, "_MOST_LOOKUPS", most_lookups)
-    shop.functions["order"] = lambda run: shop.order(run, queue=queue)
+    shop.functions["order"] = lambda run: shop.order(run, queue=queue or None)
     await shop.begin()
     if is_lost:
         with shop.losing_reports():
             await shop.go(succeeds=False)
     ended = await (shop.free() if is_lost else shop.go(succeeds=False))
-    assert ended == Finished(["Failed", "GiveUp: no lorry", {"code": 7}])
+    assert ended == Finished(["Failed", "no lorry", {"code": 7}])
 
 
 async def test_the_parent_learns_that_its_child_was_cancelled(shop):
@@ -201,7 +202,7 @@ async def test_a_cancelled_parent_cleans_up(shop, cleanup_fails, is_dropped):
 
 @pytest.mark.parametrize("queue", ["", "far"])
 async def test_the_child_starts_as_its_call_says(shop, queue):
-    options = {"queue": queue, "tags": {"customer": "42"}, "deadline": WEEK}
+    options = {"queue": queue or None, "tags": {"customer": "42"}, "deadline": WEEK}
     shop.functions["order"] = lambda run: shop.order(run, **options)
     await shop.begin()
     await shop.store.delete(SHIPMENT)
@@ -306,14 +307,14 @@ async def test_tools_cope_with_a_request_and_start_nothing(shop):
 
 @pytest.mark.parametrize("loss", ["start", "report"])
 @pytest.mark.parametrize("way", ["after Again", "def", "job", "beside a retry"])
-async def test_other_ways_to_have_a_child(shop, way, loss):
+async def test_other_ways_to_have_a_child(shop, tmp_path, way, loss):
     async def again(run):
         return await shop.order(run) if await run.input(object) else Again(True)
 
-    def plain(run: SyncRun) -> object:
+    def plain(run: BlockingRun) -> object:
         return run.child("ship", SHIPMENT, "piano", returns=object)
 
-    @job(name="shipment")
+    @BlockingClient(tmp_path / "unused.db").job(name="shipment")
     async def send(item: str) -> object:
         return await shop.do(item)
 
@@ -398,7 +399,7 @@ async def test_only_the_applications_codec_finds_and_frees_a_parent(tmp_path, mo
         await shop.settle()
         assert await store.checkpointer.load(ORDER) == before
         ended = await shop.free() or await shop.go(succeeds=False)
-        assert ended == Finished(["Failed", "GiveUp: no lorry", {"code": 7}])
+        assert ended == Finished(["Failed", "no lorry", {"code": 7}])
 
 
 # No false alarms

@@ -65,7 +65,7 @@ async def test_a_subscription_charges_each_month_once(shop):
     page.update(charge=charge_three_months, timedelta=lambda days: timedelta(0))
     workflows = [page["subscription"], other_work]
     async with shop.running(workflows) as (store, _):
-        await page["subscribe"](store, "ada")
+        await page["subscribe"](store, page["Contract"](uuid4(), "ada"))
     shop.back_up()
     async with shop.running(workflows) as (store, work):
         await other_work.start(store, 1, ahead=timedelta(hours=1))
@@ -78,12 +78,30 @@ async def test_a_subscription_charges_each_month_once(shop):
     assert (bank.requests, bank.effects) == (6, ["ada"] * 3)
 
 
+async def test_a_lost_subscription_that_is_repeated_with_its_contract_is_charged_once(shop):
+    page, bank = page_with_service("loops", "charge")
+    contract = page["Contract"](uuid4(), "ada")
+
+    async def subscribe():
+        async with shop.running([page["subscription"]]) as (store, work):
+            assert await page["subscribe"](store, contract) == "subscribed"
+            await work()
+
+    async with shop.running([other_work]) as (store, _):
+        await other_work.start(store, 1)
+    shop.back_up()
+    await subscribe()
+    shop.restore()
+    await subscribe()
+    assert (bank.requests, bank.effects) == (2, ["ada"])
+
+
 async def test_a_new_subscription_with_the_number_of_a_lost_one_is_charged(shop):
     page, bank = page_with_service("loops", "charge")
 
     async def subscribe_and_leave():
         async with shop.running([page["subscription"]]) as (store, work):
-            assert await page["subscribe"](store, "ada") == "subscribed"
+            assert await page["subscribe"](store, page["Contract"](uuid4(), "ada")) == "subscribed"
             await work()
             await page["unsubscribe"](store, "ada")
             await work()

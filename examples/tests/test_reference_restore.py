@@ -54,7 +54,7 @@ async def command(url, *words):
 
 
 async def free_parents(url):
-    """Is step 5. Returns the parents that `durable doctor` has named."""
+    """Is step 6. Returns the parents that `durable doctor` has named."""
     step = re.search(r"^5\. .*", PAGE.read_text(), re.MULTILINE)[0]
     assert all(f"`{one}`" in step for one in ("durable doctor", "durable wake ID"))
     report = await command(url, "doctor")
@@ -115,7 +115,7 @@ async def test_after_a_restore_each_order_is_charged_once(shared_postgres, skipp
         async with shop.running(workflows) as (store, work):
             if skipped != 3:
                 await requests_since_backup(store)
-            await work()  # step 4
+            await work()  # step 5
             await place(store, next_number(), "new")
             await work()
         assert await free_parents(shop.url) == []

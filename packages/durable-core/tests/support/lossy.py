@@ -6,7 +6,7 @@ from datetime import timedelta
 
 from durable_conformance.memory import MemoryCheckpointer, MemoryDurable
 from durable_core.backend.footing import Footings
-from durable_core.events import PassEnded
+from durable_core.events import ClaimLost, PassEnded
 
 
 class FootedCheckpointer(MemoryCheckpointer):
@@ -27,7 +27,8 @@ class FootedCheckpointer(MemoryCheckpointer):
 
     async def record(self, holder, key, value, /, *, took=None):
         footing = self.footings.of(holder)
-        if not footing.marks <= self.stamps(holder.workflow).items():
+        is_claimed = self.memory.see(holder.workflow).ledger.claim is not None
+        if is_claimed and not footing.marks <= self.stamps(holder.workflow).items():
             raise footing.lost(key)
         recorded = await super().record(holder, key, value, took=took)
         footing.found(key, self.stamps(holder.workflow)[key])
@@ -66,7 +67,7 @@ class LossyStore(MemoryDurable):
 
     def observe(self, event):
         self.events.append(event)
-        if isinstance(event, PassEnded):
+        if isinstance(event, ClaimLost | PassEnded):
             self._ended.release()
 
     async def give_turn(self):

@@ -330,3 +330,24 @@ async def test_a_new_workflow_with_the_same_id_and_input_does_not_get_the_result
         store.may_ask.set()
         await store.redeliver()
         assert await result(store, "report/1", wait=LONG) == Finished(2)
+
+
+async def test_a_step_whose_argument_was_lost_and_replaced_does_not_keep_its_result():
+    """RUN-WORK-OVERRUN: after a failover, the history has the same keys with another value."""
+    store, export = Store(), Export()
+
+    async def report(run: Run) -> int:
+        await run.awaiting("pages", int)
+        return await run.step("export", export.run)
+
+    await store.checkpointer.supply("report/1", "pages", 100)
+    async with exporting(store, export, report):
+        store.may_ask.clear()
+        await store.elapse(BUDGET)
+        await store.delete("report/1")
+        await store.checkpointer.supply("report/1", "pages", 7)
+        await start(store, "report/1", "May")
+        [_crashed] = await MemoryDurable(memory=store.memory).begin(timedelta(0), BUDGET)
+        store.may_ask.set()
+        await store.redeliver()
+        assert await result(store, "report/1", wait=LONG) == Finished(2)

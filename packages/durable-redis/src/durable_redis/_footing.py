@@ -34,10 +34,7 @@ async def write(
         raise footing.lost(key)
     accepted = parts(reply)
     if accepted[0] == _ADDED:
-        # This is `footing.wrote` with the time as the stamp. A token could be checked only by
-        # reading the record.
-        footing.marks.difference_update(named)
-        footing.loaded(key, text(accepted[1]))
+        footing.wrote(key, named, text(accepted[1]))  # a token could be checked only by a read
     elif accepted[0] == _FOUND:
         footing.found(key, text(accepted[1]))
     return accepted

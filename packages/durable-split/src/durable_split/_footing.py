@@ -16,9 +16,5 @@ async def check_footing(checkpointer: Checkpointer, holder: Pass, lease: timedel
         return
     footing = footings.of(holder)
     # Unlike `renew`, `extend` also works after the budget is spent.
-    if not footing.marks or await checkpointer.extend(holder, lease, lease):
-        return
-    # Either the claim or a record is gone, and `end` keeps the footing only in the second case.
-    footings.end(holder)
-    if footings.of(holder) is footing:
+    if footing.marks and not await checkpointer.extend(holder, lease, lease) and footing.is_lost:
         raise footing.lost()

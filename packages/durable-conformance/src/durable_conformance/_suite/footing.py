@@ -7,7 +7,6 @@ from contextlib import asynccontextmanager, suppress
 
 from durable_conformance._suite._common import (
     begun,
-    co_commits,
     interleaves,
     require,
     together,
@@ -100,7 +99,7 @@ async def the_run_does_not_end(bench: Bench) -> None:
     await _all_are_refused(bench, ENDS)
 
 
-@shows("CKP-FOOTING", when=co_commits)
+@shows("CKP-FOOTING")
 async def the_workflow_does_not_wait_or_fail(bench: Bench) -> None:
     """pause and fail are refused, or it would wait for what its history never got to."""
     await _all_are_refused(bench, WAITS)

@@ -46,6 +46,33 @@ async def test_a_workflow_goes_back_to_its_lost_step(store, caplog, parcels):
     assert reports(store, caplog) == ([ORDER], [ORDER])
 
 
+@pytest.mark.parametrize("moment", ["before the link", "after the link"])
+async def test_a_child_whose_start_meets_a_loss_runs(store, monkeypatch, moment):
+    load = store.checkpointer.load
+
+    async def load_and_fail_over(workflow, **options):
+        records = await load(workflow, **options)
+        if workflow == "shipment/1":
+            monkeypatch.undo()
+            store.go_back(ORDER, 1)
+            if moment == "after the link":
+                await store.delete(workflow)
+        return records
+
+    async def shipment(run: Run) -> str:
+        await run.sleep("pickup", timedelta(milliseconds=50))
+        return "shipped"
+
+    async def order(run: Run) -> str:
+        await run.now("checked")
+        return await run.child("ship", "shipment/1", returns=str)
+
+    monkeypatch.setattr(store.checkpointer, "load", load_and_fail_over)
+    await start(store, ORDER)
+    async with Worker(store).running([order, shipment]):
+        assert await result(store, ORDER, wait=timedelta(seconds=30)) == Finished("shipped")
+
+
 async def tab(run: Run) -> int:
     total, last = 0, None
     while True:
@@ -94,6 +121,22 @@ async def test_twin_a_cached_workflow_is_not_replayed_without_a_loss(store, capl
             await add(store, cents)
     assert await result(store, ORDER) == Finished(108)
     assert replays == [ORDER]
+    assert reports(store, caplog) == ([], [])
+
+
+async def test_twin_nor_is_a_deletion_as_the_workflow_wakes_a_loss(store, caplog, monkeypatch):
+    load = store.checkpointer.load
+
+    async def delete_and_load(workflow, **options):
+        await store.delete(ORDER)
+        return await load(workflow, **options)
+
+    await start(store, ORDER)
+    async with caching(store, tab):
+        await add(store, 100)
+        await send(store, ORDER, 7)
+        monkeypatch.setattr(store.checkpointer, "load", delete_and_load)
+        await store.give_turn()
     assert reports(store, caplog) == ([], [])
 
 

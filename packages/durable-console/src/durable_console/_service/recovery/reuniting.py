@@ -17,7 +17,7 @@ from durable_core.contract import Listed
 START_CHILDREN = "--start-children"
 MAY_RUN_AGAIN = "A child that has finished and passed its retention would then run again."
 
-_SHORTEST_RETENTION = timedelta(hours=1)  # that the manual allows for
+_SHORTEST_RETENTION = timedelta(hours=1)  # that is likely: only workers know the real one
 
 
 def describe(parent: str, parted: Sequence[PartedChild]) -> str:
@@ -92,9 +92,10 @@ async def _repeat_write(
             return f"its child {one.child} was retried or deleted just now: check again later"
         case Loss.CHILD | Loss.INPUT:
             await store.checkpointer.supply(parent, start_request_key(records, one.call), None)
-            return (
-                f"a worker of 0.13 or later will start its child {one.child}, whose start was lost"
-            )
+            said = f"a worker of 0.13 or later will start its child {one.child}"
+            if one.loss is Loss.INPUT:
+                return f"{said}, whose start was lost"
+            return f"{said}, which the store does not have. {MAY_RUN_AGAIN}"
         case Loss.LINK:
             life = records[keys.LIFE] if keys.LIFE in records else None  # noqa: SIM401 - no `get`
             link = history.parent_record(parent, one.call, life)

@@ -50,15 +50,14 @@ class Continuity:
                 return await self._has_same_id_on(footing, earlier)
             except Fenced:
                 is_intact = False
-        if not await self._has_same_id(holder, given):
-            return False  # a deletion or a restart also removes records
         if not is_intact:
-            self.report_loss(holder)
-        return is_intact
+            await self.report_loss(holder, given)
+        return is_intact and await self._has_same_id(holder, given)
 
-    def report_loss(self, holder: Pass) -> None:
-        """Reports that records of an earlier turn are lost."""
-        report_loss(self._records._observer, holder)
+    async def report_loss(self, holder: Pass, given: Mapping[str, object] | None) -> None:
+        """Reports that records are missing, unless a deletion or a restart has removed them."""
+        if await self._has_same_id(holder, given):
+            report_loss(self._records._observer, holder)
 
     async def _has_same_id_on(self, footing: Footing, earlier: Footing) -> bool:
         """Reads the id with the marks of the earlier turn. Raises: `Fenced` if one is gone."""

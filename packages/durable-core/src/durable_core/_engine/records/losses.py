@@ -6,11 +6,16 @@
 """
 
 # pyright: reportPrivateUsage=false
+from __future__ import annotations
+
 from functools import partial
+from typing import TYPE_CHECKING
 
 from durable_core.backend.footing import Footing, Footings, _log_loss
 from durable_core.contract import Pass
-from durable_core.events import Observer, WritesLost, notify
+
+if TYPE_CHECKING:
+    from durable_core.events import Observer
 
 
 def footing_of(checkpointer: object, holder: Pass) -> Footing | None:
@@ -28,5 +33,7 @@ def observe_losses(checkpointer: object, holder: Pass, observer: Observer) -> No
 
 def report_loss(observer: Observer | None, holder: Pass) -> None:
     """Logs a loss, and tells the observer."""
+    from durable_core.events import WritesLost, notify  # which `Run` does not load
+
     _log_loss(holder)
     notify(observer, WritesLost(holder.workflow, holder.token))
