@@ -9,7 +9,7 @@ before the type is checked, the shape says "any".
 
 import dataclasses
 import sys
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from datetime import datetime, timedelta
 from enum import Enum
 from inspect import getattr_static
@@ -69,6 +69,11 @@ class _Reader(NamedTuple):
     is_strict: bool
     outer: tuple[object, ...]
     depth: int  # how many more levels of classes are described
+    budget: Iterator[int]  # has an item for each part that may still be described
+
+
+class TooManyParts(Exception):
+    """A shape has more parts than its caller can use."""
 
 
 _SCALARS: dict[object, str] = {
@@ -82,12 +87,17 @@ _LIMITS = ("ge", "gt", "le", "lt", "min_length", "max_length")
 _CHANGES_TEXT = ("coerce_numbers_to_str", "str_strip_whitespace")
 
 
-def shape_of(annotation: object, depth: int) -> Shape:
-    """Returns the shape of a type, with classes described down to `depth` levels."""
-    return _shape(annotation, _Reader("", True, (), depth))
+def shape_of(annotation: object, depth: int, most_parts: int = sys.maxsize) -> Shape:
+    """Returns the shape of a type, with classes described down to `depth` levels.
+
+    Raises: `TooManyParts`. Each level of a recursive union multiplies them.
+    """
+    return _shape(annotation, _Reader("", True, (), depth, iter(range(most_parts))))
 
 
 def _shape(declared: object, reader: _Reader, given_metadata: Iterable[object] = ()) -> Shape:
+    if next(reader.budget, None) is None:
+        raise TooManyParts
     if declared in reader.outer:
         return {"type": "any"}
     if hints.is_alias(declared):

@@ -18,6 +18,7 @@ from durable_core._values.readers import OrNone, field_types, form_of, is_type
 
 _Schema: TypeAlias = Mapping[str, object]  # a part of pydantic's core schema
 _Seen: TypeAlias = tuple[object, ...]  # the types around a part: a class may contain itself
+_Found: TypeAlias = list[tuple[object, str]]  # types, which may have no hash, and their obstacles
 
 _OF_JSON = (str, int, float, bool, type(None), list, dict)
 
@@ -26,16 +27,30 @@ def check_storable(parse: object) -> None:
     """Raises `Misconfigured`, naming the field, if a parser is a type that no record can have."""
     if isinstance(parse, OrNone) or not is_type(parse):
         return
-    if obstacle := _obstacle(parse):
+    if obstacle := _obstacle_of_whole(parse):
         raise Misconfigured(f"no value of {hints.name_of(parse)} can be stored: {obstacle}")
 
 
 @classes.cached_by_annotation
-def _obstacle(declared: object, seen: _Seen = ()) -> str:
-    """Returns why no value of a type can be stored, or `""`."""
-    if declared in seen or len(seen) > hints.DEEPEST_TYPE:
+def _obstacle_of_whole(declared: object) -> str:
+    return _obstacle(declared, [], 0)
+
+
+def _obstacle(declared: object, found: _Found, depth: int) -> str:
+    """Returns why no value of a type can be stored, or `""`. It looks into each type once."""
+    for known, obstacle in found:
+        if known == declared:
+            return obstacle
+    if depth > hints.DEEPEST_TYPE:
         return ""
-    seen = (*seen, declared)
+    index = len(found)
+    found.append((declared, ""))  # for the parts of a class that contains itself
+    obstacle = _look_into(declared, found, depth + 1)
+    found[index] = declared, obstacle
+    return obstacle
+
+
+def _look_into(declared: object, found: _Found, depth: int) -> str:
     try:
         annotation = hints.unwrap(declared)
         form_of(declared if is_type(declared) else object)
@@ -43,10 +58,10 @@ def _obstacle(declared: object, seen: _Seen = ()) -> str:
         return str(refused)
     kind, parts = hints.class_of(annotation), get_args(annotation)
     if hints.is_union(annotation):
-        obstacles = [_obstacle(member, seen) for member in parts]
+        obstacles = [_obstacle(member, found, depth) for member in parts]
         return obstacles[0] if all(obstacles) else ""
     if kind is tuple and Ellipsis not in parts:
-        return _first(_obstacle(part, seen) for part in parts)
+        return _first(_obstacle(part, found, depth) for part in parts)
     if classes.is_model(kind):
         if _has_own_methods(kind):
             return ""
@@ -55,7 +70,7 @@ def _obstacle(declared: object, seen: _Seen = ()) -> str:
         return _in_struct(annotation)
     fields = field_types(annotation, _required_fields(kind))
     in_fields = _first(
-        _within(kind.__name__, name, _obstacle(part, seen)) for name, part in fields.items()
+        _within(kind.__name__, name, _obstacle(part, found, depth)) for name, part in fields.items()
     )
     return in_fields or _in_constructor(kind, fields)
 

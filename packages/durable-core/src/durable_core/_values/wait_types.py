@@ -14,11 +14,12 @@ from durable_core._values.classes import cached_by_annotation
 from durable_core._values.hints import is_union, name_of, unwrap
 from durable_core._values.plain_form import plain
 from durable_core._values.readers import OrNone, declared_type, form_of
-from durable_core._values.shapes import Shape, is_closed_enum, shape_of
+from durable_core._values.shapes import Shape, TooManyParts, is_closed_enum, shape_of
 
 _SHAPE = "shape:"
 _DEEPEST = 4  # levels of classes
 _LONGEST = 8_000  # characters of a shape: it is stored with each waiting workflow
+_MOST_PARTS = _LONGEST // 8  # a part has at least the 14 characters of {"type":"any"}
 _PLAIN_TYPES = ("str", "int", "float", "bool", "list", "dict")
 
 
@@ -34,7 +35,10 @@ def type_stored(parse: object) -> str:
 def _type(declared: object, is_optional: bool) -> str:
     plain_types = "" if is_optional else _plain_types(declared)
     for depth in range(_DEEPEST, 0, -1):
-        shape = shape_of(declared, depth)
+        try:
+            shape = shape_of(declared, depth, _MOST_PARTS)
+        except TooManyParts:
+            continue
         if is_optional:
             shape = Shape(type="union", parts=[shape, Shape(type="null")])
         if _takes_anything(shape) or (plain_types and not _has_details(shape)):
