@@ -10,6 +10,7 @@ from types import NoneType
 from typing import TYPE_CHECKING, Literal, TypeAlias, cast, get_args, get_origin
 
 from durable_core._values.classes import (
+    add_part_annotations,
     annotation_of,
     cached_by_class,
     fields_of,
@@ -17,7 +18,6 @@ from durable_core._values.classes import (
     is_named_tuple,
     is_root_model,
     is_typed_dict,
-    part_annotations,
     pydantic_fields,
 )
 from durable_core._values.hints import class_of, members_of, unwrap, written_annotations
@@ -139,7 +139,10 @@ def renamed(annotations: Sequence[object], stored: object) -> object:
 
 
 def _parts(members: Sequence[object], place: object) -> list[object]:
-    return [part for member in members for part in part_annotations(member, place)]
+    found: list[object] = []
+    for member in members:
+        add_part_annotations(found, member, place)
+    return found
 
 
 def _distance(kind: type[object], stored: Mapping[object, object]) -> int:

@@ -163,26 +163,29 @@ def annotation_of(kind: type[object], name: str) -> object:
     )
 
 
-def part_annotations(annotation: object, place: object) -> list[object]:
-    """Returns what a container's annotation may declare for the index or key `place`."""
-    found: list[object] = []
+def add_part_annotations(found: list[object], annotation: object, place: object) -> None:
+    """Adds what a container's annotation may declare for the index or key `place`.
+
+    Nothing is added twice, or the list would double with each level of a recursive union.
+    """
     for member in members_of(annotation):
         kind, arguments = class_of(member), get_args(member)
         if is_named_tuple(kind) or is_typed_dict(kind):
             names = dict[object, str](enumerate(getattr(kind, "_fields", ())))
-            found.append(
-                substitute(
-                    field_annotation(kind, names.get(place, str(place))), type_arguments(member)
-                )
-            )
+            field = field_annotation(kind, names.get(place, str(place)))
+            part = substitute(field, type_arguments(member))
         elif kind is tuple and arguments and arguments[-1] is not Ellipsis:
-            found += arguments[place : place + 1] if isinstance(place, int) else ()
+            if not (isinstance(place, int) and 0 <= place < len(arguments)):
+                continue
+            part = arguments[place]
         elif arguments and fields_of(kind) is None and kind is not object:
-            found.append(arguments[-1] if issubclass(kind, Mapping) else arguments[0])
+            part = arguments[-1] if issubclass(kind, Mapping) else arguments[0]
         elif kind is object:
-            # what is inside `Any` or a type variable is as undeclared as the whole
-            found.append(member)
-    return found
+            part = member  # what is inside `Any` or a type variable is as undeclared as the whole
+        else:
+            continue
+        if part not in found:
+            found.append(part)
 
 
 def set_field(instance: object, name: str, value: object) -> None:

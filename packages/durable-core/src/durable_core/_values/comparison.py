@@ -6,7 +6,6 @@ as a list.
 """
 
 from collections.abc import Collection, Mapping
-from contextlib import suppress
 from datetime import datetime, time, timezone
 from enum import Enum
 from typing import TYPE_CHECKING, NamedTuple, TypeVar, cast
@@ -15,13 +14,13 @@ from durable_core._exceptions import NotEncodable
 from durable_core._log import log
 from durable_core._values.classes import (
     SCALARS,
+    add_part_annotations,
     annotation_of,
     fields_of,
     is_mapping,
     is_model,
     is_sequence,
     is_set,
-    part_annotations,
     real_class,
 )
 from durable_core._values.hints import class_of, members_of
@@ -69,6 +68,7 @@ class Comparison:
         self.all_set: list[Path] = []  # models that have lost which fields were unset
         self.has_iterator = False  # then encoding the value has used it up
         self._compared: dict[int, object] = {}  # what was read, by the id of each instance
+        self._annotations: dict[int, tuple[Path, list[object]]] = {}  # by the id of each path
 
     def check(self, given: object, read: object, path: Path) -> None:
         """Compares the whole value. Raises: `Changed`."""
@@ -227,15 +227,18 @@ class Comparison:
         """
         if path.outer is None:
             return [self._declared]
-        with suppress(NameError):  # only the frame that defined the class knows the name
-            if path.owner is not None:
-                return [annotation_of(path.owner, str(path.name))]
-            return [
-                part
-                for outer in self.annotations_at(path.outer)
-                for part in part_annotations(outer, path.name)
-            ]
-        return []
+        if id(path) not in self._annotations:
+            found: list[object] = []
+            try:
+                if path.owner is not None:
+                    found.append(annotation_of(path.owner, str(path.name)))
+                else:
+                    for outer in self.annotations_at(path.outer):
+                        add_part_annotations(found, outer, path.name)
+            except NameError:  # only the frame that defined the class knows the name
+                found.clear()
+            self._annotations[id(path)] = path, found
+        return self._annotations[id(path)][1]
 
 
 def difference_from_record(

@@ -64,6 +64,10 @@ def has_declared_form(annotation: object) -> bool:
     return is_such_class or declared_keys(annotation) is not None
 
 
+class UnsortedSet(list[object]):
+    """The items of a set, which are to be sorted by `rank_in_set` once they are in plain form."""
+
+
 def rank_in_set(item: object) -> tuple[float, str]:
     """Returns the sort key of the plain form of an item, which is the same in every process."""
     if isinstance(item, (int, float)):
