@@ -22,7 +22,7 @@ from special_classes import SPECIAL_CLASSES
 from durable_core import JsonCodec, NotEncodable, NotParsed, TooLarge, _log, codec
 from durable_core._engine.records.results import Planned, record_result
 from durable_core._operations.store_calls import as_stored
-from durable_core._values import conversions, models, plans, readers
+from durable_core._values import conversions, models, plans, unions
 from durable_core._values.plans import comes_back, planned_form, planned_list
 from durable_core._values.small import Inexact
 from durable_core.backend.sizes import SizeLimits
@@ -172,8 +172,8 @@ def general_path():
         mock.patch.object(plans, "_plan_of", no_plan),
         mock.patch.object(codec, "small_copy", no_copy),
         mock.patch.object(models, "_validator_of_list", no_plan),
-        mock.patch.object(readers._Union, "_is_planned", property(lambda _: False)),
-        mock.patch.object(readers._Union, "_closest_by_fields", property(lambda _: {})),
+        mock.patch.object(unions.UnionReader, "_is_planned", property(lambda _: False)),
+        mock.patch.object(unions.UnionReader, "_closest_by_fields", property(lambda _: {})),
     ):
         yield
 

@@ -13,7 +13,8 @@
 | `classes` | one view of pydantic models, dataclasses and msgspec structs |
 | `subclasses` | turns a subclass of a supported type into that type |
 | `dumps` | the plain form of what pydantic and msgspec write |
-| `readers`, `models`, `aliases` | build a value of a declared type from its plain form |
+| `readers`, `forms`, `models`, `aliases` | build a value of a declared type from its plain form |
+| `unions`, `searches` | choose the member of a union that reads a value |
 | `rows` | what a table class of SQLModel does not do itself |
 | `rounding` | finds integers that a `float` cannot hold |
 | `storable` | finds the types of which no value can be stored |

@@ -5,7 +5,7 @@ Clauses: [RUN-PARSE-QUIET]
 """
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from typing import TYPE_CHECKING, cast
 
 from durable_core._introspection.tracebacks import entry_into_application
@@ -19,6 +19,7 @@ _HIDDEN = "<value>"
 _QUOTED = re.compile(r"""(?<!\w)(['"`])(.+?)\1(?!\w)""")
 _SHORT = 4  # a shorter value is hidden only where it is a whole word, and no index in a path
 _MOST_ERRORS = 5
+_LONGEST_REASONS = 2_000  # characters for the members of a union
 _STAND_INS = (ValueError, TypeError, KeyError, AssertionError)
 
 
@@ -35,6 +36,26 @@ def explain(error: Exception, stored: object) -> str:
     else:
         reason = redacted(error, stored).removeprefix("ValueError: ") + _raised_in(error)
     return f"at {path_of(error)}: {reason}" if path_of(error) else reason
+
+
+def explain_all(errors: Iterable[Exception], stored: object) -> str:
+    """Returns why each member of a union has refused a value.
+
+    A reason may hold those of a union inside, so the text could double with each level. If it gets
+    long, the longest reason stays, which leads furthest into the value, and others as they fit.
+    """
+    reasons = dict.fromkeys(explain(error, stored) for error in errors)
+    longest = max(reasons, key=len)
+    room = _LONGEST_REASONS - len(longest)
+    shown: list[str] = []
+    for reason in reasons:
+        if reason is longest:
+            shown.append(reason)
+        elif len(reason) <= room:
+            shown.append(reason)
+            room -= len(reason)
+    text = "; ".join(shown)
+    return text if len(shown) == len(reasons) else f"{text.removesuffix('; ...')}; ..."
 
 
 def _raised_in(error: object) -> str:
