@@ -39,12 +39,12 @@ from dataclasses import asdict, dataclass
 from enum import IntEnum
 
 import durable_core
-from conformance.benchmarks.growth import backlogs, beside, plans, postgres_load
+from conformance.benchmarks.growth import backlogs, beside, plans, postgres_load, trees
 from conformance.benchmarks.growth.bench import Bench
 from conformance.benchmarks.growth.shapes import SHAPES
 from durable_conformance import servers
 
-MORE_SHAPES = (backlogs, beside, plans, postgres_load)  # importing them adds to `SHAPES`
+MORE_SHAPES = (backlogs, beside, plans, postgres_load, trees)  # importing them adds to `SHAPES`
 MOST = 15
 MOST_BESIDE = 2
 FLOOR_BESIDE = 10
