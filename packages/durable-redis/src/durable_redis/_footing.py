@@ -6,6 +6,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable, Sequence
+from itertools import starmap
 
 from durable_core.backend.footing import Footing
 from durable_core.errors import Fenced
@@ -20,7 +21,7 @@ _ADDED, _FOUND = 1, 2
 
 def encoded(marks: Iterable[tuple[str, str]]) -> str:
     """Returns the last argument of a script that checks marks."""
-    return "".join([f"{key}\0{time}\0" for key, time in marks])
+    return "".join(starmap("{}\0{}\0".format, marks))
 
 
 async def write(

@@ -517,13 +517,16 @@ def _primaries_of(client: Client, background: Background) -> Primaries:
     return OneServer(client)
 
 
-async def _send(connection: SharedConnection, data: bytes, name: str) -> Reply:
+def _send(connection: SharedConnection, data: bytes, name: str) -> Awaitable[Reply]:
     answer = connection.send(data)
+    return _await_or_withdraw(connection, answer) if name in _UNFENCED else answer
+
+
+async def _await_or_withdraw(connection: SharedConnection, answer: asyncio.Future[Reply]) -> Reply:
     try:
         return await answer
     except asyncio.CancelledError:
-        if name in _UNFENCED:
-            connection.withdraw(answer)
+        connection.withdraw(answer)
         raise
 
 
