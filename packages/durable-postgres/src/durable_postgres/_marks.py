@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Iterable
+from itertools import starmap
 from json.encoder import encode_basestring_ascii as as_json_string
 
 from durable_core.backend.footing import Footing
@@ -19,7 +20,8 @@ LOST = "DU012"
 
 def marks_as_json(marks: Iterable[tuple[str, str]]) -> str:
     """Returns the argument `marks` of the functions."""
-    return "[" + ",".join([as_json_string(f"{stamp} {key}") for key, stamp in marks]) + "]"
+    texts = starmap("{1} {0}".format, marks)  # the stamp, and then the key
+    return "[" + ",".join(map(as_json_string, texts)) + "]"
 
 
 def note_found(footing: Footing, key: str, stored: str) -> None:
