@@ -56,6 +56,24 @@ async def beside_tasks(bench: Bench, n: int) -> None:
         ended.set()
 
 
+@shape(50, is_beside=True)
+async def beside_children(bench: Bench, n: int) -> None:
+    """Children one after the other, of a parent whose first N children have ended."""
+    count = n + _WORKFLOWS + 1  # the last one keeps the parent's end out of the measurement
+
+    async def parent(run: Run) -> object:
+        for number in range(count):
+            await run.child(f"child {number}", bench.id(quick, number), number, returns=int)
+        return count
+
+    async with bench.working(parent, quick):
+        await bench.start(parent)
+        await bench.until("finish", n)
+        with bench.measuring():
+            await bench.until("finish", n + _WORKFLOWS)
+        await bench.expect(parent, count)
+
+
 @shape(100, is_beside=True)
 async def beside_cached(bench: Bench, n: int) -> None:
     """The same, beside N cached workflows."""
