@@ -200,25 +200,28 @@ def restart(tx: Tx, workflow: str, token: int, value: Stored, life: Stored, afte
         if tx.execute(_sql.BEGAN_BY, (workflow,)).fetchone() != (token,):
             raise Fenced(workflow, token, INPUT)
         return  # this restart was already applied
-    staying = tx.execute(_sql.STAYING, (workflow, after)).fetchall()
-    clear(tx, workflow, after)
-    for key, message, at, once in staying:
-        tx.execute(_sql.RECORD, (workflow, key, message, at, None, None, None, once))
+    _remember_senders(tx, workflow, after)
+    tx.execute(_sql.DISCARD_FOR_RESTART, (workflow, after))
+    tx.execute(_sql.RENUMBER, (workflow,))
     write(tx, workflow, INPUT, value, claim)
     write(tx, workflow, LIFE, life, claim)
     _claims.released(tx, workflow, claim, PassReport())
 
 
-def clear(tx: Tx, workflow: str, last_read: str | None = None) -> None:
-    """Removes the records for a new iteration. [DUR-RESTART-ONCE] [CKP-APPEND-ABOVE]
+def clear(tx: Tx, workflow: str) -> None:
+    """Removes all records for a new run."""
+    _remember_senders(tx, workflow, last_message(tx, workflow))
+    tx.execute(_sql.DISCARD, (workflow,))
 
-    It remembers the senders' ids of the messages up to `last_read`, or of all.
+
+def _remember_senders(tx: Tx, workflow: str, last: str) -> None:
+    """Remembers the senders' ids of the messages up to `last`, and the highest key of the inbox.
+
+    Clauses: [DUR-RESTART-ONCE] [CKP-APPEND-ABOVE]
     """
-    last = last_message(tx, workflow) if last_read is None else last_read
     tx.execute(_sql.FORGET_SENT, (workflow, tx.now - _REMEMBERED))
     tx.execute(_sql.SENT, (tx.now, workflow, last))
     tx.execute(_sql.LAST_GONE, (workflow,))
-    tx.execute(_sql.DISCARD, (workflow,))
 
 
 def discard(tx: Tx, workflow: str) -> int:
