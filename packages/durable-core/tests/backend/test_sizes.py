@@ -14,6 +14,7 @@ import durable_core
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable
 from durable_core import (
+    Again,
     Cancelled,
     Failed,
     Finished,
@@ -28,6 +29,7 @@ from durable_core import (
     revive,
     send,
     set_limits,
+    signal,
     start,
 )
 from durable_core.backend import sizes
@@ -178,6 +180,38 @@ async def test_a_history_at_its_limit_begins_no_step():
     failed = await ended(limited(records=4), body)
     assert "'step 3' of workflow 'w/1'" in failed.reason
     assert effect.runs == 3
+
+
+async def test_unread_messages_and_signals_do_not_count_as_records():
+    """RUN-SIZE"""
+    store = limited(records=10)
+
+    async def body(run):
+        total = await run.input(int)
+        for message in await run.pending("next", int, after=None, limit=3):
+            total += await run.step(f"add {message.key}", same, message.value, returns=int)
+        return total if total == 30 else Again(total)
+
+    await start(store, "w/1", 0)
+    for number in range(30):
+        await send(store, "w/1", 1)
+        await signal(store, "w/1", "later", number, once=f"signal {number}")
+    await Worker(store).settle(body)
+    assert await result(store, "w/1") == Finished(30)
+
+
+async def test_messages_that_were_read_count_as_records():
+    store = limited(records=10)
+
+    async def body(run):
+        await run.receive("all", int, after=None)
+        await run.step("next", same, 1, returns=int)
+
+    await start(store, "w/1")
+    for number in range(10):
+        await send(store, "w/1", number)
+    await Worker(store).settle(body)
+    assert "'next' of workflow 'w/1'" in (await result(store, "w/1")).reason
 
 
 async def test_a_full_inbox_takes_messages_again_once_they_are_read():
