@@ -26,6 +26,25 @@ def _(real, window, step, names, items, at_once):
     real(window, step, names, items, len(items))
 
 
+BACKLOGS = "durable_core.worker._backlogs"
+
+
+@breaks("RUN-BACKLOG", f"{BACKLOGS}:Backlogs.keep", "no message is kept")
+def _(real, *arguments):
+    return None
+
+
+@breaks("RUN-BACKLOG", f"{BACKLOGS}:Backlogs.expire", "messages are kept for ever")
+def _(real, *arguments):
+    return None
+
+
+@breaks("RUN-BACKLOG-FRESH", f"{BACKLOGS}:_load_behind", "any iteration will do")
+async def _(real, entry, checkpointer, workflow):
+    life = (await checkpointer.load(workflow)).get("life:")
+    return await real(type(entry)(entry.backlog, life, entry.expires), checkpointer, workflow)
+
+
 KEEPING = "durable_core._engine.passes.keeping:Keeping"
 
 

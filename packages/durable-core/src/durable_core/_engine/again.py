@@ -16,6 +16,10 @@ class Again(Value, Generic[T_co]):
     An iteration that runs again after a restore gets new keys from `run.idempotency_key`. So make
     the key of a payment from your own data, as in `f"charge {contract.id} {month}"`.
 
+    Each restart costs the store as much as all unread messages, because it renumbers them. The
+    worker keeps them in memory, but another worker that takes the next iteration has to load them
+    all. So if thousands of messages can pile up, read them in batches, as with `limit=100`.
+
     Example:
         ```python
         async def count(run: Run) -> Again[int]:
