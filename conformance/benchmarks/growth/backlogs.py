@@ -7,7 +7,7 @@ from redis.asyncio import Redis
 
 from conformance.benchmarks.growth.bench import Bench, call_for_each
 from conformance.benchmarks.growth.shapes import quick, same, shape
-from durable_core import Run, Worker, delete, start, start_many
+from durable_core import Again, Run, Worker, delete, send, start, start_many
 from durable_core.contract import Queues, Slot, WaitList
 from durable_flow.limit import Limit
 
@@ -57,6 +57,30 @@ async def beside_rate(bench: Bench, n: int) -> None:
     await call_for_each(take, n)
     with bench.measuring():
         await bench.run_alone(body, _WORKFLOWS)
+
+
+@shape(300, is_beside=True)
+async def beside_unread(bench: Bench, n: int) -> None:
+    """Iterations that read one message and return `Again`, before N unread messages."""
+    is_warm, has_ended = asyncio.Event(), asyncio.Event()
+
+    async def body(run: Run) -> object:
+        number = await run.input(int)
+        if number == 2:  # the worker has loaded the messages twice, and keeps them from now on
+            is_warm.set()
+        if number == _WORKFLOWS:
+            has_ended.set()
+            return None
+        await run.receive("next", int, after=None, limit=1)
+        return Again(number + 1)
+
+    await bench.start(body)
+    await call_for_each(lambda number: send(bench.store, bench.id(body), number), n + _WORKFLOWS)
+    async with bench.working(body):
+        await is_warm.wait()
+        with bench.measuring():
+            await has_ended.wait()
+    bench.measured["cpu"] = 0  # it includes SQLite, and each store renumbers the unread messages
 
 
 async def commands_of_server(bench: Bench) -> int:
