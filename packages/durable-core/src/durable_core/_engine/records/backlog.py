@@ -14,6 +14,7 @@ from itertools import islice, takewhile
 from typing import Self
 
 from durable_core import keys
+from durable_core._engine.records.memory import memory_of
 from durable_core.backend import sizes
 from durable_core.history.signals import is_signal
 
@@ -37,7 +38,7 @@ class Backlog:
     @property
     def size(self) -> int:
         """An estimate of the bytes that the records take in memory."""
-        return sizes.memory_of(len(self.records), self.value_bytes)
+        return memory_of(len(self.records), self.value_bytes)
 
     def extended(self, following: Mapping[str, object]) -> Self:
         """Returns the backlog with those of the next records that the restart has kept too."""
