@@ -125,3 +125,8 @@ def _(real, batch):
 def _(real, batch):
     head, *others = real(batch)
     return [head | batch.settings, *others]
+
+
+@breaks("RUN-ASK", "durable_core.client._message:_recorded_reply", "retention loses a reply")
+async def _(*_):
+    return None
