@@ -118,3 +118,18 @@ def _(*_):
 @breaks("RUN-SAGA-PAST", f"{FINISHING}._warn_if_cut_short", "the rest is skipped in silence")
 def _(*_):
     pass
+
+
+@breaks("RUN-SAGA-GROUP", "durable_flow._saga.groups:is_only_wrapped", "any group undoes")
+def _(*_):
+    return True
+
+
+@breaks("RUN-SAGA-GROUP", "durable_flow._saga.groups:is_only_wrapped", "no group undoes")
+def _(*_):
+    return False
+
+
+@breaks("RUN-SAGA-GROUP", "durable_flow._saga.groups:warn_of_group", "nothing says why")
+def _(*_):
+    pass
