@@ -2,7 +2,8 @@
 
 from contextlib import nullcontext, suppress
 from dataclasses import dataclass
-from datetime import timedelta
+from datetime import datetime, timedelta
+from decimal import Decimal
 
 import pytest
 from asgiref.sync import async_to_sync
@@ -12,7 +13,7 @@ from django.utils import translation
 from django.utils.functional import SimpleLazyObject
 from django.utils.safestring import mark_safe
 from django.utils.translation import gettext_lazy
-from ledger.jobs import write, write_later, write_once
+from ledger.jobs import write, write_and_give_up, write_form, write_later, write_once
 from ledger.models import Entry
 
 from durable_core import Finished, Retry, start
@@ -25,7 +26,7 @@ from durable_flow.jobs import eager
 from durable_flow.limit import Limit
 from durable_flow.store import current_store
 
-JOBS = (write, write_later, write_once)
+JOBS = (write, write_later, write_once, write_form, write_and_give_up)
 
 
 def texts():
@@ -60,6 +61,30 @@ def test_a_job_is_part_of_the_open_transaction(work):
     write.options(key=1).delay("same key")
     work()
     assert texts() == ["kept", "same key"]
+
+
+def test_free_form_arguments_keep_their_types(work):
+    line = {"price": Decimal("9.90"), 7: datetime(2027, 1, 1)}
+    lazy = {gettext_lazy("unit"): [gettext_lazy("cup"), mark_safe("<b>")]}
+    with transaction.atomic():
+        write_form.delay(line)
+        async_to_sync(write_form.adelay)(lazy)
+    work()
+    assert texts() == [repr(line), repr({"unit": ["cup", "<b>"]})]
+
+
+def test_free_form_arguments_take_no_model_and_evaluate_no_lazy_object(work):
+    with pytest.raises(NotEncodable, match="pass its primary key"):
+        write_form.delay({"entry": Entry.objects.create(text="a")})
+    with pytest.raises(NotEncodable, match="SimpleLazyObject"):
+        write_form.delay({"user": SimpleLazyObject(pytest.fail)})
+
+
+def test_giving_up_inside_a_group_rolls_back_and_is_the_failure_of_the_handle(work):
+    with suppress(ExceptionGroup):
+        write_and_give_up.options(key=1).delay()
+    work()
+    assert (write_and_give_up.handle(1).failure().message, texts()) == ("closed", [])
 
 
 def test_an_async_job_uses_the_orm_and_enqueues(work):

@@ -5,7 +5,7 @@ from uuid import uuid4
 
 from django.db import transaction
 
-from durable_core import Retry
+from durable_core import GiveUp, Retry
 from durable_flow.django import atomic, job
 from ledger.models import Entry
 
@@ -29,6 +29,19 @@ def write_once(text: str, *, fail=False):
     if fail:
         raise LookupError(text)
     return entry
+
+
+@job(free_form=True)
+@atomic
+def write_form(form: dict):
+    Entry.objects.create(text=repr(form))
+
+
+@job(retry=Retry.forever())
+@atomic
+def write_and_give_up():
+    Entry.objects.create(text="rolled back")
+    raise ExceptionGroup("tasks", [GiveUp("closed")])
 
 
 def _die_once(marker: str) -> None:
