@@ -3,16 +3,20 @@
 from __future__ import annotations
 
 import asyncio
+import inspect
+from collections.abc import Awaitable, Callable
 
+from asgiref.sync import async_to_sync
 from django.conf import settings
 from django.core.exceptions import PermissionDenied
 from django.db import connections, transaction
-from django.http import HttpRequest, HttpResponse, HttpResponseRedirect
+from django.http import Http404, HttpRequest, HttpResponse, HttpResponseRedirect
 from django.urls import NoReverseMatch, URLPattern, re_path, reverse
 from django.views.decorators.csrf import csrf_exempt
 from starlette.types import ASGIApp, Message, Scope
 
 from durable_console._web import console
+from durable_console._web.admission import check_admit, is_yes, log_failure
 from durable_core import Store
 from durable_core.errors import Misconfigured
 from durable_flow.django import client
@@ -26,8 +30,9 @@ def console_urls(
     may_write: bool = False,
     permission: str | None = None,
     write_permission: str | None = None,
+    admit: Callable[[HttpRequest], bool | Awaitable[bool]] | None = None,
 ) -> list[URLPattern]:
-    """Returns the URL patterns of the web console, for active staff users only.
+    """Returns the URL patterns of the web console, by default for active staff users only.
 
     Args:
         name: The store's display name.
@@ -35,6 +40,9 @@ def console_urls(
             log names the user.
         permission: What staff need to open the console at all, as "app_label.codename".
         write_permission: What they also need for `may_write`. Without it they can only read.
+        admit: A function that gets each request, and returns `True` to let it in. **It replaces the
+            check for an active staff user,** but not the permissions. Any other result, or an
+            exception, refuses the request.
 
     Returns:
         URL patterns for `include`.
@@ -42,14 +50,14 @@ def console_urls(
     Raises:
         Misconfigured: A permission is not of the form "app_label.codename", or `write_permission`
             is given without `may_write`.
+        TypeError: `admit` is not a function.
 
     Example:
         ```python
         urlpatterns = [path("durable/", include(console_urls(may_write=True)))]
         ```
     """
-    from django.contrib.auth.views import redirect_to_login  # which needs the apps loaded
-
+    check_admit(admit)
     _check_permission(permission)
     _check_permission(write_permission)
     if write_permission is not None and not may_write:
@@ -64,13 +72,10 @@ def console_urls(
 
     @csrf_exempt  # the console refuses forms from other sites itself
     def view(request: HttpRequest, page: str) -> HttpResponse:
-        user = request.user
-        if not user.is_authenticated:
-            return redirect_to_login(request.get_full_path(), _login_url())
-        if not (user.is_active and getattr(user, "is_staff", False)):
-            raise PermissionDenied
-        if not _has_permission(user, permission):
-            raise PermissionDenied
+        is_admitted = _is_staff(request) if admit is None else _ask(admit, request)
+        user = getattr(request, "user", None)  # with `admit`, a project may have no users
+        if not (is_admitted and _has_permission(user, permission)):
+            return _refuse(request)
         writes = may_write and _has_permission(user, write_permission)
         scope = _scope_of(request, page)
         body = request.body
@@ -79,6 +84,34 @@ def console_urls(
     for alias in connections:  # on SQLite, the request's transaction would lock the store out
         transaction.non_atomic_requests(using=alias)(view)
     return [re_path(r"^(?P<page>[^/]*)\Z", view, name="durable-console")]
+
+
+def _is_staff(request: HttpRequest) -> bool:
+    user = request.user
+    return bool(user.is_authenticated and user.is_active and getattr(user, "is_staff", False))
+
+
+def _ask(admit: Callable[[HttpRequest], object], request: HttpRequest) -> bool:
+    async def awaited(answer: Awaitable[object]) -> object:
+        return await answer
+
+    try:
+        answer = admit(request)
+        return is_yes(async_to_sync(awaited)(answer) if inspect.isawaitable(answer) else answer)
+    except (PermissionDenied, Http404):
+        raise
+    except Exception:
+        log_failure()
+        raise PermissionDenied from None
+
+
+def _refuse(request: HttpRequest) -> HttpResponse:
+    """Leads an anonymous visitor to the login page. Raises: `PermissionDenied` for others."""
+    if not hasattr(request, "user") or request.user.is_authenticated:
+        raise PermissionDenied
+    from django.contrib.auth.views import redirect_to_login  # which needs the apps loaded
+
+    return redirect_to_login(request.get_full_path(), _login_url())
 
 
 def _check_permission(permission: object) -> None:
@@ -118,7 +151,7 @@ def _scope_of(request: HttpRequest, page: str) -> Scope:
             (name.encode("latin-1"), value.encode("latin-1")) for name, value in headers.items()
         ],
         "client": (request.META.get("REMOTE_ADDR", ""), 0),
-        "user": request.user.get_username(),
+        "user": (request.user.get_username() or None) if hasattr(request, "user") else None,
     }
 
 

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import logging
+import re
 import secrets
 import socket
-from urllib.parse import urlsplit
 
 import click
 
@@ -70,12 +70,9 @@ async def serve(
     is_local = host in _LOCAL
     token = None if is_local else secrets.token_urlsafe(16)
     described = await store.describe()
-    parts = urlsplit(url and urls.normalize(url))
-    database = parts.path.rpartition("/")[2]
-    name = parts.hostname if database.isdigit() else database
     app = console(
         store,
-        name=name or described.product,
+        name=_name_in(url) or described.product,
         product=f"{described.product} {described.version}",
         may_write=may_write,
         hosts=LOCAL if is_local else frozenset(),
@@ -95,6 +92,17 @@ async def serve(
             click.launch(address)
         server = uvicorn.Server(uvicorn.Config(app, log_level="warning", lifespan="off"))
         await server.serve(sockets=[listening])
+
+
+def _name_in(url: str) -> str:
+    """Returns the name of a URL's file or database, or else of its host, and never of its login."""
+    _, _, rest = (url and urls.normalize(url)).partition("://")
+    address, _, query = rest.partition("?")
+    if "@" in query:  # either a part of the password, or the end of the login
+        return ""
+    hosts, _, path = address.rpartition("@")[2].partition("/")
+    database = path.rpartition("/")[2]
+    return re.sub(r":\d+$", "", hosts) if database.isdigit() else database
 
 
 def _listen(host: str, port: int) -> socket.socket:

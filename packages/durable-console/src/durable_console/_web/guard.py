@@ -1,4 +1,4 @@
-"""Access control: by host name and by token, and no form from another site."""
+"""Access control: by host name, token and `admit`, and no form from another site."""
 
 from __future__ import annotations
 
@@ -7,11 +7,13 @@ import secrets
 from collections.abc import Mapping
 from urllib.parse import quote, urlencode, urlsplit
 
+from starlette.exceptions import HTTPException
 from starlette.requests import Request
 from starlette.responses import PlainTextResponse, RedirectResponse, Response
 from starlette.types import ASGIApp, Receive, Scope, Send
 
 from durable_console._service.text import formatting
+from durable_console._web.admission import Admit, check_admit, is_admitted
 
 LOCAL = frozenset({"127.0.0.1", "localhost", "[::1]"})
 HEADERS: Mapping[str, str] = {
@@ -35,7 +37,10 @@ class Guard:
     rebinding). A browser would then treat the console as a part of that site.
     """
 
-    def __init__(self, inner: ASGIApp, hosts: frozenset[str], token: str | None) -> None:
+    def __init__(
+        self, inner: ASGIApp, hosts: frozenset[str], token: str | None, admit: Admit | None = None
+    ) -> None:
+        check_admit(admit)
         if token is not None and not token.strip():
             raise ValueError(
                 "the console's token is empty, and would allow anyone access: pass a secret, or "
@@ -44,13 +49,24 @@ class Guard:
         self._inner = inner
         self._hosts = hosts
         self._token = token
+        self._admit = admit
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Passes the request on, or refuses it."""
-        if scope["type"] == "http" and (refused := self._intercept(Request(scope))) is not None:
-            await refused(scope, receive, send)
-        else:
-            await self._inner(scope, receive, send)
+        refused = None
+        if scope["type"] == "http":
+            request = Request(scope)
+            refused = self._intercept(request) or await self._ask_application(request)
+        await (refused or self._inner)(scope, receive, send)
+
+    async def _ask_application(self, request: Request) -> Response | None:
+        try:
+            if self._admit is None or await is_admitted(self._admit, request):
+                return None
+        except HTTPException as raised:  # it may ask for a password, or lead to the login page
+            headers = {**HEADERS, **(raised.headers or {})}
+            return PlainTextResponse(str(raised.detail), raised.status_code, headers)
+        return _refusal("You may not use this console: its `admit` did not return True.", 403)
 
     def _intercept(self, request: Request) -> Response | None:
         host = request.headers.get("host", "")

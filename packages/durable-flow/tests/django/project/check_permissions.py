@@ -14,7 +14,23 @@ pytestmark = [pytest.mark.django_db(transaction=True), pytest.mark.urls(__name__
 guarded = console_urls(
     permission="auth.view_group", may_write=True, write_permission="auth.change_group"
 )
-urlpatterns = [path("durable/", include(guarded))]
+
+
+def is_operator(request):
+    return request.headers["x-role"] == "operator"
+
+
+async def is_operator_later(request):
+    return is_operator(request)
+
+
+urlpatterns = [
+    path("durable/", include(guarded)),
+    path("plain/", include(console_urls(admit=is_operator))),
+    path("async/", include(console_urls(admit=is_operator_later))),
+    path("truthy/", include(console_urls(admit=lambda request: request.user))),
+    path("both/", include(console_urls(admit=is_operator, permission="auth.view_group"))),
+]
 
 
 def test_staff_need_the_permissions(django_user_model):
@@ -46,6 +62,27 @@ def test_staff_need_the_permissions(django_user_model):
     assert client.status("book/1") is None
     grant("view_group")
     assert read_and_delete() == (200, 403)
+
+
+@pytest.mark.parametrize("mount", ["plain", "async"])
+def test_a_function_decides_in_place_of_the_check_for_staff(django_user_model, caplog, mount):
+    def status_for(browser, **headers):
+        return browser.get(f"/{mount}/list", headers=headers).status_code
+
+    visitor, staff = Client(), Client()
+    staff.force_login(django_user_model.objects.create_user("ada", is_staff=True))
+    assert status_for(visitor, x_role="operator") == 200
+    assert status_for(visitor, x_role="customer") == 302
+    assert status_for(staff, x_role="customer") == 403
+    assert status_for(staff) == 403
+    assert "admit has raised an exception" in caplog.text
+
+
+@pytest.mark.parametrize("mount", ["truthy", "both"])
+def test_a_truthy_answer_or_a_missing_permission_refuses(django_user_model, mount):
+    staff = Client()
+    staff.force_login(django_user_model.objects.create_user("ada", is_staff=True))
+    assert staff.get(f"/{mount}/list", headers={"x-role": "operator"}).status_code == 403
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,55 @@
+"""Asks the application's `admit` function about a request. Whatever goes wrong is a refusal."""
+
+from __future__ import annotations
+
+import inspect
+import logging
+from collections.abc import Awaitable, Callable
+from typing import TypeAlias
+
+from starlette.concurrency import run_in_threadpool
+from starlette.exceptions import HTTPException
+from starlette.requests import Request
+
+Admit: TypeAlias = Callable[[Request], bool | Awaitable[bool]]
+
+_log = logging.getLogger("durable_console")
+
+
+def check_admit(admit: object) -> None:
+    """Raises `TypeError` unless the argument is a function or `None`."""
+    if admit is not None and not callable(admit):
+        raise TypeError(
+            "admit must be a function that takes the request and returns True or False, and not "
+            f"a {type(admit).__name__}"
+        )
+
+
+async def is_admitted(admit: Admit, request: Request) -> bool:
+    """Runs a plain function in a thread. Raises: the function's `HTTPException`."""
+    try:
+        if inspect.iscoroutinefunction(admit):
+            answer: object = admit(request)
+        else:
+            answer = await run_in_threadpool(admit, request)
+        return is_yes(await answer if inspect.isawaitable(answer) else answer)
+    except HTTPException:
+        raise
+    except Exception:
+        log_failure()
+        return False
+
+
+def is_yes(answer: object) -> bool:
+    """Only `True` admits: a redirect to the login page, or an anonymous user, is truthy too."""
+    if answer and answer is not True:
+        _log.error(
+            "the console has refused a request: admit must return True or False, and not a %s",
+            type(answer).__name__,
+        )
+    return answer is True
+
+
+def log_failure() -> None:
+    """Logs the exception that is being handled."""
+    _log.exception("the console has refused a request, because admit has raised an exception")
