@@ -106,7 +106,7 @@ def test_another_name_is_refused(shop):
     refused = shop.command("cancel", "order/1", "--give-up", "ship", "--yes")
     assert refused.exit_code == 1
     assert "order/1 does not wait for 'ship'" in refused.output
-    assert "waits for the cleanup step '<ship>'" in refused.output
+    assert "would wait for '<ship>'" in refused.output
 
 
 def test_the_page_gives_it_up(shop):

@@ -68,6 +68,16 @@ async def advice(shop, side):
     return commands_in(shown)
 
 
+@pytest.mark.parametrize("which", ["checkout/1", "--all"])
+async def test_a_misspelt_step_to_give_up_is_refused(outage, which):
+    Checkout(outage, "ship")
+    await outage.fail("checkout/1")
+    before = dict(await outage.store.checkpointer.load("checkout/1"))
+    refusal = await outage.cli(f"cancel {which} --give-up shipp --yes", exit_code=1)
+    assert "its cancellation would wait for 'ship'" in refusal
+    assert await outage.store.checkpointer.load("checkout/1") == before
+
+
 @pytest.mark.parametrize(("choice", "done"), [(0, ["charge", "refund"]), (1, COMPLETE)])
 async def test_a_repaired_run_before_that_point_is_undone_or_completed(outage, choice, done):
     checkout = Checkout(outage, bug="before")

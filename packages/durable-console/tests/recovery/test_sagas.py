@@ -296,6 +296,25 @@ async def test_giving_up_an_undo_without_its_prefix_is_refused(outage, which):
     assert outage.done == ["charge", "release"]
 
 
+async def test_an_undo_that_was_given_up_is_listed(outage):
+    await fail_at_the_refund(outage)
+    await outage.do("cancel checkout/1 --give-up 'undo: refund' --yes")
+    to_do = "Do by hand: 'undo: refund' of checkout/1"
+    assert to_do in await outage.cli("list")
+    assert any(to_do in finding.said for finding in await examined(outage.store))
+
+
+@pytest.mark.parametrize("which", ["checkout/1", "--all"])
+async def test_a_name_that_resembles_that_of_a_shielded_step_gets_a_warning(outage, which):
+    async def checkout(run):
+        await asyncio.shield(ship(outage, retry=FOREVER)(run))
+
+    outage.functions["checkout"] = checkout
+    await outage.fail("checkout/1")
+    said = await outage.cli(f"cancel {which} --give-up shipp --dry-run")
+    assert "is 'ship', and not 'shipp'" in said
+
+
 async def test_twin_a_step_with_the_name_of_its_undo_can_be_given_up(outage):
     async def checkout(run):
         async with Saga(run) as saga:

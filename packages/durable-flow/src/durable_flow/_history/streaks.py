@@ -4,7 +4,7 @@ from collections.abc import Iterator, Mapping
 from datetime import datetime, timedelta
 from typing import NamedTuple
 
-from durable_core import Retry, keys
+from durable_core import NotParsed, Retry, keys
 from durable_core._flow import load_at_least
 from durable_core.contract import Checkpointer, Listed, Written
 from durable_core.history import read_attempt
@@ -51,9 +51,12 @@ def estimate_pass_streak(one: Listed) -> timedelta:
 
 async def read_step_streak(checkpointer: Checkpointer, one: Listed) -> timedelta:
     """Returns the longest streak of a step that is still retried. Raises: `NotParsed`."""
-    if one.records > _MOST_RECORDS:
-        return await _read_ends_of_streak(checkpointer, one)
-    return await _read_whole_streak(checkpointer, one)
+    try:
+        if one.records > _MOST_RECORDS:
+            return await _read_ends_of_streak(checkpointer, one)
+        return await _read_whole_streak(checkpointer, one)
+    except (ValueError, TypeError) as error:  # another codec has decoded a record as something else
+        raise NotParsed(one.workflow, keys.AGAIN, "", "it is not an attempt") from error
 
 
 async def _read_whole_streak(checkpointer: Checkpointer, one: Listed) -> timedelta:
