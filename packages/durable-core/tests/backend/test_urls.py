@@ -25,6 +25,8 @@ def at_home(tmp_path, monkeypatch):
         ("PostgreSQL+AsyncPG://h/db\r\n", "postgresql://h/db"),
         (" 'postgres://h/db' ", "postgres://h/db"),
         ("REDIS+Cluster://h", "redis+cluster://h"),
+        ("postgis://h/db", "postgresql://h/db"),
+        ("valkeys+cluster://h", "rediss+cluster://h"),
         ("redis+unix:///run/redis.sock", "unix:///run/redis.sock"),
         ('"sqlite+aiosqlite:///Shop.db"', "sqlite:///Shop.db"),
         ("sqlite:///shop.db ", "sqlite:///shop.db"),

@@ -29,6 +29,8 @@ _ALIASES = {
     "sqlite+aiosqlite": "sqlite",
     "sqlite+pysqlite": "sqlite",
     "redis+unix": "unix",
+    "postgis": "postgresql",
+    **{scheme.replace("redis", "valkey"): scheme for scheme in STORES if "redis" in scheme},
 }
 _SQLITE = "sqlite:///"
 _DATABASE_SUFFIXES = (".db", ".db3", ".sqlite", ".sqlite3")
@@ -65,7 +67,8 @@ def normalize(url: StoreUrl, /) -> str:
 
     The function removes surrounding whitespace and quotation marks, and SQLAlchemy's driver suffix.
     The function also writes the scheme in lower case, expands `~`, and turns a path into an
-    `sqlite:///` URL. The URL of a third-party store is only trimmed. No file is created.
+    `sqlite:///` URL. `postgis://` becomes `postgresql://`, and `valkey://` becomes `redis://`. The
+    URL of a third-party store is only trimmed. No file is created.
 
     Args:
         url: A URL, also as an object of pydantic or SQLAlchemy, or the path of an SQLite file.
