@@ -19,6 +19,8 @@ NOW = datetime(2026, 12, 17, 15, 30, tzinfo=BERLIN)  # a Thursday
         (90, ["1h30m", "1H 30M", "1.5 h", " 90min\n", "1 hour and 30 minutes", "1:30:00", "PT90M"]),
         (30 * 1440, ["30d", "30D", "30 days", "1 month", "a month", "P1M", "4w, 2d"]),
         (6, ["6m", "360\N{NO-BREAK SPACE}s"]),
+        (365 * 1440 + 6, ["1y 6min", "P1YT6M", "1y6m0s"]),
+        (36 * 60, ["P1DT12H", "1.5d", "P1.5D"]),
         (0, ["0", "0s"]),
     ],
 )
@@ -30,6 +32,9 @@ def test_spellings_of_a_duration(minutes, spellings):
     ("text", "cause"),
     [
         ("6M", "minutes or months"),
+        ("1Y6M", "minutes or months"),
+        ("1 year, 6m", "minutes or months"),
+        ("1h.30m", "not a duration"),
         ("30", "no unit"),
         ("1,5h", "comma"),
         ("1:30", "hours or with minutes"),
@@ -78,6 +83,10 @@ def test_a_time_ahead(text):
         ("14:00 CST", "abbreviations"),
         ("6M", "minutes or months"),
         ("14", "no unit"),
+        ("1Y6M ago", "minutes or months"),
+        ("2027-02-01 14.30", "as 14:30"),
+        ("2027-02-01T14:30.5", "as 14:30"),
+        ("2027-03-01+02:00", "or in an offset"),
         *(
             (text, "not a time")
             for text in (
@@ -88,6 +97,11 @@ def test_a_time_ahead(text):
                 "Mon 17 Dec 2026",
                 "9:00 Mars/Base",
                 "9999y",
+                "14:00 America/Indiana",
+                "2027-02-01 09:00-17:00",
+                "2027-02-01 09-10",
+                "2027-02-01 14:30:15:25",
+                "2midnight",
             )
         ),
     ],
@@ -133,6 +147,10 @@ def test_spellings_of_an_answer(text, wanted, meant):
         ("{1: 2}", object, "not valid JSON"),
         ("{**x}", object, "not valid JSON"),
         ("", object, "not JSON"),
+        ("-True", int, "not a number"),
+        ('{"a": 1, "a": 2}', object, "two values"),
+        ("@order.json", object, "cat order.json"),
+        ("-", object, "standard input"),
     ],
 )
 def test_an_unclear_answer_is_refused_with_the_cause(text, wanted, cause):

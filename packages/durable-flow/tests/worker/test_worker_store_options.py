@@ -1,5 +1,7 @@
 """How the worker command reads the values of `--option`."""
 
+import pytest
+
 from durable_flow.worker._arguments import parse_option
 
 
@@ -9,7 +11,8 @@ def test_names_stay_text_even_if_they_look_like_numbers():
     assert dict(map(parse_option, typed)) == expected
 
 
-def test_foreign_keys_takes_the_words_of_python_and_sqlite():
+@pytest.mark.parametrize("name", ["create", "foreign_keys", "stream"])
+def test_a_switch_takes_the_words_of_python_and_sqlite(name):
     typed = "true", "True", "ON", "yes", "false", "False", "off", "No", "maybe"
-    read = [parse_option(f"foreign_keys={word}")[1] for word in typed]
+    read = [parse_option(f"{name}={word}")[1] for word in typed]
     assert read == [True] * 4 + [False] * 4 + ["maybe"]

@@ -3,7 +3,7 @@
 import os
 import pkgutil
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import timedelta
 from pathlib import Path
 from typing import cast
@@ -44,7 +44,7 @@ class Configuration:
     """The `DURABLE` setting. With a `url` the store is not in Django's database."""
 
     alias: str
-    url: str | None
+    url: str | None = field(repr=False)
     options: Mapping[str, object]
     is_eager: bool
     call_timeout: timedelta | None

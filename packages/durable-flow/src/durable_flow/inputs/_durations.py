@@ -7,6 +7,8 @@ seconds without a warning, and a duration here decides which workflows are delet
 import re
 from datetime import timedelta
 
+from durable_flow.inputs._lengths import check_length
+
 _DAY = timedelta(days=1)
 _SPELLINGS = {
     timedelta(milliseconds=1): "ms msec msecs millisecond milliseconds",
@@ -21,7 +23,9 @@ _SPELLINGS = {
 _UNITS = {name: unit for unit, names in _SPELLINGS.items() for name in names.split()}
 
 _NUMBER = r"\d+(?:\.\d+)?|\.\d+"
-_PART = re.compile(rf"({_NUMBER})\s*([a-z]+)(?:[\s,]*and\s+|[\s,]*)", re.I)
+# The point in `1h.30m` begins no fraction.
+_PART = re.compile(rf"({_NUMBER})\s*([a-z]+)(?!\.)(?:[\s,]*and\s+|[\s,]*)", re.I)
+_M_AFTER_YEARS = re.compile(rf"(?:{_NUMBER})\s*y[a-z]*[\s,]*(?:and\s+)?({_NUMBER})\s*m[\s,]*", re.I)
 _CLOCK = re.compile(r"(\d+):([0-5]\d):([0-5]\d(?:\.\d+)?)")
 _ISO_8601 = re.compile(r"P((?:[\d.]+[YMWD])*)(?:T((?:[\d.]+[HMS])+))?", re.I)
 
@@ -36,13 +40,15 @@ def parse_duration(text: str, /) -> timedelta:
     `m` is a minute. A month (`mo`) has 30 days, and a year 365.
 
     Args:
-        text: Numbers with units, the largest unit first, in any letter case.
+        text: Numbers with units, the largest unit first, in any letter case. At most 200
+            characters.
 
     Returns:
         The duration, which is not negative.
 
     Raises:
-        ValueError: The text is not a duration, or is ambiguous, such as `6M`, `1,5h` or `30`.
+        ValueError: The text is not a duration, or is ambiguous, such as `6M`, `1Y6M`, `1,5h` or
+            `30`.
 
     Example:
         ```python
@@ -50,6 +56,7 @@ def parse_duration(text: str, /) -> timedelta:
         ```
     """
     typed = text.strip()
+    check_length(typed, "a duration")
     _refuse_ambiguous(typed)
     try:
         return _add_parts(_as_parts(typed))
@@ -65,6 +72,8 @@ def _refuse_ambiguous(typed: str) -> None:
     if re.fullmatch(rf"(?:{_NUMBER})\s*M", typed):
         number = typed.removesuffix("M").strip()
         advice = f"M may be minutes or months: write {number}min or {number}mo"
+    elif after_years := _M_AFTER_YEARS.fullmatch(typed):
+        advice = f"M may be minutes or months: write {after_years[1]}min or {after_years[1]}mo"
     elif re.fullmatch(_NUMBER, typed) and float(typed):
         advice = f"it has no unit: write {typed}s, {typed}min, {typed}h or {typed}d"
     elif re.fullmatch(r"\d+,\d+\s*[a-zA-Z]+", typed):
@@ -84,7 +93,7 @@ def _as_parts(typed: str) -> str:
         return "{}h{}m{}s".format(*clock.groups())
     if iso := _ISO_8601.fullmatch(typed):
         days, time = iso.groups("")
-        return days.lower().replace("m", "mo") + time
+        return re.sub(r"(?<=[a-z])(?=\.)", " ", days.lower().replace("m", "mo") + time.lower())
     return re.sub(r"^(?:an?|one)\s+", "1 ", typed, flags=re.I)
 
 

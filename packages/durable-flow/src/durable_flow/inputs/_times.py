@@ -10,12 +10,30 @@ from datetime import UTC, date, datetime, time, timedelta, tzinfo
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
 from durable_flow.inputs._durations import Ambiguous, parse_duration
+from durable_flow.inputs._lengths import check_length
 
 _DAY = timedelta(days=1)
 _NAMED_DAYS = {"yesterday": -_DAY, "today": timedelta(0), "tomorrow": _DAY}
 _WEEKDAYS = ("monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday")
 _DATE_FORMATS = ("%Y-%m-%d", "%Y/%m/%d", "%Y.%m.%d", "%d %b %Y", "%d %B %Y", "%b %d %Y", "%B %d %Y")
-_ZONE = re.compile(r"\s*(UTC|GMT|(?<=\d)Z|(?<=\s)[+-]\d\d:?\d\d|(?<=\s)[A-Z]+/[\w/+-]+)$", re.I)
+_OFFSET_HOURS = r"[+-](?:0\d|1[0-4])"  # no zone is further from UTC, so `9:00-17:00` has no offset
+_ZONE = re.compile(
+    rf"\s*(UTC|GMT|(?<=\d)Z|(?<=\s){_OFFSET_HOURS}:?[0-5]\d|(?<=\s)[A-Z]+/[\w/+-]+)$", re.I
+)
+# `fromisoformat` takes any character after the date, skips some before an offset, and reads the
+# `.30` of `14.30` as a fraction of a second.
+_ISO_8601 = re.compile(
+    rf"""
+    (?: \d{{4}}-\d\d-\d\d | \d{{8}} | \d{{4}}-?W\d\d(?:-?\d)? )
+    (?:
+        [T\ _/,:@] (?!\d\d-\d\d$)  # `14-10` may be ten past two
+        \d\d (?: :?\d\d (?: :?\d\d (?:[.,]\d+)? )? )?
+        (?: \ ? (?: Z | {_OFFSET_HOURS} (?::?[0-5]\d){{0,2}} ) )?
+    )?
+    """,
+    re.VERBOSE,
+)
+_NAMED_CLOCKS = {"noon": "12:00", "midnight": "0:00"}
 _CLOCK = re.compile(
     r"(?:^|\s)(?:at )?(?P<hour>\d{1,2})(?::(?P<minute>\d\d)(?::(?P<second>\d\d(?:\.\d+)?))?)?"
     r" ?(?:(?P<half>[ap])\.?m\.?)?$"
@@ -28,10 +46,10 @@ def parse_time(
     """Reads a time such as `14:00`, `2pm`, `yesterday`, `monday 9am`, `2026-12-01` or `2h ago`.
 
     A day without a time of day means the start of the day. A zone may follow: `UTC`, `+02:00` or
-    `Europe/Berlin`.
+    `Europe/Berlin`. `00:30:00` is half past midnight: for the duration, write `30min`.
 
     Args:
-        text: The user's input.
+        text: The user's input, of at most 200 characters.
         now: The current time, with a zone.
         zone: The zone of a time that names none. By default, that of this machine.
         future: Whether a bare duration, time of day or weekday lies ahead. By default `2h` is two
@@ -41,7 +59,8 @@ def parse_time(
         A time with a zone.
 
     Raises:
-        ValueError: The text is not a time, or is ambiguous, such as `01/02/2026` or `14:00 CST`.
+        ValueError: The text is not a time, or is ambiguous, such as `01/02/2026`, `14:00 CST` or
+            `2026-12-01 14.30`.
 
     Example:
         ```python
@@ -49,6 +68,7 @@ def parse_time(
         ```
     """
     typed = " ".join(text.split())
+    check_length(typed, "a time")
     try:
         return (
             _read_iso(typed, zone)
@@ -57,13 +77,15 @@ def parse_time(
         )
     except Ambiguous:
         raise
-    except (ValueError, OverflowError, ZoneInfoNotFoundError):
+    except (ValueError, OverflowError, ZoneInfoNotFoundError, OSError):  # a folder of zones
         raise ValueError(
             f"{text[:80]!r} is not a time: write 14:00, 30d, 2h, yesterday or 2026-12-01"
         ) from None
 
 
 def _read_iso(typed: str, zone: tzinfo | None) -> datetime | None:
+    if not _ISO_8601.fullmatch(typed.upper()):
+        return None
     try:
         read = datetime.fromisoformat(typed.upper())
     except ValueError:
@@ -94,8 +116,8 @@ def _read_calendar(typed: str, now: datetime, zone: tzinfo | None, *, future: bo
     if named_zone := _ZONE.search(typed):
         zone = _read_zone(named_zone[1])
         typed = typed[: named_zone.start()]
-    words = typed.lower().replace(",", " ").replace("noon", "12:00").replace("midnight", "0:00")
-    day, clock = _split_clock(" ".join(words.split()))
+    words = typed.lower().replace(",", " ").split()
+    day, clock = _split_clock(" ".join(_NAMED_CLOCKS.get(word, word) for word in words))
     if not day and clock is None:
         raise ValueError(typed)
     today = now.astimezone(zone).date()
@@ -115,6 +137,10 @@ def _refuse_ambiguous(typed: str) -> None:
         advice = "the day or the month may come first: write the date as 2026-12-01"
     elif re.search(r"[\dm] (?!GMT|SAT|AUGUST)[A-Z]{2,3}T$", typed, re.I):
         advice = "zones share abbreviations: write UTC, +02:00 or Europe/Berlin"
+    elif re.search(r"(?:^|[\sT])\d{1,2}(?::\d\d)?\.\d+(?![\d.])", typed, re.I):
+        advice = "the point may begin a fraction: write the time of day as 14:30"
+    elif re.fullmatch(r"\d{4}-\d\d-\d\d[+-]\d\d:?\d\d", typed):
+        advice = "it may end in a time of day or in an offset: write 2026-12-01 00:00+02:00"
     else:
         return
     raise Ambiguous(f"{typed[:80]!r} is ambiguous, because {advice}")

@@ -23,6 +23,7 @@ _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _MONTHS = "january february march april may june july august september october november december"
 _WEEKDAYS = "sunday monday tuesday wednesday thursday friday saturday"
 _RANGE = re.compile(r"(?P<first>\d+)-(?P<last>\d+)(/(?P<step>[1-9]\d*))?", re.ASCII)
+_LONGEST = 2_000  # characters: enough to list every value of every field
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,7 +82,25 @@ def normalize(cron: str) -> str:
     return cron
 
 
+def find_unused_step(expression: str) -> str | None:
+    """Describes a step such as `*/90` that has no effect, in a valid, normalized expression.
+
+    Cron counts a step within its field, so it never gets as far as one that is longer.
+    """
+    parts = expression.split()
+    for field, part in zip((*_FIELDS, _WEEKDAY)[-len(parts) :], parts, strict=True):
+        for term in part.split(","):
+            start, _, step = term.partition("/")
+            if step and int(step) > len(field.values):
+                return f"{term} matches only once among the field's {len(field.values)} values"
+            if step and int(step) > 1 and start.upper() in ("L", "LW"):
+                return f"{term} is due in each month, as {start} is"
+    return None
+
+
 def _translate(cron: str) -> str:
+    if len(cron) > _LONGEST:
+        raise ValueError(f"it is too long: the limit is {_LONGEST} characters")
     text = re.sub(r"\s*,\s*", ",", cron.strip().lower())
     if text in _ALIASES:
         return _ALIASES[text]
