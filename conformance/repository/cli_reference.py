@@ -34,6 +34,9 @@ has examples. The exit code is 0 for success, 1 for an error, and 2 for wrong us
 Unless you name a time zone, the CLI uses your machine's, and the console uses UTC. Both times in
 `--delay 1h --deadline 2h` count from now, whereas in Python the two durations add up.
 
+Only `--delay` reads `00:30:00` as 30 minutes, and `18:00:00` as 18 hours. Every other option that
+takes a time reads them as times of day. Write `30min` or `18:00`, which mean the same everywhere.
+
 ## Queues
 
 Without `--queue`, a list covers all queues, and a command finds a workflow in whichever queue it

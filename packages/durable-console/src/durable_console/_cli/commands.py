@@ -1,5 +1,8 @@
 """The commands, grouped by task for `durable --help`."""
 
+from collections.abc import Generator, Sequence
+from contextlib import contextmanager
+
 import click
 
 from durable_console._cli import (
@@ -17,7 +20,12 @@ from durable_console._cli import (
     workers,
     write,
 )
+from durable_console._cli.options import Trouble
 from durable_console._cli.serve import console_, worker
+
+# A package comes before its modules, or two threads that import them can deadlock.
+from durable_flow import inputs as inputs
+from durable_flow.inputs._passwords import hide_passwords
 
 _BY_TASK: dict[str, list[click.Command]] = {
     "Find and inspect": [listing.list_, read.show, read.tree, read.watch, runs.runs],
@@ -31,9 +39,36 @@ _BY_TASK: dict[str, list[click.Command]] = {
 }
 COMMANDS = [command for commands in _BY_TASK.values() for command in commands]
 
+_TYPED = "durable_console.typed"  # where the context keeps the arguments
+
+
+@contextmanager
+def _hiding_passwords(typed: Sequence[str]) -> Generator[None]:
+    try:
+        yield
+    except click.ClickException as error:
+        message = error.format_message()
+        hidden = hide_passwords(message, typed)
+        if hidden == message:
+            raise
+        if isinstance(error, click.UsageError):
+            raise click.UsageError(hidden, error.ctx) from None
+        raise Trouble(hidden) from None
+
 
 class GroupedByTask(click.Group):
-    """A group whose help has a section for each task."""
+    """A group whose help has a section for each task, and whose errors repeat no password."""
+
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        """Reads the arguments before the command's name."""
+        ctx.meta[_TYPED] = tuple(args)
+        with _hiding_passwords(ctx.meta[_TYPED]):
+            return super().parse_args(ctx, args)
+
+    def invoke(self, ctx: click.Context) -> object:
+        """Reads the command's own arguments, and runs it."""
+        with _hiding_passwords(ctx.meta.get(_TYPED, ())):
+            return super().invoke(ctx)
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         """Lists the commands by task, and last those that an application has added."""
