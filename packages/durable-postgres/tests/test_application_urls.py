@@ -50,3 +50,34 @@ def test_an_unclear_mode_is_refused_without_the_password(query):
     with pytest.raises(Misconfigured, match="ssl=") as refused:
         for_libpq(f"postgresql://ada:secret@/shop?{query}")
     assert "secret" not in str(refused.value)
+
+
+@pytest.mark.parametrize(
+    ("rest", "cause"),
+    [
+        ("/shop?sslmode=require&pgbouncer=true", "no parameter pgbouncer"),
+        ("/shop?schema=public", "option of the store"),
+        ("/shop?options=-c a=b", "value of options"),
+        ("ada:100%@/shop", "percent-encode the password"),
+        ("ada:a b@/shop", "percent-encode the password"),
+        ("/shop?password=a&b=c", "password=, or a parameter after it"),
+        ("/shop&password=a", "not a parameter of its own"),
+        ("ada:secret/shop", "port is not a number"),
+    ],
+)
+async def test_a_refusal_names_its_cause(rest, cause):
+    with pytest.raises(Misconfigured, match=cause):
+        async with durable_postgres.open(f"postgresql://{rest}"):
+            pass
+
+
+def test_a_space_may_follow_the_comma_between_hosts():
+    read = conninfo_to_dict(for_libpq("postgresql://ada:1?x@one:1, two:2/shop?ssl=require"))
+    assert (read["host"], read["port"], read["password"]) == ("one,two", "1,2", "1?x")
+
+
+async def test_a_database_may_have_an_at_in_its_name(server):
+    server.query('CREATE DATABASE "shop@eu"')
+    url = f"postgresql://postgres:unused@127.0.0.1:{server.port}/shop@eu"
+    async with durable_postgres.open(url) as store:
+        assert (await start(store, "w", 1)).first

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import AsyncGenerator
 from contextlib import asynccontextmanager
 from datetime import timedelta
 from typing import cast
 
-from psycopg import ProgrammingError
-from psycopg.conninfo import conninfo_to_dict
+import psycopg
 
 from durable_core.backend.urls import StoreUrl
 from durable_core.contract import CheckpointCodec
@@ -16,9 +16,12 @@ from durable_core.errors import Misconfigured
 from durable_postgres._addresses import StoreConnection
 from durable_postgres._layout import LayoutName
 from durable_postgres._pool import WarmPool
+from durable_postgres._url_checks import ENCODE, Parts, check_is_readable
 from durable_postgres._urls import for_libpq, take_parameter
 from durable_postgres.durable import PostgresDurable
 from durable_postgres.scheduler import LEASE
+
+log = logging.getLogger("durable_postgres")
 
 
 def _choose_layout(in_url: str | None, option: LayoutName | None) -> LayoutName | None:
@@ -35,15 +38,41 @@ def _choose_single_node(in_url: str | None, option: bool) -> bool:
     return option or in_url == "true"
 
 
-def make_pool(url: str, connections: int) -> WarmPool:
-    """Returns a pool that is yet to be opened, for a URL as libpq takes it."""
+def _warn_of_texts(**switches: object) -> None:
+    for name, value in switches.items():
+        if isinstance(value, str) and value:
+            log.warning("%s=%r is a text, so it counts as True: pass True or False", name, value)
+
+
+async def _check_password_is_whole(url: str) -> None:
+    """Connects once if the URL has two readings, as `…:a@b/c@d` has, and hides the driver's error.
+
+    If the server accepts libpq's reading, its hosts and its database are no part of a password.
+
+    Raises: `psycopg.OperationalError`.
+    """
+    parts = Parts.of(url)
+    if parts is not None and parts.may_end_early and not await _connects(url):
+        raise psycopg.OperationalError(
+            "the connection failed, and the cause is not shown, because the URL has an @ after its "
+            f"host, so that the cause may repeat a part of the password. Write that @ as %40, and "
+            f"{ENCODE}"
+        )
+
+
+async def _connects(url: str) -> bool:
     try:
-        conninfo_to_dict(url)
-    except ProgrammingError:  # its text repeats the address, and with it the password
-        raise Misconfigured(
-            "the database URL cannot be parsed: write postgresql://user:password@host/name, "
-            "and pass options of the store, such as schema, separately"
-        ) from None
+        connection = await StoreConnection.connect(url)
+    except (psycopg.Error, OSError, ValueError):
+        return False
+    await connection.close()
+    return True
+
+
+async def make_pool(url: str, connections: int) -> WarmPool:
+    """Returns a pool that is yet to be opened, for a URL as libpq takes it."""
+    check_is_readable(url)
+    await _check_password_is_whole(url)
 
     async def note_connection(_: object) -> None:
         pool.has_connected.set()
@@ -78,7 +107,8 @@ async def open(
     """Opens the store at a URL, with a pool of its own.
 
     Use it as `async with durable_postgres.open("postgresql://…") as store: …`. The URL may be
-    SQLAlchemy's, for any driver, or a `PostgresDsn`.
+    SQLAlchemy's, for any driver, or a `PostgresDsn`. Percent-encode its password. A parameter that
+    libpq does not know, such as Prisma's `pgbouncer=true`, is refused with its name.
 
     To follow a failover, name each server, as in
     `postgresql://one,two/shop?target_session_attrs=read-write`. A host that does not answer then
@@ -94,11 +124,12 @@ async def open(
 
     An application that has a pool passes it to `PostgresDurable.on(pool)` instead.
     """
+    _warn_of_texts(create=create, single_node=single_node)
     url, layout_in_url = take_parameter(for_libpq(url), "layout")
     url, single_node_in_url = take_parameter(url, "single_node")
     layout = _choose_layout(layout_in_url, layout)
     single_node = _choose_single_node(single_node_in_url, single_node)
-    pool = make_pool(url, connections)
+    pool = await make_pool(url, connections)
     async with (
         pool,
         PostgresDurable.on(

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import re
+from dataclasses import replace
 from urllib.parse import quote, unquote
 
 from durable_core.backend.urls import StoreUrl, normalize
 from durable_core.errors import Misconfigured
 from durable_core.keys import check_url
+from durable_postgres._url_checks import Parts, check_parts
 
 _SSL_MODES = ("disable", "allow", "prefer", "require", "verify-ca", "verify-full")
 _HOST_WITH_PORT = re.compile(r"([^:/,]+):(\d+)")
@@ -17,10 +19,17 @@ def for_libpq(url: StoreUrl) -> str:
     """Returns a URL as libpq takes it. Its other form, `host=… dbname=…`, stays as it is."""
     text = url if isinstance(url, str) else normalize(url)
     check_url(text)
-    if re.match(r"[^=]*://", text) is None:
+    parts = Parts.of(normalize(text)) if re.match(r"[^=]*://", text) else None
+    if parts is None:
         return text
+    check_parts(parts)
+    parts = replace(
+        parts,
+        login=parts.login.replace("?", "%3F"),  # so that the first `?` begins the query
+        hosts=",".join(host.strip() for host in parts.hosts.split(",")),
+    )
     # SQLAlchemy's setting for asyncpg, which says nothing about the server
-    text, _ = take_parameter(normalize(text), "prepared_statement_cache_size")
+    text, _ = take_parameter(parts.joined(), "prepared_statement_cache_size")
     return _with_host_list(_with_sslmode(text))
 
 

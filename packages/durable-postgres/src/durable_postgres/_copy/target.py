@@ -145,7 +145,7 @@ async def open_target(url: str, **options: object) -> AsyncGenerator[Target]:
     open_store = cast("Callable[..., AbstractAsyncContextManager[PostgresDurable]]", _open.open)
     opening = open_store(url, create=False, **options)  # refuses an unknown option
     async with AsyncExitStack() as exits:
-        pool = await exits.enter_async_context(_open.make_pool(address, 2))
+        pool = await exits.enter_async_context(await _open.make_pool(address, 2))
         connections = Connections(pool, schema, None)
         exits.push_async_callback(connections.aclose)
         await connections.connect()
