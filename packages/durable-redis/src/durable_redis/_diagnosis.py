@@ -37,6 +37,9 @@ async def diagnose(server: Server, *, retention: bool) -> list[Finding]:
         if fields.get("cluster_enabled") == "1" and not isinstance(server.client, RedisCluster):
             advice = "the store fails when its slot moves. Use redis+cluster:// and partitions="
             found.append(("warning", f"the server is a node of a cluster, so {advice}"))
+    for address in await server.find_silent_sentinels():
+        remedy = "start it, or correct its address and credentials in the URL"
+        found.append(("warning", f"the sentinel {address} does not report the primary: {remedy}"))
     return list(dict.fromkeys(found))
 
 

@@ -3,26 +3,43 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
 from datetime import timedelta
-from urllib.parse import unquote, urlsplit
+from urllib.parse import unquote
 
 from redis.asyncio import Redis
 from redis.asyncio.cluster import ClusterNode, RedisCluster
 from redis.asyncio.connection import parse_url
 from redis.asyncio.sentinel import Sentinel
+from redis.exceptions import RedisClusterException, RedisError
 
 from durable_core.backend.urls import StoreUrl, normalize
 from durable_core.errors import Misconfigured
-from durable_core.keys import check_url
 from durable_redis._coding import RedisCodec
 from durable_redis._deprecated import accepts_declared
+from durable_redis._primaries import connection_like
 from durable_redis._server import Client
+from durable_redis._urls import ENCODE, Url, logger, read_url
 from durable_redis.durable import Closable, RedisDurable
 from durable_redis.scheduler import LEASE, RedisScheduler, RedisStreamScheduler
 
 _SENTINEL_PREFIX = "sentinel_"
 _SENTINEL_OPTIONS = ("username", "password", "ssl")
-_BOOLEANS = {"true": True, "yes": True, "1": True, "false": False, "no": False, "0": False}
+_BOOLEANS = {
+    **dict.fromkeys(("true", "yes", "on", "1"), True),
+    **dict.fromkeys(("false", "no", "off", "0"), False),
+}
+_OF_THE_STORE = (
+    "queue",
+    "lease",
+    "namespace",
+    "partitions",
+    "retention",
+    "replicas",
+    "flushed",
+    "stream",
+    "evictions",
+)
 
 
 @accepts_declared
@@ -53,12 +70,16 @@ def open(
 
     Query parameters go to redis-py. The user and password in a Sentinel URL are the primary's. For
     the sentinels, add `sentinel_username=`, `sentinel_password=` and `sentinel_ssl=true`. Both
-    share the `ssl_…` parameters.
+    share the `ssl_…` parameters. `ssl_cert_reqs` also takes Celery's `CERT_REQUIRED` and the like.
+
+    Percent-encode the password. The store logs a warning for a part of the URL that has no effect,
+    such as a database that is not a number.
 
     `stream` selects `RedisStreamScheduler`. See `RedisDurable` for the other options.
 
-    Raises: `Misconfigured` for any other URL.
+    Raises: `Misconfigured` for any other URL, and for a parameter that redis-py refuses.
     """
+    _warn_of_texts(flushed=flushed, stream=stream, evictions=evictions)
     client, also = client_of(url)
     kind: type[RedisScheduler] = RedisStreamScheduler if stream else RedisScheduler
     durable = RedisDurable(
@@ -78,61 +99,99 @@ def open(
     return durable
 
 
+def _warn_of_texts(**switches: object) -> None:
+    for name, value in switches.items():
+        if isinstance(value, str) and value:
+            logger.warning("%s=%r is a text, so it counts as True: pass True or False", name, value)
+
+
 def client_of(url: StoreUrl) -> tuple[Client, Sequence[Closable]]:
     """Returns a client for a URL, and what else has to be closed with it.
 
     Raises: `Misconfigured`.
     """
-    url = normalize(url)
-    try:
-        scheme = urlsplit(url).scheme
-    except ValueError:  # its text may repeat the password
-        raise Misconfigured(
-            "the URL cannot be read: percent-encode the password in it, such as %5B for ["
-        ) from None
-    made = _MAKERS.get(scheme)
-    if made is None:
+    text = normalize(url)
+    scheme = text.partition("://")[0].lower()
+    if scheme not in _MAKERS:
         raise Misconfigured(f"{scheme}:// is not one of {', '.join(sorted(_MAKERS))}")
-    check_url(url)
-    return made(url)
+    read = read_url(text)
+    if scheme.endswith("+sentinel"):
+        _check_sentinel_form(read)
+    made = _try_to_make(read)
+    if made is None:
+        raise _Refused(_explain_refusal(read))
+    return made
 
 
-def _one(url: str) -> tuple[Client, Sequence[Closable]]:
-    return Redis.from_url(url), ()  # pyright: ignore[reportUnknownMemberType]
+class _Refused(Misconfigured, TypeError, ValueError):
+    """Also what redis-py raises for a parameter."""
 
 
-def _cluster(url: str) -> tuple[Client, Sequence[Closable]]:
-    parts = urlsplit(url.replace("+cluster", "", 1))
-    login, at, hosts = parts.netloc.rpartition("@")
-    first, *others = hosts.split(",")
-    # which take the options of the first one
-    nodes = [ClusterNode(*_address(host, 6379)) for host in others]
-    return RedisCluster.from_url(
-        parts._replace(netloc=login + at + first).geturl(), startup_nodes=nodes
-    ), ()
+def _try_to_make(url: Url) -> tuple[Client, Sequence[Closable]] | None:
+    """Returns `None` if redis-py refuses the URL, because its error may repeat a password."""
+    try:
+        client, others = _MAKERS[url.scheme](url)
+        if not isinstance(client, RedisCluster):
+            connection_like(client)  # only now does it look at most parameters
+    except (TypeError, ValueError, AttributeError, RedisError, RedisClusterException):
+        return None
+    return client, others
 
 
-def _sentinel(url: str) -> tuple[Client, Sequence[Closable]]:
-    parts = urlsplit(url)
-    name, _, database = parts.path.strip("/").partition("/")
-    login, at, hosts = parts.netloc.rpartition("@")
-    if not hosts or not name or (database and not database.isdigit()):
-        form = "redis+sentinel://host:port,host:port/primary or …/primary/database"
-        # without the password that may be in it
-        raise Misconfigured(f"the URL of {hosts or 'no sentinel'} is not {form}")
-    scheme = parts.scheme.partition("+")[0]
-    options = dict(
-        parse_url(
-            parts._replace(
-                scheme=scheme, netloc=f"{login}{at}primary", path=f"/{database}"
-            ).geturl()
+def _explain_refusal(url: Url) -> str:
+    """Gives redis-py one more parameter at a time. Nothing connects yet."""
+    if _try_to_make(replace(url, parameters=())) is None:
+        return (
+            "redis-py refuses the URL: check its host, and note that a cluster has only database 0"
         )
+    index = next(
+        index
+        for index in range(len(url.parameters))
+        if _try_to_make(replace(url, parameters=url.parameters[: index + 1])) is None
     )
+    name = url.name_to_show(index)
+    if name is None:
+        return f"redis-py refuses a parameter of the URL, which may be part of a password: {ENCODE}"
+    if name in _OF_THE_STORE:
+        return f"{name} is an option of the store, not of the URL: pass {name}= or --option {name}="
+    if name == "ssl" or (name.startswith("ssl_") and not url.scheme.startswith("rediss")):
+        return f"{url.scheme}:// takes no parameter {name}: for TLS, begin the URL with rediss"
+    if name == "ssl_cert_reqs":
+        return "ssl_cert_reqs in the URL must be required, optional or none"
+    if name == "sentinel_ssl":
+        return "sentinel_ssl must be true or false, in a Sentinel URL"
+    if name.startswith(_SENTINEL_PREFIX):
+        known = ", ".join(_SENTINEL_PREFIX + name for name in _SENTINEL_OPTIONS)
+        return f"the URL's option {name} is not one of {known}, or this is not a Sentinel URL"
+    return f"redis-py refuses the URL's parameter {name}, or its value: correct or remove it"
+
+
+def _one(url: Url) -> tuple[Client, Sequence[Closable]]:
+    return Redis.from_url(url.for_one_node()), ()  # pyright: ignore[reportUnknownMemberType]
+
+
+def _cluster(url: Url) -> tuple[Client, Sequence[Closable]]:
+    # which take the options of the first one
+    others = [ClusterNode(*address) for address in url.addresses(6379)[1:]]
+    return RedisCluster.from_url(url.for_one_node(), startup_nodes=others), ()
+
+
+def _check_sentinel_form(url: Url) -> None:
+    name, _, database = url.path.strip("/").partition("/")
+    if not url.hosts or not name or (database and not database.isdigit()):
+        raise Misconfigured(
+            "the URL is not redis+sentinel://host:port,host:port/primary or …/primary/database"
+        )
+
+
+def _sentinel(url: Url) -> tuple[Client, Sequence[Closable]]:
+    name, _, database = url.path.strip("/").partition("/")
+    options = dict(parse_url(replace(url, hosts=["primary"], path=f"/{database}").for_one_node()))
     for ours in ("host", "port", "connection_class"):
         options.pop(ours, None)
-    has_tls = scheme == "rediss"
+    has_tls = url.scheme.startswith("rediss")
     sentinel = Sentinel(
-        [_address(host, 26_379) for host in hosts.split(",")],
+        url.addresses(26_379),
         sentinel_kwargs=_options_of_sentinels(options),
         **_options_of_primary(options, has_tls=has_tls),  # type: ignore[arg-type]  # pyright: ignore[reportArgumentType]
     )
@@ -145,21 +204,16 @@ def _options_of_sentinels(options: Mapping[str, object]) -> dict[str, object]:
 
     They share the `socket_…` options with the primary and, with TLS, the `ssl_…` ones.
 
-    Raises: `Misconfigured`.
+    Raises: `ValueError`.
     """
     own = {
         name.removeprefix(_SENTINEL_PREFIX): value
         for name, value in options.items()
         if name.startswith(_SENTINEL_PREFIX)
     }
-    if unknown := sorted(own.keys() - _SENTINEL_OPTIONS):
-        known = ", ".join(_SENTINEL_PREFIX + name for name in _SENTINEL_OPTIONS)
-        raise Misconfigured(
-            f"the URL's option {_SENTINEL_PREFIX}{unknown[0]} is not one of {known}"
-        )
     has_tls = _BOOLEANS.get(str(own.get("ssl", "false")).lower())
-    if has_tls is None:
-        raise Misconfigured(f"sentinel_ssl must be true or false, not {own['ssl']!r}")
+    if has_tls is None or own.keys() - _SENTINEL_OPTIONS:
+        raise ValueError("an option of the sentinels is not known")
     shared = ("socket_", "ssl_") if has_tls else ("socket_",)
     inherited = {name: value for name, value in options.items() if name.startswith(shared)}
     return {**inherited, **own, "ssl": has_tls}
@@ -171,12 +225,7 @@ def _options_of_primary(options: Mapping[str, object], *, has_tls: bool) -> dict
     return {name: value for name, value in options.items() if not name.startswith(others)}
 
 
-def _address(host: str, port: int) -> tuple[str, int]:
-    parts = urlsplit(f"//{host}")
-    return parts.hostname or "", parts.port or port
-
-
-_MAKERS: dict[str, Callable[[str], tuple[Client, Sequence[Closable]]]] = {
+_MAKERS: dict[str, Callable[[Url], tuple[Client, Sequence[Closable]]]] = {
     "redis": _one,
     "rediss": _one,
     "unix": _one,

@@ -33,6 +33,7 @@ Address: TypeAlias = tuple[str, int]
 
 _INTERVAL = 0.5  # seconds between two questions to a sentinel
 _GRACE = 0.25  # seconds that a call waits for sentinels that it can do without
+_FIRST_ANSWER = 2.0  # seconds that `durable doctor` waits for a sentinel
 _OUTDATED = 1.0  # seconds after which a report is too old to write by
 
 
@@ -114,6 +115,15 @@ class Sentinels(Primaries):
         """Closes the connections to the sentinels."""
         for contact in self._answers:
             await contact.aclose()
+
+    async def find_silent(self) -> list[str]:
+        """Returns the addresses of the sentinels that do not report the primary."""
+        await self._wait_until(self._have_all_answered, _FIRST_ANSWER)
+        return [
+            contact.address
+            for contact, answer in self._answers.items()
+            if not isinstance(answer, _Report)
+        ]
 
     async def _keep_asking(self, contact: _Contact) -> None:
         while True:
@@ -206,6 +216,10 @@ class _Contact:
 
     def __init__(self, sentinel: Redis, service: Service) -> None:
         self._made = connection_like(sentinel)  # only once, because it loads the certificates
+        settings = cast(
+            "Mapping[str, object]", sentinel.connection_pool.connection_kwargs
+        )  # untyped
+        self.address = f"{settings.get('host')}:{settings.get('port')}"
         self._service = service
         self._connection: SharedConnection | None = None
         self._may_only_list = False

@@ -258,6 +258,10 @@ class Server:
         reply = await self._ask("short", key, ("SCAN", cursor, "MATCH", pattern, "COUNT", _SCANNED))
         return cast("tuple[bytes, list[bytes]]", reply)  # as SCAN replies
 
+    async def find_silent_sentinels(self) -> list[str]:
+        """Returns the addresses of the sentinels that do not report the primary."""
+        return await self._primaries.find_silent() if isinstance(self._primaries, Sentinels) else []
+
     async def key_of_each_node(self) -> list[bytes]:
         """Returns a key for each primary that has slots.
 

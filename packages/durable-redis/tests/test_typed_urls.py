@@ -1,0 +1,87 @@
+"""URLs as people type them, and as providers and Celery write them."""
+
+import ssl
+
+import pytest
+
+import durable_redis
+from durable_conformance import servers
+from durable_conformance.servers.fixtures import or_say_so
+from durable_core.errors import Misconfigured
+from durable_redis._open import client_of
+
+
+def connection_for(url):
+    client, _ = client_of(url)
+    return client.connection_pool.make_connection()
+
+
+def test_spaces_and_empty_entries_in_a_list_of_hosts_are_skipped():
+    _, sentinels = client_of("redis+sentinel://one, two:2 ,,[::1]:3,/primary")
+    settings = [one.connection_pool.connection_kwargs for one in sentinels]
+    addresses = [(one["host"], one["port"]) for one in settings]
+    assert addresses == [("one", 26379), ("two", 2), ("::1", 3)]
+    cluster, _ = client_of("redis+cluster://one:1 , two:2,")
+    assert sorted(cluster.nodes_manager.startup_nodes) == ["one:1", "two:2"]
+
+
+@pytest.mark.parametrize(
+    ("rest", "database", "warning"),
+    [
+        ("/${REDIS_DB}", 0, "uses database 0"),
+        ("/3&socket_timeout=1", 0, "uses database 0"),
+        ("/1/2", 12, "uses database 12"),
+        ("/1?db=2", 2, "only db= counts"),
+        ("?db=1&db=2", 1, "repeats the parameter db"),
+        ("/1?socket_keepalive", 1, "has no value"),
+        ("/1#2", 1, "after the #"),
+        ("/3/?password=&username=a@b", 3, ""),
+        ("/3?password=a@b", 3, ""),
+    ],
+)
+def test_a_part_without_effect_gets_a_warning(rest, database, warning, caplog):
+    assert connection_for(f"redis://cache:6379{rest}").db == database
+    assert warning in caplog.text
+    assert bool(warning) == bool(caplog.text)
+
+
+@pytest.mark.parametrize("name", ["CERT_REQUIRED", "CERT_OPTIONAL", "CERT_NONE"])
+def test_celerys_names_for_certificates_work(name):
+    assert connection_for(f"rediss://cache?ssl_cert_reqs={name}").cert_reqs == getattr(ssl, name)
+
+
+def test_a_switch_that_is_off_is_off():
+    made = connection_for("redis://cache?socket_keepalive=off&decode_responses=False&ssl=false")
+    assert (made.socket_keepalive, made.encoder.decode_responses) == (False, False)
+
+
+@pytest.mark.parametrize(
+    ("url", "cause"),
+    [
+        ("redis://cache?ssl=true", "begin the URL with rediss"),
+        ("redis://cache?db=1&namespace=shop", "option of the store"),
+        ("redis://cache?family=6", "parameter family"),
+        ("redis+cluster://cache?family=6", "parameter family"),
+        ("redis+sentinel://one/primary?family=6", "parameter family"),
+        ("redis+sentinel://one/primary?sentinel_ssl=maybe", "true or false"),
+        ("rediss://cache?ssl_cert_reqs=always", "required, optional or none"),
+        ("redis://one,two", r"redis\+sentinel"),
+        ("redis://cache?password=a&b=c", "percent-encode"),
+        ("redis://cache/0&password=a", "not a parameter of its own"),
+        ("redis://ada:secret", "port"),
+    ],
+)
+def test_a_refusal_names_its_cause(url, cause):
+    with pytest.raises(Misconfigured, match=cause):
+        durable_redis.open(url)
+
+
+@pytest.mark.slow
+async def test_doctor_names_a_sentinel_that_does_not_answer():
+    with or_say_so(servers.sentinel(down_after_ms=120_000)) as watched:
+        addresses = [f"{host}:{port}" for host, port in watched.addresses]
+        watched.sentinels[0].kill()
+        url = f"redis+sentinel://{', '.join(addresses)}/{watched.name}"
+        async with durable_redis.open(url) as store:
+            findings = [text for _, text in await store.diagnose() if "the sentinel" in text]
+    assert [text.split()[2] for text in findings] == addresses[:1]
