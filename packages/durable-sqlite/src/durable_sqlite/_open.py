@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import logging
 from datetime import timedelta
+from typing import cast
 
 from durable_core.backend.urls import StoreUrl, normalize
 from durable_core.errors import Misconfigured
@@ -10,6 +12,8 @@ from durable_sqlite._coding import SqliteCodec
 from durable_sqlite._connection import BUSY_TIMEOUT, Synchronous
 from durable_sqlite.durable import SqliteDurable
 from durable_sqlite.scheduler import LEASE
+
+log = logging.getLogger("durable_sqlite")
 
 
 def open(
@@ -33,6 +37,8 @@ def open(
     `Misconfigured` for a URL that names no file.
     """
     path = path_of(normalize(url))
+    if isinstance(cast("object", create), str) and create:  # whatever the annotation says
+        log.warning("create=%r is a text, so it counts as True: pass True or False", create)
     return SqliteDurable.at(
         path,
         queue=queue,
