@@ -69,6 +69,9 @@ def test_a_switch_that_is_off_is_off():
         ("redis://cache?password=a&b=c", "percent-encode"),
         ("redis://cache/0&password=a", "not a parameter of its own"),
         ("redis://ada:secret", "port"),
+        ("redis://cache?password=&b=c", "percent-encode"),
+        ("redis://:a@b?password=c@cache", "ends too early"),
+        ("unix://:1/a?password=b@/run/redis.sock", "ends too early"),
     ],
 )
 def test_a_refusal_names_its_cause(url, cause):

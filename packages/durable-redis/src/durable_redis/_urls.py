@@ -114,7 +114,7 @@ def _check_password_is_whole(url: Url, fragment: str) -> None:
     )[0]
     is_skipped = any("@" in one.partition("=")[0] for one in url.parameters) or "@" in fragment
     has_later_address = _has_address(url) or _ADDRESS_AFTER_AT.search(query)
-    if ":" in before_last_at and (is_skipped or has_later_address):
+    if ":" in before_last_at and (is_skipped or has_later_address or _has_two_passwords(url)):
         raise Misconfigured(f"the password in the URL ends too early: {ENCODE}")
     values = [one.partition("=")[2] for one in url.parameters if not _is_password(one)]
     if "password=" in " ".join([*url.hosts, url.path, *values]).lower():
@@ -122,6 +122,12 @@ def _check_password_is_whole(url: Url, fragment: str) -> None:
             "password= in the URL is not a parameter of its own: write ? before the first "
             "parameter, and & before each other"
         )
+
+
+def _has_two_passwords(url: Url) -> bool:
+    """Returns whether `password=` has an `@`, and follows what looks like another password."""
+    has_at = any("@" in one for one in url.parameters if name_of(one) == "password")
+    return has_at and (":" in url.login or any(host.startswith(":") for host in url.hosts))
 
 
 def _has_address(url: Url) -> bool:
@@ -199,8 +205,6 @@ def _translate(parameter: str) -> str | None:
     """Returns a parameter as redis-py understands it, or `None` if it asks for the default."""
     name = name_of(parameter)
     value = unquote_plus(parameter.partition("=")[2]).lower().removeprefix("ssl.")
-    if not value:
-        return None
     if name == "ssl_cert_reqs" and value in _CERTIFICATES:  # as Celery spells them
         return f"{name}={_CERTIFICATES[value]}"
     if name in _PARSED_SWITCHES and value in _FALSE:
