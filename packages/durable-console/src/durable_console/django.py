@@ -42,7 +42,7 @@ def console_urls(
         write_permission: What they also need for `may_write`. Without it they can only read.
         admit: A function that gets each request, and returns `True` to let it in. **It replaces the
             check for an active staff user,** but not the permissions. Any other result, or an
-            exception, refuses the request.
+            exception, refuses the request. An anonymous visitor is then sent to `LOGIN_URL`.
 
     Returns:
         URL patterns for `include`.
@@ -75,7 +75,7 @@ def console_urls(
         is_admitted = _is_staff(request) if admit is None else _ask(admit, request)
         user = getattr(request, "user", None)  # with `admit`, a project may have no users
         if not (is_admitted and _has_permission(user, permission)):
-            return _refuse(request)
+            return _refuse(request, _login_url() if admit is None else str(settings.LOGIN_URL))
         writes = may_write and _has_permission(user, write_permission)
         scope = _scope_of(request, page)
         body = request.body
@@ -105,13 +105,13 @@ def _ask(admit: Callable[[HttpRequest], object], request: HttpRequest) -> bool:
         raise PermissionDenied from None
 
 
-def _refuse(request: HttpRequest) -> HttpResponse:
+def _refuse(request: HttpRequest, login_url: str) -> HttpResponse:
     """Leads an anonymous visitor to the login page. Raises: `PermissionDenied` for others."""
     if not hasattr(request, "user") or request.user.is_authenticated:
         raise PermissionDenied
     from django.contrib.auth.views import redirect_to_login  # which needs the apps loaded
 
-    return redirect_to_login(request.get_full_path(), _login_url())
+    return redirect_to_login(request.get_full_path(), login_url)
 
 
 def _check_permission(permission: object) -> None:

@@ -5,7 +5,7 @@ import threading
 
 import httpx
 import pytest
-from fastapi import Depends, FastAPI, HTTPException, Request
+from fastapi import Depends, FastAPI, Header, HTTPException, Request
 from fastapi.responses import RedirectResponse
 
 from durable_conformance.memory import MemoryDurable
@@ -110,4 +110,13 @@ async def test_twin_a_mount_without_the_function_admits_as_before(store):
 @pytest.mark.parametrize("admit", [True, False, Depends(require_login), [is_admin]])
 def test_something_else_than_a_function_is_refused(admit):
     with pytest.raises(TypeError, match="admit must be a function"):
+        console(MemoryDurable(), admit=admit)
+
+
+@pytest.mark.parametrize("marker", [Depends(require_login), Header(None)])
+def test_a_function_that_expects_a_dependency_is_refused(marker):
+    def admit(request, user=marker):
+        return user is not None
+
+    with pytest.raises(TypeError, match="does not fill in its parameter 'user'"):
         console(MemoryDurable(), admit=admit)

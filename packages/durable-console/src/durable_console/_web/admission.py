@@ -17,12 +17,21 @@ _log = logging.getLogger("durable_console")
 
 
 def check_admit(admit: object) -> None:
-    """Raises `TypeError` unless the argument is a function or `None`."""
-    if admit is not None and not callable(admit):
+    """Raises `TypeError` unless the argument is `None`, or a function that needs no FastAPI."""
+    if admit is None:
+        return
+    if not callable(admit):
         raise TypeError(
             "admit must be a function that takes the request and returns True or False, and not "
             f"a {type(admit).__name__}"
         )
+    for parameter in inspect.signature(admit).parameters.values():
+        # The function would get the marker itself, which passes for a user or a token.
+        if type(parameter.default).__module__.startswith("fastapi."):
+            raise TypeError(
+                f"admit gets only the request, and FastAPI does not fill in its parameter "
+                f"{parameter.name!r}: read that from the request, or call the dependency yourself"
+            )
 
 
 async def is_admitted(admit: Admit, request: Request) -> bool:
