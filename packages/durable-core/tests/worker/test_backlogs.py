@@ -7,6 +7,7 @@ from functools import partial
 
 import pytest
 from counting import counting_calls
+from polling import until
 
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable
@@ -277,3 +278,34 @@ async def test_a_backlog_is_kept_for_a_minute(idle, is_kept, monkeypatch):
     store.after_restart[5] = wait
     await Worker(store).settle(reading(seen, 6))
     assert (store.loaded[5] < MANY - 5) is is_kept
+
+
+async def test_a_change_to_a_message_that_has_no_copy_does_not_reach_the_next_pass():
+    class Order:
+        cents = 100
+
+        def __deepcopy__(self, memo):
+            raise TypeError("it holds a lock")
+
+    store, seen = await backlog_of(MANY), []
+    load = store.checkpointer.load
+
+    async def load_as_objects(workflow, /, *, skip=0):
+        found = await load(workflow, skip=skip)
+        return {key: Order() if key == inbox_key(3) else value for key, value in found.items()}
+
+    async def body(run):
+        for message in await run.receive("next", lambda value: value, after=None, limit=1):
+            if isinstance(order := message.value, Order):
+                order.cents += 5
+                seen.append(order.cents)
+                await run.awaiting("go", bool)
+                return None
+        return Again(0)
+
+    store.checkpointer.load = load_as_objects
+    async with Worker(store, cache=None).running(body):
+        await until(lambda: seen)
+        await signal(store, W, "go", True)
+        assert await result(store, W, wait=MINUTE) == Finished(None)
+    assert set(seen) == {105}

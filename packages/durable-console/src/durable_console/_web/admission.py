@@ -11,6 +11,8 @@ from starlette.concurrency import run_in_threadpool
 from starlette.exceptions import HTTPException
 from starlette.requests import Request
 
+from durable_core.parsing import signature_of
+
 Admit: TypeAlias = Callable[[Request], bool | Awaitable[bool]]
 
 _log = logging.getLogger("durable_console")
@@ -25,7 +27,7 @@ def check_admit(admit: object) -> None:
             "admit must be a function that takes the request and returns True or False, and not "
             f"a {type(admit).__name__}"
         )
-    for parameter in inspect.signature(admit).parameters.values():
+    for parameter in signature_of(admit).parameters.values():
         # The function would get the marker itself, which passes for a user or a token.
         if type(parameter.default).__module__.startswith("fastapi."):
             raise TypeError(

@@ -73,6 +73,29 @@ async def test_a_child_whose_start_meets_a_loss_runs(store, monkeypatch, moment)
         assert await result(store, ORDER, wait=timedelta(seconds=30)) == Finished("shipped")
 
 
+async def test_twin_a_new_workflow_with_the_same_input_does_not_keep_the_child(store, monkeypatch):
+    """RUN-CHILD-ORPHAN"""
+    load = store.checkpointer.load
+
+    async def load_and_start_anew(workflow, **options):
+        if workflow == "shipment/1":
+            monkeypatch.undo()
+            await store.delete(ORDER)
+            await start(store, ORDER, "piano", delay=timedelta(hours=1))
+        return await load(workflow, **options)
+
+    async def shipment(run: Run) -> None:
+        await run.awaiting("picked up", bool)
+
+    async def order(run: Run) -> None:
+        await run.child("ship", "shipment/1", returns=object)
+
+    monkeypatch.setattr(store.checkpointer, "load", load_and_start_anew)
+    await start(store, ORDER, "piano")
+    await Worker(store).settle([order, shipment])
+    assert (await result(store, "shipment/1")).cancelled
+
+
 async def tab(run: Run) -> int:
     total, last = 0, None
     while True:

@@ -26,8 +26,8 @@ class Continuity:
 
     def remember(self, history: Mapping[str, object] | None) -> None:
         """Notes the whole history, if it came with the turn."""
-        if self._footing is not None and type(history) is Decoded:
-            self._fingerprint = history._fingerprint(len(history))
+        if self._footing is not None and history is not None:
+            self._fingerprint = _fingerprint_of(history, len(history))
 
     async def holds(self, holder: Pass, given: Mapping[str, object] | None) -> bool:
         """Returns whether the history has the same id, and still has the loaded records.
@@ -41,8 +41,9 @@ class Continuity:
         footing = self._footing = footing_of(self._records.checkpointer, holder)
         self._fingerprint = None
         is_intact = True
-        if fingerprint is not None and type(given) is Decoded:
-            is_intact = given._fingerprint(len(self._records.loaded)) == fingerprint
+        current = None if fingerprint is None else _fingerprint_of(given, len(self._records.loaded))
+        if current is not None:
+            is_intact = current == fingerprint
         elif earlier is not None and footing is not None:
             if not earlier._proves_turn:
                 return False
@@ -80,3 +81,8 @@ class Continuity:
         # the first writer wins, so this reads the id without a load of the whole history
         found = await records.checkpointer.record(holder, keys.CACHED, holder.token)
         return found.value == records[keys.CACHED]
+
+
+def _fingerprint_of(history: object, count: int) -> int | None:
+    """Returns a hash of the first records, if they have come with a turn and are still encoded."""
+    return history._fingerprint(count) if type(history) is Decoded else None

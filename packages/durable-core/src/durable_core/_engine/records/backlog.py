@@ -14,6 +14,7 @@ from itertools import islice, takewhile
 from typing import Self
 
 from durable_core import keys
+from durable_core._engine.records.copies import is_json
 from durable_core._engine.records.memory import memory_of
 from durable_core.backend import sizes
 from durable_core.history.signals import is_signal
@@ -42,7 +43,7 @@ class Backlog:
 
     def extended(self, following: Mapping[str, object]) -> Self:
         """Returns the backlog with those of the next records that the restart has kept too."""
-        added = {key: following[key] for key in takewhile(_stays, following)}
+        added = dict(takewhile(_may_be_kept, following.items()))
         if not added:
             return self
         messages, others = self.messages.copy(), self.others.copy()
@@ -78,5 +79,8 @@ class Backlogged(dict[str, object]):
         return [*self.backlog.others, *reversed(list(later))]
 
 
-def _stays(key: str) -> bool:
-    return key.startswith(keys.INBOX) or key in (keys.PARENT, keys.STARTED)
+def _may_be_kept(record: tuple[str, object]) -> bool:
+    """A custom codec's object may have no copy, so one pass could change it for the next."""
+    key, value = record
+    stays = key.startswith(keys.INBOX) or key in (keys.PARENT, keys.STARTED)
+    return stays and is_json(value)

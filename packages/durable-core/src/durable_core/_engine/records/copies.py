@@ -19,6 +19,7 @@ from durable_core._values.notes import Noted, NotedDict, NotedList, with_metadat
 
 _DICTS: frozenset[object] = frozenset({dict, NotedDict})
 _CONTAINERS = _DICTS | {list, NotedList}
+_DEEPEST = 250  # a custom codec may decode to a value that contains itself
 
 
 def copy_of(stored: object) -> object:
@@ -50,3 +51,16 @@ def _copy_object(stored: object, made: dict[int, object]) -> object:
         return deepcopy(stored, made)
     except Exception:  # a handle, which the codec has looked up and not built
         return stored
+
+
+def is_json(stored: object, depth: int = _DEEPEST) -> bool:
+    """Returns whether a decoded value has only the types of JSON, with or without metadata.
+
+    Other objects come from a custom codec, and may have no copy and no equality.
+    """
+    kind = type(stored)
+    if kind not in _CONTAINERS:
+        return kind in SCALARS or isinstance(stored, Noted)
+    original = cast("dict[object, object]", stored)  # or a list
+    parts = original.values() if kind in _DICTS else original
+    return depth > 0 and all(is_json(part, depth - 1) for part in parts)
