@@ -78,6 +78,14 @@ async def test_a_misspelt_step_to_give_up_is_refused(outage, which):
     assert await outage.store.checkpointer.load("checkout/1") == before
 
 
+async def test_twin_an_undo_can_be_given_up_before_it_is_owed(outage):
+    Checkout(outage, "ship")
+    await outage.fail("checkout/1")
+    await outage.do("cancel checkout/1 --give-up 'undo: refund' --yes")
+    await outage.do("cancel checkout/1 --give-up ship --yes")
+    assert outage.done == ["charge"]
+
+
 @pytest.mark.parametrize(("choice", "done"), [(0, ["charge", "refund"]), (1, COMPLETE)])
 async def test_a_repaired_run_before_that_point_is_undone_or_completed(outage, choice, done):
     checkout = Checkout(outage, bug="before")

@@ -65,7 +65,7 @@ async def test_a_free_slot_takes_what_a_running_step_waits_for():
 
 @pytest.mark.parametrize("limit", [1, 50])
 async def test_several_queues_take_turns_until_all_are_empty(limit):
-    """RUN-WORK-BURST RUN-QUEUES-FAIR"""
+    """RUN-WORK-BURST"""
     store = MemoryDurable()
     ran = []
 

@@ -58,6 +58,16 @@ def crash() -> None:
         Path("crashed").touch()
         os.kill(os.getpid(), signal.SIGKILL)
 
+@client.job(name="hang", timeout=timedelta(seconds=1))
+def hang() -> None:
+    time.sleep(600)
+
+@client.job(name="neighbour")
+def neighbour() -> None:
+    if not Path("interrupted").exists():
+        Path("interrupted").touch()
+        time.sleep(600)
+
 @client.job(name="hold")
 def hold() -> None:
     Path("held").touch()
@@ -165,6 +175,27 @@ def test_after_a_crash_it_runs_the_rest_and_exits_with_an_error(tmp_path, url):
         assert command.wait() == 1
         assert command.log.endswith("during the burst\n")
     assert mails(tmp_path) == 6
+
+
+@slow
+@on_posix
+def test_it_waits_for_a_job_that_a_hard_time_limit_has_interrupted(tmp_path, url):
+    enqueue(url, "hang", "neighbour")
+    with burst(tmp_path, url, "--kill-after 1 --grace 1") as command:
+        assert command.wait() == 0
+    with BlockingClient(url) as client:
+        assert client.result("neighbour/1") == Finished(None)
+
+
+@slow
+@on_linux
+def test_it_waits_for_a_takeover(tmp_path):
+    with or_say_so(servers.redis()) as server:
+        enqueue(server.url, "crash")
+        with burst(tmp_path, server.url, "--processes 2 --takeover-after 3") as command:
+            assert command.wait() == 1
+        with BlockingClient(server.url) as client:
+            assert client.result("crash/1") == Finished(None)
 
 
 @slow

@@ -25,10 +25,14 @@ async def check_step(store: Store, workflows: Sequence[Listed], give_up: str) ->
     refusal = ""
     for one in workflows:
         try:
-            awaited = _awaited_steps(await store.checkpointer.load(one.workflow))
+            records = await store.checkpointer.load(one.workflow)
         except NotParsed:  # which must not keep the other selected workflows from being cancelled
             continue
-        if give_up in awaited:
+        awaited = _awaited_steps(records)
+        is_future_undo = give_up.startswith(UNDO) and not decisions_in(
+            records
+        )  # none is listed yet
+        if give_up in awaited or is_future_undo:
             return
         if awaited and not refusal:
             refusal = _describe_refusal(one.workflow, give_up, awaited)
