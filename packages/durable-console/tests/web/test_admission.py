@@ -1,12 +1,15 @@
 """A mounted console asks the application's function about each request."""
 
+import operator
 import re
 import threading
+from typing import Annotated
 
 import httpx
 import pytest
 from fastapi import Depends, FastAPI, Header, HTTPException, Request
 from fastapi.responses import RedirectResponse
+from fastapi.security import HTTPBearer
 
 from durable_conformance.memory import MemoryDurable
 from durable_console import console
@@ -120,3 +123,24 @@ def test_a_function_that_expects_a_dependency_is_refused(marker):
 
     with pytest.raises(TypeError, match="does not fill in its parameter 'user'"):
         console(MemoryDurable(), admit=admit)
+
+
+User = Annotated[str, Depends(require_login)]
+
+
+@pytest.mark.parametrize("annotation", [User, "User", "Annotated[Unknown, Depends(require_login)]"])
+def test_so_is_one_whose_annotation_has_the_dependency(annotation):
+    def admit(user: annotation):
+        return user is not None
+
+    with pytest.raises(TypeError, match="does not fill in its parameter 'user'"):
+        console(MemoryDurable(), admit=admit)
+
+
+async def has_token(request, scheme=HTTPBearer()):  # noqa: B008
+    return (await scheme(request)).credentials == "secret"
+
+
+@pytest.mark.parametrize("admit", [has_token, operator.attrgetter("state.is_admin")])
+async def test_twin_a_function_may_call_a_dependency_or_lack_a_signature(store, admit):
+    assert (await delete(store, admit)).status_code in (401, 403)

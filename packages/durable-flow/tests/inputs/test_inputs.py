@@ -156,3 +156,11 @@ def test_spellings_of_an_answer(text, wanted, meant):
 def test_an_unclear_answer_is_refused_with_the_cause(text, wanted, cause):
     with pytest.raises(ValueError, match=cause):
         parse_answer(text, type_stored(wanted))
+
+
+@pytest.mark.parametrize(
+    "text", ["20270201-143000", "20270201-1430", "2027-02-01-14:30:00", "2027-02-01-14:30"]
+)
+def test_twin_a_dash_may_precede_a_time_of_day_that_is_no_offset(text):
+    expected = datetime(2027, 2, 1, 14, 30, tzinfo=UTC)
+    assert parse_time(text, now=expected, zone=UTC) == expected

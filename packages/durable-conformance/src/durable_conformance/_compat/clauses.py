@@ -48,8 +48,8 @@
 [CKP-FOOTING] A pass has seen a record once `record`, `transact` or `load` of this object has
     returned it during the pass's claim. If the store no longer has that record, or has another
     under its key, the pass's `record`, `transact`, `restart`, `finish`, `pause` and `fail` MUST
-    raise `Fenced` and change nothing, and its `renew` MUST report a lost claim. `transact` MUST NOT
-    run its effect. `release` and `hand_back` MUST work.
+    raise `Fenced` and change nothing, and its `renew` and `extend` MUST report a lost claim.
+    `transact` MUST NOT run its effect. `release` and `hand_back` MUST work.
 [CKP-FOOTING-KEPT] A pass MUST NOT be fenced for this reason while the store has all that it has
     seen, whichever server answers.
 [AFF-FIRST] Despite DUR-BEGIN-ALL, a `begin` of another store object that waits SHOULD leave

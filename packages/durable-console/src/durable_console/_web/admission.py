@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import inspect
 import logging
-from collections.abc import Awaitable, Callable
-from typing import TypeAlias
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import suppress
+from typing import TypeAlias, get_type_hints
 
 from starlette.concurrency import run_in_threadpool
 from starlette.exceptions import HTTPException
@@ -27,13 +28,29 @@ def check_admit(admit: object) -> None:
             "admit must be a function that takes the request and returns True or False, and not "
             f"a {type(admit).__name__}"
         )
-    for parameter in signature_of(admit).parameters.values():
-        # The function would get the marker itself, which passes for a user or a token.
-        if type(parameter.default).__module__.startswith("fastapi."):
-            raise TypeError(
-                f"admit gets only the request, and FastAPI does not fill in its parameter "
-                f"{parameter.name!r}: read that from the request, or call the dependency yourself"
-            )
+    # It would get the marker itself, or the request, and either passes for a user or a token.
+    if name := next(_parameters_for_fastapi(admit), None):
+        raise TypeError(
+            "admit gets only the request, and FastAPI does not fill in its parameter "
+            f"{name!r}: read that from the request, or call the dependency yourself"
+        )
+
+
+def _parameters_for_fastapi(function: Callable[..., object]) -> Iterator[str]:
+    """Yields the parameters that have `Depends`, `Header` or the like."""
+    try:
+        parameters = signature_of(function).parameters
+    except ValueError:  # it is built in
+        return
+    hints: dict[str, object] = {}
+    with suppress(Exception):  # an annotation may name what is imported only for type checkers
+        hints = get_type_hints(function, include_extras=True)
+    for name, parameter in parameters.items():
+        annotation = hints.get(name, parameter.annotation)
+        markers = parameter.default, *getattr(annotation, "__metadata__", ())
+        is_marked = any(type(marker).__module__ == "fastapi.params" for marker in markers)
+        if is_marked or (isinstance(annotation, str) and "Depends(" in annotation):
+            yield name
 
 
 async def is_admitted(admit: Admit, request: Request) -> bool:

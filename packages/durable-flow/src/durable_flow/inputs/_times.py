@@ -26,7 +26,10 @@ _ISO_8601 = re.compile(
     rf"""
     (?: \d{{4}}-\d\d-\d\d | \d{{8}} | \d{{4}}-?W\d\d(?:-?\d)? )
     (?:
-        [T\ _/,:@] (?!\d\d-\d\d$)  # `14-10` may be ten past two
+        (?:
+            [T\ _/,:@] (?!\d\d-\d\d$)  # `14-10` may be ten past two
+            | (?<=\d{{8}})- | -(?=1[3-9]|2|\d\d:\d\d:)  # otherwise an offset may follow the dash
+        )
         \d\d (?: :?\d\d (?: :?\d\d (?:[.,]\d+)? )? )?
         (?: \ ? (?: Z | {_OFFSET_HOURS} (?::?[0-5]\d){{0,2}} ) )?
     )?

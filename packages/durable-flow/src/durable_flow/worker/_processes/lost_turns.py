@@ -54,7 +54,10 @@ class LostTurns:
 
     @property
     def _first_due_at(self) -> float:
-        return self._lost[0].died_at + self._delay if self._lost else math.inf
+        if not self._lost:
+            return math.inf
+        first = self._lost[0]
+        return first.died_at + min(self._delay, first.turn.lease)  # then it is forgotten
 
     def _has_orphan(self, processes: Collection[Process], orphans: Orphans) -> bool:
         """Returns whether a subprocess may still do the work of a lost step."""
