@@ -13,6 +13,7 @@ from polling import until
 
 from durable_conformance import servers
 from durable_conformance.proxy import Proxy
+from durable_core import result
 from durable_flow import Finished, Run, serve, workflow
 from examples.tests.backups import postgres_database
 from examples.tests.pages import GUIDE
@@ -55,10 +56,10 @@ async def command(url, *words):
 
 async def free_parents(url):
     """Is step 6. Returns the parents that `durable doctor` has named."""
-    step = re.search(r"^5\. .*", PAGE.read_text(), re.MULTILINE)[0]
+    step = re.search(r"^6\. .*", PAGE.read_text(), re.MULTILINE)[0]
     assert all(f"`{one}`" in step for one in ("durable doctor", "durable wake ID"))
     report = await command(url, "doctor")
-    assert "queue" in report
+    assert "its schema is compatible" in report
     options = [one for one in re.findall(r"`(--[\w-]+)`", step) if one in report]
     parents = re.findall(r"for a child [^:]*: (order/\d+)", report)
     for parent in parents:
@@ -148,6 +149,8 @@ async def test_after_a_failover_a_parent_gets_its_child_and_a_lost_order_runs(mo
 
             async def keep_the_parents_record(holder, key, *others, **options):
                 if (holder.workflow, key) == ("order/1", "child:pay") and fail_over in faults:
+                    # or the child might report to the new primary
+                    assert await result(store, others[0], wait=WAIT) == Finished(None)
                     await asyncio.to_thread(faults.pop(0))
                 return await record(holder, key, *others, **options)
 

@@ -221,7 +221,7 @@ async def test_a_reply_that_is_lost_is_safe_to_repeat(
                 "finish": lambda: durable.finish(turn, 1),
             }
             made = calls[call]
-            fault = proxy.lose_reply(f"workflow_{call}_v1".encode())
+            fault = proxy.lose_reply(f"workflow_{call}_v".encode())
             if call == "record":
                 assert (await made()).first
             else:

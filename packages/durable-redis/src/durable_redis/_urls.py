@@ -95,13 +95,16 @@ def name_of(parameter: str) -> str:
 
 
 def _split(text: str) -> SplitResult | None:
+    """Gives `urlsplit` one host at a time: what it makes of brackets in a list varies by Python."""
+    scheme, _, rest = text.partition("://")
+    netloc = re.split(r"[/?#]", rest, maxsplit=1)[0]
+    login, at, hosts = netloc.rpartition("@")
     with suppress(ValueError):
-        parts = urlsplit(text)
-        (parts.netloc + parts.query).encode()  # it may have a byte that is not UTF-8
-        # urlsplit checks only the first pair of brackets, and that may be around a later host
-        hosts = parts.netloc.rpartition("@")[2]
+        parts = urlsplit(f"{scheme}://host{rest.removeprefix(netloc)}")._replace(netloc=netloc)
+        (netloc + parts.query).encode()  # it may have a byte that is not UTF-8
         for host in hosts.split(","):
             urlsplit(f"//{host.strip()}")
+            urlsplit(f"//{login}{at}{host.strip()}")
         return parts
     return None
 

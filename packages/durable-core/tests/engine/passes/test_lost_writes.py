@@ -7,7 +7,19 @@ import pytest
 from lossy import LossyStore
 from orders import ORDER
 
-from durable_core import Finished, Retry, Run, Worker, WorkflowCache, result, send, start
+from durable_core import (
+    Finished,
+    Retry,
+    Run,
+    Worker,
+    WorkflowCache,
+    delete,
+    result,
+    revive,
+    send,
+    signal,
+    start,
+)
 from durable_core.events import WritesLost
 
 
@@ -46,7 +58,7 @@ async def test_a_workflow_goes_back_to_its_lost_step(store, caplog, parcels):
     assert reports(store, caplog) == ([ORDER], [ORDER])
 
 
-@pytest.mark.parametrize("moment", ["before the link", "after the link"])
+@pytest.mark.parametrize("moment", ["before the link", "after the link", "beside a replay"])
 async def test_a_child_whose_start_meets_a_loss_runs(store, monkeypatch, moment):
     load = store.checkpointer.load
 
@@ -55,8 +67,10 @@ async def test_a_child_whose_start_meets_a_loss_runs(store, monkeypatch, moment)
         if workflow == "shipment/1":
             monkeypatch.undo()
             store.go_back(ORDER, 1)
-            if moment == "after the link":
+            if moment != "before the link":
                 await store.delete(workflow)
+            if moment == "beside a replay":
+                await store.checkpointer.supply(ORDER, "life:child:shipment/1", "ship")
         return records
 
     async def shipment(run: Run) -> str:
@@ -94,6 +108,30 @@ async def test_twin_a_new_workflow_with_the_same_input_does_not_keep_the_child(s
     await start(store, ORDER, "piano")
     await Worker(store).settle([order, shipment])
     assert (await result(store, "shipment/1")).cancelled
+
+
+async def test_a_parent_that_has_refused_its_child_recovers_as_the_manual_says(store):
+    shipped = []
+
+    async def shipment(run: Run) -> str:
+        await run.awaiting("picked up", bool)
+        shipped.append(run.workflow)
+        return "shipped"
+
+    async def order(run: Run) -> str:
+        return await run.child("ship", "shipment/1", returns=str)
+
+    await start(store, "shipment/1")  # the input has landed, and the link is lost
+    await start(store, ORDER)
+    await Worker(store).settle([order, shipment])
+    assert "cannot be the parent of" in (await result(store, ORDER)).reason
+    await signal(store, "shipment/1", "picked up", True)
+    await Worker(store).settle([order, shipment])
+    await delete(store, "shipment/1")
+    await revive(store, ORDER)
+    await Worker(store).settle([order, shipment])
+    assert await result(store, ORDER) == Finished("shipped")
+    assert shipped == ["shipment/1"]
 
 
 async def tab(run: Run) -> int:

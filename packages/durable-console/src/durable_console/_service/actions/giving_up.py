@@ -29,9 +29,8 @@ async def check_step(store: Store, workflows: Sequence[Listed], give_up: str) ->
         except NotParsed:  # which must not keep the other selected workflows from being cancelled
             continue
         awaited = _awaited_steps(records)
-        is_future_undo = give_up.startswith(UNDO) and not decisions_in(
-            records
-        )  # none is listed yet
+        # a saga lists its undos only once it is being undone
+        is_future_undo = give_up.startswith(UNDO) and not decisions_in(records)
         if give_up in awaited or is_future_undo:
             return
         if awaited and not refusal:
