@@ -49,7 +49,7 @@ class Answers:
         self._attempt = 1
         while (key := name + self.suffix) in self._run.rejections:
             # so that the engine does not miss it
-            await self._run.step(key, _is_recorded, returns=object)
+            await self._run.step(key, _is_recorded, returns=object, retry=None)
             self._attempt += 1
         return key
 

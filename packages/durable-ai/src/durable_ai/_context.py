@@ -27,6 +27,7 @@ from durable_ai._snapshots import (
     make_change,
     snapshot_of,
 )
+from durable_core import Retry
 from durable_core.errors import DurableError
 from durable_core.events import log
 from durable_core.run import Run
@@ -58,6 +59,7 @@ async def watched_step(
     write: Callable[[T, AllChanges], object],
     read: Callable[[Any], AllChanges],
     is_internal: bool = False,
+    retry: Retry | None = None,
     **options: Any,
 ) -> Any:
     """Runs a step that may change some objects, and returns its record.
@@ -70,6 +72,7 @@ async def watched_step(
         write: Makes the record from the step's result and the changes.
         read: Finds the changes in a record.
         is_internal: Whether the step runs no code of the application.
+        retry: The step's policy. That of the workflow would hide the exception from the agent.
         options: Those of `Run.step`.
     """
     active = {name: watch for name, watch in watches.items() if watch is not None}
@@ -92,7 +95,7 @@ async def watched_step(
         for watch in active.values():
             stack.enter_context(watch.reached(key))
         function = internal_step(watched) if is_internal else watched
-        record = await run.step(key, function, returns=object, **options)
+        record = await run.step(key, function, returns=object, retry=retry, **options)
         if not has_run:
             for name, changes in read(record).items():
                 if name in active:

@@ -53,7 +53,7 @@ def has_note(run: Run[Never], call: str, note: Note) -> bool:
 async def make_note(run: Run[Never], call: str, note: Note) -> None:
     """Records a note on the approval of a call, or replays it."""
     with names_of(run).step(f"{call}/approval/{note}") as key:
-        await run.step(key, _nothing)
+        await run.step(key, _nothing, retry=None)
 
 
 @internal_step

@@ -66,7 +66,7 @@ async def ask(
                 tell({"question": {"key": key, **asked}})
             return asked
 
-        await run.step(key + ASKED, question, returns=object)
+        await run.step(key + ASKED, question, returns=object, retry=None)
         union = cast("Parser[object]", bool | str)  # type checkers take no union for a type
         wanted = union if kind == "approval" else object
         if waits is True:

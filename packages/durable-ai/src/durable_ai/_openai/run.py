@@ -198,7 +198,7 @@ class AgentRun:
             return await step_function()
         with names_of(self.run).step(f"{self.name}/{name}") as key:
             return await self.run.step(
-                key, partial(self._traced, key, step_function), returns=object
+                key, partial(self._traced, key, step_function), returns=object, retry=None
             )
 
     async def _keep(self, name: str, record: object) -> Any:
@@ -206,7 +206,7 @@ class AgentRun:
         if current_run() is None:  # inside another step
             return record
         with names_of(self.run).step(f"{self.name}/{name}") as key:
-            return await self.run.step(key, _same, record, returns=object)
+            return await self.run.step(key, _same, record, returns=object, retry=None)
 
     async def _step_in_context(
         self,
@@ -241,7 +241,7 @@ class AgentRun:
             with names_of(self.run).step(f"{self.name}/{self._turn + 1}/model") as name:
                 key = await self.answers.key_for(name)
                 record = await self.run.step(
-                    key, partial(self._traced, key, ask_model), returns=object
+                    key, partial(self._traced, key, ask_model), returns=object, retry=None
                 )
             self.answers.received(key)
         self._turn += 1

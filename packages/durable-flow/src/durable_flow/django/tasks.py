@@ -194,7 +194,7 @@ async def run_task(run: Run, request: _Request) -> object:
     attempts: list[_Attempt] = []
     while True:
         step = _TaskStep(run, request, tuple(attempts))
-        attempt = await run.step(step.name, step.execute, within=within)
+        attempt = await run.step(step.name, step.execute, within=within, retry=None)
         if not attempt.error_class:
             return attempt.value
         if step.error is not None:  # otherwise it is an old failure, and the workflow was retried
