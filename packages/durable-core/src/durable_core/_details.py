@@ -65,7 +65,7 @@ def details_of(failure: object) -> Details:
 
 
 def attach_details(failure: H, details: object) -> H:
-    """Returns the failure with what `details_of` or a record has, if anything."""
+    """Attaches `details` to the failure if they are a dict, and returns the failure."""
     if is_dict(details):
         ended: object = failure  # mypy does not narrow a type variable
         if type(ended) is Failed:

@@ -51,18 +51,23 @@ class _AtKey(WithAttributes):
 
 
 class Interruption(BaseException):
-    """Ends the current pass. Not a failure, and not caught by `except Exception`.
+    """The base class of exceptions that stop a workflow function for now. Let them propagate.
 
-    Clauses: [RUN-SUSPEND-BASE]
+    An interruption is not a failure, and `except Exception` does not catch it.
     """
+
+    # Clauses: [RUN-SUSPEND-BASE]
 
 
 class Fenced(WithAttributes, Interruption):
-    """The pass no longer holds the workflow: the token was superseded, or the claim is gone.
+    """This worker no longer owns the workflow, so the function has to stop. Let it propagate.
 
-    `reason` is the store's last error, if the pass stopped because the store was closed, or was
-    unavailable for a whole lease duration. [RUN-STORE]
+    Either the workflow has been taken over with a newer fencing token, or the worker's ownership
+    has ended in another way. If the function stopped because the store was closed, or was
+    unavailable for a whole lease duration, `reason` is the store's last error.
     """
+
+    # Clauses: [RUN-STORE]
 
     workflow: str
     token: int
@@ -80,36 +85,40 @@ class Fenced(WithAttributes, Interruption):
 
 
 class Contended(_AtKey, Interruption):
-    """Another pass recorded this node of a graph first, and is advancing the workflow.
+    """Another execution of the workflow recorded this node of a graph first, and carries on."""
 
-    Clauses: [RUN-GRAPH-CONTENDED]
-    """
+    # Clauses: [RUN-GRAPH-CONTENDED]
 
     _text = "another pass of workflow {workflow!r} recorded {key!r} first"
 
 
 class Suspended(_AtKey, Interruption):
-    """The pass waits for something that is not there yet: a value, a message or a time."""
+    """The workflow has to wait for a value, a message or a time. Let this exception propagate.
+
+    A call such as `run.sleep` or `run.awaiting` raises it to stop your function, so that the
+    workflow does not hold a worker while it waits. It is not a failure, and `except Exception` does
+    not catch it.
+    """
 
     _text = "workflow {workflow!r} waits for {key!r}"
 
 
 class AwaitingValue(Suspended):
-    """The pass waits for a signal or an answer."""
+    """The workflow is suspended until a signal or an answer arrives."""
 
 
 class AwaitingMessage(Suspended):
-    """The pass waits for a message."""
+    """The workflow is suspended until a message arrives."""
 
 
 class AwaitingTime(Suspended):
-    """The pass waits until `due`."""
+    """The workflow is suspended until the time `due`."""
 
     due: datetime
 
 
 def suspension(workflow: str, wait: Wait) -> Suspended:
-    """Returns the exception that a wait raises when the pass suspends."""
+    """Returns the exception that a wait raises to suspend the workflow."""
     if wait.kind == "time" and wait.due is not None:
         return AwaitingTime(workflow, wait.key, wait.due)
     if wait.kind == "value":
@@ -120,10 +129,24 @@ def suspension(workflow: str, wait: Wait) -> Suspended:
 
 
 class Cancelled(_AtKey):
-    """The workflow was cancelled, with this reason.
+    """A call of `run` raises this in a workflow that was cancelled. Clean up, and re-raise it.
 
-    `except Exception` does not catch `Cancelled`. [RUN-CANCEL]
+    `except Exception` does not catch `Cancelled`.
+
+    Attributes:
+        reason: Why the workflow was cancelled, such as the reason that was given to `cancel`.
+
+    Example:
+        ```python
+        try:
+            await run.sleep("trial", timedelta(days=14))
+        except Cancelled:
+            await run.step("close", close_account, user_id, retry=Retry())
+            raise
+        ```
     """
+
+    # Clauses: [RUN-CANCEL]
 
     reason: str
 
@@ -139,10 +162,9 @@ class DurableError(Exception):
 
 
 class Unread(WithAttributes, DurableError):
-    """The workflow cannot finish, because the inbox holds messages that the pass has not seen.
+    """The workflow cannot finish yet, because its inbox has messages that it has not seen."""
 
-    Clauses: [DUR-FINISH-UNREAD]
-    """
+    # Clauses: [DUR-FINISH-UNREAD]
 
     workflow: str
 
@@ -150,15 +172,22 @@ class Unread(WithAttributes, DurableError):
 
 
 class NotAsked(WithAttributes, DurableError):
-    """A workflow does not wait for the value or message that was sent; nothing was changed.
+    """The workflow does not wait for the value or message that you sent. Nothing was changed.
 
-    Clauses: [DUR-ARRIVE-ASKED]
+    Calls such as `answer`, `signal` and `send` raise it, for example if the workflow is unknown or
+    has finished.
 
-    `key` is `None` for a message, `state` is `None` for an unknown workflow, and `waiting` are the
-    keys of the values that the workflow waits for. `wanted` is the required type, as in
-    `Wait.type`, when the value had another type, and `given` is the value. `problem` says which
-    fields or formats are wrong.
+    Attributes:
+        workflow: The id of the workflow.
+        key: The name of the wait that you answered, or `None` for a message.
+        state: The state of the workflow, or `None` if the workflow is unknown.
+        waiting: The names under which the workflow does wait for values.
+        wanted: If your value had another type, the required type, as in `Wait.type`.
+        given: In that case, your value.
+        problem: Which fields or formats are wrong.
     """
+
+    # Clauses: [DUR-ARRIVE-ASKED]
 
     workflow: str
     key: str | None = None
@@ -199,10 +228,14 @@ class NotAsked(WithAttributes, DurableError):
 
 
 class NoReply(WithAttributes, DurableError):
-    """The workflow ended or continued as new without replying to an `ask`. `end` says how.
+    """`ask` raises this if the workflow ended or returned `Again` without replying.
 
-    Clauses: [RUN-ASK] [RUN-ASK-DROPPED]
+    Attributes:
+        workflow: The id of the workflow.
+        end: How the workflow ended, as text.
     """
+
+    # Clauses: [RUN-ASK] [RUN-ASK-DROPPED]
 
     workflow: str
     end: str
@@ -211,10 +244,12 @@ class NoReply(WithAttributes, DurableError):
 
 
 class Swallowed(WithAttributes, DurableError):
-    """The workflow function swallowed a suspension, and returned.
+    """The workflow function caught `Suspended` and returned, instead of letting it propagate.
 
-    `keys` are all that the pass waits for. [RUN-RESUME-SWALLOWED]
+    `keys` has the names of all calls that the workflow waits for.
     """
+
+    # Clauses: [RUN-RESUME-SWALLOWED]
 
     workflow: str
     keys: tuple[str, ...]
@@ -230,7 +265,9 @@ class Swallowed(WithAttributes, DurableError):
 
 
 class DuplicateStep(_AtKey, DurableError):
-    """One name was used twice in a pass. [RUN-STEP-NAME]"""
+    """The workflow function used one name for two calls. Give each call its own name."""
+
+    # Clauses: [RUN-STEP-NAME]
 
     _text = (
         "workflow {workflow!r} uses the name {key!r} for two calls: give each a unique name, for "
@@ -241,7 +278,9 @@ class DuplicateStep(_AtKey, DurableError):
 
 
 class ReservedKey(_AtKey, DurableError, ValueError):
-    """The key is reserved by the library. [CKP-KEY-RESERVED]"""
+    """The library reserves this key for its own records. Give the call another name."""
+
+    # Clauses: [CKP-KEY-RESERVED]
 
     def __str__(self) -> str:
         why = (
@@ -264,7 +303,12 @@ def describe_key(key: str | None) -> str:
 
 
 class NotEncodable(WithAttributes, DurableError):
-    """The codec cannot encode a value; nothing was written. [CDC-REFUSE] [CKP-RECORD-REFUSED]"""
+    """A value cannot be stored, because the store's codec cannot encode it. Nothing was written.
+
+    `JsonCodec` lists the types that the default codec supports.
+    """
+
+    # Clauses: [CDC-REFUSE] [CKP-RECORD-REFUSED]
 
     reason: str
     workflow: str | None = None
@@ -278,19 +322,26 @@ class NotEncodable(WithAttributes, DurableError):
 
 
 class TooLarge(NotEncodable):
-    """A value, an `each`, a history or an inbox exceeds the size limit; nothing was written.
+    """A value, a `run.each`, a history or an inbox exceeds its size limit. Nothing was written.
 
-    Clauses: [RUN-SIZE]
+    `durable_core.SizeLimits` has the limits.
     """
+
+    # Clauses: [RUN-SIZE]
 
 
 class NotParsed(_AtKey, DurableError):
-    """A stored value was refused by the codec or by the step's parser. [RUN-PARSE]
+    """A stored value does not have the expected type: the codec or the parser has refused it.
 
-    `fresh` says whether this pass wrote the value; `stored` is a short rendering of the value, left
-    out of the message because the message goes to the log and the store. `advice` is the remedy, if
-    known. [RUN-PARSE-QUIET]
+    Attributes:
+        stored: A short rendering of the value. The message leaves it out, because the message goes
+            to the log and the store.
+        reason: Why the value was refused.
+        fresh: Whether the workflow has only just written the value, and is not replaying it.
+        advice: The remedy, if one is known.
     """
+
+    # Clauses: [RUN-PARSE] [RUN-PARSE-QUIET]
 
     stored: str
     reason: str
@@ -314,10 +365,25 @@ class NotParsed(_AtKey, DurableError):
 
 
 class StepFailed(_AtKey, DurableError, HasDetails):
-    """A step or a child has failed permanently, on this pass or an earlier pass.
+    """A step or a child workflow has failed permanently. Catch this to handle the failure.
 
-    Clauses: [RUN-STEP-FAILURES] [RUN-STEP-RETRY] [RUN-CHILD]
+    The failure may have happened just now or, if the call is being replayed, earlier.
+
+    Attributes:
+        kind: The name of the class of the step's exception, such as "Declined". For a child it is
+            "Failed", "Cancelled" or "Deleted".
+        message: The text of the failure, such as the message of that exception.
+
+    Example:
+        ```python
+        try:
+            await run.step("charge", charge, order, failures=(Declined,), retry=Retry())
+        except StepFailed as failed:
+            return f"not paid: {failed.message}"
+        ```
     """
+
+    # Clauses: [RUN-STEP-FAILURES] [RUN-STEP-RETRY] [RUN-CHILD]
 
     kind: str
     message: str
@@ -326,7 +392,13 @@ class StepFailed(_AtKey, DurableError, HasDetails):
 
 
 class OutcomeUnknown(_AtKey, DurableError):
-    """An `at_most_once` step started, and recorded neither result nor failure. [RUN-STEP-MAYBE]"""
+    """An `at_most_once` step started, but neither its result nor its failure was recorded.
+
+    For example, the worker crashed during the step. The step does not run again, so check whether
+    it took effect, and record its result with `durable supply --safe`.
+    """
+
+    # Clauses: [RUN-STEP-MAYBE]
 
     _text = (
         "step {key!r} of workflow {workflow!r} started, and its outcome is unknown. Check "
@@ -343,13 +415,15 @@ class AttemptLost(Exception):
 
     The attempt counts even if the function had not begun, or its transaction was rolled back.
     `crash_everywhere` does not lose attempts, so to test your handler, raise this in the step.
-
-    Clauses: [RUN-STEP-LOST]
     """
+
+    # Clauses: [RUN-STEP-LOST]
 
 
 class EffectTorn(_AtKey, DurableError):
-    """A transactional step failed after a write that cannot be rolled back. [CKP-TRANSACT-TORN]"""
+    """A transactional step failed after a write that cannot be rolled back."""
+
+    # Clauses: [CKP-TRANSACT-TORN]
 
     reason: str
 
@@ -363,8 +437,10 @@ class EffectTorn(_AtKey, DurableError):
 class Nondeterministic(_AtKey, DurableError):
     """A replay cannot repeat a decision made outside the run, as by a thread or a removed timer.
 
-    The pass ends before beginning anything on the other path. [RUN-ORDER-TIMER]
+    The workflow stops before it begins anything on the other path.
     """
+
+    # Clauses: [RUN-ORDER-TIMER]
 
     reason: str
 

@@ -28,8 +28,8 @@ class CurrentStep:
         workflow: The id of the workflow or the job.
         name: The name of the step. The step of a job is "run".
         attempt: The number of this attempt, from 1. Without `retry=` the worker retries the whole
-            workflow, and `attempt` counts the passes since the last pass that recorded anything.
-            The death of a worker does not count.
+            workflow, and `attempt` counts how often the workflow function has been run since it
+            last recorded anything. The death of a worker does not count.
         context: A copy of the context that the caller has sent along, or `{}`.
     """
 
@@ -40,10 +40,12 @@ class CurrentStep:
 
 
 def current_step() -> CurrentStep | None:
-    """Returns the running step: in the step's function, threads and step contexts.
+    """Returns the running step's workflow, name, attempt and context, as a `CurrentStep`.
+
+    You can call it in a step function, in that function's threads, and in a step context.
 
     Returns:
-        `None` outside a step, also in a workflow function.
+        The step, or `None` outside a step, which includes the workflow function.
 
     Example:
         ```python
@@ -60,7 +62,10 @@ def current_step() -> CurrentStep | None:
 
 
 def carrying(carry: Callable[[], Mapping[str, object] | None], /) -> AbstractContextManager[None]:
-    """Gives a context to the work started in a block: the form of `carry=` for async code.
+    """Sends a context, such as a request id, along with the work that a `with` block starts.
+
+    Steps read it as `current_step().context`. This is what async code uses in place of a
+    `BlockingClient`'s `carry=`.
 
     The context applies to `start`, `start_many`, `delay`, `adelay`, and to `send` and `ask` with
     `start=`, on any store or client. The context replaces a client's own `carry` and, inside a
@@ -68,7 +73,7 @@ def carrying(carry: Callable[[], Mapping[str, object] | None], /) -> AbstractCon
     not JSON, and `TooLarge` for a context above the limit, before writing anything.
 
     Args:
-        carry: Called at each of these calls, and returns a dict or `None`.
+        carry: A function that returns a dict or `None`. It is called at each of these calls.
 
     Raises:
         Misconfigured: `carry` is not a plain function.

@@ -33,8 +33,8 @@ def current_store() -> _StoreOrClient:
 
     A step may run again, so give each signal and message `once=`, and each start a fixed key. Every
     call is a separate commit, also in a transactional step. A start goes to the worker's queue
-    unless the start has `queue=`, and inherits the step's context. If that is empty, the start
-    calls the `carry` of the job's client, or Django's `CARRY`.
+    unless the start has `queue=`, and inherits the step's context. If that context is empty, the
+    start calls the `carry` of the job's client, or Django's `CARRY`.
 
     In eager mode there is no worker, and the result is the store of the job's client.
 
@@ -43,7 +43,8 @@ def current_store() -> _StoreOrClient:
         close the store, or keep the store beyond the step.
 
     Raises:
-        Misconfigured: The caller is not a step or a job, or the pass has only a checkpointer.
+        Misconfigured: The caller is not a step or a job, or the workflow is run with only a
+            checkpointer instead of a whole store.
 
     Example:
         ```python

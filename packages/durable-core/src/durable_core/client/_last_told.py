@@ -28,7 +28,7 @@ async def last_told(
 async def last_told(
     durable: Durable[E], workflow: str, parse: Parser[object] = object, /, *, step: str = ""
 ) -> Published[object] | None:
-    """Returns a workflow's last entry from `tell`, such as its state or progress.
+    """Returns the last entry that a workflow published with `tell`, such as its progress.
 
     The call needs no worker. `told(after=entry.number)` yields the later entries.
 
@@ -45,7 +45,7 @@ async def last_told(
 
     Raises:
         NotParsed: `parse` refuses the value.
-        Misconfigured: The store has no streams.
+        Misconfigured: The store does not support streams.
 
     Example:
         ```python

@@ -19,7 +19,11 @@ ENTRY_POINTS = urls.ENTRY_POINTS
 
 
 class Store(Durable, Catalog, Protocol):
-    """A store opened by URL, which runs workflows and has a catalog."""
+    """A store that was opened by URL, as `open` and `serve` yield it. It keeps your workflows.
+
+    Give it to calls such as `order.start(store, 42)`, or to a `Worker`. It also has a catalog, with
+    methods that list and count workflows.
+    """
 
 
 def open(url: urls.StoreUrl, /, **options: object) -> AbstractAsyncContextManager[Store]:
@@ -108,13 +112,13 @@ async def _with_limits(
 def joined(durable: Durable[E], connection: object, /) -> Client:
     """Returns a client that writes in your open transaction.
 
-    Your rows and the start of the workflow are then one commit. Make the client's calls the last
-    statements before the commit.
+    Your rows and the start of the workflow are then committed together. Make the client's calls the
+    last statements before the commit.
 
     Args:
         durable: The store.
-        connection: To the store's database: a session or connection of SQLAlchemy, or a connection
-            of psycopg, psycopg2, asyncpg, sqlite3 or aiosqlite.
+        connection: Your connection to the store's database: a session or connection of SQLAlchemy,
+            or a connection of psycopg, psycopg2, asyncpg, sqlite3 or aiosqlite.
 
     Returns:
         A client for `start`, `start_many`, `answer`, `signal`, `send` and `cancel`.

@@ -47,7 +47,7 @@ class Values:
 
 @dataclass(frozen=True)
 class RunInfo(Generic[Input_co, Result_co]):
-    """One run of a workflow or job.
+    """One run of a workflow or job, as `runs` and `describe` return it.
 
     Attributes:
         id: The id of the workflow.
@@ -60,7 +60,8 @@ class RunInfo(Generic[Input_co, Result_co]):
         reason: Why the run has failed or was cancelled, or the last failure of an open run.
         tags: The tags.
         parent: The id of the workflow that has started the run as a child, or `None`.
-        cursor: The `after=` for the runs that are older than this one. It is safe in a URL.
+        cursor: Give this to `runs` as `after=`, to get the runs that are older than this one. It is
+            safe in a URL.
     """
 
     id: str
