@@ -143,6 +143,18 @@ async def lock(durable: SqliteDurable) -> None:
     connection.close()
 
 
+async def lock_index(durable: SqliteDurable) -> None:
+    """Holds the readers' locks in the index of the log, as a frozen checkpoint does, until a line
+    comes.
+    """
+    import fcntl
+
+    with open(f"{durable.checkpointer.connection.path}-shm", "r+b") as index:  # noqa: ASYNC230
+        fcntl.lockf(index, fcntl.LOCK_EX, 5, 123)  # the bytes that SQLite's file format names
+        say("locked")
+        sys.stdin.readline()
+
+
 VERBS: dict[str, Callable[..., Awaitable[None]]] = {
     "prepare": prepare,
     "arrive": arrive,
@@ -152,6 +164,7 @@ VERBS: dict[str, Callable[..., Awaitable[None]]] = {
     "record": record,
     "begin": begin,
     "lock": lock,
+    "lock_index": lock_index,
 }
 
 if __name__ == "__main__":

@@ -198,18 +198,18 @@ async def test_four_processes_are_served_fairly(durable: SqliteDurable, child: S
 
 async def test_a_stopped_writer_holds_up_nobody_for_long(path: Path, child: Start) -> None:
     """Beside a process that is frozen again and again writes land, or say that it is locked where
-    it is frozen inside its commit.
+    it is frozen inside its commit. In the index of the log that is SQLITE_PROTOCOL.
     """
     worker = child("write")
     assert said(worker) == "ready"
-    refused = set[str]()
+    refused = set[int]()
     async with SqliteDurable.at(path, busy_timeout=timedelta(milliseconds=50)) as durable:
 
         async def supply(key: str) -> bool:
             try:
                 return (await durable.checkpointer.supply("w", key, None)).first
             except sqlite3.OperationalError as error:
-                refused.add(error.sqlite_errorname)
+                refused.add(error.sqlite_errorcode & 0xFF)
                 return False
 
         for number in range(10):
@@ -221,7 +221,33 @@ async def test_a_stopped_writer_holds_up_nobody_for_long(path: Path, child: Star
         assert (
             len([key for key in await durable.checkpointer.load("w") if key.startswith("k")]) == 10
         )
-    assert refused <= {"SQLITE_BUSY"}
+    assert refused <= {sqlite3.SQLITE_BUSY, sqlite3.SQLITE_PROTOCOL}
+
+
+@pytest.mark.slow
+async def test_a_lock_in_the_index_of_the_log_is_waited_for_like_any_other(
+    path: Path, child: Start
+) -> None:
+    """SQLite gives up after ten seconds. A call then raises only if its busy timeout is over."""
+    begun: list[str] = []
+    async with (
+        SqliteDurable.at(path, busy_timeout=timedelta(milliseconds=50)) as hurried,
+        SqliteDurable.at(path, busy_timeout=LONG) as patient,
+    ):
+        await patient.checkpointer.connection.alone(
+            lambda tx: tx.connection.set_trace_callback(begun.append)
+        )
+        locking = child("lock_index")
+        assert said(locking) == "locked"
+        begun.clear()
+        waiting = asyncio.create_task(patient.checkpointer.supply("w", "patient", None))
+        with pytest.raises(sqlite3.OperationalError, match="locking protocol"):
+            await hurried.checkpointer.supply("w", "hurried", None)
+        while len(begun) < 2 and not waiting.done():  # noqa: ASYNC110 - until it tries again
+            await asyncio.sleep(0.01)
+        tell(locking)
+        assert (await waiting).first
+        assert await hurried.checkpointer.load("w") == {"patient": None}
 
 
 async def test_a_deleted_workflow_is_fenced_in_another_process(

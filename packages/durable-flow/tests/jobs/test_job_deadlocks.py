@@ -1,6 +1,9 @@
 """Jobs whose SQLite locks form a deadlock do not wait for each other: one of them fails."""
 
+import os
 import sqlite3
+import subprocess
+import sys
 import threading
 from contextlib import closing, contextmanager
 from functools import partial
@@ -13,6 +16,14 @@ from durable_flow._bridge import contention
 
 PATIENCE = 20
 TIMEOUT = 0.05
+# the readers' locks in the index of the log, as a frozen checkpoint holds them
+LOCK_INDEX = """
+import fcntl, sys
+with open(sys.argv[1], "r+b") as index:
+    fcntl.lockf(index, fcntl.LOCK_EX, 5, 123)
+    print(flush=True)
+    sys.stdin.read()
+"""
 
 
 @pytest.fixture
@@ -105,3 +116,33 @@ def test_a_write_during_a_read_without_wal(bench, connect, monkeypatch):
             execute("INSERT INTO note VALUES (5)")
 
     assert run_together(bench, write, read_and_write)[0] is None
+
+
+@pytest.mark.slow
+@pytest.mark.skipif(os.name != "posix", reason="needs fcntl")
+def test_a_lock_in_the_index_of_the_log_is_waited_for_outside_a_transaction(
+    bench, connect, tmp_path, monkeypatch
+):
+    """SQLite gives up after ten seconds, with SQLITE_PROTOCOL."""
+    monkeypatch.setattr(contention, "_WARN_AFTER", 3600)
+    monkeypatch.setattr(contention, "_GIVE_UP_AFTER", 3600)
+
+    def write(name, *statements):
+        command = [sys.executable, "-c", LOCK_INDEX, tmp_path / f"{name}-shm"]
+        with connect(name) as execute:
+            execute("PRAGMA journal_mode = WAL").fetchall()
+            execute("INSERT INTO note VALUES (4)")
+            with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as frozen:
+                frozen.stdout.readline()
+                if name == "a":  # the first timeout releases it
+                    monkeypatch.setattr(contention, "raise_if_cancelled", frozen.stdin.close)
+                for statement in statements:
+                    execute(statement)
+            return execute("SELECT count(*) FROM note").fetchone()[0]
+
+    insert = "INSERT INTO note VALUES (5)"
+    alone, in_transaction = run_together(
+        bench, lambda: write("a", insert), lambda: write("b", "BEGIN", insert)
+    )
+    assert alone == 5
+    assert "locking protocol" in in_transaction

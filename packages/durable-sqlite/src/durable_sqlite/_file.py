@@ -100,8 +100,13 @@ def _connect(path: str, mode: str, options: Options, writable: bool = True) -> s
 
 
 def is_busy(error: sqlite3.Error) -> bool:
-    """Returns whether an error means that another connection has a lock."""
-    return getattr(error, "sqlite_errorcode", 0) & 0xFF == sqlite3.SQLITE_BUSY
+    """Returns whether an error means that another connection has a lock.
+
+    For a lock in the index of the log SQLite waits ten seconds by itself, and then says
+    SQLITE_PROTOCOL. A process holds one for so long only if it is frozen at that moment.
+    """
+    code = getattr(error, "sqlite_errorcode", 0) & 0xFF
+    return code in (sqlite3.SQLITE_BUSY, sqlite3.SQLITE_PROTOCOL)
 
 
 def unless_busy(patience: float, attempt: Callable[[*Ts], T], *args: *Ts) -> T:
@@ -110,16 +115,12 @@ def unless_busy(patience: float, attempt: Callable[[*Ts], T], *args: *Ts) -> T:
     SQLite could wait by itself, but its backoff keeps growing, and beside busy writers some
     processes would wait for seconds.
     """
-    deadline = None
+    deadline = time.monotonic() + patience
     while True:
         try:
             return attempt(*args)
         except sqlite3.OperationalError as error:
-            if not is_busy(error):
-                raise
-            now = time.monotonic()
-            deadline = now + patience if deadline is None else deadline
-            if now >= deadline:
+            if not is_busy(error) or time.monotonic() >= deadline:
                 raise
         time.sleep(_PAUSE)
 
