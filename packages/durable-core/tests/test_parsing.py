@@ -566,7 +566,7 @@ def test_an_error_of_the_library_passes_as_it_is(error: DurableError) -> None:
     assert raised.value is error
 
 
-def test_what_ends_the_process_passes() -> None:
+def test_keyboard_interrupt_in_a_parser_propagates() -> None:
     """RUN-PARSE: only an `Exception` is a refusal."""
 
     def leave(value: object) -> None:
