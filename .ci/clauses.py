@@ -77,6 +77,14 @@ def in_order(text: str, *, is_contract: bool, is_unfolded: bool) -> str:
     )
 
 
+def result_of_overloads(function: griffe.Function) -> str:
+    """Return the types that callers get. The implementation behind overloads says `object`."""
+    results = dict.fromkeys(str(overload.returns) for overload in function.overloads)
+    if len(results) > 2:
+        results = dict.fromkeys(result.partition("[")[0] for result in results)
+    return " | ".join(results)
+
+
 class Clauses(griffe.Extension):  # type: ignore[misc, unused-ignore]
     """Reads every docstring when its module has been read."""
 
@@ -84,6 +92,8 @@ class Clauses(griffe.Extension):  # type: ignore[misc, unused-ignore]
         """Rewrites the docstring of one module, class, function or attribute."""
         if obj.docstring is None:
             return
+        if obj.is_function and obj.overloads and "object" in str(obj.returns):
+            obj.returns = result_of_overloads(obj)
         text = obj.docstring.value
         is_guarantee = obj.path in GUARANTEES
         is_exported = not obj.is_module and f"durable_core.{obj.name}" in API

@@ -66,6 +66,11 @@ MENU = """
     const links = [...document.querySelectorAll('.md-nav--primary a')]
     return links.find(link => link.textContent.trim() === arguments[0]).href
 """
+IS_IN_MENU = """
+    const links = [...document.querySelectorAll('.md-nav--primary a')]
+    return links.find(link => link.textContent.trim() === arguments[0])
+        .checkVisibility({visibilityProperty: true})
+"""
 OPENING = "return document.querySelector('.doc-object').innerText"
 HEADINGS = "return [...document.querySelectorAll('.doc-heading')].map(heading => heading.id)"
 
@@ -124,6 +129,23 @@ def test_no_block_of_code_is_cut_off_at_1400_pixels(site):
     assert cut_off == []
 
 
+def test_the_menu_hides_the_internals_until_you_ask(site):
+    with chromium() as browser:
+        browser.look(1400, 900, "light")
+        browser.open(f"{site}concepts/")
+        assert browser.run(IS_IN_MENU, "Rate limits")
+        assert not browser.run(IS_IN_MENU, "Store contract")
+        browser.open(f"{site}reference/citus/")
+        assert browser.run(IS_IN_MENU, "Store contract")
+
+
+def test_simulate_comes_first_on_its_page(site):
+    with chromium() as browser:
+        browser.open(f"{site}reference/testing/")
+        module, first, *_ = browser.run(HEADINGS)
+    assert first == f"{module}.simulate"
+
+
 def test_the_menu_leads_from_a_task_to_its_reference(site):
     with chromium() as browser:
         browser.look(1400, 900, "light")
@@ -131,6 +153,7 @@ def test_the_menu_leads_from_a_task_to_its_reference(site):
         for kind in ("job", "workflow"):
             browser.open(browser.run(MENU, f"Write a {kind}"))
             assert re.match(rf"@{kind}\W+Declares a {kind}", browser.run(OPENING))
+            assert not re.search(r"Returns:\s+Type\s+Description\s+object", browser.run(OPENING))
         assert "durable_flow.saga.Saga" in browser.run(HEADINGS)
         browser.open(browser.run(MENU, "Write a step"))
         assert "durable_core.Retry" in browser.run(HEADINGS)

@@ -465,6 +465,14 @@ async def test_a_step_that_would_change_runs_once_and_stays_refused(value, decla
     assert effect.runs == 1
 
 
+async def test_a_step_that_returns_a_subclass_is_told_to_declare_it():
+    store = MemoryDurable()
+    await run_step(returning(Refund(1), Whole), store)
+    reason = (await status(store, "w")).reason
+    assert "would come back as Whole: declare the subclass Refund" in reason
+    assert "optional" not in reason
+
+
 async def test_a_refused_step_goes_on_when_its_class_is_corrected():
     """RUN-VALUE-STEP: the corrected class has the same name, and one more field."""
     store, effect = MemoryDurable(), returning(Invoice(100), Invoice)

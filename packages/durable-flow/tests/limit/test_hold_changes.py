@@ -117,7 +117,7 @@ async def test_a_block_whose_key_is_renamed_does_not_wait_for_itself(shop, caplo
     deploy(shop, new=LOCK)
     await shop.go("order/1")
     assert await shop.result("order/1") == Finished(None)
-    assert "order/1: the block 'old' is gone" in caplog.text
+    assert "order/1: run.hold('old') is no longer in the code" in caplog.text
     assert await shop.store.limits() == []
 
 

@@ -207,9 +207,11 @@ class Comparison:
             or hasattr(given, "get_secret_value")
             or (is_plain(given) and is_plain(read))
         ):
+            name = type(given).__name__
+            is_subclass = is_declared and isinstance(given, type(read))
+            remedy = f": declare the subclass {name}" if is_subclass else ""
             raise Changed(
-                f"{path} is of type {type(given).__name__}, and would come back as "
-                f"{type(read).__name__}"
+                f"{path} is of type {name}, and would come back as {type(read).__name__}{remedy}"
             )
         elif is_plain(read):
             self.untyped.append((path, given))
