@@ -77,9 +77,18 @@ def in_order(text: str, *, is_contract: bool, is_unfolded: bool) -> str:
     )
 
 
+def alternatives(annotation: object) -> list[str]:
+    """Return the members of a union, or the one type."""
+    if isinstance(annotation, griffe.ExprBinOp):
+        return [*alternatives(annotation.left), *alternatives(annotation.right)]
+    return [str(annotation)]
+
+
 def result_of_overloads(function: griffe.Function) -> str:
     """Return the types that callers get. The implementation behind overloads says `object`."""
-    results = dict.fromkeys(str(overload.returns) for overload in function.overloads)
+    results = dict.fromkeys(
+        one for form in function.overloads for one in alternatives(form.returns)
+    )
     if len(results) > 2:
         results = dict.fromkeys(result.partition("[")[0] for result in results)
     return " | ".join(results)

@@ -30,6 +30,7 @@ _DIRECTIVE = re.compile(r"^::: (\S+)\n((?: +\S.*\n)*)", re.MULTILINE)
 _OPTION = re.compile(r"(\w+): *(\[.*?\]|\w+)")
 _MODELLED_OPTIONS = {"members", "inherited_members", "show_if_no_docstring", "show_root_heading"}
 _LAYOUT_OPTIONS = {
+    "group_by_category",
     "heading_level",
     "show_root_full_path",
     "merge_init_into_class",

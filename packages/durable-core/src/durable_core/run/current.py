@@ -25,10 +25,10 @@ def current_run() -> Run[Never] | None:
 
 
 def history_of(run: Run[Never], /) -> History:
-    """Returns the records that the pass knows, for the functions of `durable_core.history`.
+    """Returns the records that the run knows so far, for the functions of `durable_core.history`.
 
-    The records grow with the pass, and a replay begins with more records. So a workflow's calls
-    must not depend on the records.
+    The records grow while the workflow function runs, and a replay begins with more records. So a
+    workflow's calls must not depend on the records.
     """
     return run._records  # pyright: ignore[reportPrivateUsage]
 
