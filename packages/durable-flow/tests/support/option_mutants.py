@@ -1,4 +1,4 @@
-"""The wrong options of schedules, and wrong keys, for `test_flow_mutants.py`."""
+"""The wrong options of schedules and steps, and wrong keys, for `test_flow_mutants.py`."""
 
 from dataclasses import replace
 
@@ -39,3 +39,14 @@ def _(real, text, options):
 @breaks("RUN-TYPED-KEY", "durable_flow.blocking:id_from", "a key after an id is ignored")
 def _(real, call, workflow, key):
     return workflow if isinstance(workflow, str) else real(call, workflow, key)
+
+
+@breaks("RUN-DEFAULT-RETRY", "durable_core._flow.engine:set_default_retry", "no step gets it")
+def _(_real, _run, _retry):
+    return None
+
+
+@breaks("RUN-DEFAULT-RETRY", "durable_core._engine.steps.steps:Steps.step", "None does not opt out")
+def _(real, steps, key, function, args, returns, options):
+    given = {name: value for name, value in options.items() if value is not None}
+    return real(steps, key, function, args, returns, given)
