@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from datetime import timedelta
 from uuid import uuid4
 
-from durable_flow import Finished, Run, serve, workflow
+from durable_flow import Finished, Retry, Run, serve, workflow
 
 
 @dataclass
@@ -18,7 +18,7 @@ class Claim:
     decide_within: timedelta
 
 
-@workflow
+@workflow(retry=Retry())
 async def expense(run: Run, claim: Claim) -> str:
     approved = await run.awaiting("approved", bool, timeout=claim.decide_within, default=False)
     return f"{claim.what} is paid for" if approved else f"{claim.what} is not paid for"

@@ -37,11 +37,11 @@ def ship(order: int) -> None:
     print(f"order {order} shipped", flush=True)
 
 
-@workflow
+@workflow(retry=Retry())
 def fulfil(run: BlockingRun, order: int) -> None:
     cents = run.awaiting("payment", int)
     run.step("book", book_payment, order, cents)
-    run.step("ship", ship, order, retry=Retry())
+    run.step("ship", ship, order)
 
 
 @app.post("/orders")

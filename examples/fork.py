@@ -8,7 +8,7 @@ import sys
 from datetime import timedelta
 from uuid import uuid4
 
-from durable_flow import Run, serve, workflow
+from durable_flow import Retry, Run, serve, workflow
 from durable_flow.fork import fork
 
 
@@ -22,7 +22,7 @@ async def write(notes: str, tone: str) -> str:
     return f"a {tone} text from {notes}"
 
 
-@workflow
+@workflow(retry=Retry())
 async def article(run: Run, topic: str) -> str:
     notes = await run.step("researched", research, topic)
     tone = await run.awaiting("tone", str)

@@ -8,7 +8,7 @@ import sys
 from datetime import timedelta
 from uuid import uuid4
 
-from durable_flow import Run, serve, workflow
+from durable_flow import Retry, Run, serve, workflow
 
 
 async def flight(city: str) -> int:
@@ -25,7 +25,7 @@ async def total(flight: int, hotel: int) -> int:
     return flight + hotel
 
 
-@workflow
+@workflow(retry=Retry())
 async def quote(run: Run, city: str) -> int:
     async with asyncio.TaskGroup() as group:
         fare = group.create_task(run.step("flight", flight, city))

@@ -8,7 +8,7 @@ import sys
 from datetime import timedelta
 from uuid import uuid4
 
-from durable_flow import Finished, Run, serve, workflow
+from durable_flow import Finished, Retry, Run, serve, workflow
 from durable_flow import open as open_store
 
 
@@ -16,7 +16,7 @@ async def write_down(text: str) -> None:
     print(f"  {text}")
 
 
-@workflow
+@workflow(retry=Retry())
 async def room(run: Run) -> int:
     """Print each message until "goodbye" arrives, and return their number."""
     last: str | None = None

@@ -31,7 +31,7 @@ async def cancel(what: str, key: str) -> None:
     print(f"  cancelling a {what}")
 
 
-@workflow
+@workflow(retry=Retry.forever())
 async def trip(run: Run) -> str:
     key = run.idempotency_key  # the service deduplicates by these keys
     try:
@@ -40,9 +40,7 @@ async def trip(run: Run) -> str:
             for what in BOOKINGS:
                 saga.undo(f"cancel {what}", cancel, what, key(what))
             for what in BOOKINGS:
-                await run.step(
-                    what, book, what, key(what), failures=(SoldOut,), retry=Retry.forever()
-                )
+                await run.step(what, book, what, key(what), failures=(SoldOut,))
     except Undone as undone:
         return undone.reason
     return "booked"

@@ -1,7 +1,9 @@
-"""People paste the retry policies of our examples, so each outlasts an outage or gives its time."""
+"""People paste our examples, so each has a retry policy that outlasts an outage, or says it."""
 
+import ast
 import re
 import sys
+import textwrap
 from datetime import timedelta
 from pathlib import Path
 from unittest import mock
@@ -38,6 +40,39 @@ def test_the_policy_of_an_example_outlasts_ten_minutes_or_says_how_long_it_lasts
             if is_short and not GIVES_ITS_TIME.search(comment):
                 too_short.append((file.name, policy))
     assert too_short == []
+
+
+def policy_in(call):
+    given = [one.value for one in getattr(call, "keywords", []) if one.arg == "retry"]
+    return ast.unparse(given[0]) if given else None
+
+
+def workflows():
+    """Yields each workflow of the manual and the examples, with the policy on its decorator."""
+    for file, code in examples():
+        if "@workflow" not in code:
+            continue
+        for function in ast.walk(ast.parse(textwrap.dedent(code))):
+            for decorator in getattr(function, "decorator_list", []):
+                if ast.unparse(getattr(decorator, "func", decorator)) == "workflow":
+                    yield f"{file.name}: {function.name}", function, policy_in(decorator)
+
+
+def test_every_workflow_has_its_policy_on_the_decorator():
+    found = list(workflows())
+    assert len(found) > 100
+    assert [where for where, _, policy in found if policy is None] == []
+
+
+def test_no_step_repeats_the_policy_of_its_workflow():
+    repeated = [
+        where
+        for where, function, policy in workflows()
+        for call in ast.walk(function)
+        if isinstance(call, ast.Call) and ast.unparse(call.func) in ("run.step", "run.each")
+        if policy is not None and policy_in(call) == policy
+    ]
+    assert repeated == []
 
 
 def test_the_guide_has_the_time_of_each_policy():

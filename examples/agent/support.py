@@ -10,7 +10,7 @@ from pydantic_ai.messages import ModelMessage
 from pydantic_ai.models.function import AgentInfo, DeltaToolCall, DeltaToolCalls, FunctionModel
 
 from durable_ai.pydantic_ai import Durability, idempotency_key
-from durable_flow import Run, workflow
+from durable_flow import Retry, Run, workflow
 from examples.agent.bank import Bank
 
 bank = Bank(Path(os.environ.get("BANK", "bank.db")))
@@ -70,7 +70,7 @@ async def refund(ctx: RunContext[Bank], order: int, cents: int) -> str:
     return f"{cents} cents are paid back"
 
 
-@workflow
+@workflow(retry=Retry())
 async def support(run: Run, question: str) -> str:
     """Answer one customer question."""
     return (await agent.run(question, deps=bank)).output

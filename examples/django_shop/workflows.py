@@ -30,11 +30,11 @@ def send_invoice(invoice: int) -> None:
     print(f"invoice {invoice} sent to {email}", flush=True)
 
 
-@workflow
+@workflow(retry=Retry())
 def subscription(run: BlockingRun, account: int) -> Again[int]:
     try:
         invoice = run.step("invoice", create_invoice, account)
-        run.step("send", send_invoice, invoice, retry=Retry())
+        run.step("send", send_invoice, invoice)
         run.awaiting(f"paid {invoice}", bool)
         run.step("mark paid", mark_paid, invoice)
         run.sleep("month", timedelta(days=30))

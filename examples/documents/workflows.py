@@ -21,23 +21,21 @@ class Summary(BaseModel):
     receipt: str | None = None
 
 
-@workflow
+@workflow(retry=PATIENTLY)
 async def document(run: Run, doc: Document) -> Summary:
     try:
-        words = sum(await run.each("page", read_page, range(doc.pages), at_once=4, retry=PATIENTLY))
+        words = sum(await run.each("page", read_page, range(doc.pages), at_once=4))
         if not await run.awaiting("approved", bool, timeout=timedelta(days=2), default=False):
             await run.step("thrown away", throw_away, doc.title)
             return Summary(state="rejected", words=words)
-        receipt = await run.step(
-            "published", publish, doc.title, run.idempotency_key("published"), retry=PATIENTLY
-        )
+        receipt = await run.step("published", publish, doc.title, run.idempotency_key("published"))
         return Summary(state="published", words=words, receipt=receipt)
     except Cancelled:  # a crashed worker may have published it without recording that
         await run.step("cleaned up", throw_away, doc.title)
         raise
 
 
-@workflow
+@workflow(retry=PATIENTLY)
 async def nightly(run: Run, due: datetime) -> None:
     """A workflow, because a periodic job is not told when it was due, and a run may be late."""
-    await run.step("report", send_report, due, retry=PATIENTLY)
+    await run.step("report", send_report, due)

@@ -9,7 +9,7 @@ from datetime import timedelta
 from typing import Final, Literal, Protocol, TypeAlias
 
 from durable_core import Client
-from durable_flow import Run, StepFailed, workflow
+from durable_flow import Retry, Run, StepFailed, workflow
 from examples.payments.bank import Declined
 from examples.payments.orders import Order
 from examples.payments.stock import Count, Stock
@@ -45,7 +45,8 @@ SHOP: Final = ContextVar[Shop]("shop")
 """A worker sets it before it runs. A process that only starts or signals workflows does not."""
 
 
-@workflow
+# Without a limit, so that `StepFailed` can only mean a declined card.
+@workflow(retry=Retry.forever(first=timedelta(seconds=0.2), most=timedelta(seconds=1)))
 async def payment(run: Run[object], order: Order) -> Outcome:
     """Ship an order, or compensate its steps.
 
@@ -98,7 +99,7 @@ async def notify(order: Order, outcome: Outcome, once: str) -> None:
     await customer.send(SHOP.get().store, order.inbox, f"{order.id} {outcome}", once=once)
 
 
-@workflow
+@workflow(retry=Retry())
 async def customer(run: Run) -> list[str]:
     """Collect the customer's notifications until the shop closes."""
     letters: list[str] = []
@@ -119,13 +120,13 @@ class Delivery:
     levels: Mapping[str, int]
 
 
-@workflow
+@workflow(retry=Retry())
 async def opening(run: Run[object], delivery: Delivery) -> None:
     """Stock the warehouse."""
     await run.transact("opened", SHOP.get().stock.opened(delivery.batch, delivery.levels), object)
 
 
-@workflow
+@workflow(retry=Retry())
 async def stocktake(run: Run[object], batch: str) -> Count:
     """Count the stock."""
     return await run.transact("counted", SHOP.get().stock.counted(batch), Count)

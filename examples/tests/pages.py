@@ -8,7 +8,7 @@ from typing import cast
 
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable
-from durable_core import Run, Worker
+from durable_core import Retry, Run, Worker
 from durable_flow import Workflow
 from durable_flow.jobs import Job
 
@@ -22,11 +22,17 @@ def blocks_of(file: Path) -> list[str]:
 
 
 class Page(dict[str, object]):
-    """What the Python of a page defines. Its workflows use what is put here in place of it."""
+    """What the Python of a page defines. Its workflows use what is put here in place of it.
 
-    def __init__(self, name: str, *more: str) -> None:
+    A decorator has read its policy by then, so `retry` takes the place of each `Retry()`.
+    """
+
+    def __init__(self, name: str, *more: str, retry: Retry | None = None) -> None:
         super().__init__(__name__=name)
         text = "\n".join((GUIDE / f"{page}.md").read_text() for page in (name, *more))
+        if retry is not None:
+            self["TEST_POLICY"] = retry
+            text = text.replace("retry=Retry()", "retry=TEST_POLICY")
         for skipped, block in re.findall(
             r"(<!-- skip[^\n]*\n\s*)?^```python\n(.*?)^```", text, re.DOTALL | re.MULTILINE
         ):

@@ -45,7 +45,7 @@ class ReferenceShop:
     async def work(self, down=(), hours=3):
         """Lets time pass, by default enough for `Retry()` to give up."""
         self.down = down
-        names = re.findall(r"@workflow\nasync def (\w+)", self.code)
+        names = re.findall(r"@workflow.*\nasync def (\w+)", self.code)
         functions = [self.page[name] for name in names]
         await skip_time(self.store, functions, until=timedelta(hours=hours))
 

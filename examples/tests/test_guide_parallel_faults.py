@@ -18,6 +18,7 @@ from durable_flow import GiveUp, workflow
 from examples.tests.pages import Page
 
 TICK = timedelta(seconds=0.02)  # in place of a minute or a day of the guide
+TWICE = Retry(TICK, attempts=2)
 LEASE = timedelta(seconds=2)
 ITEMS = ["a", "b", "c"]
 CONFIRMED = ["confirmed a", "confirmed b", "confirmed c"]
@@ -80,10 +81,8 @@ class Trial:
         self.writes = self.revivals = 0
         self.values = set()  # that the form has returned, on any pass after the next record
         self.is_struck = False
-        self.page = page = Page("parallel", "../reference/upgrading-older")
+        self.page = page = Page("parallel", "../reference/upgrading-older", retry=TWICE)
         page["timedelta"] = lambda minutes=0, days=0: (minutes + days) * TICK
-        page["Retry"] = lambda attempts=0: Retry(TICK, attempts=2)
-        page["Retry"].forever = Retry.forever
         for name in STEPS:
             page[name] = self.observed(name, page[name])
         self.order = page[form] if form in SAGAS else self.order_around(page[form])
@@ -128,7 +127,8 @@ class Trial:
                 await run.step("refund", note, "refund")
                 raise
 
-        return workflow(name="order")(around_group if self.form in ("trip", "cruise") else plain)
+        function = around_group if self.form in ("trip", "cruise") else plain
+        return workflow(name="order", retry=TWICE)(function)
 
     async def play(self, open_store, cache):
         async with AsyncExitStack() as stack:

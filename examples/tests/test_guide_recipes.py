@@ -32,9 +32,7 @@ class Bench:
         self.queue = self.worker_store = self.working = None
 
     def page(self, name):
-        page = Page(name)
-        page["Retry"] = lambda: ONCE
-        return page
+        return Page(name, retry=ONCE)
 
     async def do(self, task: str, *_: object) -> None:
         if task in self.faults:

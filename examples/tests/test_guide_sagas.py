@@ -91,7 +91,7 @@ def workflows_of(page):
 
 def change_checkout(page, changes):
     """Defines another version of the checkout, and returns it."""
-    source = re.search(r"@workflow\nasync def checkout.*?(?=```)", SOURCE, re.DOTALL)[0]
+    source = re.search(r"@workflow[^\n]*\nasync def checkout.*?(?=```)", SOURCE, re.DOTALL)[0]
     for old, new in changes.items():
         assert old in source
         source = source.replace(old, new)
@@ -267,7 +267,8 @@ async def test_a_timeout_around_the_block_refunds_such_a_shipment_only_in_a_shie
 async def test_only_a_check_before_the_charge_spares_an_unrecorded_shipment_in_a_shield(
     page, durable, is_in_place
 ):
-    shield = 'asyncio.shield(run.step("ship", ship, key("ship")))'  # leaves no record, like a kill
+    # its failure leaves no record, like a kill
+    shield = 'asyncio.shield(run.step("ship", ship, key("ship"), retry=None))'
     change_checkout(page, {FINISH: shield})
     order = Order(page, durable)
     order.ledger.lost.add("ship")

@@ -387,7 +387,7 @@ async def test_the_closed_account_of_the_guide_to_encryption_is_refused():
 
 async def test_the_codec_hides_the_errors_of_an_outage(tmp_path):
     """`simulate` has no codec, so this runs the same example on a file."""
-    page, calls = Page("encryption"), []
+    page, calls = Page("encryption", retry=Retry(first=timedelta(milliseconds=1))), []
 
     async def is_open(account: str) -> bool:
         calls.append(account)
@@ -395,7 +395,7 @@ async def test_the_codec_hides_the_errors_of_an_outage(tmp_path):
             raise ConnectionError(f"cannot look up {account}")
         return False
 
-    page.update(is_open=is_open, Retry=lambda: Retry(first=timedelta(milliseconds=1)))
+    page.update(is_open=is_open)
     verification = page["verification"]
     async with serve(f"sqlite:///{tmp_path}/bank.db", verification, codec=page["codec"]) as store:
         await verification.start(store, 1, "DE-7031")

@@ -34,7 +34,7 @@ def test_both_scenarios_pass(tmp_path):
 
 
 def test_an_undo_below_the_charge_gives_the_message_of_the_guide(tmp_path):
-    swapped = re.sub(r"( +saga\.undo.*\n)((?:.*\n){3})", r"\2\1", PAGE)
+    swapped = re.sub(r"( +saga\.undo.*\n)(.*\n)", r"\2\1", PAGE)
     output = run_pytest(tmp_path, swapped, "test_booking")
     (shown,) = re.findall(r"```text\n(.*?)```", PAGE, re.DOTALL)
     for line in shown.splitlines():
