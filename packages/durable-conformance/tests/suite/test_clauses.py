@@ -1,10 +1,45 @@
 """Every clause that a store can break has a case, and every clause has mutants."""
 
+import subprocess
+import sys
 from collections import Counter
 
+import pytest
+
+from durable_conformance._runner import gaps
 from durable_conformance._runner.discovery import cases
 from durable_conformance.clauses import ENGINE, clause, clauses, stated_in
 from mutants.tables import MUTANTS
+
+REPORT_WITH_GAPS = """
+import pathlib, sys
+from durable_conformance import Conformance
+from durable_conformance._runner import gaps, report
+
+assert gaps.read(pathlib.Path(sys.argv[1]), "mine").reasons
+assert "CKP-LOAD-EMPTY" in report.to_markdown([])
+print(*sys.modules)
+"""
+
+
+@pytest.mark.slow
+def test_the_suite_for_stores_loads_no_engine_worker_or_client(tmp_path) -> None:
+    """An import contract does not see the modules that are imported for their docstrings."""
+    (path := tmp_path / "gaps.toml").write_text('[mine]\nANY-ENDS = "why"')
+    command = [sys.executable, "-c", REPORT_WITH_GAPS, path]
+    loaded = set(subprocess.check_output(command, text=True).split())
+    assert "durable_core.contract" in loaded
+    parts = ("_engine", "_flow", "_operations", "client", "execution", "run", "worker")
+    unwanted = {"hypothesis", "durable_conformance.testing", *(f"durable_core.{x}" for x in parts)}
+    assert loaded & unwanted == set()
+
+
+def test_a_gaps_file_may_name_a_clause_of_the_engine(tmp_path) -> None:
+    """It excuses nothing, but a release accepted it."""
+    (path := tmp_path / "gaps.toml").write_text('[a]\nRUN-SLEEP = "why"\n[b]\nRUN-SLEPT = "why"')
+    assert gaps.read(path, "a").reasons == {"RUN-SLEEP": "why"}
+    with pytest.raises(ValueError, match="neither a test nor a clause"):
+        gaps.read(path, "b")
 
 
 def test_clauses_are_read_from_the_docstrings_that_state_them() -> None:

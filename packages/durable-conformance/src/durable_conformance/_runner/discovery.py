@@ -7,8 +7,8 @@ from functools import cache
 from types import ModuleType
 
 from durable_conformance import _suite
+from durable_conformance._store_clauses import store_clauses
 from durable_conformance._support.case import Case, registered
-from durable_conformance.clauses import clauses
 
 
 def suite_modules() -> dict[str, ModuleType]:
@@ -23,5 +23,5 @@ def suite_modules() -> dict[str, ModuleType]:
 def cases() -> Sequence[Case]:
     """Returns all cases, in the order of the contract's clauses, whatever was imported first."""
     suite_modules()
-    order = {name: place for place, name in enumerate(clauses())}
+    order = {name: place for place, name in enumerate(store_clauses())}
     return sorted(registered(), key=lambda case: (order[case.clause.id], case.body.__module__))

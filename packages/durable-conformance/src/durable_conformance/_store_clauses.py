@@ -1,0 +1,85 @@
+"""Reads clauses from docstrings, and those for stores without importing the engine."""
+
+from __future__ import annotations
+
+import importlib
+import inspect
+import re
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from functools import cache
+from types import ModuleType
+
+_ID = r"(?:CKP|SCH|DUR|CAT|STR|PLC|STA|TAG|QUE|LIM|GST|AFF|CDC|ANY|RUN)-[A-Z]+(?:-[A-Z]+)*"
+_LEADING_ID = re.compile(rf"^\[({_ID})\]\s*(.*)$")
+_ONLY_CITATIONS = re.compile(rf"(?:\[{_ID}\]|[\s.,;])*")
+CONTRACT = "durable_core.contract"
+
+
+@dataclass(frozen=True, slots=True)
+class Clause:
+    """One obligation: its id, its text, and the module and object that state it."""
+
+    id: str
+    text: str
+    where: str
+
+    @property
+    def by_engine(self) -> bool:
+        """Whether it binds the engine, so that no store can break it."""
+        return self.id.startswith("RUN-")
+
+
+@cache
+def store_clauses() -> Mapping[str, Clause]:
+    """Returns the clauses that a store has to keep, in the order of the contract."""
+    stated = stated_in(CONTRACT)
+    if "ANY-FORK" not in stated:  # as before durable-core 0.13
+        stated = {**stated, **stated_in("durable_conformance._compat.clauses")}
+    return {name: clause for name, clause in stated.items() if not clause.by_engine}
+
+
+def stated_in(*modules: str) -> Mapping[str, Clause]:
+    """Returns the clauses that the docstrings of some modules state, by their ids."""
+    found: dict[str, Clause] = {}
+    for module in modules:
+        for where, doc in _documented(importlib.import_module(module)):
+            for clause in _parsed(where, doc):
+                found.setdefault(clause.id, clause)
+    return found
+
+
+def _parsed(where: str, doc: str) -> Iterator[Clause]:
+    """Yields the clauses that a docstring states. Ids that no words follow are citations."""
+    name, words = "", list[str]()
+    for line in [*doc.splitlines(), ""]:
+        begun = _LEADING_ID.match(line.strip())
+        if begun or not line.strip():
+            if name:
+                yield Clause(name, " ".join(words), where)
+            if begun and not _ONLY_CITATIONS.fullmatch(begun[2]):
+                name, words = begun[1], [begun[2]]
+            else:
+                name, words = "", []
+        elif name:
+            words.append(line.strip())
+
+
+def _documented(module: ModuleType) -> Iterator[tuple[str, str]]:
+    """Yields the docstrings of a module, its definitions and their members, in source order."""
+    yield module.__name__, inspect.getdoc(module) or ""
+    for name, thing in vars(module).items():
+        if getattr(thing, "__module__", None) != module.__name__ or not (
+            inspect.isclass(thing) or inspect.isfunction(thing)
+        ):
+            continue
+        where = f"{module.__name__}, {name}"
+        yield where, (thing.__doc__ and inspect.cleandoc(thing.__doc__)) or ""
+        if inspect.isclass(thing):
+            for part, member in vars(thing).items():
+                inner = member.fget if isinstance(member, property) else member
+                doc = getattr(inner, "__doc__", None)
+                if doc and (
+                    inspect.isfunction(inner) or isinstance(inner, (classmethod, staticmethod))
+                ):
+                    yield f"{where}.{part}", inspect.cleandoc(doc)
