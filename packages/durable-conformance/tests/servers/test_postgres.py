@@ -130,7 +130,7 @@ def test_a_paused_server_can_be_killed(victim: servers.PostgresServer) -> None:
 
 
 @ours
-def test_its_data_go_with_it_from_wherever_they_were_put() -> None:
+def test_stopping_the_server_empties_a_custom_data_folder() -> None:
     """Nothing of a server stays: no process, and nothing in the folder that was asked for."""
     with tempfile.TemporaryDirectory() as name:
         folder = Path(name)

@@ -1,4 +1,4 @@
-"""The cases of the first release, and the names that some of them had."""
+"""The cases of the first release, and the former names of cases."""
 
 from functools import cache
 from importlib.resources import files
@@ -7,6 +7,9 @@ from durable_core.backend.deprecation import warn
 
 RENAMED = {
     "test_DUR_FAIL_without_a_delay_it_is_buried": "test_DUR_FAIL_without_a_delay_it_is_given_up",
+    "test_DUR_FINISH_UNREAD_without_seen_it_does_not_look": (
+        "test_DUR_FINISH_UNREAD_finish_without_seen_ignores_unread_messages"
+    ),
     "test_SCH_BURY_CANCELLED_bury_reinstates_nothing": (
         "test_SCH_BURY_CANCELLED_give_up_reinstates_nothing"
     ),

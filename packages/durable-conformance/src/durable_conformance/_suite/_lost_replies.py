@@ -8,7 +8,7 @@ from contextlib import suppress
 from durable_conformance._models.programs.model import find
 from durable_conformance._suite._batch_writes import Purge
 from durable_conformance._suite._common import begun
-from durable_conformance._suite._line import Line, Unanswered, line
+from durable_conformance._suite._lossy_connection import Line, Unanswered, line
 from durable_conformance._suite._trials import Controls, observe, prepare_trials
 from durable_conformance._suite._writes import Write, writes_of
 from durable_conformance._support.context import Bench

@@ -25,7 +25,7 @@ from durable_conformance._suite._footing import (
     require_footing,
     sights,
 )
-from durable_conformance._suite._line import Unanswered, line
+from durable_conformance._suite._lossy_connection import Unanswered, line
 from durable_conformance._suite.guest import apply, host_of, in_plain_thread
 from durable_conformance._support.case import shows
 from durable_conformance._support.context import LONG, NOW, Bench

@@ -51,7 +51,7 @@ async def a_message_that_the_pass_has_not_seen_stops_it(bench: Bench) -> None:
 
 
 @shows("DUR-FINISH-UNREAD")
-async def without_seen_it_does_not_look(bench: Bench) -> None:
+async def finish_without_seen_ignores_unread_messages(bench: Bench) -> None:
     """A pass that does not say what it has seen finishes, whatever is in the inbox."""
     turn = await begun(bench)
     await bench.durable.deliver(turn.holder.workflow, "late")

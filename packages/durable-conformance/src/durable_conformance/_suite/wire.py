@@ -7,9 +7,9 @@ from dataclasses import replace
 
 from durable_conformance._models.programs.model import has_method
 from durable_conformance._suite._common import started, transacts
-from durable_conformance._suite._line import Line as Line  # releases had the name here
-from durable_conformance._suite._line import T as T  # releases had the name here
-from durable_conformance._suite._line import Unanswered, line
+from durable_conformance._suite._lossy_connection import Line as Line  # releases had the name here
+from durable_conformance._suite._lossy_connection import T as T  # releases had the name here
+from durable_conformance._suite._lossy_connection import Unanswered, line
 from durable_conformance._suite._lost_replies import (
     lose_each_reply,
     lose_replies_of_sweep,
