@@ -15,6 +15,7 @@ from mutants.harness import (
     TearingHarness,
 )
 from mutants.keeping import KeepingHarness
+from mutants.processes import StreamingFileHarness
 from mutants.registry import Mutant
 from mutants.tables import MUTANTS
 
@@ -45,6 +46,7 @@ def test_a_case_of_its_clause_sees_the_mutant(mutant: Mutant) -> None:
         (NeverHarness, "TRANSACT DESCRIBE"),
         (TearingHarness, "TRANSACT DESCRIBE"),
         (FileHarness, "processes KILLED TOGETHER"),
+        (StreamingFileHarness, "RISING"),
         (LocalClockHarness, "BACK"),
     ],
 )

@@ -26,6 +26,7 @@ from durable_conformance._support.context import EVENTUALLY, LONG, Bench
 from durable_conformance._support.expect import answers, good_time, holds
 from durable_conformance._support.progress import allowing
 from durable_core.contract import (
+    Durable,
     Listed,
     Turn,
 )
@@ -152,11 +153,14 @@ async def in_batches(write: Callable[[Sequence[T]], Awaitable[object]], items: S
             await answers(write(items[first : first + 10]), "a batch of ten")
 
 
-async def turns_of(bench: Bench, workflows: Names) -> list[Turn]:
+async def turns_of(
+    bench: Bench, workflows: Names, *, by: Durable[object] | None = None
+) -> list[Turn]:
     """Begins a turn of each of these workflows, which are due."""
     turns: list[Turn] = []
     while len(turns) < len(workflows):
-        more = await answers(bench.durable.begin(EVENTUALLY, LONG, limit=128), "begin", times=5)
+        store = bench.durable if by is None else by
+        more = await answers(store.begin(EVENTUALLY, LONG, limit=128), "begin", times=5)
         holds(bool(more), f"begin returns {len(workflows)} turns in all", len(turns))
         turns += more
     exactly((turn.holder.workflow for turn in turns), workflows, "the turns")

@@ -6,13 +6,14 @@ import asyncio
 from asyncio.tasks import sleep
 from datetime import timedelta
 from functools import partial
+from typing import cast
 
 from durable_conformance._suite._common import begun, lists, require, superseded, unencodable
 from durable_conformance._suite._edges import FULL_PAGE, all_pages, in_batches
 from durable_conformance._support.case import shows
 from durable_conformance._support.context import LONG, NOW, Bench
 from durable_conformance._support.expect import NotApplicable, answers, fenced, holds, raises, same
-from durable_core.contract import Published, StreamEnd, Streams, offers
+from durable_core.contract import Durable, Published, StreamEnd, Streams, offers
 from durable_core.errors import NotEncodable
 
 
@@ -94,6 +95,44 @@ async def numbers_rise_for_ever(bench: Bench) -> None:
                 )
             else:
                 await bench.durable.delete(workflow)
+
+
+@shows("STR-PUBLISH-RISING")
+async def when_store_objects_take_turns(bench: Bench) -> None:
+    """A reader gets every entry of a workflow that moves back and forth between two workers."""
+    require(bench, "streams")
+    await _publish_in_turns(bench, await bench.open())
+
+
+@shows("STR-PUBLISH-RISING", real=True)
+async def when_processes_take_turns(bench: Bench) -> None:
+    """A reader gets every entry of a workflow that moves back and forth between two processes."""
+    require(bench, "streams")
+    require(bench, "processes")
+    await _publish_in_turns(bench, (await bench.process()).like(bench.durable))
+
+
+async def _publish_in_turns(bench: Bench, other: Durable[object]) -> None:
+    """A worker that has reserved numbers in advance returns with lower ones than the other's."""
+    workflow, last = bench.workflow(), 0
+    for end in ("release", "restart", "delete"):
+        for turn, worker in enumerate((bench.durable, other) * 2):
+            holder = await bench.claim(workflow, by=worker.checkpointer)
+            streams = cast(Streams, worker.checkpointer)  # the harness offers them
+            value = f"turn {turn}, before a {end}"
+            number = await answers(streams.publish(holder, "s", [value]), "publish")
+            same(
+                [one.value for one in await read(bench, workflow, after=last)],
+                [value],
+                f"what is published after {last}, when the next worker's entry has number {number}",
+            )
+            last = number
+            if end == "release":
+                await worker.checkpointer.release(holder)
+            elif end == "restart":
+                await worker.checkpointer.restart(holder, 1)
+            else:
+                await worker.delete(workflow)
 
 
 @shows("STR-PUBLISH-RISING", "streams")

@@ -9,7 +9,7 @@ from datetime import timedelta
 
 from durable_conformance.memory import _starts
 from durable_conformance.memory._queue import Queue
-from durable_core.keys import INPUT, STARTED
+from durable_core.keys import INPUT, OUTCOME, STARTED
 from mutants.harness import Transaction
 from mutants.registry import as_current, ledger, mutant, then, without
 from mutants.store import RULES, Datastore, Durable, Link
@@ -191,6 +191,28 @@ async def sweeps_at_once(old, self, *rest, **options):
     return await old(self, *rest, **options)
 
 
+def deletes_in_batches(size, *, pause):
+    """Make a `begin` that deletes so many expired workflows, and then none for `pause(period)`."""
+
+    async def begin(old, self, *rest, **options):
+        period, now = self.memory.retention, self.memory.clock.now()
+        if period and now >= vars(self).get("next_batch", now):
+            self.next_batch = now + pause(period)
+            expired = [name for name, at in self.memory.ended.items() if at + period <= now]
+            for workflow in expired[:size]:
+                del self.memory.ended[workflow]
+                await self.delete(workflow)
+        return await old(self, *rest, **options)
+
+    return begin
+
+
+def notes_the_end(_old, self, workflow, ledger, now):
+    """Take the place of the expiry, so that only `deletes_in_batches` deletes."""
+    if OUTCOME in ledger.records:
+        self.ended.setdefault(workflow, now)
+
+
 mutant(
     "QUE-LAPSES",
     "always zero",
@@ -222,3 +244,9 @@ mutant("QUE-PAUSE", "begin polls", Durable, begin=polls)
 mutant("QUE-RESUME", "nobody is woken", Queue, wake_sleepers=lambda *_: None)
 mutant("DUR-RETENTION", "nothing goes", Datastore, _keep_expiry=lambda *_: None)
 mutant("DUR-RETENTION", "it goes at once", Durable, begin=sweeps_at_once)
+mutant(
+    "DUR-RETENTION",
+    "only 100 go in a period or a minute",
+    Durable,
+    begin=deletes_in_batches(100, pause=lambda period: min(period, timedelta(minutes=1))),
+).also(Datastore, _keep_expiry=notes_the_end)

@@ -4,13 +4,16 @@
 from __future__ import annotations
 
 import asyncio
+from contextvars import ContextVar
 from dataclasses import replace
 from datetime import timedelta
 
+from mutants.processes import StreamingFileHarness
 from mutants.registry import as_current, mutant, then
 from mutants.store import RULES, Checkpointer, Datastore, Durable, Link
 
 ZERO, HOUR = timedelta(0), timedelta(hours=1)
+FIRST_NUMBER = ContextVar("first number")
 
 # ------------------------------------------------------------------------------------------ streams
 
@@ -25,6 +28,27 @@ def needs_a_live_claim(old, state, now, holder, *rest):
 
 def counts_from_one(old, state, now, holder, step, encoded, keep, _):
     return old(state, now, holder, step, encoded, keep, len(state.ledger.stream) + 1)
+
+
+def numbers_in_blocks(owner_of):
+    """Make a `publish` that numbers from a block, which `owner_of(checkpointer)` keeps."""
+
+    async def publish(old, self, holder, step, values, **keep):
+        store, kept = self.memory.store, vars(owner_of(self))
+        with store._lock:
+            if len(kept.get("block", ())) < len(values):
+                first = store._receipt + 1
+                store._receipt += max(1_000, len(values))
+                kept["block"] = range(first, store._receipt + 1)
+        taken, kept["block"] = kept["block"][0], kept["block"][len(values) :]
+        FIRST_NUMBER.set(taken)
+        return await old(self, holder, step, values, **keep)
+
+    return publish
+
+
+def numbers_from_the_block(old, *rest):
+    return old(*rest[:6], FIRST_NUMBER.get())
 
 
 def shown(page, self):
@@ -61,6 +85,19 @@ mutant(
     publish=needs_a_live_claim,
 )
 mutant("STR-PUBLISH-RISING", "a new life counts from one", RULES, publish=counts_from_one)
+mutant(
+    "STR-PUBLISH-RISING",
+    "each store object reserves a block of numbers",
+    Checkpointer,
+    publish=numbers_in_blocks(lambda checkpointer: checkpointer),
+).also(RULES, publish=numbers_from_the_block)
+mutant(
+    "STR-PUBLISH-RISING",
+    "each process reserves a block of numbers",
+    Checkpointer,
+    on=StreamingFileHarness,
+    publish=numbers_in_blocks(lambda checkpointer: checkpointer.memory.store),
+).also(RULES, publish=numbers_from_the_block)
 mutant(
     "STR-PUBLISH-RISING",
     "a reader with a limit gets the last ones",
