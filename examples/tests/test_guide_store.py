@@ -6,9 +6,12 @@ import shutil
 import subprocess
 import sys
 import tomllib
+import venv
+from importlib.metadata import distribution
 from pathlib import Path
 
 import pytest
+from packaging.requirements import Requirement
 
 ROOT = Path(__file__).parents[2]
 PAGE = ROOT / "docs/how-to/writing-a-store.md"
@@ -70,14 +73,63 @@ def test_only_an_opener_without_create_is_told_to_add_it(project, parameters, me
     assert message in run(project, "durable", "list", "--store", "folder://shop").stderr
 
 
-def test_the_vendored_suite_runs(project):
-    (project / "conftest.py").write_text("import sys; sys.modules['hypothesis'] = None")
-    project.with_name("durable").symlink_to(ROOT)
-    script = block_with("mkdir vendor").strip() + " -k LOAD_SHARED"
-    done = run(project, "bash", "-ec", script)
+@pytest.fixture(scope="module")
+def only_pytest(tmp_path_factory):
+    """The scripts folder of an environment with pytest, pytest-asyncio and what they require."""
+    root = tmp_path_factory.mktemp("bare")
+    venv.create(root, symlinks=True)
+    (site,) = root.glob("lib/*/site-packages")
+    names = ["pytest", "pytest-asyncio"]
+    for name in names:
+        installed = distribution(name)
+        for top in {file.parts[0] for file in installed.files} - {"..", "__pycache__"}:
+            if not (site / top).exists():
+                (site / top).symlink_to(installed.locate_file(top))
+        requirements = map(Requirement, installed.requires or ())
+        names += [one.name for one in requirements if not one.marker or one.marker.evaluate()]
+    (root / "bin/pytest").write_text(f'#!/bin/sh\nexec "{root}/bin/python" -P -m pytest "$@"\n')
+    (root / "bin/pytest").chmod(0o755)
+    assert subprocess.run([root / "bin/python", "-c", "import durable_core"]).returncode == 1
+    return root / "bin"
+
+
+def assert_passes(project, scripts, command, selected):
+    shutil.rmtree(project / "mine-1.dist-info")
+    environment = {"PATH": f"{scripts}{os.pathsep}{os.defpath}"}
+    script = ["bash", "-ec", f"{command} --durable-quick -k '{selected}'"]
+    done = subprocess.run(script, cwd=project, env=environment, capture_output=True, text=True)
     assert done.returncode == 0, done.stdout + done.stderr
     assert "Folder: NOT TESTED: a crash of the server (kill)" in done.stdout
     assert (project / "vendor/durable_conformance/_suite/__pycache__").exists()
+
+
+@pytest.mark.parametrize(
+    "selected",
+    [
+        "LOAD_SHARED or CKP_RECORD_ONCE or ANY_OPENER or every_clause",
+        pytest.param("test", marks=[pytest.mark.nightly, pytest.mark.timeout(1800)], id="all"),
+    ],
+)
+def test_the_vendored_suite_needs_only_pytest(project, only_pytest, selected):
+    write, test = block_with("durable_conformance vendor").splitlines()
+    run(project, *write.split()).check_returncode()
+    assert_passes(project, only_pytest, test, selected)
+
+
+def test_the_vendored_suite_also_runs_where_it_is_installed(project):
+    write, test = block_with("durable_conformance vendor").splitlines()
+    run(project, *write.split()).check_returncode()
+    assert_passes(project, Path(sys.executable).parent, test, "CKP_LOAD_EMPTY")
+
+
+def test_whole_packages_that_are_copied_by_hand_run_too(project, only_pytest):
+    """Releases up to 0.12 taught this."""
+    project.with_name("durable").symlink_to(ROOT)
+    script = """
+    mkdir vendor
+    cp -r ../durable/packages/durable-{core,split,conformance}/src/* vendor/
+    PYTHONPATH=vendor pytest -q -p durable_conformance.plugin"""
+    assert_passes(project, only_pytest, script, "LOAD_SHARED")
 
 
 def test_the_opener_of_the_page_passes_on_each_option(project):
