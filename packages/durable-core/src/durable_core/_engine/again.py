@@ -37,3 +37,7 @@ class Again(Value, Generic[T_co]):
     """
 
     value: T_co
+
+
+class AgainWithCopy(Again[T_co]):
+    """An `Again` with values that the store has accepted before, which no size limit may refuse."""

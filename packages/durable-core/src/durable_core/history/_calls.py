@@ -15,6 +15,7 @@ from itertools import dropwhile, takewhile
 from durable_core import keys
 from durable_core.contract import Failed, Finished
 from durable_core.errors import NotParsed
+from durable_core.history._entities import role_of
 from durable_core.history._records import CANCEL_MARK, LAST_END, History
 from durable_core.history.bad_ends import open_bad_end
 from durable_core.history.messages import NO_START, open_envelope
@@ -52,7 +53,7 @@ def _messages_in(records: History) -> list[str]:
 def cancel_marks(records: History) -> list[Signal]:
     """Returns the marks that still cover a message, oldest first."""
     marks = [signal for signal in signals_in(records) if signal.key == CANCEL_MARK]
-    messages = _messages_in(records) if marks else []
+    messages = _messages_in(records) if marks and not role_of(records) else []
     return [mark for mark in marks if messages and min(messages) < mark.origin]
 
 
@@ -60,7 +61,7 @@ def last_cancelled(records: History) -> str | None:
     """Returns the last message that a cancellation covers: "" for none, `None` without one."""
     if marks := cancel_marks(records):
         return max(entry for entry in _messages_in(records) if entry < marks[-1].origin)
-    if keys.CANCEL not in records:
+    if keys.CANCEL not in records or role_of(records):  # [RUN-ENTITY-CANCEL]
         return None
     earlier = set(takewhile(keys.CANCEL.__ne__, records))
     return max(earlier.intersection(_messages_in(records)), default="")

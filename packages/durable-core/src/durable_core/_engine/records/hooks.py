@@ -45,3 +45,6 @@ class PassHooks:
 
     The first use of `log_once` or `is_repeat` sets it, to record which lines were new.
     """
+
+    report: object = None
+    """What the line of an entity gets if this pass of a request finishes. `@entity` sets it."""

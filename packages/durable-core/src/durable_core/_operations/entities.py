@@ -1,0 +1,39 @@
+"""Ends the requests of entities, and deletes their lines. See `history._entities`."""
+
+from collections.abc import Awaitable, Callable, Mapping
+from contextlib import suppress
+from typing import Never, cast
+
+from durable_core._operations.store_calls import send_to_engine
+from durable_core.contract import Durable
+from durable_core.errors import Misconfigured, NotAsked
+from durable_core.history import History
+from durable_core.history._entities import ENDING, report_address, skipped_ending
+
+line_deleters: list[Callable[[Durable[Never], str], Awaitable[int]]] = []
+"""The function with which `durable-flow` deletes a line, once its entities are imported."""
+
+
+async def report_ending(durable: Durable[Never], request: History, ending: object) -> bool:
+    """Sends the report of an ending to the request's line, and returns whether the line exists."""
+    line, key = report_address(request)
+    report = cast("Mapping[str, object]", ending)["report"]  # as under `ENDING`
+    return await send_to_engine(durable, line, key, report)
+
+
+async def end_request(durable: Durable[Never], workflow: str, request: History) -> None:
+    """Skips a request that is about to be deleted, unless it has its ending. [RUN-ENTITY-COMMIT]"""
+    skipped = skipped_ending(f"somebody deleted {workflow!r}")
+    with suppress(NotAsked):  # it has finished, and reported before that
+        ending = await durable.arrive(workflow, ENDING, skipped, asked=True)
+        await report_ending(durable, request, ending.value)
+
+
+async def delete_line(durable: Durable[Never], line: str) -> int:
+    """Deletes an entity's key with its requests, and returns the number of records."""
+    if not line_deleters:
+        raise Misconfigured(
+            f"{line!r} is an entity, which this program has not imported: call its own delete(), "
+            "or run `durable delete`"
+        )
+    return await line_deleters[0](durable, line)
