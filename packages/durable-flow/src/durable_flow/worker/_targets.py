@@ -18,6 +18,7 @@ from durable_core.events import Observer, log
 
 # A package comes before its modules, or two threads that import them can deadlock.
 from durable_flow import jobs as jobs
+from durable_flow.entities import Entity
 from durable_flow.jobs._decorator import declared_jobs
 from durable_flow.jobs._job import Job
 from durable_flow.workflows import Workflow
@@ -90,7 +91,7 @@ def workflows_in(module: ModuleType) -> list[Workflow[Never, object]]:
     perform_lazy_imports(module)
     members = [_unwrap_job(one) for one in vars(module).values()]
     # by `type`: `isinstance` would evaluate a lazy object, such as Django's settings
-    found = [one for one in members if issubclass(type(one), Workflow)]
+    found = [one for one in members if issubclass(type(one), (Workflow, Entity))]
     found += [
         job
         for job in declared_jobs()

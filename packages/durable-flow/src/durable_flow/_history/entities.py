@@ -1,0 +1,222 @@
+"""How an entity is stored. `durable_core.history._entities` has the part that the worker knows.
+
+`account/7` is the line of a key, and `account/7/evt_1` is one of its requests. A line's input is
+the `Memory` that its earlier iterations have left. For each request it then records a `Turn`, and
+gets a `Report`. So the records alone say what the state is: see `Line`.
+"""
+
+from collections.abc import Iterable, Mapping
+from datetime import datetime
+from typing import Literal, NotRequired, TypedDict, cast
+from urllib.parse import unquote
+
+from durable_core import keys
+from durable_core._flow.history import REPORT, call_at_work
+from durable_core.history import History
+
+ONCE = "durable:once"
+"""Marks a message from `Entity.send`, which is `{ONCE: id, "message": Message}`."""
+WHOLE_REQUEST = "durable:request"
+"""The name that an operator gives up to skip a request, whatever it has done."""
+IDLE = "durable:entity"
+"""The key of the wait of a line that has no open request."""
+
+TURN = "life:entity:turn:"
+"""In a line, followed by the key of a message, or by the id and the time of a timer: a `Turn`."""
+CALLS_MADE = "life:entity:calls:"
+"""In a line, followed by a ticket and a number: so many calls of `then` have been made."""
+PUT_OFF = "life:entity:put-off:"
+"""In a line, followed by the ticket of a skipped timer: the `Saved` with the timer's next time."""
+ARRIVALS = "life:entity:arrivals:"
+"""In a line, followed by the key of a message: when it and the next messages have arrived."""
+DUE = "life:entity:due:"
+"""In a line, followed by a token and a number: a write that has waited for open transactions."""
+
+FIRST_STATE = "life:entity:state"
+"""In a request: the state to begin with, if the defaults of its class vary."""
+BEFORE_WORK = "life:entity:before-work:"
+"""In a request, followed by a token: whether that pass has failed before any step."""
+
+
+class Message(TypedDict):
+    """A message, and the name of its class if it has fields."""
+
+    value: object
+    kind: NotRequired[str]
+
+
+class Timer(TypedDict):
+    """One pair that `timers=` has listed."""
+
+    id: str  # new each time that the pair enters the list
+    at: str
+    message: Message
+    context: NotRequired[Mapping[str, object]]  # of the request that first listed it
+    has_fired: NotRequired[bool]
+    depth: NotRequired[int]  # timers in a row before it, of which none was earlier
+    put_off_to: NotRequired[str]  # after its request was skipped
+    skipped: NotRequired[str]  # the ticket of that request
+
+
+class Saved(TypedDict):
+    """A state, and the timers that it calls for."""
+
+    state: object
+    timers: list[Timer]
+
+
+class Memory(TypedDict):
+    """The input of a line. It is `None` until a request has run."""
+
+    saved: Saved | None
+    at: str  # of the last request
+    arrivals: NotRequired[str]
+
+
+class Turn(TypedDict):
+    """A line's decision to run a request, for the message `entry` or for the timer `timer`."""
+
+    request: str
+    ticket: str  # differs for each start of a request
+    at: str  # is `arrived_at`
+    since: str  # when the line took the decision
+    entry: NotRequired[str]
+    timer: NotRequired[str]
+
+
+class RequestInput(TypedDict):
+    """The input of a request, which has either a message or the id of one of the timers."""
+
+    ticket: str
+    at: str
+    saved: Saved | None
+    message: NotRequired[Message]
+    timer: NotRequired[str]
+
+
+class Call(TypedDict):
+    """One call of `then`."""
+
+    kind: Literal["enqueue", "start", "send"]
+    id: str  # of the job, the workflow or the line
+    value: object
+    options: dict[str, object]  # of the start
+    job: NotRequired[list[object]]  # the rest of a job's call
+
+
+class Report(TypedDict, total=False):
+    """How a request has ended. Without `saved` nothing changes, and `None` ends the entity."""
+
+    saved: Saved | None
+    then: list[Call]
+    context: Mapping[str, object]  # for those calls
+    refused: str
+    skipped: str
+
+
+class Ending(TypedDict):
+    """The value of a request's `ENDING`. The outcome of a request that returns is its reply."""
+
+    outcome: object
+    report: Report
+
+
+class Line:
+    """What the records of a line say.
+
+    Attributes:
+        turn_count: How many turns this iteration has had.
+        turn: The last of them, if any.
+        report: Its report, or `None` while its request is open.
+        handled: The key of the last message that has had its turn, or an empty text.
+    """
+
+    def __init__(self, records: History, own_keys: Iterable[str] | None = None) -> None:
+        """`own_keys` are the keys of the records in order, and may leave out messages."""
+        self._records = records
+        searched = records if own_keys is None else own_keys
+        self._turns = [key for key in searched if key.startswith(TURN)]
+        self.turn_count: int = len(self._turns)
+        self.turn: Turn | None = self._turn_at(self._turns[-1]) if self._turns else None
+        self.report: Report | None = None if self.turn is None else self._report_of(self.turn)
+        of_messages = [key for key in self._turns if key.startswith(TURN + keys.INBOX)]
+        self.handled: str = of_messages[-1].removeprefix(TURN) if of_messages else ""
+
+    def _turn_at(self, key: str) -> Turn:
+        return cast("Turn", self._records[key])
+
+    def _report_of(self, turn: Turn) -> Report | None:
+        key = REPORT + turn["ticket"]
+        return cast("Report", self._records[key]) if key in self._records else None
+
+    def memory(self) -> Memory | None:
+        """Returns what the earlier iterations have left."""
+        return cast("Memory | None", self._records[keys.INPUT])
+
+    def saved(self) -> Saved | None:
+        """Returns the state and the timers after the last request that has ended."""
+        if self.report is not None and "saved" in self.report:  # as usual
+            return self.report["saved"]
+        for key in reversed(self._turns):
+            turn = self._turn_at(key)
+            if PUT_OFF + turn["ticket"] in self._records:
+                return cast("Saved", self._records[PUT_OFF + turn["ticket"]])
+            if (report := self._report_of(turn)) is not None and "saved" in report:
+                return report["saved"]
+        memory = self.memory()
+        return None if memory is None else memory["saved"]
+
+    def calls_made(self) -> int:
+        """Returns how many of the last request's calls of `then` are known to have been made."""
+        if self.turn is None or self.report is None:
+            return 0
+        ticket = self.turn["ticket"]
+        counts = range(len(self.report.get("then", ())), 0, -1)
+        return next((count for count in counts if calls_key(ticket, count) in self._records), 0)
+
+
+def calls_key(ticket: str, count: int) -> str:
+    """Returns the key which says that so many of a request's calls of `then` have been made."""
+    return f"{CALLS_MADE}{ticket}:{count}"
+
+
+def due_at(timer: Timer) -> datetime:
+    """Returns when a timer fires."""
+    return datetime.fromisoformat(timer.get("put_off_to", timer["at"]))
+
+
+def pending_timers(saved: Saved | None) -> list[Timer]:
+    """Returns the timers that have yet to fire, in the order in which they will."""
+    timers = [] if saved is None else saved["timers"]
+    return sorted((timer for timer in timers if not timer.get("has_fired")), key=due_at)
+
+
+def has_begun_work(request: History) -> bool:
+    """Returns whether the records of a request show a step or a child."""
+    return any(
+        call_at_work(key) is not None or key.startswith(keys.STARTING)
+        if keys.is_reserved(key)
+        else key != keys.INPUT
+        for key in request
+    )
+
+
+def has_failed_before_work(request: History) -> bool:
+    """Returns whether a request is known to have begun no step, so that `cancel` skips it."""
+    notes = [key for key in request if key.startswith(BEFORE_WORK)]
+    return bool(notes) and request[notes[-1]] is True
+
+
+def line_id(name: str, key: str) -> str:
+    """Returns the id of a line, in which no slash follows that of the name."""
+    return f"{name}/{key.replace('%', '%25').replace('/', '%2F')}"
+
+
+def line_of(request: str) -> str:
+    """Returns the id of a request's line."""
+    return "/".join(request.split("/")[:2])
+
+
+def key_in(workflow: str) -> str:
+    """Returns the key in the id of a line or a request."""
+    return unquote(workflow.split("/")[1])

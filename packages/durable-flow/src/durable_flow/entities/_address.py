@@ -1,0 +1,96 @@
+"""`Address`: the ids of an entity's keys and requests, and how a message gets to a key."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import cast
+
+from durable_core import keys
+from durable_core._flow import deliver
+from durable_core._flow.history import LINE_NOTE
+from durable_core.contract import Client
+from durable_core.errors import Misconfigured, shortened
+from durable_core.history.messages import Envelope
+from durable_flow._history.entities import ONCE, Message, line_id
+from durable_flow.entities._messages import Messages, as_text, digest
+from durable_flow.workflows import Key
+from durable_flow.workflows._keys import id_of
+
+_MOST_FOR_LINE = keys.MAX_BYTES - 100  # bytes; the rest is for the end of a timer's id
+
+
+@dataclass(frozen=True, slots=True)
+class Letter:
+    """A checked message for one key."""
+
+    line: str
+    once: str
+    message: Message
+    queue: str | None
+
+    @property
+    def request(self) -> str:
+        """The id of the request that handles the message."""
+        return f"{self.line}/{self.once}"
+
+    async def post(self, client: Client, *, is_new: bool = False) -> str:
+        """Adds the message to the line, which it starts if need be. Returns the entry's key.
+
+        The inbox drops a repeat, which retention could otherwise overtake while it waits. Another
+        message under the same `once` has to get in, for the line to warn of it. `is_new` sends a
+        repeat all the same.
+        """
+        inbox_id = None if is_new else digest(self.once) + digest(as_text(self.message))
+        envelope = Envelope({ONCE: self.once, "message": self.message}, start=None)
+        entry = await deliver(
+            client, self.line, envelope, inbox_id, {"queue": self.queue}, LINE_NOTE
+        )
+        return entry.key
+
+
+class Address:
+    """Checks what a sender gives to one entity."""
+
+    def __init__(self, name: str, queue: str | None, messages: Messages) -> None:
+        self.name: str = name
+        self.queue: str | None = queue
+        self.messages: Messages = messages
+
+    def line(self, key: Key) -> str:
+        """Returns the id of a key's line. Raises: `TypeError`, `ValueError`."""
+        line = line_id(self.name, id_of(self.name, key).partition("/")[2])
+        if (size := len(line.encode())) > _MOST_FOR_LINE:
+            raise ValueError(
+                f"the key {shortened(key)} of entity {self.name!r} makes an id of {size} bytes, "
+                f"and the limit is {_MOST_FOR_LINE}: use a hash of the key"
+            )
+        return line
+
+    def request(self, key: Key, once: Key) -> str:
+        """Returns the id of a request. Raises: `Misconfigured`, `TypeError`, `ValueError`."""
+        is_id = isinstance(cast("object", once), Key) and not isinstance(once, bool)
+        if not is_id or once == "":
+            raise Misconfigured(
+                f"entity {self.name!r} was given once={shortened(once)}: pass the id of the event "
+                "or the click, as a str, an int or a UUID"
+            )
+        text = id_of(self.name, once).partition("/")[2]
+        request = f"{self.line(key)}/{text}"
+        keys.check_workflow(request)
+        return request
+
+    def letter(self, key: Key, message: object, once: Key) -> Letter:
+        """Checks a message, its key and its `once`."""
+        name, text, once = self.request(key, once).split("/", 2)
+        line = f"{name}/{text}"
+        return Letter(line, once, self.messages.wrap(line, message), self.queue)
+
+
+def open_letter(sent: object) -> tuple[str | None, Message]:
+    """Returns the `once` and the message of what a line has got.
+
+    `durable send` and `durable_core.send` know nothing of entities, and send a bare message.
+    """
+    if not isinstance(sent, dict) or ONCE not in sent:
+        return None, {"value": cast("object", sent)}
+    members = cast("Mapping[str, object]", sent)
+    return str(members[ONCE]), cast("Message", members["message"])  # from `Letter.post`

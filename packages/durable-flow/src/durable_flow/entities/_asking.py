@@ -1,0 +1,168 @@
+"""`ask`: sends a message, and waits until its request has finished.
+
+[RUN-ENTITY-ASK] `ask` returns the reply of the first message with its `once`, and does not wait for
+    later requests. It raises `OnceReused` if that message is different. A step that asks its own
+    key gets `Misconfigured`.
+"""
+
+import asyncio
+from asyncio.tasks import sleep
+from collections.abc import Mapping, Sequence
+from datetime import timedelta
+from typing import Never, cast
+
+from durable_core import keys
+from durable_core._flow import as_stored, attempting, load_at_least, monotonic_of
+from durable_core._flow.history import ENDING, REPORT, report_address, role_of
+from durable_core.contract import Durable, Failed
+from durable_core.errors import Misconfigured, NoReply
+from durable_flow._history.entities import (
+    TURN,
+    Ending,
+    Message,
+    RequestInput,
+    Turn,
+    calls_key,
+)
+from durable_flow.entities._address import Letter
+from durable_flow.entities._errors import OnceReused, Refused
+from durable_flow.entities._messages import Messages
+
+_RECHECK = 2.0  # seconds between two checks for a delete, which no store announces
+_POLL = 0.25  # seconds between two looks at what no store announces either
+_FIRST_POLL = 0.002
+_LEAST_FOR_POST = 5.0  # seconds, so that a short timeout still delivers the message
+_NOBODY = f"{keys.REPLY}nobody"  # to watch this id is to sleep by the store's clock
+
+
+class Asking:
+    """One call of `ask`."""
+
+    def __init__(
+        self, store: Durable[Never], letter: Letter, messages: Messages, timeout: timedelta
+    ) -> None:
+        self._store = store
+        self._letter = letter
+        self._messages = messages
+        self._timeout = timeout
+        self._monotonic = monotonic_of(store)
+        self._until = self._monotonic() + timeout.total_seconds()
+        self._is_compared = False
+
+    async def reply(self) -> object:
+        """Returns the stored form of the reply."""
+        letter = self._letter
+        step = attempting.get()
+        if step is not None and step.workflow.startswith(f"{letter.line}/"):
+            raise Misconfigured(
+                f"the step {step.step!r} of {step.workflow!r} asks its own key, which waits for "
+                "that step: use then()"
+            )
+        receipt = await self._read_receipt()
+        entry = None if receipt else await self._post_in_time()
+        while keys.OUTCOME not in receipt:
+            await self._wait(has_started=bool(receipt))
+            receipt = await self._read_receipt() or await self._unless_deleted(entry)
+        if ENDING not in receipt:
+            raise Refused(letter.request, "an earlier release has ended it", cancelled=True)
+        ending = cast("Ending", receipt[ENDING])
+        report = ending["report"]
+        if "refused" in report:
+            raise Refused(letter.request, report["refused"])
+        if "skipped" in report:
+            raise Refused(letter.request, report["skipped"], cancelled=True)
+        if "then" in report:
+            await self._wait_for_calls(report_address(receipt)[1], len(report["then"]))
+        return ending["outcome"]
+
+    async def _read(self, workflow: str, wanted: Sequence[str]) -> Mapping[str, object]:
+        return await load_at_least(self._store.checkpointer, workflow, wanted)
+
+    async def _read_receipt(self) -> Mapping[str, object]:
+        """Returns some records of the request, or none. Raises: `OnceReused`."""
+        request = self._letter.request
+        wanted = [keys.STARTED, ENDING, keys.OUTCOME]
+        receipt = await self._read(request, wanted if self._is_compared else [keys.INPUT, *wanted])
+        if role_of(receipt) != "request":
+            return {}
+        if not self._is_compared:
+            first = cast("RequestInput", receipt[keys.INPUT]).get("message")
+            own = as_stored(self._store.checkpointer, request, keys.INBOX, self._letter.message)
+            if first is None or not self._messages.are_equal(first, cast("Message", own)):
+                raise OnceReused(request)
+            self._is_compared = True
+        return receipt
+
+    async def _post_in_time(self) -> str:
+        """On Postgres the write waits for any open transaction that has sent to this key."""
+        patience = max(self._until - self._monotonic(), _LEAST_FOR_POST)
+        posting = asyncio.create_task(self._post())
+        try:
+            await asyncio.wait([posting], timeout=patience)
+        finally:
+            is_late = posting.cancel()
+        if is_late:
+            raise TimeoutError(
+                f"after {patience:.0f} s, the store has not taken the message for "
+                f"{self._letter.request!r}: repeat the ask() with the same once="
+            )
+        return posting.result()
+
+    async def _post(self) -> str:
+        """The inbox may still know a message whose request is gone, and would drop it unseen."""
+        entry = await self._letter.post(self._store)
+        if await self._has_had_its_turn(entry) and not await self._read_receipt():
+            return await self._letter.post(self._store, is_new=True)
+        return entry
+
+    async def _has_had_its_turn(self, entry: str) -> bool:
+        line = await self._read(self._letter.line, [entry, TURN + entry, keys.OUTCOME])
+        if entry not in line or keys.OUTCOME in line:
+            return True
+        if TURN + entry not in line:
+            return False
+        report = REPORT + cast("Turn", line[TURN + entry])["ticket"]
+        line = await self._read(self._letter.line, [entry, report])
+        return report in line or entry not in line
+
+    async def _unless_deleted(self, entry: str | None) -> Mapping[str, object]:
+        """Is `_read_receipt` after that has found nothing. Raises if no request will come."""
+        if entry is not None and not await self._has_had_its_turn(entry):
+            return {}
+        if receipt := await self._read_receipt():
+            return receipt
+        raise NoReply(self._letter.request, "was deleted")
+
+    async def _wait(self, *, has_started: bool) -> None:
+        """Waits a while for the request's end. A watch of a failed workflow returns immediately."""
+        request = self._letter.request
+        if has_started and isinstance(await self._store.result(request), Failed):
+            advice = f"has failed: retry it, or see `durable show {request}`"
+            await self._store.watch(_NOBODY, self._at_most(_POLL, advice))
+        else:
+            await self._store.watch(request, self._at_most(_RECHECK, "has not finished"))
+
+    async def _wait_for_calls(self, report: str, count: int) -> None:
+        """Waits until the line has made the calls of `then`, which is usually a moment later."""
+        made = calls_key(report.removeprefix(REPORT), count)
+        pause = _FIRST_POLL
+        while True:
+            line = await self._read(self._letter.line, [report, made])
+            if made in line or report not in line:
+                return
+            wait = self._at_most(pause, "has yet to make its calls of then()")
+            if pause < _POLL:  # on a store with a manual clock, nobody would advance it so little
+                await sleep(pause)
+                pause *= 2
+            else:
+                await self._store.watch(_NOBODY, wait)
+
+    def _at_most(self, seconds: float, state: str) -> timedelta:
+        """Returns how long the next wait may last. Raises: `TimeoutError`."""
+        left = self._until - self._monotonic()
+        if left <= 0:
+            raise TimeoutError(
+                f"after {self._timeout}, the request {self._letter.request!r} {state}. The "
+                "message is kept: an ask() with the same once= waits for the same reply"
+            )
+        return timedelta(seconds=min(left, seconds))

@@ -1,0 +1,116 @@
+"""The calls of `then`: how a request describes them, and how its line makes them.
+
+[RUN-ENTITY-THEN] The line makes the calls of a request that has returned: once each, in order,
+    before the next request, and before `ask` returns. A request that is refused, has failed or is
+    skipped makes none. The ids come from the request, its arrival and the position of the call.
+"""
+
+from collections.abc import Mapping, Sequence
+from datetime import datetime, timedelta
+from typing import cast
+
+from durable_core import client
+from durable_core.contract import Client
+from durable_core.errors import Misconfigured, shortened
+from durable_core.history.starts import StartOptions
+from durable_flow._carry import starts_carry
+from durable_flow._history.entities import ONCE, Call
+from durable_flow.entities._address import Address, Letter, open_letter
+from durable_flow.entities._errors import BadKey
+from durable_flow.jobs._decorator import NO_RETRY
+from durable_flow.jobs._enqueuing import KeyKind, Request
+from durable_flow.jobs._job import Job
+from durable_flow.workflows import Key, Workflow
+
+_TIMES = ("delay", "deadline", "ahead")  # the options of a start that JSON does not have
+
+
+def describe_call(
+    key: str,
+    queue: str | None,
+    target: object,
+    args: Sequence[object],
+    kwargs: Mapping[str, object],
+) -> Call:
+    """Checks a call of `then`. `key` is unique for the call, and `queue` is the default."""
+    if isinstance(target, Job):
+        return _describe_job(key, cast("Job[..., object, object]", target), args, kwargs)
+    if isinstance(target, Workflow) and len(args) <= 1 and not kwargs:
+        workflow = cast("Workflow[object, object]", target)
+        started = workflow.id(key)
+        value = workflow._checked(started, args[0] if args else None)  # pyright: ignore[reportPrivateUsage]
+        return Call(kind="start", id=started, value=value, options={"queue": queue})
+    address = getattr(target, "_address", None)  # of an `Entity`, whose module imports this one
+    if isinstance(address, Address) and len(args) == 2 and not kwargs:
+        return _describe_message(key, queue, address, cast("Key", args[0]), args[1])
+    raise Misconfigured(
+        f"then() cannot call {shortened(target)} like this: write then(job, *arguments), "
+        "then(workflow, input) or then(entity, key, message). Put @job on a plain function"
+    )
+
+
+def _describe_message(
+    once: str, queue: str | None, address: Address, key: Key, message: object
+) -> Call:
+    try:
+        address.request(key, once)
+    except ValueError as refused:
+        raise BadKey(str(refused)) from None
+    letter = address.letter(key, message, once)
+    value = {ONCE: letter.once, "message": letter.message}
+    return Call(kind="send", id=letter.line, value=value, options={"queue": letter.queue or queue})
+
+
+def _describe_job(
+    key: str, job: Job[..., object, object], args: Sequence[object], kwargs: Mapping[str, object]
+) -> Call:
+    declared = job._workflow  # pyright: ignore[reportPrivateUsage]
+    given = job._options  # pyright: ignore[reportPrivateUsage]
+    if declared.settings.retry is NO_RETRY:
+        raise Misconfigured(
+            f"the job {job.__name__} has no retry=, so one error would drop what the state says "
+            "is done: write @job(retry=Retry.forever()), or Retry(attempts=1) if you mean that"
+        )
+    if given.connection is not None:
+        raise Misconfigured(f"then() enqueues {job.__name__} itself: leave out connection=")
+    keyed = job.options(key=key) if given.key is None else job
+    _, request = keyed._prepare(args, kwargs)  # pyright: ignore[reportPrivateUsage]
+    options: dict[str, object] = {**request.options}
+    options["queue"] = options.get("queue") or declared.queue  # and not the queue of the line
+    for name in _TIMES:
+        match options.get(name):
+            case timedelta() as duration:
+                options[name] = duration.total_seconds()
+            case datetime() as moment:
+                options[name] = moment.isoformat()
+    rest: list[object] = [request.positional, request.needs_note, request.key_kind.name]
+    return Call(
+        kind="enqueue", id=request.workflow, value=request.arguments, options=options, job=rest
+    )
+
+
+async def make_call(store: Client, call: Call, context: Mapping[str, object]) -> None:
+    """Writes one call to the store. Its id is fixed, so a repeat adds nothing."""
+    options = _start_options(call["options"])
+    with starts_carry(lambda _workflow: context):
+        if call["kind"] == "send":
+            once, message = open_letter(call["value"])
+            await Letter(call["id"], str(once), message, options.get("queue")).post(store)
+        elif call["kind"] == "start":
+            await client.start(store, call["id"], call["value"], **options)
+        else:
+            positional, needs_note, kind = cast("tuple[list[str], bool, str]", call.get("job"))
+            arguments = cast("Mapping[str, object]", call["value"])  # from `_describe_job`
+            request = Request(call["id"], arguments, positional, needs_note, KeyKind[kind], options)
+            await request.write(store)
+
+
+def _start_options(stored: Mapping[str, object]) -> StartOptions:
+    options = dict(stored)
+    for name in _TIMES:
+        match options.get(name):
+            case int() | float() as seconds:
+                options[name] = timedelta(seconds=seconds)
+            case str(moment):
+                options[name] = datetime.fromisoformat(moment)
+    return cast("StartOptions", options)  # as `_describe_job` got them

@@ -1,0 +1,153 @@
+"""`current_request`: what an entity's function knows of its request, and can ask of it."""
+
+from __future__ import annotations
+
+from datetime import datetime
+from typing import Never, ParamSpec, TypeVar, cast, overload
+from weakref import WeakKeyDictionary
+
+from durable_core import Run
+from durable_core._flow import attempting
+from durable_core._flow.engine import Records
+from durable_core.errors import Misconfigured, shortened
+from durable_flow._bridge.writes import Receiver
+from durable_flow._history.entities import Call, key_in, line_of
+from durable_flow.entities._calls import describe_call
+from durable_flow.entities._messages import digest
+from durable_flow.jobs._job import Job
+from durable_flow.workflows import Key, Workflow
+from durable_flow.workflows._blocking_run import BlockingRun
+
+P = ParamSpec("P")
+M = TypeVar("M")
+R = TypeVar("R")
+S = TypeVar("S")
+
+_MOST_IN_KEY = 200  # bytes of a line's id that the ids of its calls repeat, for operators
+
+
+class CurrentRequest:
+    """The message or the timer that an entity is handling. Get it from `current_request`.
+
+    Attributes:
+        key: The key of the entity, always as a `str`.
+        arrived_at: When the message reached the store, or when the timer was due, in UTC. It is
+            never earlier than that of the key's previous request.
+    """
+
+    def __init__(self, records: Records, arrived_at: datetime, queue: str | None) -> None:
+        self.key: str = key_in(records.workflow)
+        self.arrived_at: datetime = arrived_at
+        self._records = records
+        self._queue = queue
+        self._calls: list[Call] = []
+        self._ends_entity = False
+        self._is_over = False
+
+    def __repr__(self) -> str:
+        return f"<CurrentRequest for {self.key!r}, arrived at {self.arrived_at}>"
+
+    @overload
+    def then(self, job: Job[P, R, S], /, *args: P.args, **kwargs: P.kwargs) -> None: ...
+
+    @overload
+    def then(self, workflow: Workflow[None, object], /) -> None: ...
+
+    @overload
+    def then(self, workflow: Workflow[M, object], value: M, /) -> None: ...
+
+    @overload
+    def then(self, entity: Receiver[M], key: Key, message: M, /) -> None: ...
+
+    def then(self, target: object, /, *args: object, **kwargs: object) -> None:
+        """Enqueues a job, starts a workflow or sends to an entity, once the state is saved.
+
+        The call is made exactly once if the entity's function returns, and otherwise never. The
+        entity does not wait for the job or the workflow. The arguments are checked and copied now.
+
+        Args:
+            target: A job with `retry=`, a workflow or an entity.
+            *args: The job's arguments, the workflow's input, or the entity's key and message.
+            **kwargs: The job's keyword arguments.
+
+        Raises:
+            Misconfigured: An argument does not fit, the job has no `retry=`, or a step calls this.
+            ValueError: The receiver's key is empty or too long. If you do not catch this, and have
+                begun no step, the message is refused.
+
+        Example:
+            ```python
+            request.then(send_receipt, request.key, cents)
+            request.then(shipment, order)
+            request.then(account, recipient, cents)
+            ```
+        """
+        self._check_caller("then")
+        call = describe_call(self._key_of_next_call(), self._queue, target, args, kwargs)
+        self._calls.append(cast("Call", self._records.as_stored("then", call)))
+
+    def end_entity(self) -> None:
+        """Drops the key's state and timers when the function returns.
+
+        The next message for this key gets a new state. The calls of `then` are still made.
+
+        Raises:
+            Misconfigured: A step calls this.
+
+        Example:
+            ```python
+            if message == "close":
+                current_request(run).end_entity()
+            ```
+        """
+        self._check_caller("end_entity")
+        self._ends_entity = True
+
+    def _check_caller(self, method: str) -> None:
+        workflow = self._records.workflow
+        step = attempting.get()
+        if step is not None and step.workflow == workflow:
+            raise Misconfigured(
+                f"{method}() was called in the step {step.step!r} of {workflow!r}, which a replay "
+                "skips: call it in the entity's function"
+            )
+        if self._is_over:
+            raise Misconfigured(
+                f"{method}() was called after the function of {workflow!r} had returned: await "
+                "your tasks before you return"
+            )
+
+    def _key_of_next_call(self) -> str:
+        """With the time in it, a message that runs again after retention makes new calls."""
+        workflow = self._records.workflow
+        unique = digest(f"{self.arrived_at.isoformat()} {len(self._calls)} {workflow}")
+        line = line_of(workflow)
+        return f"{line}/{unique}" if len(line.encode()) <= _MOST_IN_KEY else unique
+
+
+requests: WeakKeyDictionary[Run[Never], CurrentRequest] = WeakKeyDictionary()
+
+
+def current_request(run: Run[Never] | BlockingRun[Never], /) -> CurrentRequest:
+    """Returns the request that an entity's function is handling.
+
+    Use it for the key and the time of the message, to act on a change with `then`, and to end the
+    entity.
+
+    Args:
+        run: The first argument of the entity's function.
+
+    Raises:
+        Misconfigured: The run is not that of an `@entity`.
+
+    Example:
+        ```python
+        request = current_request(run)
+        state.closes_at = request.arrived_at + timedelta(days=7)
+        request.then(mail, request.key, "Your trial has begun")
+        ```
+    """
+    inner = run._run if isinstance(run, BlockingRun) else run  # pyright: ignore[reportPrivateUsage]
+    if not isinstance(cast("object", inner), Run) or inner not in requests:
+        raise Misconfigured(f"current_request() takes the run of an @entity, not {shortened(run)}")
+    return requests[inner]

@@ -1,0 +1,76 @@
+"""Deletes a key of an entity. Importing this lets `durable_core.delete` do so.
+
+[RUN-ENTITY-DELETE] Deleting a key erases its line and its requests. It first makes the calls of
+    `then` that a returned request still owes. A store that cannot list workflows is refused before
+    anything is deleted, and an interrupted deletion can be repeated.
+"""
+
+from typing import Never, cast
+
+from durable_core import client, keys
+from durable_core._flow import end_request, line_deleters, load_at_least
+from durable_core._flow.history import report_address, role_of
+from durable_core.backend import sizes
+from durable_core.contract import Catalog, Durable, offers
+from durable_core.errors import Misconfigured
+from durable_flow._history.entities import Line
+from durable_flow.entities._calls import make_call
+
+
+async def delete_key(store: Durable[Never], line: str) -> int:
+    """Deletes a line and its requests, and returns the number of their records.
+
+    The line goes last, so that a repeated call finds it. Its mark keeps it from starting requests.
+    """
+    if not offers(cast("object", store), Catalog):
+        raise Misconfigured(
+            f"{type(store).__name__} cannot delete the entity {line!r}, because it cannot list "
+            "its requests: that needs a store with the protocol durable_core.contract.Catalog"
+        )
+    await store.checkpointer.supply(line, keys.DELETING, None)
+    count = 0
+    while True:  # a pass from before the mark may start one more
+        await _settle(store, line)
+        if not (deleted := await delete_requests(store, line)):
+            return count + max(0, await store.delete(line) - 1)  # without the mark
+        count += deleted
+
+
+async def delete_without_requests(store: Durable[Never], workflow: str) -> int:
+    """Is `delete` for a transaction, after whose commit `delete_requests` has to follow."""
+    if role_of(await store.checkpointer.load(workflow)) != "line":
+        return await client.delete(store, workflow)
+    await _settle(store, workflow)
+    return await store.delete(workflow)
+
+
+async def _settle(store: Durable[Never], line_id: str) -> None:
+    """Ends the open request of a line, and makes the calls that the last request owes."""
+    records = await store.checkpointer.load(line_id)
+    line = Line(records)
+    if line.turn is not None and line.report is None:
+        request = await store.checkpointer.load(line.turn["request"])
+        if role_of(request) == "request":
+            await end_request(store, line.turn["request"], request)
+        line = Line(await store.checkpointer.load(line_id))
+    if line.report is not None:
+        with sizes.copying():
+            for call in line.report.get("then", [])[line.calls_made() :]:
+                await make_call(store, call, line.report.get("context", {}))
+
+
+async def delete_requests(store: Durable[Never], line: str) -> int:
+    """Deletes the requests of a line, and returns the number of their records."""
+    catalog = cast("Catalog", store)  # as the callers know
+    count = 0
+    after = None
+    while page := await client.workflows(catalog, prefix=f"{line}/", after=after):
+        for listed in page:
+            request = await load_at_least(store.checkpointer, listed.workflow, [keys.STARTED])
+            if role_of(request) == "request" and report_address(request)[0] == line:
+                count += await client.delete(store, listed.workflow)
+        after = page[-1].workflow
+    return count
+
+
+line_deleters.append(delete_key)

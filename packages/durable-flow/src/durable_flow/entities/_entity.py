@@ -1,0 +1,403 @@
+"""`Entity`, and the decorator that declares an entity.
+
+[RUN-ENTITY-STATE] `state` is one `load`, and needs no worker. It shows every request whose `ask`
+    has returned. A key without a state has a new one.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Coroutine
+from datetime import timedelta
+from functools import update_wrapper
+from typing import TYPE_CHECKING, Generic, Never, TypeAlias, TypeVar, cast, overload
+
+from durable_core import Retry, Run, client, keys
+from durable_core._flow import load_at_least, refuse_real_store
+from durable_core._flow.engine import records_of
+from durable_core._flow.history import role_of
+from durable_core.contract import Client, Durable, E
+from durable_core.errors import Misconfigured, shortened
+from durable_core.parsing import parsed
+from durable_flow._history.entities import Line
+from durable_flow.entities._address import Address, Letter
+from durable_flow.entities._asking import Asking
+from durable_flow.entities._declaration import Declaration
+from durable_flow.entities._deleting import delete_key
+from durable_flow.entities._errors import NoSuchMethod
+from durable_flow.entities._line import LinePass
+from durable_flow.entities._request import Request
+from durable_flow.entities._timers import TimersOf
+from durable_flow.workflows import ASK_TIMEOUT, Key
+from durable_flow.workflows._blocking_run import BlockingRun
+from durable_flow.workflows._keys import check_name
+
+M = TypeVar("M")
+R = TypeVar("R")
+S = TypeVar("S")
+Message_contra = TypeVar("Message_contra", contravariant=True)
+Reply_co = TypeVar("Reply_co", covariant=True)
+State_co = TypeVar("State_co", covariant=True)
+
+_FOREVER = Retry.forever()
+_NO_RUN = cast("Run[Never]", None)  # so that a call without arguments gets advice too
+_OF_REQUEST = "pass id(key, once) to the function of that name, which takes any request"
+_INSTEAD_OF = {
+    **dict.fromkeys(("start", "start_next", "start_many"), "call send(), which starts it"),
+    **dict.fromkeys(("signal", "answer", "delay", "adelay"), "call send()"),
+    **dict.fromkeys(("result", "describe"), "call ask() for a reply, or state()"),
+    **dict.fromkeys(("revive", "status"), _OF_REQUEST),
+    "cancel": "send it a message that changes its state, or call delete()",
+    "fork": "send a message to another key",
+}
+
+
+class Entity(Generic[Message_contra, State_co, Reply_co]):
+    """A function decorated by `@entity`. Use it to send messages to its keys, and to read them.
+
+    Give it to a worker like a workflow. In synchronous code, pass it to a `BlockingClient`.
+
+    Example:
+        ```python
+        await account.send(store, customer, 500, once=event_id)
+        is_covered = await account.ask(store, customer, -200, once=click_id)
+        balance = (await account.state(store, customer)).balance
+        ```
+    """
+
+    __name__: str
+
+    def __init__(
+        self,
+        function: Callable[..., object],
+        name: str | None = None,
+        *,
+        timers: TimersOf | None = None,
+        retry: Retry | None = _FOREVER,
+        queue: str | None = None,
+    ) -> None:
+        if not callable(cast("object", function)):
+            raise Misconfigured(
+                f"@entity was given {shortened(function)}: write @entity or @entity(name=...)"
+            )
+        update_wrapper(self, function, updated=())
+        self.__name__ = check_name(getattr(function, "__name__", "") if name is None else name)
+        self._declaration = Declaration(
+            self.__name__, function, retry=retry, timers=timers, queue=queue
+        )
+        self._address: Address = self._declaration.address
+
+    def __repr__(self) -> str:
+        return f"<Entity {self.__name__!r}>"
+
+    if not TYPE_CHECKING:  # or type checkers would accept any name
+
+        def __getattr__(self, name: str) -> object:
+            if name not in _INSTEAD_OF:
+                raise AttributeError(f"an entity has no attribute {name!r}")
+            raise NoSuchMethod(
+                f"{self.__name__} is an entity, and has no {name}(): {_INSTEAD_OF[name]}"
+            )
+
+    def __call__(
+        self, run: Run[Never] = _NO_RUN, /, *args: Never, **kwargs: Never
+    ) -> Coroutine[object, object, object]:
+        """Runs the entity. Only a worker calls this: an application calls `send` or `ask`."""
+        if args or kwargs or not isinstance(cast("object", run), Run):
+            raise Misconfigured(
+                f"{self.__name__} is an entity, and only a worker calls it: use send() or ask(), "
+                "or then() in another entity"
+            )
+        match role_of(records_of(run)):
+            case "line":
+                return LinePass(run, self._declaration.messages).run()
+            case "request":
+                return Request(run, self._declaration).run()
+            case _:
+                raise self._not_its_own(run.workflow)
+
+    def _not_its_own(self, workflow: str) -> Misconfigured:
+        return Misconfigured(
+            f"{workflow!r} was started as a workflow, and {self.__name__} is an entity, which only "
+            "its own send() and ask() start. If it replaces a workflow, give the entity a new "
+            "name. In a test, use simulate()"
+        )
+
+    def _warn_of_store(self, store: object) -> None:
+        """A worker calls this at startup."""
+        self._declaration.caller.warn_of_store(store)
+
+    @property
+    def workflow_name(self) -> str:
+        """The name of the entity, with which the ids of its keys and requests begin."""
+        return self.__name__
+
+    def id(self, key: Key, /, once: Key | None = None) -> str:
+        """Returns the id of a key, as the CLI and the console show it, such as `account/7`.
+
+        Args:
+            key: The key.
+            once: The `once=` of a message. With it, this returns the id of that message's request,
+                which you can retry or cancel like a workflow.
+
+        Raises:
+            TypeError: The key is not an int, a str or a UUID.
+            ValueError: The key is empty, or the id would be too long.
+
+        Example:
+            ```python
+            await revive(store, account.id(7, "evt_1"))
+            ```
+        """
+        return self._address.line(key) if once is None else self._address.request(key, once)
+
+    async def send(self, store: Client, key: Key, message: Message_contra, /, *, once: Key) -> None:
+        """Sends a message to a key, and returns as soon as the message is stored.
+
+        You do not have to start the key first.
+
+        Args:
+            store: A store, or a client from `joined` to send in your own transaction.
+            key: The key, such as the id of a customer.
+            message: The second argument of the entity's function.
+            once: The id of the event or the click that the message stands for. A later message
+                for this key with the same id is ignored, until retention deletes the request.
+
+        Raises:
+            Misconfigured: The message does not fit the annotation, or the store is a split store.
+            ValueError: The key is empty, or the key or `once` is too long.
+            TooLarge: The message or the backlog exceeds a size limit.
+
+        Example:
+            ```python
+            await account.send(store, customer, 500, once=event_id)
+            ```
+        """
+        await self._letter(store, "send", key, message, once).post(store)
+
+    async def ask(
+        self,
+        store: Durable[E],
+        key: Key,
+        message: Message_contra,
+        /,
+        *,
+        once: Key,
+        timeout: timedelta = ASK_TIMEOUT,
+    ) -> Reply_co:
+        """Sends a message to a key, and waits for the result of the entity's function.
+
+        Args:
+            store: The store.
+            key: The key, such as the id of a customer.
+            message: The second argument of the entity's function.
+            once: The id of the event or the click, as for `send`. A repeat gets the first reply.
+            timeout: How long to wait for the reply.
+
+        Raises:
+            Refused: The function has raised `GiveUp`, or an operator has skipped the request.
+            OnceReused: An earlier message with this `once` is different from this one.
+            TimeoutError: No reply came in time. The message will still be handled, so repeat the
+                call to get the reply.
+            NoReply: Somebody has deleted the key or the request during the wait.
+            Misconfigured: As for `send`. Or a step of this very key has called `ask`, and would
+                wait for itself.
+
+        Example:
+            ```python
+            is_covered = await account.ask(store, customer, -200, once=click_id)
+            ```
+        """
+        letter = self._letter(store, "ask", key, message, once)
+        self._check_whole_store(store, "ask")
+        keys.check_duration(timeout, "timeout")
+        declaration = self._declaration
+        whole = cast("Durable[Never]", store)  # no transaction is used
+        reply = await Asking(whole, letter, declaration.messages, timeout).reply()
+        return cast("Reply_co", parsed(letter.request, keys.OUTCOME, declaration.reply_type, reply))
+
+    async def state(self, store: Durable[E], key: Key, /) -> State_co:
+        """Returns a copy of a key's state after its last finished request.
+
+        This does not wait for a worker, so messages may still be waiting. Use it to show a page,
+        and make decisions in the entity. A key that is unknown or has ended has a new state.
+
+        Args:
+            store: The store.
+            key: The key.
+
+        Raises:
+            Misconfigured: The entity's function has no parameter for a state.
+
+        Example:
+            ```python
+            balance = (await account.state(store, customer)).balance
+            ```
+        """
+        self._check_store(store, "state")
+        self._check_whole_store(store, "state")
+        if (states := self._declaration.states) is None:
+            raise Misconfigured(f"entity {self.__name__!r} has no parameter for a state")
+        line = self.id(key)
+        records = await store.checkpointer.load(line)
+        if keys.INPUT in records and role_of(records) != "line":
+            raise self._not_its_own(line)
+        saved = Line(records).saved() if keys.INPUT in records else None
+        return cast("State_co", states.read(line, saved and saved["state"]))
+
+    async def delete(self, store: Durable[E], key: Key, /) -> int:
+        """Erases a key immediately: its state, timers, waiting messages, requests and `once` ids.
+
+        Jobs and workflows that the key has started with `then` go on. The deletion takes several
+        commits, so repeat a call that was interrupted.
+
+        Args:
+            store: The store.
+            key: The key.
+
+        Returns:
+            The number of records that were deleted.
+
+        Example:
+            ```python
+            await account.delete(store, customer)
+            ```
+        """
+        self._check_store(store, "delete")
+        self._check_whole_store(store, "delete")
+        line = self.id(key)
+        whole = cast("Durable[Never]", store)  # no transaction is used
+        records = await load_at_least(store.checkpointer, line, [keys.INPUT, keys.STARTED])
+        if keys.INPUT in records and role_of(records) != "line":
+            return await client.delete(store, line)  # with its children
+        return await delete_key(whole, line)
+
+    def _letter(self, store: object, call: str, key: Key, message: object, once: Key) -> Letter:
+        self._check_store(store, call)
+        self._declaration.check()
+        return self._address.letter(key, message, once)
+
+    def _check_store(self, store: object, call: str) -> None:
+        refuse_real_store(store)
+        if isinstance(store, Key):
+            raise Misconfigured(
+                f"{call}() was given {shortened(store)} for a store: write "
+                f"{self.__name__}.{call}(store, key, ...)"
+            )
+        if not hasattr(store, "deliver_or_start"):
+            raise Misconfigured(
+                f"{type(store).__name__} cannot hold the entity {self.__name__!r}: that needs a "
+                "store that starts a workflow and delivers a message in one commit, such as "
+                "SQLite, Postgres or Redis, and not a split store. With a BlockingClient, write "
+                f"client.{call}({self.__name__}, key, ...)"
+            )
+
+    def _check_whole_store(self, store: object, call: str) -> None:
+        if not hasattr(store, "watch"):
+            raise Misconfigured(
+                f"{self.__name__}.{call}() was given {shortened(store)}, and needs a store: only "
+                "send() can be part of an open transaction"
+            )
+
+
+AnyEntity: TypeAlias = Entity[Never, object, object]
+
+
+class EntityDecorator:
+    """The type of `entity`."""
+
+    def __init__(
+        self,
+        name: str | None = None,
+        *,
+        timers: TimersOf | None = None,
+        retry: Retry | None = _FOREVER,
+        queue: str | None = None,
+    ) -> None:
+        self._name = name
+        self._timers = timers
+        self._retry = retry
+        self._queue = queue
+
+    @overload
+    def __call__(
+        self,
+        /,
+        *,
+        timers: TimersOf | None = None,
+        retry: Retry | None = ...,
+        name: str = ...,
+        queue: str | None = None,
+    ) -> EntityDecorator: ...
+
+    # Async before plain, which would take the coroutine for the reply.
+
+    @overload
+    def __call__(self, function: Callable[[Run[E], M, S], Awaitable[R]], /) -> Entity[M, S, R]: ...
+
+    @overload
+    def __call__(self, function: Callable[[Run[E], M], Awaitable[R]], /) -> Entity[M, Never, R]: ...
+
+    @overload
+    def __call__(self, function: Callable[[BlockingRun[E], M, S], R], /) -> Entity[M, S, R]: ...
+
+    @overload
+    def __call__(self, function: Callable[[BlockingRun[E], M], R], /) -> Entity[M, Never, R]: ...
+
+    def __call__(
+        self,
+        function: Callable[..., object] | None = None,
+        /,
+        *,
+        timers: TimersOf | None = None,
+        retry: Retry | None = _FOREVER,
+        name: str | None = None,
+        queue: str | None = None,
+    ) -> EntityDecorator | AnyEntity:
+        """Declares a function that handles the messages for each key in order, and once each.
+
+        Each message runs the function as a workflow of its own. Different keys run in parallel.
+
+        Args:
+            function: An async function that takes a `Run`, or a plain function that takes a
+                `BlockingRun`. The second parameter gets the message. An optional third gets the
+                key's state, which the function changes in place. Annotate it as a list, a dict, or
+                a dataclass or model with a default for each field.
+            timers: A function of the state that yields pairs of a time and a message. The entity
+                gets each message once, at its time, if the pair is still listed then. A time of
+                `None` is skipped.
+            retry: The retry policy of each step that has none of its own. By default a step is
+                retried forever.
+            name: The prefix of the ids of the keys. By default the function's name, so give the old
+                name here when you rename the function.
+            queue: The queue whose workers run the entity. By default the queue of the first
+                sender's store. A key stays in its queue for as long as it has a state.
+
+        Returns:
+            An `Entity`.
+
+        Raises:
+            Misconfigured: The function has other parameters, or an option is invalid.
+
+        Example:
+            ```python
+            @entity
+            async def basket(run: Run, item: str, items: list[str]) -> int:
+                items.append(item)
+                return len(items)
+
+
+            count = await basket.ask(store, customer, "tea", once=click_id)
+            ```
+        """
+        name = self._name if name is None else name
+        timers = self._timers if timers is None else timers
+        retry = self._retry if retry is _FOREVER else retry
+        queue = self._queue if queue is None else queue
+        if function is None:
+            return EntityDecorator(name, timers=timers, retry=retry, queue=queue)
+        return Entity[object, object, object](
+            function, name, timers=timers, retry=retry, queue=queue
+        )
+
+
+entity: EntityDecorator = EntityDecorator()

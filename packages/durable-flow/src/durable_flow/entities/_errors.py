@@ -1,0 +1,51 @@
+"""The exceptions of entities."""
+
+from durable_core._flow import WithAttributes
+from durable_core.errors import DurableError, Misconfigured
+
+
+class Refused(WithAttributes, DurableError):
+    """`ask` raises this if the entity's state is unchanged because the message was not accepted.
+
+    Attributes:
+        workflow: The id of the request.
+        reason: The text of the entity's `GiveUp`, or the reason for the cancellation.
+        cancelled: Whether an operator has skipped the request. Some of its steps may have run.
+    """
+
+    workflow: str
+    reason: str
+    cancelled: bool = False
+
+    def __str__(self) -> str:
+        end = "was skipped" if self.cancelled else "was refused"
+        return f"request {self.workflow!r} {end}: {self.reason or 'no reason was given'}"
+
+
+class OnceReused(WithAttributes, DurableError):
+    """`ask` raises this if its `once=` already belongs to a different message.
+
+    The first message counts, and this one is ignored.
+
+    Attributes:
+        workflow: The id of the first message's request.
+    """
+
+    workflow: str
+
+    _text = (
+        "request {workflow!r} has had a different message, so this one is ignored: give each "
+        "message its own once=, or declare a field that may differ with compare=False"
+    )
+
+
+class BadKey(ValueError):
+    """The key of a receiver is empty or too long. It comes from data, which no deploy corrects."""
+
+
+class UnknownToThisCode(Exception):
+    """Other code has stored this. The worker retries the request, as another may know it."""
+
+
+class NoSuchMethod(Misconfigured, AttributeError):
+    """An entity was used like a workflow. As an `AttributeError`, this lets `hasattr` work."""

@@ -1,0 +1,315 @@
+"""The line of one key, which gives messages and timers their turns.
+
+A line is not replayed. Each pass reads from the records where the line stands, does what comes
+next, and suspends until any wakeup. It restarts only while no request is open, because a restart
+would remove a report that arrives just then.
+
+[RUN-ENTITY-ORDER] A key runs one request at a time, in the order of its inbox.
+[RUN-ENTITY-ONCE] A repeated `once` runs nothing until retention has deleted its request. A repeat
+    that was sent before then runs nothing either, however long it waits. A different message with
+    a used `once` is ignored with a warning.
+[RUN-ENTITY-DEADLINE] A message that the store stamped before a timer's time runs before the timer.
+    Any other runs after it, whether or not a worker ran in between. A timer waits for an open
+    transaction that has sent in time.
+[RUN-ENTITY-TIME] `arrived_at` is that stamp, or the timer's time. It never decreases while the key
+    has a state.
+[RUN-ENTITY-SKIPPED] A timer has fired only when its request has returned. A skipped one fires a day
+    later if it is still listed, with the same idempotency keys.
+[RUN-ENTITY-LINE] A line does not fail permanently, and no size limit applies to what it copies.
+    While it is idle, it has a wakeup only for a timer.
+[RUN-ENTITY-END] A line without a state finishes when it is idle, for retention to delete it. It has
+    none after `end_entity`, or if no request has changed the new state.
+"""
+
+from collections.abc import Awaitable, Callable
+from datetime import datetime, timedelta
+from functools import partial
+from typing import Never, TypeVar, cast
+
+from durable_core import Again, Run, keys
+from durable_core._flow import load_at_least
+from durable_core._flow.engine import (
+    AgainWithCopy,
+    mark_read,
+    never_cache,
+    records_of,
+    suspend,
+)
+from durable_core._flow.history import (
+    ENDING,
+    IGNORED_CANCEL,
+    REPORT,
+    context_at,
+    report_address,
+    request_note,
+    role_of,
+    with_context,
+)
+from durable_core.backend import sizes
+from durable_core.contract import Durable, Start, Starter, Wait
+from durable_core.errors import Fenced, Misconfigured
+from durable_core.events import log
+from durable_core.history.messages import message_in
+from durable_flow._history.entities import (
+    DUE,
+    IDLE,
+    PUT_OFF,
+    TURN,
+    Ending,
+    Line,
+    Memory,
+    Message,
+    Report,
+    RequestInput,
+    Saved,
+    Timer,
+    Turn,
+    calls_key,
+    due_at,
+    pending_timers,
+)
+from durable_flow.entities._address import open_letter
+from durable_flow.entities._arrivals import Arrivals
+from durable_flow.entities._calls import make_call
+from durable_flow.entities._messages import Messages, digest
+
+T = TypeVar("T")
+
+_MOST_TURNS = 16  # in one iteration, each of whose passes loads the reports so far
+_MANY_MESSAGES = 32  # after a restart, the worker keeps so many in memory [RUN-BACKLOG]
+_PUT_OFF = timedelta(days=1)
+# A report wakes the line. These looks are for a request that an earlier release has ended.
+_FIRST_LOOK, _LAST_LOOK = timedelta(minutes=1), timedelta(hours=6)
+
+
+class LinePass:
+    """One pass of a line."""
+
+    def __init__(self, run: Run[Never], messages: Messages) -> None:
+        self._run = run
+        self._messages = messages
+        self._records = records_of(run)
+        self._store = cast("Durable[Never]", self._records.claim.store)  # a worker has one
+        self._arrivals = Arrivals(self._records)
+
+    async def run(self) -> Again[Memory] | None:
+        """Works until the line has to wait, to restart or to finish."""
+        never_cache(self._run)
+        records = self._records
+        if IGNORED_CANCEL in records and keys.CANCELLED not in records:
+            log.warning("%s: is an entity, and ignores a cancellation", records.workflow)
+            await records.note(keys.CANCELLED, None)  # so that the next restart removes it
+        while True:
+            line = Line(records, records.without_backlog())
+            if line.turn is not None:
+                if line.report is None:
+                    await self._watch(line, line.turn)
+                    continue
+                await self._follow_up(line, line.turn, line.report)
+            saved = line.saved()
+            if keys.DELETING in records:
+                log.warning("%s: is being deleted; if it stays, delete it again", records.workflow)
+                await self._wait(Wait("time", keys.DELETING, None))
+            if self._is_full(line):
+                return self._restart(line, saved)
+            if (turn := await self._take_turn(line, saved)) is not None:
+                if await self._start(turn, saved):
+                    await self._wait_for(turn)
+            elif saved is None:
+                mark_read(self._run, line.handled)
+                return None
+            elif line.turn_count or keys.CANCELLED in records:
+                return self._restart(line, saved)  # an idle key keeps only its state
+            else:
+                timers = pending_timers(saved)
+                await self._wait(Wait("message", IDLE, due_at(timers[0]) if timers else None))
+
+    async def _wait(self, wait: Wait) -> None:
+        await suspend(self._run, wait)
+        await self._records.refresh()  # it was due already
+
+    async def _insist(self, call: Callable[[], Awaitable[T]]) -> T:
+        return await self._records.claim.insist(None, call)
+
+    # Restarting
+
+    def _is_full(self, line: Line) -> bool:
+        records = self._records
+        if line.turn_count >= _MOST_TURNS:
+            return True
+        kept = 0 if records.backlog is None else len(records.backlog.messages)
+        return line.turn_count > 0 and len(records.entries(None)) - kept >= _MANY_MESSAGES
+
+    def _restart(self, line: Line, saved: Saved | None) -> Again[Memory]:
+        mark_read(self._run, line.handled)
+        memory = Memory(saved=saved, at=self._last_time(line) or "")
+        waiting = self._records.entries(line.handled)
+        if waiting and (arrivals := self._arrivals.from_entry(line, waiting[0])):
+            memory["arrivals"] = arrivals
+        return AgainWithCopy(memory)
+
+    def _last_time(self, line: Line) -> str | None:
+        last = line.turn or line.memory()
+        return None if last is None else last["at"]
+
+    # Choosing the next request
+
+    async def _take_turn(self, line: Line, saved: Saved | None) -> Turn | None:
+        """Records whose turn it is, unless no message waits and no timer is due."""
+        records = self._records
+        timer = next(iter(pending_timers(saved)), None)
+        waiting = records.entries(line.handled)
+        if not waiting:
+            if timer is None or due_at(timer) > records.claim.now():
+                return None
+            # This write waits for a transaction that has sent a message. [RUN-ENTITY-DEADLINE]
+            await records.note(DUE + self._ticket(line), None)
+            await records.refresh()
+            waiting = records.entries(line.handled)
+        if waiting:
+            arrival = await self._arrivals.of(line, waiting[0])
+            if timer is None or arrival < due_at(timer):
+                return await self._turn_of_message(line, waiting[0], arrival)
+        assert timer is not None
+        turn = self._new_turn(line, f"timer@{timer['at']}-{timer['id']}", due_at(timer))
+        turn["timer"] = timer["id"]
+        await records.note(f"{TURN}{timer['id']}@{turn['ticket']}", turn)
+        return turn
+
+    async def _turn_of_message(self, line: Line, entry: str, arrival: datetime) -> Turn:
+        records = self._records
+        once, _ = open_letter(message_in(records[entry]))
+        turn = self._new_turn(line, once or f"message@{self._ticket(line)}", arrival)
+        turn["entry"] = entry
+        if records.limits.messages is not None:  # by which a sender counts the unread ones
+            await records.note(keys.READ + entry, entry)
+        await records.note(TURN + entry, turn)
+        return turn
+
+    def _new_turn(self, line: Line, name: str, moment: datetime) -> Turn:
+        if last := self._last_time(line):  # a message from a long transaction may be earlier
+            moment = max(moment, datetime.fromisoformat(last))
+        return Turn(
+            request=f"{self._records.workflow}/{name}",
+            ticket=self._ticket(line),
+            at=moment.isoformat(),
+            since=self._records.claim.now().isoformat(),
+        )
+
+    def _ticket(self, line: Line) -> str:
+        """With the time in it, a ticket is new also after a deletion or a restore."""
+        holder = self._records.claim.holder
+        return digest(f"{holder.at.isoformat()} {holder.token} {line.turn_count}")
+
+    # Starting it
+
+    async def _start(self, turn: Turn, saved: Saved | None) -> bool:
+        """Starts the request of a turn. Returns false for a repeat, which has its report then."""
+        start = self._describe_start(turn, saved)
+        with sizes.copying():
+            (written,) = await self._insist(
+                partial(cast("Starter", self._store).start_many, [start])
+            )
+        match written.value:
+            case {"ticket": ticket} if ticket == turn["ticket"]:
+                return True
+            case {"ticket": ticket} if "timer" in turn:
+                if ticket != _timer_of(turn, saved).get("skipped"):  # a later pass has started it
+                    raise Fenced(self._records.workflow, self._records.claim.holder.token)
+                await self._insist(partial(self._store.delete, start.workflow))
+                return await self._start(turn, saved)
+            case {"ticket": _, "message": first} if "entry" in turn:
+                if not self._messages.are_equal(cast("Message", first), self._message_of(turn)):
+                    log.warning(
+                        "%s: ignores a different message with the same once=", start.workflow
+                    )
+                await self._records.note(REPORT + turn["ticket"], Report())
+                return False
+            case _:
+                raise Misconfigured(
+                    f"the entity cannot start its request {start.workflow!r}, because another "
+                    "workflow has that id: delete that workflow"
+                )
+
+    def _describe_start(self, turn: Turn, saved: Saved | None) -> Start:
+        given = RequestInput(ticket=turn["ticket"], at=turn["at"], saved=saved)
+        if "entry" in turn:
+            given["message"] = self._message_of(turn)
+            context = context_at(self._records, turn["entry"])
+        else:
+            timer = _timer_of(turn, saved)
+            given["timer"] = timer["id"]
+            context = timer.get("context", {})
+        note = with_context(request_note(self._records.workflow, turn["ticket"]), context)
+        return Start(turn["request"], given, note=note)
+
+    def _message_of(self, turn: Turn) -> Message:
+        return open_letter(message_in(self._records[turn.get("entry", "")]))[1]
+
+    # Waiting for it
+
+    async def _wait_for(self, turn: Turn) -> None:
+        now = self._records.claim.now()
+        age = now - datetime.fromisoformat(turn["since"])
+        await self._wait(
+            Wait("child", turn["request"], now + min(max(age, _FIRST_LOOK), _LAST_LOOK))
+        )
+
+    async def _watch(self, line: Line, turn: Turn) -> None:
+        """Waits for a request that an earlier pass has started, or has died before it could."""
+        wanted = [keys.STARTED, ENDING, keys.OUTCOME]
+        read = partial(load_at_least, self._records.checkpointer, turn["request"], wanted)
+        request = await self._insist(read)
+        key = REPORT + turn["ticket"]
+        if role_of(request) != "request" or report_address(request)[1] != key:
+            if await self._start(turn, line.saved()):
+                await self._wait_for(turn)
+        elif ENDING in request:
+            await self._records.note(key, cast("Ending", request[ENDING])["report"])
+        elif keys.OUTCOME in request:
+            await self._records.note(key, Report(skipped="an earlier release has ended it"))
+        else:
+            await self._wait_for(turn)
+
+    # Acting on its report
+
+    async def _follow_up(self, line: Line, turn: Turn, report: Report) -> None:
+        if "then" in report:
+            await self._make_calls(line, turn, report)
+        elif "skipped" in report and "timer" in turn:
+            await self._put_off(line, turn)
+
+    async def _make_calls(self, line: Line, turn: Turn, report: Report) -> None:
+        """Notes how far it got, or a long outage of one receiver could outlast another's job."""
+        calls = report.get("then", [])
+        made = before = line.calls_made()
+        try:
+            with sizes.copying():
+                for call in calls[before:]:
+                    await make_call(self._store, call, report.get("context", {}))
+                    made += 1
+        except Exception as error:
+            error.add_note(f"It holds up this key: {turn['request']!r} calls {calls[made]['id']!r}")
+            raise
+        finally:
+            if made > before:
+                await self._records.note(calls_key(turn["ticket"], made), None)
+
+    async def _put_off(self, line: Line, turn: Turn) -> None:
+        key = PUT_OFF + turn["ticket"]
+        if key in self._records:
+            return
+        saved = line.saved()
+        timer = _timer_of(turn, saved)
+        timer["put_off_to"] = (self._records.claim.now() + _PUT_OFF).isoformat()
+        timer["skipped"] = turn["ticket"]
+        await self._records.note(key, saved)
+        log.warning(
+            "%s: was skipped, so its timer fires again at %s if it is still listed",
+            turn["request"],
+            timer["put_off_to"],
+        )
+
+
+def _timer_of(turn: Turn, saved: Saved | None) -> Timer:
+    return next(timer for timer in pending_timers(saved) if timer["id"] == turn.get("timer"))

@@ -1,0 +1,118 @@
+"""The messages of one entity: how they are checked, stored, read and compared.
+
+[RUN-ENTITY-MESSAGE] A message that does not fit the annotation is refused before anything is
+    written. A message of a class with fields is stored with the name of the class, so a union needs
+    no tags. A worker that lacks the class fails the attempt.
+"""
+
+import hashlib
+import json
+from collections.abc import Callable, Mapping
+from dataclasses import is_dataclass
+from functools import cached_property
+from types import UnionType
+from typing import Never, Union, cast, get_args, get_origin
+
+from durable_core.codec import plain
+from durable_core.errors import Misconfigured, NotEncodable, NotParsed
+from durable_core.parsing import as_declared, check_parser, parsed
+from durable_flow._history.entities import Message
+from durable_flow.entities._errors import UnknownToThisCode
+
+_FIELD_LISTS = ("model_fields", "__struct_fields__", "__attrs_attrs__")
+
+
+class Messages:
+    """Converts messages by the annotation of an entity's function."""
+
+    def __init__(self, name: str, annotation: Callable[[], object]) -> None:
+        self._name = name
+        self._annotation = annotation  # read at first use: it may name a class further down
+
+    def wrap(self, workflow: str, message: object) -> Message:
+        """Returns the stored form of a message. Raises: `Misconfigured`."""
+        kind = type(message).__name__
+        is_named = self._kinds.get(kind) is type(message)
+        declared = type(message) if is_named else self._unnamed
+        value = as_declared(declared, message)
+        try:
+            parsed(workflow, "message", declared, plain(value))
+        except NotEncodable:
+            pass  # the store says so, unless its codec can encode more
+        except NotParsed as refused:
+            raise Misconfigured(
+                f"entity {workflow!r} does not take this message: {refused.reason}"
+            ) from None
+        return {"value": value, "kind": kind} if is_named else {"value": value}
+
+    def unwrap(self, workflow: str, message: Message) -> object:
+        """Returns the argument that a stored message stands for."""
+        kind = message.get("kind")
+        if kind is not None and kind not in self._kinds:
+            raise UnknownToThisCode(
+                f"entity {self._name!r} takes no message of class {kind}: keep a class in the "
+                "annotation until its messages are handled"
+            )
+        declared = self._unnamed if kind is None else self._kinds[kind]
+        return parsed(workflow, "message", declared, message["value"])
+
+    def are_equal(self, first: Message, second: Message) -> bool:
+        """Compares two stored messages as this code reads them. So `compare=False` counts."""
+        if as_text(first) == as_text(second):
+            return True
+        try:
+            return bool(self.unwrap(self._name, first) == self.unwrap(self._name, second))
+        except Exception:  # the application's code must not fail the line
+            return False
+
+    @cached_property
+    def _kinds(self) -> Mapping[str, type]:
+        """The classes with fields, by name, except those that share their name."""
+        members = _members_of(self._annotation())
+        classes = [one for one in members if isinstance(one, type) and has_fields(one)]
+        names = [one.__name__ for one in classes]
+        return {one.__name__: one for one in classes if names.count(one.__name__) == 1}
+
+    @cached_property
+    def _unnamed(self) -> Callable[[object], object]:
+        """The parser of the other messages. It leaves out the classes if they look the same."""
+        declared = self._annotation()
+        try:
+            return _as_parser(declared)
+        except Misconfigured:
+            others = tuple(one for one in _members_of(declared) if one not in self._kinds.values())
+            union = cast("Mapping[object, object]", Union)  # which is subscripted at run time
+            return _as_parser(union[others]) if others else _refuse
+
+
+def as_text(message: Message) -> str:
+    """Returns a text that is the same for equal stored messages."""
+    try:
+        return json.dumps(plain(message), sort_keys=True)
+    except NotEncodable:  # of a custom codec
+        return repr(message)
+
+
+def digest(text: str) -> str:
+    """Returns a short text that stands for a long one in an id."""
+    return hashlib.sha256(text.encode(errors="surrogatepass")).hexdigest()[:20]
+
+
+def has_fields(kind: type) -> bool:
+    """Returns whether a class is a dataclass, or a class of pydantic, msgspec or attrs."""
+    return is_dataclass(kind) or any(hasattr(kind, name) for name in _FIELD_LISTS)
+
+
+def _members_of(declared: object) -> list[object]:
+    declared = getattr(declared, "__value__", declared)  # of `type Message = A | B`
+    if get_origin(declared) not in (Union, UnionType):
+        return [declared]
+    return [member for part in get_args(declared) for member in _members_of(part)]
+
+
+def _as_parser(annotation: object) -> Callable[[object], object]:
+    return cast("Callable[[object], object]", check_parser(annotation))  # which takes only those
+
+
+def _refuse(_message: object) -> Never:
+    raise ValueError("it is an instance of none of the declared classes")

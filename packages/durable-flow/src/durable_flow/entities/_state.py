@@ -1,0 +1,182 @@
+"""The state of one entity: how it is made, read and stored.
+
+[RUN-ENTITY-FIELDS] No field of a stored state is dropped. A field that the class lacks is kept with
+    a warning, unless the class reads it under another name. Inside a nested class, such a field
+    fails the request.
+[RUN-ENTITY-NEW] All passes of a request begin with the same state, also if a default of the class
+    varies, as `uuid4` does.
+"""
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from copy import deepcopy
+from dataclasses import dataclass
+from functools import cached_property
+from typing import TypeAlias, cast
+
+from durable_core._flow.engine import Records
+from durable_core.errors import Misconfigured, NotParsed
+from durable_core.events import log
+from durable_core.parsing import as_declared, check_parser, parsed
+from durable_flow._history.entities import FIRST_STATE
+from durable_flow.entities._errors import UnknownToThisCode
+from durable_flow.entities._messages import has_fields
+
+_Path: TypeAlias = tuple[str | int, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class OpenState:
+    """The state that a request works on.
+
+    Attributes:
+        value: The argument of the entity's function.
+        default: The stored form of a state that need not be saved, if the key has none yet.
+        foreign: The stored fields that the class lacks.
+    """
+
+    value: object
+    default: object
+    foreign: Mapping[str, object]
+
+
+class States:
+    """Converts states by the annotation of an entity's function."""
+
+    def __init__(self, name: str, annotation: Callable[[], object]) -> None:
+        self._name = name
+        self._annotation = annotation
+        self._logged: set[str] = set()
+
+    @cached_property
+    def declared(self) -> Callable[..., object]:
+        """The class of the state. Raises: `Misconfigured` if it cannot be a state."""
+        declared = cast("Callable[..., object]", self._annotation())  # as the next lines find out
+        state = None
+        with suppress(TypeError, ValueError):
+            state = declared()
+        if not _can_change(state):
+            raise Misconfigured(
+                f"entity {self._name!r} changes its state in place: annotate it as a list, a dict, "
+                "or a dataclass or model that is not frozen and has a default for each field"
+            )
+        check_parser(declared)
+        return declared
+
+    def read(self, workflow: str, stored: object) -> object:
+        """Parses a stored state, or makes a new one for `None`."""
+        if stored is None:
+            return self.declared()
+        return parsed(workflow, "state", self.declared, stored)
+
+    async def open(self, records: Records, stored: object) -> OpenState:
+        """Returns the state for a pass of a request."""
+        if FIRST_STATE in records:
+            stored = records[FIRST_STATE]
+        state = self.read(records.workflow, stored)
+        understood = self._as_stored(records, state)
+        if understood == stored:
+            return OpenState(state, None, {})
+        # Either it is new, or its class has changed.
+        if FIRST_STATE not in records and self._reread(records, stored) != understood:
+            await records.note(FIRST_STATE, _with_defaults(stored, understood))
+            return await self.open(records, None)
+        foreign = self._foreign_fields(records, stored, understood)
+        return OpenState(state, understood if stored is None else None, foreign)
+
+    def close(self, records: Records, state: OpenState) -> object:
+        """Returns the stored form of a state that the function has changed."""
+        stored = self._as_stored(records, state.value)
+        # If it cannot be read again, this request has to fail, and not the next one.
+        self.read(records.workflow, stored)
+        if not state.foreign:
+            return stored
+        own = cast("Mapping[str, object]", stored)  # like the state that had those fields
+        expected = self._reread(records, own)
+        kept = {
+            name: value
+            for name, value in state.foreign.items()
+            if name not in own and self._reread(records, {**own, name: value}) == expected
+        }
+        for name in kept.keys() - self._logged:
+            self._logged.add(name)
+            log.warning("entity %r keeps the field %r, which its class lacks", self._name, name)
+        return {**own, **kept}
+
+    def _as_stored(self, records: Records, state: object) -> object:
+        return records.as_stored("state", as_declared(self.declared, state))
+
+    def _reread(self, records: Records, stored: object) -> object:
+        """Returns what this code makes of a stored state, or `None` if it refuses the state."""
+        try:
+            return self._as_stored(records, self.read(records.workflow, stored))
+        except NotParsed:
+            return None
+
+    def _foreign_fields(
+        self, records: Records, stored: object, understood: object
+    ) -> dict[str, object]:
+        """Returns the state's own fields that its class lacks. Refuses any that lie deeper."""
+        foreign: dict[str, object] = {}
+        for *outer, name in _lost_fields(stored, understood):
+            if not outer:
+                foreign[str(name)] = cast("Mapping[str | int, object]", stored)[name]
+            elif self._reread(records, _without(stored, outer, name)) == understood:
+                raise UnknownToThisCode(
+                    f"the state of entity {self._name!r} has a field {name!r} inside {outer[0]!r}, "
+                    "which this code would drop: add it to its class again, with a default"
+                )
+        return foreign
+
+
+def _can_change(state: object) -> bool:
+    kind = type(state)
+    if isinstance(state, (list, dict, set)):
+        return True
+    of_dataclass = getattr(kind, "__dataclass_params__", None)
+    options = of_dataclass or getattr(kind, "__struct_config__", None)
+    is_frozen = getattr(options, "frozen", False) or getattr(kind, "model_config", {}).get("frozen")
+    return has_fields(kind) and not is_frozen
+
+
+def _pairs_in(stored: object, understood: object) -> Iterator[tuple[str | int, object, object]]:
+    """Yields the name or the index of each part that two values share, and both parts."""
+    if isinstance(stored, dict) and isinstance(understood, dict):
+        for name, part in cast("dict[str, object]", stored).items():
+            if name in understood:
+                yield name, part, cast("dict[str, object]", understood)[name]
+    elif isinstance(stored, list) and isinstance(understood, list):
+        both = zip(cast("list[object]", stored), cast("list[object]", understood), strict=False)
+        for number, (part, other) in enumerate(both):
+            yield number, part, other
+
+
+def _lost_fields(stored: object, understood: object) -> Iterator[_Path]:
+    """Yields the path of each field that is lost when a value is read and stored again."""
+    if isinstance(stored, dict) and isinstance(understood, dict):
+        yield from ((name,) for name in cast("dict[str, object]", stored) if name not in understood)
+    for name, part, other in _pairs_in(stored, understood):
+        if part != other:
+            yield from ((name, *path) for path in _lost_fields(part, other))
+
+
+def _with_defaults(stored: object, understood: object) -> object:
+    """Returns a stored value with the fields that its class has added in reading it."""
+    if stored is None:
+        return understood
+    merged = deepcopy(stored)
+    for *outer, name in _lost_fields(understood, stored):
+        _part_at(merged, outer)[name] = _part_at(understood, outer)[name]
+    return merged
+
+
+def _without(stored: object, outer: Sequence[str | int], name: str | int) -> object:
+    """Returns a copy of a stored value that lacks one field."""
+    copied = deepcopy(stored)
+    del _part_at(copied, outer)[name]
+    return copied
+
+
+def _part_at(value: object, path: Sequence[str | int]) -> dict[str | int, object]:
+    part = cast("dict[str | int, object]", value)  # or a list, as the path says
+    return _part_at(part[path[0]], path[1:]) if path else part
