@@ -110,7 +110,7 @@ async def batch(bench, months=range(12), queue="gpu"):
     async def export(month: int) -> None:
         await bench.do(month)
 
-    blocks = re.findall(r"```python\n(.*?)```", (GUIDE / "jobs.md").read_text(), re.DOTALL)
+    blocks = re.findall(r"```python\n(.*?)```", (GUIDE / "rate-limits.md").read_text(), re.DOTALL)
     page = {"__name__": "jobs", "export": export}
     exec(next(block for block in blocks if "def export_all" in block), page)
     await bench.start(page["export_all"], [{"month": one} for one in months], export.workflow)

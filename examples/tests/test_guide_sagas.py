@@ -32,6 +32,7 @@ SAGAS = {
     "invoiced_order": ("shipped", ["charge", "ship", "send_invoice"], {}),
     "blocking_order": ("shipped", ["charge", "ship", "send_invoice"], {}),
     "purchase": (True, ["charge", "ship"], {}),
+    "converted_order": ("shipped", ["charge", "ship"], {}),
     "postage": ("shipped", ["charge", "print_label", "ship"], {}),
     "hosting": ("machine", ["create_machine", "charge"], {}),
     "subscription": ("subscribed", ["install", "charge"], {}),

@@ -264,6 +264,7 @@ def test_the_guide_to_jobs_works_in_an_existing_project(project_for):
     project.execute("python manage.py startapp shop")
     write(project.folder, "# mysite/settings.py, at the end\nINSTALLED_APPS += ['shop']\n")
     project.follow("jobs")
+    project.follow("rate-limits")
     write(project.folder, JOB_RECIPES)
     project.execute("python manage.py test shop.tests.RecipeTest")
     write(project.folder, MOVE_IN_THE_DATABASE)

@@ -14,7 +14,7 @@ HOUR = timedelta(hours=1)
 
 @pytest.fixture
 def page():
-    return Page("sagas", "../reference/upgrading-older")
+    return Page("sagas")
 
 
 def provide(page):
