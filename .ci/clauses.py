@@ -86,9 +86,8 @@ def alternatives(annotation: object) -> list[str]:
 
 def result_of_overloads(function: griffe.Function) -> str:
     """Return the types that callers get. The implementation behind overloads says `object`."""
-    results = dict.fromkeys(
-        one for form in function.overloads for one in alternatives(form.returns)
-    )
+    forms = function.overloads or []
+    results = dict.fromkeys(one for form in forms for one in alternatives(form.returns))
     if len(results) > 2:
         results = dict.fromkeys(result.partition("[")[0] for result in results)
     return " | ".join(results)
@@ -101,7 +100,7 @@ class Clauses(griffe.Extension):  # type: ignore[misc, unused-ignore]
         """Rewrites the docstring of one module, class, function or attribute."""
         if obj.docstring is None:
             return
-        if obj.is_function and obj.overloads and "object" in str(obj.returns):
+        if isinstance(obj, griffe.Function) and obj.overloads and "object" in str(obj.returns):
             obj.returns = result_of_overloads(obj)
         text = obj.docstring.value
         is_guarantee = obj.path in GUARANTEES
