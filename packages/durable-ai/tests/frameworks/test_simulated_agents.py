@@ -15,8 +15,8 @@ from pydantic_ai.models.function import FunctionModel
 from durable_ai.langgraph import run_graph
 from durable_ai.openai_agents import Runner
 from durable_ai.pydantic_ai import Durability
-from durable_conformance.testing import simulate
-from durable_flow import Finished, workflow
+from durable_conformance.testing import ManualClock, MemoryDurable, simulate, skip_time
+from durable_flow import Finished, Retry, workflow
 
 pytestmark = pytest.mark.slow
 
@@ -73,3 +73,23 @@ async def test_only_a_tool_that_pays_twice_fails(run_agent):
     assert "refund')" in message.partition("only=")[2]
     assert message == await failure_of(*desk_of(run_agent, write), skip="outage")
     await simulate(*desk_of(run_agent, write_once))
+
+
+@pytest.mark.parametrize("run_agent", [with_pydantic_ai, with_openai_agents, with_langgraph])
+async def test_a_tool_does_not_get_the_policy_of_its_workflow(run_agent):
+    calls = []
+
+    async def refund() -> str:
+        calls.append("refund")
+        if len(calls) == 1:
+            raise ConnectionError("no reply")
+        return "refunded"
+
+    @workflow(retry=Retry(attempts=1))  # which would fail the workflow
+    async def desk(run) -> None:
+        await run_agent(refund)
+
+    store = MemoryDurable(clock=ManualClock())
+    await desk.start(store, 1)
+    assert await skip_time(store, [desk], until="desk/1") == Finished(None)
+    assert len(calls) == 2
