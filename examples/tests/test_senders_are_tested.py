@@ -30,6 +30,7 @@ TESTED = {
         "steps.md": "start_document report_upload",
         "synchronous.md": "register",
     },
+    "test_guide_entities.py": {"entities.md": "pay_out on_deposit withdraw send_offer"},
     "test_guide_deadlines.py": {"signals.md": "accept_offer open_for_signing"},
     "test_guide_applications.py": {
         "agents.md": "approve",

@@ -1,0 +1,148 @@
+"""The entities of the guide, under repeats, late messages, stopped workers and faults."""
+
+import asyncio
+from contextlib import suppress
+from datetime import timedelta
+
+import pytest
+
+from durable_conformance.testing import simulate
+from examples.tests.pages import Page
+
+MINUTE, HOUR, DAY = timedelta(minutes=1), timedelta(hours=1), timedelta(days=1)
+WEEK = timedelta(weeks=1)
+NO_FAULT = ["crash", "lost reply", "outage", "cancel"]
+
+with_and_without_faults = pytest.mark.parametrize(
+    "skip",
+    [pytest.param(NO_FAULT, id="plain"), pytest.param([], id="faults", marks=pytest.mark.slow)],
+)
+
+
+def fake_mail(sim, page):
+    """Replaces `send_mail`. Returns a view of the mails, without those of a repeated key."""
+    sent = {}
+
+    async def send_mail(to: str, text: str, key: str) -> None:
+        sent.setdefault(key, (to, text))
+
+    page["send_mail"] = sim.service(send_mail, raises=TimeoutError)
+    return sent.values()
+
+
+async def patiently(sim, ask, *args, **options):
+    """Repeats a call after a timeout, as the guide says."""
+    for _ in range(100):
+        asking = asyncio.ensure_future(ask(sim.store, *args, **options))
+        await sim.run(until=timedelta(seconds=31))
+        with suppress(TimeoutError):
+            return await asking
+    raise AssertionError("no reply came")
+
+
+@with_and_without_faults
+async def test_an_account_books_once_and_takes_back_a_rejected_payout(skip):
+    page = Page("entities")
+
+    async def scenario(sim):
+        paid = {}
+
+        async def transfer(customer: str, cents: int, key: str) -> None:
+            if cents == 13:
+                raise page["Rejected"]
+            paid.setdefault(key, cents)
+
+        page["transfer"] = sim.service(transfer, raises=TimeoutError)
+        assert not await patiently(sim, page["withdraw"], 7, 60, "too early")
+        for _ in range(2):  # the second time, each request is a late repeat
+            await page["on_deposit"](sim.store, 7, 100, "deposit")
+            assert not await patiently(sim, page["withdraw"], 7, 60, "too early")
+            assert await patiently(sim, page["withdraw"], 7, 60, "first")
+            assert not await patiently(sim, page["withdraw"], 7, 60, "uncovered")
+            assert await patiently(sim, page["withdraw"], 7, 13, "rejected")
+            await sim.run(until=2 * DAY)
+        books = await page["balance"](sim.store, 7), list(paid.values())
+        assert books == (40, [60]) or (sim.cancelled and books in [(40, []), (27, [60])])
+
+    await simulate(scenario, [page["account"], page["pay_out"]], skip=skip)
+
+
+@with_and_without_faults
+async def test_an_auction_closes_on_time_while_no_worker_runs(skip):
+    page = Page("entities")
+    auction, bid = page["auction"], page["Bid"]
+
+    async def scenario(sim):
+        mails = fake_mail(sim, page)
+        closes = sim.clock.now() + DAY
+        await auction.send(sim.store, 1, page["Open"](closes), once="open")
+        await sim.run(until=DAY - MINUTE)
+        bids = {
+            "ada": (bid("ada", 5), "accepted"),  # a minute before the end
+            "bob": (bid("bob", 9), "accepted"),  # within her extension
+            "cyd": (bid("cyd", 7), "too low"),
+            "dee": (bid("dee", 99), "closed"),  # a minute after his
+        }
+        for name, (message, _) in bids.items():
+            await auction.send(sim.store, 1, message, once=name)
+            sim.clock.advance(3 * MINUTE)
+        await sim.run(until=2 * DAY)
+        await auction.send(sim.store, 1, page["Open"](closes), once="open again")
+        for name, (message, reply) in bids.items():
+            assert await patiently(sim, auction.ask, 1, message, once=name) == reply
+        await sim.run(until=HOUR)
+        assert (await auction.state(sim.store, 1)).status == "closed"
+        assert list(mails) == [("bob", "You have won 1")] or (sim.cancelled and not mails)
+
+    await simulate(scenario, [auction, page["mail"]], skip=skip)
+
+
+@with_and_without_faults
+async def test_an_outage_does_not_shorten_an_offer(skip):
+    page = Page("entities")
+    offer = page["offer"]
+
+    async def scenario(sim):
+        mails = fake_mail(sim, page)
+        for guest in "ada", "bob", "ada":
+            await offer.send(sim.store, guest, "make", once="make")
+        sim.clock.advance(DAY)
+        await sim.run(until=29 * MINUTE)
+        assert await patiently(sim, offer.ask, "ada", "accept", once="click") == "accepted"
+        await sim.run(until=2 * HOUR)
+        late = await patiently(sim, offer.ask, "bob", "accept", once="click")
+        assert (late, len(mails)) == ("expired", 2) or sim.cancelled
+
+    await simulate(scenario, [offer, page["send_offer"]], skip=skip)
+
+
+@with_and_without_faults
+async def test_a_digest_comes_once_after_an_outage_and_obeys_the_newest_webhook(skip):
+    page = Page("entities")
+    digest, changed = page["digest"], page["Changed"]
+
+    async def scenario(sim):
+        mails = fake_mail(sim, page)
+        began = sim.clock.now()
+        await digest.send(sim.store, "ada", changed(True, began), once="on")
+        await sim.run(until=WEEK + DAY)
+        sim.clock.advance(5 * WEEK)
+        await sim.run(until=DAY)
+        await digest.send(sim.store, "ada", changed(False, sim.clock.now()), once="off")
+        await digest.send(sim.store, "ada", changed(True, began + DAY), once="late")
+        await sim.run(until=3 * WEEK)
+        assert len(mails) == 2 or (sim.cancelled and len(mails) == 1)
+
+    await simulate(scenario, [digest, page["mail"]], skip=skip)
+
+
+@with_and_without_faults
+async def test_an_unknown_item_does_not_hold_up_the_cart(skip):
+    cart = Page("entities")["cart"]
+
+    async def scenario(sim):
+        assert await patiently(sim, cart.ask, 1, "yak", once=1) == "unknown item"
+        assert await patiently(sim, cart.ask, 1, "tea", once=2) == "added"
+        assert await cart.state(sim.store, 1) == {"tea": 400}
+
+    await simulate(scenario, [cart], skip=skip)
