@@ -35,6 +35,7 @@ from durable_core import (
     start,
     status,
 )
+from durable_core.contract import Footed, offers
 from durable_core.worker import _parent
 from durable_flow import BlockingClient, BlockingRun, workflow
 from durable_flow.fork import fork
@@ -244,6 +245,29 @@ async def test_half_of_a_start_is_completed(shop, kept, has_gone_on):
         await shop.go()
     assert (await shop.free() or await shop.go()) == Finished("piano")
     assert shop.done == ["piano"]
+
+
+@pytest.mark.parametrize("is_seen", [True, False])
+async def test_a_link_that_is_lost_during_the_start_needs_no_operator(shop, is_seen):
+    checkpointer = shop.store.checkpointer
+    load = checkpointer.load
+    lost = []
+
+    async def load_and_lose(workflow, **options):
+        records = await load(workflow, **options)
+        if workflow != SHIPMENT or lost:
+            return records
+        lost.append(await shop.store.delete(SHIPMENT))
+        return records if is_seen else {}
+
+    shop.patch.setattr(checkpointer, "load", load_and_lose)
+    await shop.begin()
+    assert lost == [1]
+    if offers(checkpointer, Footed):  # no other store loses writes under a running worker
+        assert not await shop.findings()
+    else:
+        await shop.free()
+    assert await shop.go() == Finished("piano")
 
 
 async def test_a_cancelled_parent_does_without_the_child(shop):

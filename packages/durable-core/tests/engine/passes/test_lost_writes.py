@@ -13,13 +13,12 @@ from durable_core import (
     Run,
     Worker,
     WorkflowCache,
-    delete,
     result,
-    revive,
     send,
     signal,
     start,
 )
+from durable_core.contract import Start
 from durable_core.events import WritesLost
 
 
@@ -110,28 +109,117 @@ async def test_twin_a_new_workflow_with_the_same_input_does_not_keep_the_child(s
     assert (await result(store, "shipment/1")).cancelled
 
 
-async def test_a_parent_that_has_refused_its_child_recovers_as_the_manual_says(store):
+def lose_link(store, monkeypatch, *, is_seen=True, sets_parent_back=True):
+    """Loses the link of a shipment, before or after the pass that starts it has read it back.
+
+    That pass then cannot read its own workflow any more, and so cannot clear anything away.
+    """
+    load = store.checkpointer.load
+
+    async def refuse(workflow, **options):
+        if workflow != ORDER:
+            return await load(workflow, **options)
+        monkeypatch.undo()
+        raise ConnectionError
+
+    async def load_and_fail_over(workflow, **options):
+        records = await load(workflow, **options)
+        if workflow != "shipment/1":
+            return records
+        monkeypatch.undo()
+        await store.delete(workflow)
+        if sets_parent_back:
+            store.go_back(ORDER, 1)
+            monkeypatch.setattr(store.checkpointer, "load", refuse)
+        return records if is_seen else {}
+
+    monkeypatch.setattr(store.checkpointer, "load", load_and_fail_over)
+
+
+@pytest.mark.parametrize("sets_parent_back", [True, False])
+@pytest.mark.parametrize("is_seen", [True, False])
+@pytest.mark.parametrize("queue", ["", "far"])
+async def test_a_child_whose_link_is_lost_keeps_its_parent(
+    store, monkeypatch, queue, is_seen, sets_parent_back
+):
+    """RUN-CHILD-LINK"""
     shipped = []
+
+    async def ship() -> None:
+        shipped.append("piano")
 
     async def shipment(run: Run) -> str:
         await run.awaiting("picked up", bool)
-        shipped.append(run.workflow)
+        await run.step("ship", ship)
         return "shipped"
 
     async def order(run: Run) -> str:
-        return await run.child("ship", "shipment/1", returns=str)
+        await run.now("checked")
+        return await run.child("ship", "shipment/1", returns=str, queue=queue or None)
 
-    await start(store, "shipment/1")  # the input has landed, and the link is lost
+    lose_link(store, monkeypatch, is_seen=is_seen, sets_parent_back=sets_parent_back)
     await start(store, ORDER)
     await Worker(store).settle([order, shipment])
-    assert "cannot be the parent of" in (await result(store, ORDER)).reason
+    await store.scheduler.make_due(ORDER)
+    await Worker(store).settle([order, shipment])
+    assert await result(store, ORDER) is None
+    assert "child:ship" in await store.checkpointer.load(ORDER)
+    worker = Worker(store, queues=[store.scheduler.queue, "far"])
+    await worker.settle([order, shipment])
     await signal(store, "shipment/1", "picked up", True)
-    await Worker(store).settle([order, shipment])
-    await delete(store, "shipment/1")
-    await revive(store, ORDER)
-    await Worker(store).settle([order, shipment])
+    await worker.settle([order, shipment])
     assert await result(store, ORDER) == Finished("shipped")
-    assert shipped == ["shipment/1"]
+    assert shipped == ["piano"]
+
+
+async def test_twin_a_copy_of_a_childs_note_makes_no_child(store):
+    """RUN-CHILD-LINK: a fork by an earlier release copies the note."""
+
+    async def shipment(run: Run) -> None:
+        pass
+
+    async def order(run: Run) -> None:
+        await run.child("ship", "shipment/1", returns=object)
+        await run.awaiting("copied", bool)
+        await run.child("ship again", "shipment/2", returns=object)
+
+    await start(store, ORDER)
+    await Worker(store).settle([order, shipment])
+    note = (await store.checkpointer.load("shipment/1"))["life:start"]
+    await store.start_many([Start("shipment/2", note=note)])
+    await Worker(store).settle([order, shipment])
+    assert "parent:" not in await store.checkpointer.load("shipment/2")
+    await signal(store, ORDER, "copied", True)
+    await Worker(store).settle([order, shipment])
+    assert "cannot be the parent of" in (await result(store, ORDER)).reason
+
+
+async def test_a_subclass_gets_the_start_of_a_child_in_its_arrive():
+    """Its link cannot come with the input, so the pass deletes a child that has lost it."""
+    started = []
+
+    class Audited(LossyStore):
+        async def arrive(self, workflow, key, value, /, **options):
+            if (workflow, key) == ("shipment/1", "input"):
+                started.append(value)
+                if len(started) == 1:
+                    self.go_back(ORDER, 1)
+                    await self.delete(workflow)
+            return await super().arrive(workflow, key, value, **options)
+
+    async def shipment(run: Run) -> str:
+        await run.sleep("pickup", timedelta(milliseconds=50))
+        return "shipped"
+
+    async def order(run: Run) -> str:
+        await run.now("checked")
+        return await run.child("ship", "shipment/1", "piano", returns=str)
+
+    store = Audited()
+    await start(store, ORDER)
+    async with Worker(store).running([order, shipment]):
+        assert await result(store, ORDER, wait=timedelta(seconds=30)) == Finished("shipped")
+    assert started == ["piano", "piano"]
 
 
 async def tab(run: Run) -> int:
