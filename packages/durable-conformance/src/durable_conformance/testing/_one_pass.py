@@ -7,6 +7,7 @@ from datetime import timedelta
 from typing import TypeVar, cast
 
 from durable_conformance.passes import ALIVE, Outcome, resume
+from durable_conformance.testing._entities import refuse_entity
 from durable_core.client import monotonic_of
 from durable_core.contract import Checkpointer, Durable
 from durable_core.errors import DurableError
@@ -31,6 +32,7 @@ async def one_pass(
 
     Raises: `DurableError` when another pass holds the workflow, and whatever `resume` raises.
     """
+    refuse_entity(body, "one_pass")
     return await intercepted_pass(store, workflow, body, None, budget=budget, alive=alive)
 
 

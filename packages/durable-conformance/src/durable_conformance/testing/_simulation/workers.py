@@ -11,6 +11,7 @@ from datetime import datetime, timedelta
 from typing import Never, cast
 
 from durable_conformance.memory import Memory, MemoryCheckpointer, MemoryEffect
+from durable_conformance.testing._entities import is_idle_line, is_line
 from durable_conformance.testing._history import lacks_function
 from durable_conformance.testing._simulation.transactions import JoinableStore
 from durable_conformance.testing._simulation.trial import Refused, Stalled, Trial
@@ -28,7 +29,7 @@ from durable_core.errors import Misconfigured
 _TICK = 1.0  # real seconds; a pause in a debugger counts as one
 _PATIENCE = 30  # ticks in which no step begins or ends
 _MOST_EVENTS = 100_000  # at one instant of the clock
-_MOST_SCHEDULED = 200  # runs of schedules, one of which might signal the awaited workflow
+_MOST_SCHEDULED = 200  # runs of schedules and entities, which might signal the awaited workflow
 _CLIENT_TURNS = 30  # of the event loop, in which a task of the scenario gets to its next wait
 
 current_link: contextvars.ContextVar["Link | None"] = contextvars.ContextVar("link", default=None)
@@ -102,9 +103,7 @@ class Workers:
                 return True
             timers = [*await list_timers(store, at_start), self.end]
             stops = [one for one in timers if one is not None and one > clock.now()]
-            scheduled_runs += self.end is None and _only_schedules_are_left(
-                await list_queued(store)
-            )
+            scheduled_runs += self.end is None and _only_recurring_is_left(await list_queued(store))
             if not stops or scheduled_runs > _MOST_SCHEDULED:
                 return False
             clock.advance(min(stops) - clock.now())
@@ -178,6 +177,8 @@ class Workers:
             one = await trial.store.locate(trial.paused.pop(0))
             if one is None or one.state in ("finished", "failed"):
                 continue
+            if is_line(trial.store, one.workflow):
+                continue
             for wait in one.waiting:
                 identity = trial.identify(one.workflow, wait.key)
                 # A parent is cancelled at the places of its child, and a step at its attempts.
@@ -193,13 +194,23 @@ class Workers:
         return False
 
 
-def _only_schedules_are_left(listed: Sequence[Listed]) -> bool:
-    return all(one.workflow.startswith(keys.SCHEDULE) for one in listed if one.due is not None)
+def _only_recurring_is_left(listed: Sequence[Listed]) -> bool:
+    timed = (one for one in listed if one.due is not None)
+    return all(one.workflow.startswith(keys.SCHEDULE) or is_idle_line(one) for one in timed)
 
 
 def _why_open(workflow: str | None, listed: Sequence[Listed]) -> str:
     if workflow is None:
         return "pass a shorter duration as until="
+    for one in listed:
+        is_its_line = f"{workflow}/".startswith(f"{one.workflow}/")
+        if one.workflow == workflow and is_idle_line(one):
+            return (
+                f"{workflow} is an entity, which lasts until it calls end_entity(). Pass a "
+                "duration as until=, or the id of a request, such as account.id(key, once)"
+            )
+        if is_its_line and (failed := _failed_request_of(one, listed)):
+            return f"{failed.workflow} holds up its key, because it has failed: {failed.reason}"
     if all(one.workflow != workflow for one in listed):
         return f"{workflow!r} was not started. Pass an id such as order.id(key), or a timedelta"
     own_first = sorted(listed, key=lambda one: one.workflow != workflow)
@@ -208,6 +219,11 @@ def _why_open(workflow: str | None, listed: Sequence[Listed]) -> str:
         f"{', and '.join(waits[:3]) or f'{workflow} does not run'}. Pass a duration as until=, "
         "send what it waits for, and run again"
     )
+
+
+def _failed_request_of(line: Listed, listed: Sequence[Listed]) -> Listed | None:
+    awaited = {wait.key for wait in line.waiting if wait.key.startswith(f"{line.workflow}/")}
+    return next((one for one in listed if one.workflow in awaited and one.state == "failed"), None)
 
 
 def refuse_wait_in_step(trial: Trial) -> None:

@@ -1,0 +1,65 @@
+"""What the test tools know of the entities of `durable-flow`, which the kit cannot import.
+
+The *line* of a key, such as `account/7`, starts a *request* for each message and each timer, such
+as `account/7/evt_1`. The note of the start says which of the two a workflow is.
+"""
+
+from collections.abc import Mapping
+
+from durable_conformance.memory import MemoryDurable
+from durable_core import keys
+from durable_core.contract import Listed
+from durable_core.errors import Misconfigured
+from durable_core.history import parent_of
+
+_IDLE = "durable:entity"
+
+
+def refuse_entity(function: object, tool: str) -> None:
+    """Is for a tool that follows a single workflow. Raises: `Misconfigured`."""
+    if hasattr(function, "workflow_name") and hasattr(type(function), "state"):
+        raise Misconfigured(
+            f"{tool}() follows one workflow, and {function!r} runs one for each message: use "
+            "simulate()"
+        )
+
+
+def is_line(store: MemoryDurable, workflow: str) -> bool:
+    """Returns whether a workflow is the line of a key."""
+    return _role_of(_records_of(store, workflow)) == "line"
+
+
+def is_request(store: MemoryDurable, workflow: str) -> bool:
+    """Returns whether an id is that of a request, which its line may have yet to start."""
+    parts = workflow.split("/", 2)
+    return len(parts) == 3 and is_line(store, "/".join(parts[:2]))
+
+
+def is_idle_line(one: Listed) -> bool:
+    """Returns whether a workflow is a line that waits for a message or a timer."""
+    return any(wait.key == _IDLE for wait in one.waiting)
+
+
+def works_for_entity(store: MemoryDurable, workflow: str) -> bool:
+    """Returns whether a workflow or an ancestor is a line or an open request.
+
+    These ignore a plain `cancel`.
+    """
+    records = _records_of(store, workflow)
+    while keys.OUTCOME not in records:
+        if (parent := parent_of(records)) is None:
+            return _role_of(records) is not None
+        records = _records_of(store, parent)
+    return False
+
+
+def _records_of(store: MemoryDurable, workflow: str) -> Mapping[str, object]:
+    return store.checkpointer.view(workflow, store.memory.see(workflow).ledger.records)
+
+
+def _role_of(records: Mapping[str, object]) -> object:
+    match records.get(keys.STARTED):
+        case {"entity": str(role)}:
+            return role
+        case _:
+            return None
