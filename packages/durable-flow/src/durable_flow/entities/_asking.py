@@ -31,6 +31,7 @@ from durable_flow.entities._messages import Messages
 _RECHECK = 2.0  # seconds between two checks for a delete, which no store announces
 _POLL = 0.25  # seconds between two looks at what no store announces either
 _FIRST_POLL = 0.002
+_SLOWEST = 30.0  # seconds between two looks, which grow with the time that a call has waited
 _LEAST_FOR_POST = 5.0  # seconds, so that a short timeout still delivers the message
 _NOBODY = f"{keys.REPLY}nobody"  # to watch this id is to sleep by the store's clock
 
@@ -165,4 +166,6 @@ class Asking:
                 f"after {self._timeout}, the request {self._letter.request!r} {state}. The "
                 "message is kept: an ask() with the same once= waits for the same reply"
             )
-        return timedelta(seconds=min(left, seconds))
+        waited = self._timeout.total_seconds() - left
+        pause = max(seconds, min(waited / 10, _SLOWEST))
+        return max(timedelta(seconds=min(left, pause)), timedelta.resolution)
