@@ -16,6 +16,7 @@ from durable_conformance.testing import (
     skip_time,
 )
 from durable_core.errors import Misconfigured
+from durable_core.keys import CANCEL
 from durable_flow import (
     BlockingClient,
     Failed,
@@ -34,8 +35,9 @@ client = BlockingClient("sqlite:///never-opened.db")
 
 
 @client.job(name="bill", retry=Retry.forever(), queue="billing")
-async def bill() -> None:
-    await write_once(current_job().id)
+def bill() -> None:
+    if current_job().id not in ledger:
+        ledger.append(current_job().id)
 
 
 @dataclass
@@ -87,9 +89,9 @@ async def test_the_jobs_of_then_are_cancelled_and_nothing_else():
         await subscription.send(sim.store, 7, "begin", once=3)
         await sim.run(until=DAY + HOUR)
         assert (await subscription.state(sim.store, 7)).periods == 2
-        listed = await sim.store.workflows_by_name(limit=100)
+        listed = await sim.store.workflows()
         ids = [one.workflow for one in listed]
-        asked = [one for one in ids if "cancel:" in await sim.store.checkpointer.load(one)]
+        asked = [one for one in ids if CANCEL in await sim.store.checkpointer.load(one)]
         outcomes.append((sim.cancelled, [one.partition("/")[0] for one in asked]))
 
     await simulate(scenario, ALL, skip=FAULTS - {"cancel"})
@@ -171,7 +173,7 @@ async def test_an_entity_without_steps_has_nothing_to_fear():
 async def test_a_failed_request_is_named():
     async def scenario(sim):
         with pytest.raises(TimeoutError, match="has failed"):
-            await subscription.ask(sim.store, 7, "fail", once=1, timeout=timedelta(seconds=3))
+            await subscription.ask(sim.store, 7, "fail", once=1, timeout=HOUR)
         await subscription.send(sim.store, 7, "begin", once=2)
         await sim.run(until=subscription.id(7, 2))
 
