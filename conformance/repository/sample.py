@@ -1,17 +1,19 @@
 """The pytest plugin for `--sample`, the short run of the README, and for `--without-sample`."""
 
+import re
 import sys
-from collections import defaultdict
 from collections.abc import Generator, Sequence
 from functools import cache
 from pathlib import Path
+from typing import cast
 
 import pytest
 
 _ROOT = Path(__file__).parents[2]
 _IS_WINDOWS = sys.platform == "win32"
 
-TESTS_OF_A_FILE = 2
+_CLAUSE = re.compile(r"conformance/test_memory\.py::\w+::test_[A-Z_]+")
+_HAS_ITS_CASE = pytest.StashKey[bool]()  # on a test file
 
 _LEFT_OUT = (
     # They start servers or processes, import much, or sweep many cases.
@@ -74,6 +76,23 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
     return True if config.getoption("sample") and _is_left_out(collection_path) else None
 
 
+@pytest.hookimpl(specname="pytest_pycollect_makeitem", tryfirst=True)
+def pytest_skip_later_tests(collector: pytest.Collector) -> list[pytest.Item] | None:
+    """Spares each process the making of thousands of cases that it would deselect."""
+    return [] if _HAS_ITS_CASE in collector.stash else None
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_pycollect_makeitem(collector: pytest.Collector) -> Generator[None, object, object]:
+    """Notes that a file has given the sample its case."""
+    made = yield
+    if made and collector.config.getoption("sample") and _is_cut_to_one(collector):
+        nodes = cast("list[object]", made) if isinstance(made, list) else [made]  # as pytest says
+        if any(isinstance(node, pytest.Item) and _is_quick(node) for node in nodes):
+            collector.stash[_HAS_ITS_CASE] = True
+    return made
+
+
 @pytest.hookimpl(wrapper=True, tryfirst=True)  # around the hook that prints pytest's summary
 def pytest_sessionfinish(session: pytest.Session) -> Generator[None]:
     """Ends the output of a sample by saying that it was one."""
@@ -93,21 +112,29 @@ def selected(config: pytest.Config, items: Sequence[pytest.Item]) -> set[pytest.
 
 
 def _sample_of(items: Sequence[pytest.Item]) -> set[pytest.Item]:
-    """Takes the first case of the first tests in each test file of a package, and others whole."""
-    sample = set[pytest.Item]()
-    functions_by_file: defaultdict[Path, set[str]] = defaultdict(set)
+    """Takes the first quick case of each group."""
+    firsts: dict[object, pytest.Item] = {}
     for item in items:
-        if _is_left_out(item.path) or any(map(item.get_closest_marker, ("slow", "nightly"))):
-            continue
-        is_of_package = item.nodeid.startswith("packages/") and item.path.suffix == ".py"
-        if is_of_package and not _IS_WINDOWS:
-            taken = functions_by_file[item.path]
-            function = item.nodeid.partition("[")[0]
-            if function in taken or len(taken) == TESTS_OF_A_FILE:
-                continue
-            taken.add(function)
-        sample.add(item)
-    return sample
+        if not _is_left_out(item.path) and _is_quick(item):
+            firsts.setdefault(_group_of(item), item)
+    return set(firsts.values())
+
+
+def _group_of(item: pytest.Item) -> object:
+    """A group is a package's test file, a clause of the contract, or else the case alone."""
+    if _is_cut_to_one(item):
+        return item.path
+    clause = None if _IS_WINDOWS else _CLAUSE.match(item.nodeid)
+    return item if clause is None else clause[0]
+
+
+def _is_cut_to_one(node: pytest.Item | pytest.Collector) -> bool:
+    """Returns whether a node is in a file of which the sample takes one case."""
+    return node.nodeid.startswith("packages/") and node.path.suffix == ".py" and not _IS_WINDOWS
+
+
+def _is_quick(item: pytest.Item) -> bool:
+    return not any(map(item.get_closest_marker, ("slow", "nightly")))
 
 
 @cache

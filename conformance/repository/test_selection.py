@@ -13,7 +13,6 @@ from pathlib import Path
 import pytest
 
 from conformance.compatibility.releases import LAST, ROOT
-from conformance.repository.sample import TESTS_OF_A_FILE
 from conformance.repository.turns import TURNS, deal
 
 OF_A_PACKAGE = "packages/durable-core/tests/client/test_signal.py"  # some of its cases are slow
@@ -57,12 +56,26 @@ def test_each_test_without_a_marker_is_either_in_the_sample_or_in_the_rest(colle
     sample = collect(*paths, "--sample")
     rest = collect(*paths, "--without-sample", "--turn=7")
     assert sorted([*sample, *rest]) == sorted(collect(*paths))
-    assert sum(case.startswith(OF_A_PACKAGE) for case in sample) == TESTS_OF_A_FILE
+    assert sum(case.startswith(OF_A_PACKAGE) for case in sample) == 1
+
+
+def test_a_sample_makes_no_case_of_a_files_later_tests():
+    """Otherwise each new test would make the sample slower."""
+    file = "packages/durable-sqlite/tests/test_processes.py"
+    assert " 1 test collected" in run_pytest(file, "--sample", "--collect-only")
+
+
+def test_a_sample_takes_one_case_of_each_clause(collect):
+    def clauses(*options):
+        cases = collect("conformance/test_memory.py", *options)
+        return [found[0] for case in cases if (found := re.search("::test_[A-Z_]+", case))]
+
+    assert clauses("--sample") == list(dict.fromkeys(clauses()))
 
 
 def test_a_sample_ends_by_saying_so():
     *_, summary, last = run_pytest(OF_A_PACKAGE, "--sample", "-n", "1").splitlines()
-    assert f" {TESTS_OF_A_FILE} passed" in summary
+    assert " 1 passed" in summary
     assert last.startswith("This was a sample. Leave out --sample")
 
 
