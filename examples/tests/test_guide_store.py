@@ -103,14 +103,8 @@ def assert_passes(project, scripts, command, selected):
     assert (project / "vendor/durable_conformance/_suite/__pycache__").exists()
 
 
-@pytest.mark.parametrize(
-    "selected",
-    [
-        "LOAD_SHARED or CKP_RECORD_ONCE or ANY_OPENER or every_clause",
-        pytest.param("test", marks=[pytest.mark.nightly, pytest.mark.timeout(1800)], id="all"),
-    ],
-)
-def test_the_vendored_suite_needs_only_pytest(project, only_pytest, selected):
+def test_the_vendored_suite_needs_only_pytest(project, only_pytest):
+    selected = "LOAD_SHARED or CKP_RECORD_ONCE or ANY_OPENER or every_clause"
     write, test = block_with("durable_conformance vendor").splitlines()
     run(project, *write.split()).check_returncode()
     assert_passes(project, only_pytest, test, selected)

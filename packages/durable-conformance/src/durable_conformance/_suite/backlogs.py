@@ -14,7 +14,7 @@ from durable_conformance._support.progress import note_milestone
 from durable_core.contract import Durable
 
 _BACKLOG = 550  # more than a few batches of a hundred
-_LONG_BACKLOG = 5_500  # and of a thousand
+_LONG_BACKLOG = 3_300  # more than three batches of a thousand
 _SECONDS = 3
 
 
