@@ -48,6 +48,15 @@ class Page(dict[str, object]):
         return [one for one in values if isinstance(one, Workflow)]
 
 
+class FormerRecipes(Page):
+    """The pages on signals and messages, with the programs of `former_recipes.py`."""
+
+    def __init__(self) -> None:
+        super().__init__("signals", "messages")
+        file = Path(__file__).with_name("former_recipes.py")
+        exec(compile(file.read_text(), file, "exec", dont_inherit=True), self)
+
+
 class Flaky:
     """Fails some times for each argument, and then gives what it is asked for."""
 

@@ -8,7 +8,7 @@ import pytest
 
 from durable_flow import Again, Finished, Run, serve, workflow
 from examples.tests.backups import RedisKeys, SqliteFile, postgres_database
-from examples.tests.pages import Page
+from examples.tests.pages import FormerRecipes, Page
 from examples.tests.test_senders_are_tested import sources
 
 ON_SERVERS = [pytest.param(kind, marks=pytest.mark.slow) for kind in ("postgres", "redis")]
@@ -136,7 +136,8 @@ async def test_each_rent_is_booked_once(shop):
 
 @pytest.mark.parametrize("name", ["basket", "in_order"])
 async def test_a_new_message_counts_and_a_lost_one_is_not_applied_twice(shop, name):
-    page, service = page_with_service("messages", "reserve" if name == "basket" else "apply_event")
+    page, service = FormerRecipes(), Service()
+    page["reserve"] = page["apply_event"] = service.call
 
     async def send(*texts):
         async with shop.running([page[name]]) as (store, work):
@@ -157,7 +158,7 @@ async def test_a_new_message_counts_and_a_lost_one_is_not_applied_twice(shop, na
 
 
 async def test_an_account_books_each_request_once(shop):
-    page = Page("messages")
+    page = FormerRecipes()
 
     async def book(*amounts):
         async with serve(shop.url, page["account"], page["receipt"]) as store:

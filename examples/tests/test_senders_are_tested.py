@@ -18,8 +18,7 @@ NO_HANDLERS = re.compile(r"main|scenario|late_confirmation|test_\w+|\w+Test|rena
 TESTED = {
     "test_guide_repeats.py": {
         "signals.md": "decide payment_webhook decide_request rent_paid",
-        "messages.md": "add_item on_single_event on_event keep_receipt book add_row "
-        "document_changed",
+        "messages.md": "add_item add_row document_changed",
         "cancellation.md": "cancel_order",
         "runs.md": "place_order",
         "sagas.md": "place_order start_deposit",
@@ -31,7 +30,6 @@ TESTED = {
         "synchronous.md": "register",
     },
     "test_guide_entities.py": {"entities.md": "pay_out on_deposit withdraw send_offer"},
-    "test_guide_deadlines.py": {"signals.md": "accept_offer open_for_signing"},
     "test_guide_applications.py": {
         "agents.md": "approve",
         "fastapi.md": "place confirm",

@@ -1,4 +1,4 @@
-"""The two auctions that "An exact deadline" describes in prose, as a reader would write them."""
+"""Two auctions without an entity, whose senders check the time."""
 
 import asyncio
 from datetime import datetime, timedelta

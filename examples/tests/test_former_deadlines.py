@@ -1,4 +1,4 @@
-"""The guide's exact deadline: the result and each sender's reply agree, whenever workers run."""
+"""A deadline that the sender checks: the result and each reply agree, whenever workers run."""
 
 from datetime import UTC, datetime, timedelta
 from functools import partial
@@ -9,7 +9,7 @@ from sqlalchemy import create_engine, text
 from durable_conformance.testing import crash_everywhere, simulate, skip_time
 from durable_core import delete
 from durable_flow import Again, BlockingClient, Finished, NotAsked, Run, Worker, workflow
-from examples.tests.pages import Page
+from examples.tests.pages import FormerRecipes
 from examples.tests.redelivery import NO_FAULTS, redeliver
 
 SECOND, HOUR, DAY = timedelta(seconds=1), timedelta(hours=1), timedelta(days=1)
@@ -34,7 +34,7 @@ def with_a_reminder(page):
 @pytest.mark.parametrize("workers", ["run", "stop", "have not begun"])
 @pytest.mark.parametrize(("seconds_late", "buyer"), [(-1, "ada"), (0, None), (3600, None)])
 async def test_each_click_is_told_the_result(seconds_late, buyer, workers, reminds):
-    page = Page("signals")
+    page = FormerRecipes()
     if reminds:
         page["offer"] = with_a_reminder(page)
     reply = "sold to ada" if buyer else "closed"
@@ -67,7 +67,7 @@ async def test_each_click_is_told_the_result(seconds_late, buyer, workers, remin
 async def test_an_unknown_workflow_is_not_called_closed(
     durable, name, value, sender, arguments, reply
 ):
-    page = Page("signals", "messages")
+    page = FormerRecipes()
     flow, send = page[name], partial(page[sender], durable, 1, *arguments)
     with pytest.raises(NotAsked, match="there is no workflow"):
         await send()
@@ -81,7 +81,7 @@ async def test_an_unknown_workflow_is_not_called_closed(
 
 
 async def test_a_buyer_of_the_wrong_type_is_not_told_closed(durable):
-    page = Page("signals")
+    page = FormerRecipes()
     await page["offer"].start(durable, 1, FUTURE)
     await Worker(durable).settle(page["offer"])
     with pytest.raises(NotAsked, match="has to be"):
@@ -91,7 +91,7 @@ async def test_a_buyer_of_the_wrong_type_is_not_told_closed(durable):
 @pytest.mark.parametrize("workers_run", [True, False])
 @pytest.mark.parametrize(("days_late", "buyer"), [(1, "ada"), (3, None)])
 async def test_a_webhook_counts_by_the_time_of_its_event(days_late, buyer, workers_run):
-    page = Page("signals")
+    page = FormerRecipes()
 
     async def scenario(sim):
         due = sim.clock.now() + DAY
@@ -116,12 +116,12 @@ async def test_a_webhook_counts_by_the_time_of_its_event(days_late, buyer, worke
 
 @pytest.mark.parametrize("buyer", ["ada", None])
 async def test_a_crash_changes_no_verdict(buyer):
-    survived = await crash_everywhere(Page("signals")["offer"], {"buyer": buyer}, value=FUTURE)
+    survived = await crash_everywhere(FormerRecipes()["offer"], {"buyer": buyer}, value=FUTURE)
     assert survived.value == buyer
 
 
 async def test_a_child_keeps_the_value_of_its_round_after_again(durable, clock):
-    page, closes = Page("signals"), clock.now() + DAY
+    page, closes = FormerRecipes(), clock.now() + DAY
 
     @workflow
     async def rounds(run: Run, number: int) -> Again[int]:
@@ -136,7 +136,7 @@ async def test_a_child_keeps_the_value_of_its_round_after_again(durable, clock):
 
 @pytest.mark.parametrize("kind", ["sqlite", pytest.param("postgres", marks=pytest.mark.slow)])
 def test_the_reply_is_true_inside_a_transaction(request, store, kind):
-    offer, url = Page("signals")["offer"], store
+    offer, url = FormerRecipes()["offer"], store
     if kind == "postgres":
         url = request.getfixturevalue("postgres_database").replace(":", "+psycopg:", 1)
     engine = create_engine(url)
