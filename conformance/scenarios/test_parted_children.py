@@ -270,6 +270,14 @@ async def test_a_link_that_is_lost_during_the_start_needs_no_operator(shop, is_s
     assert await shop.go() == Finished("piano")
 
 
+async def test_the_fork_of_a_child_has_no_link(shop):
+    await shop.begin()
+    await shop.go()
+    await fork(shop.store, SHIPMENT, "shipment/2", before="send")
+    await shop.settle()
+    assert not {keys.PARENT, keys.STARTED} & set(await shop.store.checkpointer.load("shipment/2"))
+
+
 async def test_a_cancelled_parent_does_without_the_child(shop):
     @shop.define
     async def shipment(run):
