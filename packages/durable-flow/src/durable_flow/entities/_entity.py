@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Coroutine
 from datetime import timedelta
-from functools import update_wrapper
+from functools import partial, update_wrapper
 from typing import TYPE_CHECKING, Generic, Never, TypeAlias, TypeVar, cast, overload
 
 from durable_core import Retry, Run, client, keys
@@ -24,7 +24,7 @@ from durable_flow.entities._asking import Asking
 from durable_flow.entities._declaration import Declaration
 from durable_flow.entities._deleting import delete_key
 from durable_flow.entities._errors import NoSuchMethod
-from durable_flow.entities._line import LinePass
+from durable_flow.entities._line import run_line
 from durable_flow.entities._request import Request
 from durable_flow.entities._timers import TimersOf
 from durable_flow.workflows import ASK_TIMEOUT, Key
@@ -85,6 +85,8 @@ class Entity(Generic[Message_contra, State_co, Reply_co]):
             self.__name__, function, retry=retry, timers=timers, queue=queue
         )
         self._address: Address = self._declaration.address
+        # for the worker; as an attribute, it is copied by `functools.wraps`
+        self._run_line = partial(run_line, self._declaration.messages)
 
     def __repr__(self) -> str:
         return f"<Entity {self.__name__!r}>"
@@ -107,13 +109,9 @@ class Entity(Generic[Message_contra, State_co, Reply_co]):
                 f"{self.__name__} is an entity, and only a worker calls it: use send() or ask(), "
                 "or then() in another entity"
             )
-        match role_of(records_of(run)):
-            case "line":
-                return LinePass(run, self._declaration.messages).run()
-            case "request":
-                return Request(run, self._declaration).run()
-            case _:
-                raise self._not_its_own(run.workflow)
+        if role_of(records_of(run)) != "request":
+            raise self._not_its_own(run.workflow)
+        return Request(run, self._declaration).run()
 
     def _not_its_own(self, workflow: str) -> Misconfigured:
         return Misconfigured(

@@ -1,7 +1,7 @@
 """The line of one key, which gives messages and timers their turns.
 
 A line is not replayed. Each pass reads from the records where the line stands, does what comes
-next, and suspends until any wakeup. It restarts only while no request is open, because a restart
+next, and waits for any wakeup. It restarts only while no request is open, because a restart
 would remove a report that arrives just then.
 
 [RUN-ENTITY-ORDER] A key runs one request at a time, in the order of its inbox.
@@ -26,15 +26,9 @@ from datetime import datetime, timedelta
 from functools import partial
 from typing import Never, TypeVar, cast
 
-from durable_core import Again, Run, keys
+from durable_core import Again, keys
 from durable_core._flow import load_at_least
-from durable_core._flow.engine import (
-    AgainWithCopy,
-    mark_read,
-    never_cache,
-    records_of,
-    suspend,
-)
+from durable_core._flow.engine import AgainWithCopy, Records
 from durable_core._flow.history import (
     ENDING,
     IGNORED_CANCEL,
@@ -82,51 +76,57 @@ _PUT_OFF = timedelta(days=1)
 _FIRST_LOOK, _LAST_LOOK = timedelta(minutes=1), timedelta(hours=6)
 
 
+async def run_line(
+    messages: Messages, store: Durable[Never], records: Records
+) -> Wait | Again[Memory] | None:
+    """Works until the line has to wait, to restart or to finish. The worker calls this."""
+    return await LinePass(messages, store, records).run()
+
+
 class LinePass:
     """One pass of a line."""
 
-    def __init__(self, run: Run[Never], messages: Messages) -> None:
-        self._run = run
+    def __init__(self, messages: Messages, store: Durable[Never], records: Records) -> None:
         self._messages = messages
-        self._records = records_of(run)
-        self._store = cast("Durable[Never]", self._records.claim.store)  # a worker has one
-        self._arrivals = Arrivals(self._records)
+        self._records = records
+        self._store = store
+        self._arrivals = Arrivals(records)
 
-    async def run(self) -> Again[Memory] | None:
-        """Works until the line has to wait, to restart or to finish."""
-        never_cache(self._run)
+    async def run(self) -> Wait | Again[Memory] | None:
+        """Is `run_line`."""
         records = self._records
         if IGNORED_CANCEL in records and keys.CANCELLED not in records:
             log.warning("%s: is an entity, and ignores a cancellation", records.workflow)
             await records.note(keys.CANCELLED, None)  # so that the next restart removes it
         while True:
             line = Line(records, records.without_backlog())
+            records.read_upto = line.handled
             if line.turn is not None:
                 if line.report is None:
-                    await self._watch(line, line.turn)
+                    if await self._is_open(line, line.turn):
+                        return self._wait_for(line.turn)
                     continue
                 await self._follow_up(line, line.turn, line.report)
-            saved = line.saved()
             if keys.DELETING in records:
                 log.warning("%s: is being deleted; if it stays, delete it again", records.workflow)
-                await self._wait(Wait("time", keys.DELETING, None))
+                return Wait("time", keys.DELETING, None)
+            saved = line.saved()
             if self._is_full(line):
                 return self._restart(line, saved)
-            if (turn := await self._take_turn(line, saved)) is not None:
-                if await self._start(turn, saved):
-                    await self._wait_for(turn)
-            elif saved is None:
-                mark_read(self._run, line.handled)
-                return None
-            elif line.turn_count or keys.CANCELLED in records:
-                return self._restart(line, saved)  # an idle key keeps only its state
-            else:
-                timers = pending_timers(saved)
-                await self._wait(Wait("message", IDLE, due_at(timers[0]) if timers else None))
+            turn = await self._take_turn(line, saved)
+            if turn is None:
+                return self._rest(line, saved)
+            if await self._start(turn, saved):
+                return self._wait_for(turn)
 
-    async def _wait(self, wait: Wait) -> None:
-        await suspend(self._run, wait)
-        await self._records.refresh()  # it was due already
+    def _rest(self, line: Line, saved: Saved | None) -> Wait | Again[Memory] | None:
+        """Decides for a line that has nothing to do."""
+        if saved is None:
+            return None
+        if line.turn_count or keys.CANCELLED in self._records:
+            return self._restart(line, saved)  # an idle key keeps only its state
+        timers = pending_timers(saved)
+        return Wait("message", IDLE, due_at(timers[0]) if timers else None)
 
     async def _insist(self, call: Callable[[], Awaitable[T]]) -> T:
         return await self._records.claim.insist(None, call)
@@ -141,7 +141,6 @@ class LinePass:
         return line.turn_count > 0 and len(records.entries(None)) - kept >= _MANY_MESSAGES
 
     def _restart(self, line: Line, saved: Saved | None) -> Again[Memory]:
-        mark_read(self._run, line.handled)
         memory = Memory(saved=saved, at=self._last_time(line) or "")
         waiting = self._records.entries(line.handled)
         if waiting and (arrivals := self._arrivals.from_entry(line, waiting[0])):
@@ -248,28 +247,27 @@ class LinePass:
 
     # Waiting for it
 
-    async def _wait_for(self, turn: Turn) -> None:
+    def _wait_for(self, turn: Turn) -> Wait:
         now = self._records.claim.now()
         age = now - datetime.fromisoformat(turn["since"])
-        await self._wait(
-            Wait("child", turn["request"], now + min(max(age, _FIRST_LOOK), _LAST_LOOK))
-        )
+        return Wait("child", turn["request"], now + min(max(age, _FIRST_LOOK), _LAST_LOOK))
 
-    async def _watch(self, line: Line, turn: Turn) -> None:
-        """Waits for a request that an earlier pass has started, or has died before it could."""
+    async def _is_open(self, line: Line, turn: Turn) -> bool:
+        """Looks at the request of an earlier pass, which may have died before it could start it.
+
+        If the request has ended, this records its report.
+        """
         wanted = [keys.STARTED, ENDING, keys.OUTCOME]
         read = partial(load_at_least, self._records.checkpointer, turn["request"], wanted)
         request = await self._insist(read)
         key = REPORT + turn["ticket"]
         if role_of(request) != "request" or report_address(request)[1] != key:
-            if await self._start(turn, line.saved()):
-                await self._wait_for(turn)
-        elif ENDING in request:
+            return await self._start(turn, line.saved())
+        if ENDING in request:
             await self._records.note(key, cast("Ending", request[ENDING])["report"])
         elif keys.OUTCOME in request:
             await self._records.note(key, Report(skipped="an earlier release has ended it"))
-        else:
-            await self._wait_for(turn)
+        return key not in self._records
 
     # Acting on its report
 

@@ -1,0 +1,73 @@
+"""The worker's side of entities: runs a line, and commits a request. See `history._entities`."""
+
+from collections.abc import Awaitable, Callable, Mapping
+from datetime import timedelta
+from typing import TypeAlias, cast
+
+from durable_core._engine.records.records import Records
+from durable_core._operations.entities import report_ending
+from durable_core.contract import Durable, Failed, Wait
+from durable_core.history._cancellation import read_outcome
+from durable_core.history._entities import ENDING, role_of, skipped_ending
+from durable_core.run import Again
+from durable_core.worker._decisions import Decision, Finish, HandBack, Pause
+
+# Returns what the line waits for, its next iteration, or `None` at its end. It sets `read_upto`.
+RunLine: TypeAlias = Callable[[Durable, Records], Awaitable[Wait | Again[object] | None]]
+
+_NO_ENTITY = HandBack(
+    "it belongs to an entity, and this worker's function of that name is none: give the worker "
+    "the @entity itself",
+    timedelta(minutes=1),
+    is_shown=True,
+)
+
+
+async def decide_without_pass(
+    function: object, store: Durable, records: Records, *, may_run: bool
+) -> Decision | None:
+    """Returns the decision for a line or a request, or `None` to go on as for any workflow.
+
+    A line replays nothing, so it does without the engine, which would double its cost.
+    """
+    role = role_of(records)
+    if role == "request" and ENDING in records:
+        return _finish_with(records[ENDING])
+    if role is None or not may_run:
+        return None
+    run_line = cast("RunLine | None", getattr(function, "_run_line", None))  # of `@entity`
+    if run_line is None:
+        return _NO_ENTITY
+    if role == "request":
+        return None
+    match await run_line(store, records):
+        case Wait(due=due) as wait:
+            return Pause(due, (wait,), "waiting" if due is None else "sleeping")
+        case None:
+            return Finish(None, records.read_upto)
+        case again:
+            return Finish(again, records.read_upto, "began again")
+
+
+async def commit(store: Durable, records: Records, finish: Finish) -> Finish:
+    """Gives the line the report of a request, and returns how the request finishes.
+
+    The ending is recorded first, so that no later pass and no `delete` can report another one.
+    Clauses: [RUN-ENTITY-COMMIT]
+    """
+    if ENDING not in records:
+        ending: object = {"outcome": finish.value, "report": records.hooks.report}
+        if isinstance(ended := read_outcome(finish.value), Failed):
+            ending = skipped_ending(ended.reason)
+        await records.note(ENDING, ending)
+    recorded = records[ENDING]
+    if not await report_ending(store, records, recorded):
+        await store.delete(records.workflow)  # its key was deleted while the request was starting
+    return _finish_with(recorded)
+
+
+def _finish_with(ending: object) -> Finish:
+    """Returns the decision for a request that has its ending, whatever has happened since."""
+    outcome = cast("Mapping[str, object]", ending)["outcome"]
+    ended = read_outcome(outcome)
+    return Finish.cancelled(ended.reason) if isinstance(ended, Failed) else Finish(outcome, None)
