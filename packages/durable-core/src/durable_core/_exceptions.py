@@ -395,7 +395,8 @@ class OutcomeUnknown(_AtKey, DurableError):
     """An `at_most_once` step started, but neither its result nor its failure was recorded.
 
     For example, the worker crashed during the step. The step does not run again, so check whether
-    it took effect, and record its result with `durable supply --safe`.
+    it took effect, and if it did not, do its work by hand. Then record its result with
+    `durable supply --safe`.
     """
 
     # Clauses: [RUN-STEP-MAYBE]

@@ -28,8 +28,8 @@ class CurrentStep:
         workflow: The id of the workflow or the job.
         name: The name of the step. The step of a job is "run".
         attempt: The number of this attempt, from 1. Without `retry=` the worker retries the whole
-            workflow, and `attempt` counts how often the workflow function has been run since it
-            last recorded anything. The death of a worker does not count.
+            workflow, so each failure of the workflow adds one, and the count starts over whenever
+            the workflow records anything new. The death of a worker does not count.
         context: A copy of the context that the caller has sent along, or `{}`.
     """
 

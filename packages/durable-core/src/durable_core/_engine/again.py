@@ -19,8 +19,8 @@ class Again(Value, Generic[T_co]):
     workflow has not received yet. Each iteration has its own idempotency keys.
 
     An iteration that runs again after you restore a backup gets new keys from
-    `run.idempotency_key`. So make the key of a payment from your own data, as in `f"charge
-    {contract.id} {month}"`.
+    `run.idempotency_key`. So make the key of a payment from your own data, as in
+    `f"charge {contract.id} {month}"`.
 
     The more unread messages there are, the more each restart costs the store, because it renumbers
     them all. The worker keeps them in memory, but another worker that takes the next iteration has
