@@ -19,6 +19,7 @@ from durable_core.errors import Misconfigured, NoReply
 from durable_flow._history.entities import (
     TURN,
     Ending,
+    Line,
     Message,
     RequestInput,
     Turn,
@@ -155,8 +156,15 @@ class Asking:
             if pause < _POLL:  # on a store with a manual clock, nobody would advance it so little
                 await sleep(pause)
                 pause *= 2
-            else:
+            elif await self._is_last_turn(report):
                 await self._store.watch(_NOBODY, wait)
+            else:
+                return
+
+    async def _is_last_turn(self, report: str) -> bool:
+        """After a crash, a request may report again to a line that has long made its calls."""
+        turn = Line(await self._store.checkpointer.load(self._letter.line)).turn
+        return turn is not None and REPORT + turn["ticket"] == report
 
     def _at_most(self, seconds: float, state: str) -> timedelta:
         """Returns how long the next wait may last. Raises: `TimeoutError`."""
