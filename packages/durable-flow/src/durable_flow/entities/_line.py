@@ -262,7 +262,8 @@ class LinePass:
         request = await self._insist(read)
         key = REPORT + turn["ticket"]
         if role_of(request) != "request" or report_address(request)[1] != key:
-            return await self._start(turn, line.saved())
+            await self._records.refresh()  # a request that was deleted meanwhile has reported
+            return key not in self._records and await self._start(turn, line.saved())
         if ENDING in request:
             await self._records.note(key, cast("Ending", request[ENDING])["report"])
         elif keys.OUTCOME in request:
