@@ -90,7 +90,7 @@ def open_letter(sent: object) -> tuple[str | None, Message]:
 
     `durable send` and `durable_core.send` know nothing of entities, and send a bare message.
     """
-    if not isinstance(sent, dict) or ONCE not in sent:
-        return None, {"value": cast("object", sent)}
-    members = cast("Mapping[str, object]", sent)
+    members = cast("Mapping[str, object]", sent)  # if the next line agrees
+    if not isinstance(sent, dict) or ONCE not in members:
+        return None, {"value": sent}
     return str(members[ONCE]), cast("Message", members["message"])  # from `Letter.post`

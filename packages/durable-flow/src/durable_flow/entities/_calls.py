@@ -35,7 +35,7 @@ def describe_call(
     """Checks a call of `then`. `key` is unique for the call, and `queue` is the default."""
     if isinstance(target, Job):
         return _describe_job(key, cast("Job[..., object, object]", target), args, kwargs)
-    if isinstance(target, Workflow) and len(args) <= 1 and not kwargs:
+    if issubclass(type(target), Workflow) and len(args) <= 1 and not kwargs:
         workflow = cast("Workflow[object, object]", target)
         started = workflow.id(key)
         value = workflow._checked(started, args[0] if args else None)  # pyright: ignore[reportPrivateUsage]
@@ -78,11 +78,11 @@ def _describe_job(
     options: dict[str, object] = {**request.options}
     options["queue"] = options.get("queue") or declared.queue  # and not the queue of the line
     for name in _TIMES:
-        match options.get(name):
-            case timedelta() as duration:
-                options[name] = duration.total_seconds()
-            case datetime() as moment:
-                options[name] = moment.isoformat()
+        time = options.get(name)
+        if isinstance(time, timedelta):
+            options[name] = time.total_seconds()
+        elif isinstance(time, datetime):
+            options[name] = time.isoformat()
     rest: list[object] = [request.positional, request.needs_note, request.key_kind.name]
     return Call(
         kind="enqueue", id=request.workflow, value=request.arguments, options=options, job=rest
@@ -108,9 +108,9 @@ async def make_call(store: Client, call: Call, context: Mapping[str, object]) ->
 def _start_options(stored: Mapping[str, object]) -> StartOptions:
     options = dict(stored)
     for name in _TIMES:
-        match options.get(name):
-            case int() | float() as seconds:
-                options[name] = timedelta(seconds=seconds)
-            case str(moment):
-                options[name] = datetime.fromisoformat(moment)
+        time = options.get(name)
+        if isinstance(time, int | float):
+            options[name] = timedelta(seconds=time)
+        elif isinstance(time, str):
+            options[name] = datetime.fromisoformat(time)
     return cast("StartOptions", options)  # as `_describe_job` got them

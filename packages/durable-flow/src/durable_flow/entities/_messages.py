@@ -100,7 +100,7 @@ def digest(text: str) -> str:
 
 def has_fields(kind: type) -> bool:
     """Returns whether a class is a dataclass, or a class of pydantic, msgspec or attrs."""
-    return is_dataclass(kind) or any(hasattr(kind, name) for name in _FIELD_LISTS)
+    return any(hasattr(kind, name) for name in _FIELD_LISTS) or is_dataclass(kind)
 
 
 def _members_of(declared: object) -> list[object]:

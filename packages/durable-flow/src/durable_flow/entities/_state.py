@@ -153,9 +153,10 @@ def _pairs_in(stored: object, understood: object) -> Iterator[tuple[str | int, o
 
 def _lost_fields(stored: object, understood: object) -> Iterator[_Path]:
     """Yields the path of each field that is lost when a value is read and stored again."""
+    shared = _pairs_in(stored, understood)
     if isinstance(stored, dict) and isinstance(understood, dict):
         yield from ((name,) for name in cast("dict[str, object]", stored) if name not in understood)
-    for name, part, other in _pairs_in(stored, understood):
+    for name, part, other in shared:
         if part != other:
             yield from ((name, *path) for path in _lost_fields(part, other))
 

@@ -53,8 +53,8 @@ class Timers:
         if self._function is None:
             return []
         known: defaultdict[str, list[Timer]] = defaultdict(list)
-        for timer in earlier:
-            known[timer["at"]].append(timer)
+        for listed in earlier:
+            known[listed["at"]].append(listed)
         timers: dict[str, Timer] = {}
         for number, (at, message) in enumerate(self._stable_pairs(records, state)):
             timer = self._find(known[at], message)
@@ -99,7 +99,7 @@ class Timers:
         listed = None if self._function is None else self._function(state)
         for pair in listed or ():
             match cast("object", pair):
-                case (None, _):
+                case (None, object()):
                     continue
                 case (datetime() as at, object() as message) if at.utcoffset() is not None:
                     wrapped = self._messages.wrap(records.workflow, message)
