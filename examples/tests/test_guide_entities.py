@@ -1,6 +1,5 @@
 """The entities of the guide, under repeats, late messages, stopped workers and faults."""
 
-import asyncio
 from contextlib import suppress
 from datetime import timedelta
 
@@ -30,13 +29,11 @@ def fake_mail(sim, page):
     return sent.values()
 
 
-async def patiently(sim, ask, *args, **options):
+async def patiently(ask, *args, **options):
     """Repeats a call after a timeout, as the guide says."""
     for _ in range(100):
-        asking = asyncio.ensure_future(ask(sim.store, *args, **options))
-        await sim.run(until=timedelta(seconds=31))
         with suppress(TimeoutError):
-            return await asking
+            return await ask(*args, **options)
     raise AssertionError("no reply came")
 
 
@@ -53,13 +50,13 @@ async def test_an_account_books_once_and_takes_back_a_rejected_payout(skip):
             paid.setdefault(key, cents)
 
         page["transfer"] = sim.service(transfer, raises=TimeoutError)
-        assert not await patiently(sim, page["withdraw"], 7, 60, "too early")
+        assert not await patiently(page["withdraw"], sim.store, 7, 60, "too early")
         for _ in range(2):  # the second time, each request is a late repeat
             await page["on_deposit"](sim.store, 7, 100, "deposit")
-            assert not await patiently(sim, page["withdraw"], 7, 60, "too early")
-            assert await patiently(sim, page["withdraw"], 7, 60, "first")
-            assert not await patiently(sim, page["withdraw"], 7, 60, "uncovered")
-            assert await patiently(sim, page["withdraw"], 7, 13, "rejected")
+            assert not await patiently(page["withdraw"], sim.store, 7, 60, "too early")
+            assert await patiently(page["withdraw"], sim.store, 7, 60, "first")
+            assert not await patiently(page["withdraw"], sim.store, 7, 60, "uncovered")
+            assert await patiently(page["withdraw"], sim.store, 7, 13, "rejected")
             await sim.run(until=2 * DAY)
         books = await page["balance"](sim.store, 7), list(paid.values())
         assert books == (40, [60]) or (sim.cancelled and books in [(40, []), (27, [60])])
@@ -89,7 +86,7 @@ async def test_an_auction_closes_on_time_while_no_worker_runs(skip):
         await sim.run(until=2 * DAY)
         await auction.send(sim.store, 1, page["Open"](closes), once="open again")
         for name, (message, reply) in bids.items():
-            assert await patiently(sim, auction.ask, 1, message, once=name) == reply
+            assert await patiently(auction.ask, sim.store, 1, message, once=name) == reply
         await sim.run(until=HOUR)
         assert (await auction.state(sim.store, 1)).status == "closed"
         assert list(mails) == [("bob", "You have won 1")] or (sim.cancelled and not mails)
@@ -108,9 +105,9 @@ async def test_an_outage_does_not_shorten_an_offer(skip):
             await offer.send(sim.store, guest, "make", once="make")
         sim.clock.advance(DAY)
         await sim.run(until=29 * MINUTE)
-        assert await patiently(sim, offer.ask, "ada", "accept", once="click") == "accepted"
+        assert await patiently(offer.ask, sim.store, "ada", "accept", once="click") == "accepted"
         await sim.run(until=2 * HOUR)
-        late = await patiently(sim, offer.ask, "bob", "accept", once="click")
+        late = await patiently(offer.ask, sim.store, "bob", "accept", once="click")
         assert (late, len(mails)) == ("expired", 2) or sim.cancelled
 
     await simulate(scenario, [offer, page["send_offer"]], skip=skip)
@@ -141,8 +138,8 @@ async def test_an_unknown_item_does_not_hold_up_the_cart(skip):
     cart = Page("entities")["cart"]
 
     async def scenario(sim):
-        assert await patiently(sim, cart.ask, 1, "yak", once=1) == "unknown item"
-        assert await patiently(sim, cart.ask, 1, "tea", once=2) == "added"
+        assert await patiently(cart.ask, sim.store, 1, "yak", once=1) == "unknown item"
+        assert await patiently(cart.ask, sim.store, 1, "tea", once=2) == "added"
         assert await cart.state(sim.store, 1) == {"tea": 400}
 
     await simulate(scenario, [cart], skip=skip)

@@ -36,6 +36,7 @@ TESTED = {
         "sqlalchemy.md": "signup",
     },
     "test_orm_guides.py": {"jobs.md": "on_invoice_due on_change collect_all"},
+    "test_subscriptions.py": {"service.py": "click webhook"},
     "test_agent.py": {"web.py": "site"},
     "test_example_repeats.py": {
         "service.py": "submit approve stop",

@@ -1,0 +1,1 @@
+"""A subscription with webhooks, as an entity: `uvicorn examples.subscriptions.service:app`."""
