@@ -399,3 +399,4 @@ class EntityDecorator:
 
 
 entity: EntityDecorator = EntityDecorator()
+"""Declares an entity: `@entity`, or with options, as in `@entity(timers=Auction.timers)`."""
