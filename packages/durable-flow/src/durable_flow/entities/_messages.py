@@ -6,7 +6,9 @@
 """
 
 import hashlib
+import io
 import json
+import pickle
 from collections.abc import Callable, Mapping
 from dataclasses import is_dataclass
 from functools import cached_property
@@ -90,7 +92,18 @@ def as_text(message: Message) -> str:
     try:
         return json.dumps(plain(message), sort_keys=True)
     except NotEncodable:  # of a custom codec
+        return _contents_of(message)
+
+
+def _contents_of(message: Message) -> str:
+    """An object may have no `==`, and its `repr` may be an address, or leave fields out."""
+    pickler = pickle.Pickler(written := io.BytesIO())
+    pickler.fast = True  # or the bytes would depend on which equal parts are one object
+    try:
+        pickler.dump(message)
+    except Exception:  # the codec can encode more than pickle
         return repr(message)
+    return written.getvalue().hex()
 
 
 def digest(text: str) -> str:
