@@ -8,7 +8,7 @@ of the request, and the *report* for the line. The line acts only on reports.
 """
 
 from collections.abc import Mapping
-from typing import Literal, TypeAlias, cast
+from typing import Literal, TypeAlias, TypeVar, cast
 
 from durable_core import keys
 from durable_core._values.plain_form import is_dict
@@ -16,6 +16,7 @@ from durable_core.history._cancellation import cancelled_outcome, given_up
 from durable_core.history._records import History
 from durable_core.history._results import has_result
 
+T = TypeVar("T")
 Role: TypeAlias = Literal["line", "request"]
 
 REPORT = f"{keys.ENDED}durable:entity/"  # every store accepts `ended:` [DUR-ARRIVE-ENGINE]
@@ -50,6 +51,15 @@ def skipped_ending(reason: str) -> dict[str, object]:
     return {"outcome": cancelled_outcome(reason), "report": {"skipped": reason}}
 
 
+def is_skipped(records: History) -> bool:
+    """Returns whether a request has such an ending."""
+    match records.get(ENDING):
+        case {"report": {"skipped": _}}:
+            return True
+        case _:
+            return False
+
+
 def ignores_cancel(records: History) -> bool:
     """Returns whether `cancel` does not apply. [RUN-ENTITY-CANCEL]"""
     role = role_of(records)
@@ -59,6 +69,6 @@ def ignores_cancel(records: History) -> bool:
     return keys.CANCELLED not in records and not is_given_up
 
 
-def with_cancel_ignored(records: Mapping[str, object]) -> dict[str, object]:
+def with_cancel_ignored(records: Mapping[str, T]) -> dict[str, T]:
     """Renames `cancel:`, so that each record keeps its position."""
     return {IGNORED_CANCEL if key == keys.CANCEL else key: records[key] for key in records}

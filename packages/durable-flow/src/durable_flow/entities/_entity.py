@@ -25,6 +25,7 @@ from durable_flow.entities._declaration import Declaration
 from durable_flow.entities._deleting import delete_key
 from durable_flow.entities._errors import NoSuchMethod
 from durable_flow.entities._line import run_line
+from durable_flow.entities._replay import check_line
 from durable_flow.entities._request import Request
 from durable_flow.entities._timers import TimersOf
 from durable_flow.workflows import ASK_TIMEOUT, Key
@@ -94,6 +95,12 @@ class Entity(Generic[Message_contra, State_co, Reply_co]):
     if not TYPE_CHECKING:  # or type checkers would accept any name
 
         def __getattr__(self, name: str) -> object:
+            if name in ("check_input", "returns"):  # which those three need of a workflow
+                raise NoSuchMethod(
+                    f"{self.__name__} is an entity, which cannot be a child, have a schedule or be "
+                    "awaited with result_of(): call its send() or ask() in a step or a job, or "
+                    "give it timers="
+                )
             if name not in _INSTEAD_OF:
                 raise AttributeError(f"an entity has no attribute {name!r}")
             raise NoSuchMethod(
@@ -109,9 +116,13 @@ class Entity(Generic[Message_contra, State_co, Reply_co]):
                 f"{self.__name__} is an entity, and only a worker calls it: use send() or ask(), "
                 "or then() in another entity"
             )
-        if role_of(records_of(run)) != "request":
-            raise self._not_its_own(run.workflow)
-        return Request(run, self._declaration).run()
+        match role_of(records := records_of(run)):
+            case "request":
+                return Request(run, self._declaration).run()
+            case "line":  # in `replay`, since a worker calls `_run_line`
+                return check_line(records, self._declaration)
+            case _:
+                raise self._not_its_own(run.workflow)
 
     def _not_its_own(self, workflow: str) -> Misconfigured:
         return Misconfigured(
@@ -123,6 +134,10 @@ class Entity(Generic[Message_contra, State_co, Reply_co]):
     def _warn_of_store(self, store: object) -> None:
         """A worker calls this at startup."""
         self._declaration.caller.warn_of_store(store)
+
+    @property
+    def _queue(self) -> str | None:
+        return self._address.queue
 
     @property
     def workflow_name(self) -> str:

@@ -1,0 +1,17 @@
+"""What `replay` checks of a line, which runs no code of the application and has no history."""
+
+from durable_core._flow.engine import Records
+from durable_core.history.messages import message_in
+from durable_flow._history.entities import Line
+from durable_flow.entities._address import open_letter
+from durable_flow.entities._declaration import Declaration
+
+
+async def check_line(records: Records, declaration: Declaration) -> None:
+    """Raises what a request would if this code cannot read the state or a waiting message."""
+    line = Line(records)
+    if declaration.states is not None and (saved := line.saved()) is not None:
+        await declaration.states.open(records, saved["state"])
+    for entry in records.entries(line.handled):
+        _, message = open_letter(message_in(records[entry]))
+        declaration.messages.unwrap(records.workflow, message)
