@@ -60,6 +60,10 @@ def test_the_store_in_the_test_database(database):
     assert "teardown test databases" not in output
 
 
+def test_entities(database):
+    run("pytest", "check_entities.py", database=database)
+
+
 def test_simulate(database):
     assert "teardown test databases" not in run("pytest", "check_simulate.py", database=database)
 

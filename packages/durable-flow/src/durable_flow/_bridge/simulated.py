@@ -1,6 +1,7 @@
 """What a blocking client does during `simulate`: it uses that store, and never opens its own."""
 
 import asyncio
+import threading
 from collections.abc import Awaitable, Callable, Mapping
 from typing import TypeVar, cast
 
@@ -10,6 +11,15 @@ from durable_core.simulation import Simulator
 
 S = TypeVar("S")
 T = TypeVar("T")
+
+
+class _ThisThread(threading.local):
+    """Django's tests run steps in the test's thread, which therefore must not just block."""
+
+    serve_during: Callable[[Callable[[], object]], object] | None = None
+
+
+this_thread = _ThisThread()
 
 
 def simulated_store(simulator: Simulator, options: Mapping[str, object]) -> Store:
@@ -26,3 +36,10 @@ def call_in_new_loop(function: Callable[[S], Awaitable[T]], store: S) -> T:
         return await function(store)
 
     return asyncio.run(call())
+
+
+def call_and_wait(function: Callable[[S], Awaitable[T]], store: S) -> T:
+    """Is `call_in_new_loop` for a call that may wait for a workflow."""
+    if (serve_during := this_thread.serve_during) is None:
+        return call_in_new_loop(function, store)
+    return cast("T", serve_during(lambda: call_in_new_loop(function, store)))  # its result

@@ -5,6 +5,7 @@
     anything is deleted, and an interrupted deletion can be repeated.
 """
 
+from datetime import datetime
 from typing import Never, cast
 
 from durable_core import client, keys
@@ -59,18 +60,29 @@ async def _settle(store: Durable[Never], line_id: str) -> None:
                 await make_call(store, call, line.report.get("context", {}))
 
 
-async def delete_requests(store: Durable[Never], line: str) -> int:
-    """Deletes the requests of a line, and returns the number of their records."""
+async def delete_requests(store: Durable[Never], line: str, before: datetime | None = None) -> int:
+    """Deletes the requests of a line, and returns the number of their records.
+
+    If the line is gone already, a new message may start it anew. Then `before` is when it was
+    deleted, and later requests stay.
+    """
     catalog = cast("Catalog", store)  # as the callers know
     count = 0
     after = None
     while page := await client.workflows(catalog, prefix=f"{line}/", after=after):
         for listed in page:
             request = await load_at_least(store.checkpointer, listed.workflow, [keys.STARTED])
-            if role_of(request) == "request" and report_address(request)[0] == line:
+            if role_of(request) != "request" or report_address(request)[0] != line:
+                continue
+            if before is None or await _was_started_before(store, listed.workflow, before):
                 count += await client.delete(store, listed.workflow)
         after = page[-1].workflow
     return count
+
+
+async def _was_started_before(store: Durable[Never], request: str, moment: datetime) -> bool:
+    start = (await store.checkpointer.history(request)).get(keys.INPUT)
+    return start is not None and start.at < moment
 
 
 line_deleters.append(delete_key)
