@@ -61,6 +61,14 @@ async def test_a_state_or_a_waiting_message_that_the_code_cannot_read_is_a_probl
     assert "class Expire" in (await replay(store, "wallet/a", fewer_messages)).problems[0]
 
 
+async def test_a_workflow_cannot_take_over_an_entity(store):
+    async def plain(run): ...
+
+    await wallet.send(store, "a", Pay(5), once=1)
+    await Worker(store).settle([wallet])
+    assert set(await problems(store, plain)) == {"wallet/a", "wallet/a/1"}
+
+
 def with_step(name):
     @entity(name="door")
     async def door(run, event: str) -> None:
