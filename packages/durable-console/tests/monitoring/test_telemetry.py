@@ -22,7 +22,7 @@ from durable_console._metrics import MAX_NAMES, MAX_STEPS, Instruments
 from durable_console.telemetry import Health, Telemetry, link_to
 from durable_core import Retry, Run, Worker, cancel, start
 from durable_core.events import WritesLost
-from durable_flow import BlockingClient, Snooze
+from durable_flow import BlockingClient, Snooze, entity
 
 
 @dataclass
@@ -366,3 +366,19 @@ async def test_metrics_and_health_cover_each_queue_of_a_worker(monkeypatch) -> N
         assert by_queue("durable.passes") == {"a": 1, "b": 1}
         assert len(by_queue("durable.loop_lag")) == 1
         assert "due for 300 s" in process.telemetry.health().said
+
+
+async def test_each_request_of_an_entity_has_a_trace_and_all_share_one_name() -> None:
+    @entity
+    async def account(run: Run, receipt: str, receipts: list[str]) -> None:
+        receipts.append(await run.step("charge", charge, receipt))
+
+    process = Process(MemoryDurable())
+    for once in 1, 2:
+        await account.send(process.store, 7, "ch_9", once=once)
+    await Worker(process.store, observer=process.telemetry).settle([account])
+    await ended(process, "account")
+    steps = [trace_of(span) for span in process.spans() if span.name == "charge"]
+    assert steps == [link_to(account.id(7, once)).trace_id for once in (1, 2)]
+    assert set(process.names()) == {"account", "account pass", "charge"}
+    assert all(span.status.is_ok for span in process.spans())
