@@ -59,7 +59,9 @@ def charge(customer: str, invoice: int) -> None:
 @client.job(name="mail", retry=Retry.forever())
 def mail(customer: str, text: str) -> None:
     """Sends a mail."""
-    provider.mail(customer, text, key=current_job().id)
+    job = current_job()
+    assert job is not None  # only a worker calls this
+    provider.mail(customer, text, key=job.id)
 
 
 @entity(timers=Subscription.timers)

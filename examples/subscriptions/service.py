@@ -26,7 +26,7 @@ from examples.subscriptions.billing import (
 
 @asynccontextmanager
 async def lifespan(app: FastAPI) -> AsyncGenerator[None]:
-    async with serve(URL, subscription, charge, mail) as app.state.store:
+    async with serve(URL, subscription, charge.workflow, mail.workflow) as app.state.store:
         yield
 
 
