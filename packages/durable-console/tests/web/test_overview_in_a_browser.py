@@ -13,6 +13,7 @@ from pathlib import Path
 
 import pytest
 import uvicorn
+from bank import Bank
 from troubles import MINUTE, Office
 
 from browser import MISSING, chromium
@@ -206,3 +207,28 @@ def test_an_order_that_keeps_failing_is_given_up_only_after_a_confirmation(opera
     operator.browser.click("#give-up-ship button")
     operator.browser.wait_for("main", "cancellation requested")
     assert (operator.do(work()), refunds) == ("finished", ["order/1"])
+
+
+def test_a_key_that_is_held_up(operator):
+    bank = Bank(operator.office.store)
+    operator.do(bank.deposit("booked", 1_000, "booked"))
+    operator.do(bank.hold_up("in step"))
+    operator.do(bank.deposit("evt_" + "0123456789" * 6, 5, "<b>" + "long" * 40))
+    operator.open_overview()
+    operator.sees(".held-up", "The entity account/7 is held up", "the bank is down")
+    operator.click(".held-up a")
+    operator.sees("#state", '"cents": 1100')
+    operator.sees("#backlog", "2 messages", "<b>long")
+    operator.sees("#timers", "statement")
+    operator.browser.click("#skip summary")
+    operator.sees("#skip", "The state does not show what its steps have done")
+    operator.browser.click("#skip button")
+    operator.sees(".lead", "a request of the entity account/7")
+    operator.do(bank.work())
+    operator.browser.click(".lead a")
+    operator.sees(".lead", "Entity, idle")
+    operator.sees("#state", '"cents": 1108')
+    operator.browser.click(".more a")
+    operator.sees(".workflows", "account/7/booked")
+    operator.browser.click(".workflows a[href$=booked]")
+    operator.sees("#then", "receipt/", "ledger/main")

@@ -11,9 +11,11 @@ import math
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
+from typing import Literal
 
 from durable_console._service.reading import other_queues
 from durable_console._service.reading.encoded import read_history
+from durable_console._service.reading.queries import FAILING
 from durable_console._service.reading.search import tags_of
 from durable_console._service.recovery.advice import advise
 from durable_console._service.recovery.consequences import consequences_of
@@ -31,7 +33,8 @@ from durable_console._service.status.tree import Tree, read_tree
 from durable_console._service.status.unknown_outcomes import with_unknown_outcomes
 from durable_core import Store
 from durable_core.contract import Failure, Listed, Published, Written
-from durable_flow._timeline.status import status_from_history
+from durable_flow._timeline.entities import LineSeen, RequestSeen, read_line, read_request
+from durable_flow._timeline.status import read_status, status_from_history
 from durable_flow._timeline.timeline import Row, Timeline, build_timeline
 
 _NO_TIME = datetime.min.replace(tzinfo=UTC)
@@ -75,6 +78,16 @@ class Descendants:
     stuck: Sequence[StuckParent]
 
 
+@dataclass(frozen=True, slots=True)
+class EntityView:
+    """The key of an entity: what its line shows, and the status of its open request."""
+
+    line: LineSeen
+    request: Listed | None
+    condition: Literal["idle", "busy", "held up", "being deleted"]
+    is_line_delayed: bool = False  # it retries, or has work and waits for a worker
+
+
 @dataclass(slots=True)
 class RunView:
     """What is known of a run. A field keeps its default if the scope or the store lacks it.
@@ -83,6 +96,8 @@ class RunView:
         has_catalog: Without a catalog, the state "waiting" stands for any that is not an end.
         own_queue: The queue that the store was opened for.
         is_numbered: Whether it is one of the runs of `start_next`.
+        entity: What it is as the key of an entity, if it is one.
+        request: What it is as a request of an entity, if it is one.
     """
 
     listed: Listed
@@ -102,6 +117,8 @@ class RunView:
     before_cancel: Sequence[str] = ()
     before_delete: Sequence[str] = ()
     is_numbered: bool = False
+    entity: EntityView | None = None
+    request: RequestSeen | None = None
 
     @property
     def workflow(self) -> str:
@@ -178,6 +195,8 @@ async def _read(store: Store, view: RunView, scope: Scope) -> RunView:
         view.failure = await store.failure(view.workflow)
         view.tags = await tags_of(store, view.workflow)
         view.holdings = await holdings_of(store, view.listed, view.history)
+    view.entity = await _read_entity(store, view)
+    view.request = read_request({key: written.value for key, written in view.history.items()})
     if scope.last_entry:
         view.last_entry = await read_last_entry(store, view.workflow)
     if scope.timeline:
@@ -192,12 +211,27 @@ async def _read(store: Store, view: RunView, scope: Scope) -> RunView:
     return view
 
 
+async def _read_entity(store: Store, view: RunView) -> EntityView | None:
+    if (line := read_line(view.history)) is None:
+        return None
+    request = await read_status(store, line.request) if line.request else None
+    if request is not None:
+        request = await other_queues.in_own_queue(store, request)
+    if line.is_being_deleted:
+        return EntityView(line, request, "being deleted")
+    state = view.listed.state
+    if state == "retrying" or (request is not None and request.state in FAILING):
+        return EntityView(line, request, "held up", is_line_delayed=state == "retrying")
+    is_busy = line.request or line.backlog or state in ("due", "running")
+    return EntityView(line, request, "busy" if is_busy else "idle", is_line_delayed=state == "due")
+
+
 async def _read_timeline(store: Store, view: RunView) -> None:
     view.now = await store.scheduler.now()
     lease = store.scheduler.lease if view.has_catalog else None
     recorded = build_timeline(view.listed, view.history, view.failure, view.now, lease)
     view.timeline = with_unknown_outcomes(recorded, view.listed, view.history, view.now)
-    if view.has_catalog:
+    if view.has_catalog and not (view.entity or view.request):
         view.noun = await noun_of_run(store, view.listed, view.timeline)
 
 

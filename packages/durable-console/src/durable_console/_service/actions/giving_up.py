@@ -6,8 +6,9 @@ from collections.abc import Sequence
 from difflib import get_close_matches
 
 from durable_core import NotParsed, Store, history
-from durable_core._flow.history import command_line, open_hold_up
+from durable_core._flow.history import command_line, ignores_cancel, open_hold_up
 from durable_core.contract import Listed
+from durable_flow._history.entities import WHOLE_REQUEST
 from durable_flow._history.finishes import finishes_in
 from durable_flow._history.sagas import UNDO, decisions_in
 
@@ -28,6 +29,8 @@ async def check_step(store: Store, workflows: Sequence[Listed], give_up: str) ->
             records = await store.checkpointer.load(one.workflow)
         except NotParsed:  # which must not keep the other selected workflows from being cancelled
             continue
+        if give_up == WHOLE_REQUEST and ignores_cancel(records):
+            return
         awaited = _awaited_steps(records)
         # a saga lists its undos only once it is being undone
         is_future_undo = give_up.startswith(UNDO) and not decisions_in(records)

@@ -6,6 +6,7 @@ from datetime import datetime
 
 from durable_core.contract import Listed, Wait
 from durable_core.history.waiters import AWAITED_END
+from durable_flow._timeline.entities import is_busy_line
 
 
 def is_for_end(wait: Wait) -> bool:
@@ -15,6 +16,8 @@ def is_for_end(wait: Wait) -> bool:
 
 def own_due(one: Listed) -> datetime | None:
     """Returns when a workflow is due, unless it then only looks whether another one has ended."""
+    if is_busy_line(one):
+        return None
     is_look = any(_is_result_of(wait) and wait.due == one.due for wait in one.waiting)
     if not is_look:
         return one.due

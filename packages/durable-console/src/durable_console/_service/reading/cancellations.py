@@ -6,10 +6,12 @@ from collections.abc import Sequence
 from contextlib import suppress
 from datetime import datetime, timedelta
 
+from durable_console._service.reading.entities import read_roles
 from durable_console._service.reading.screening import may_have_record
 from durable_core import NotParsed, Store, keys
 from durable_core._flow import prefers
 from durable_core.contract import Excerpts, Listed, RecordSearch, offers
+from durable_flow._timeline.entities import is_cancel_ignored
 from durable_flow._timeline.waits import running_steps
 
 _STOPPING = timedelta(seconds=5)  # after the request, in which a step may end by itself
@@ -17,7 +19,16 @@ _SAMPLING = timedelta(seconds=2)  # by which a worker may report the start of a 
 
 
 async def find_cancelling(store: Store, workflows: Sequence[str]) -> set[str]:
-    """Returns those of some workflows whose cancellation has been requested."""
+    """Returns those of some workflows that have a request to cancel them, and do not ignore it."""
+    found = await _find_requested(store, workflows)
+    for workflow in await read_roles(store, sorted(found)):
+        with suppress(NotParsed):
+            if is_cancel_ignored(await store.checkpointer.load(workflow)):
+                found.remove(workflow)
+    return found
+
+
+async def _find_requested(store: Store, workflows: Sequence[str]) -> set[str]:
     if offers(store.checkpointer, RecordSearch):
         return await may_have_record(store, keys.CANCEL, workflows)
     found = set[str]()

@@ -31,6 +31,7 @@ from durable_core.contract import (
 )
 from durable_core.errors import Misconfigured
 from durable_flow._history.limits import period_of, without_suffix
+from durable_flow._timeline.entities import is_idle_line
 from durable_flow.inputs import parse_answer, parse_time
 
 LATE = timedelta(minutes=1)
@@ -47,6 +48,7 @@ MAY_ASK: tuple[State, ...] = ("waiting", "sleeping", "retrying", "running")
 
 _PAGE = 1_000
 _SAMPLE = 100
+_PAGES_OF_KEYS = 3  # of idle entities, among which a request may ask
 _MOST_SHOWN = 200
 
 
@@ -247,10 +249,11 @@ async def asking(
     """
     found: list[Listed] = []
     are_all = True
-    size = _PAGE if all_of_them else _SAMPLE
+    pages_of_keys = 0
     is_estimate = isinstance(counts, estimates.Counts) and counts.is_estimate
     for state in states:
         after: str | None = None
+        size = _PAGE if all_of_them else _SAMPLE
         while counts[state] or is_estimate:
             page = await store.workflows(prefix=prefix, state=state, after=after, limit=size)
             found += [one for one in page if await has_open_question(store, one)]
@@ -258,7 +261,13 @@ async def asking(
                 break
             after = page[-1].workflow
             body = body_of(after)
-            if not all_of_them and body_of(page[0].workflow) == body:
+            if all_of_them:
+                continue
+            size = _SAMPLE
+            if is_idle_line(page[-1]) and pages_of_keys < _PAGES_OF_KEYS:
+                size = _PAGE
+                pages_of_keys += 1
+            elif body_of(page[0].workflow) == body:
                 after = f"{body}0"  # no character is between a slash and a zero
                 are_all = False
     return Asking(found, are_all)

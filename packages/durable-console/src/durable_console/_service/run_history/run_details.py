@@ -18,6 +18,7 @@ from durable_core._flow.history import handled_job, has_ended_as_cancelled
 from durable_core.contract import Excerpts, Listed
 from durable_core.history import attempt_key
 from durable_core.history.reasons import JOB_STEP
+from durable_flow._timeline.entities import input_of
 from durable_flow._timeline.failure_handlers import readable_input
 from durable_flow._timeline.status import ended_at
 from durable_flow._timeline.timeline import build_timeline
@@ -87,7 +88,7 @@ async def _read_run(store: Store, one: Listed, now: datetime) -> Run:
         return Run(one, one.state, encoded.UNREADABLE)
     timeline = build_timeline(one, history, None, now)
     state = "cancelled" if timeline.was_cancelled else one.state
-    given = history[keys.INPUT].value if keys.INPUT in history else None
+    given = input_of({key: written.value for key, written in history.items()})
     return Run(
         one,
         state,
@@ -103,10 +104,12 @@ async def _read_long_run(store: Store, one: Listed) -> Run:
     checkpointer = store.checkpointer
     of_job = JOB_STEP, attempt_key(JOB_STEP, 1)
     if prefers(checkpointer, Excerpts, to="load"):
-        records = await checkpointer.excerpt(one.workflow, [keys.INPUT, keys.OUTCOME, *of_job])
+        records = await checkpointer.excerpt(
+            one.workflow, [keys.INPUT, keys.STARTED, keys.OUTCOME, *of_job]
+        )
     else:
         records = await checkpointer.load(one.workflow)
-    given = records.get(keys.INPUT)
+    given = input_of(records)
     if has_ended_as_cancelled(records):
         return Run(one, "cancelled", given)
     may_be_job = any(key in records for key in of_job)

@@ -9,6 +9,7 @@ from datetime import datetime
 from durable_console._service.fleet.state_counts import correct_counts
 from durable_console._service.reading import estimates, queries
 from durable_console._service.reading.concurrency import together
+from durable_console._service.reading.held_up_keys import HeldUpKeys, find_held_up_keys
 from durable_console._service.reading.known_names import KnownNames, known_names
 from durable_console._service.reading.long_retries import LongRetry, find_long_retries
 from durable_console._service.reading.search import Hung, WorkflowFilter
@@ -40,6 +41,7 @@ class Overview:
     troubled_schedules: Sequence[schedules.ScheduleReport]
     known: KnownNames
     long_retries: Sequence[LongRetry]
+    held_up: Sequence[HeldUpKeys]
 
 
 async def read_overview(store: Store, since: datetime, most_late: int) -> Overview:
@@ -72,6 +74,7 @@ async def read_overview(store: Store, since: datetime, most_late: int) -> Overvi
         troubled_schedules=await schedules.in_trouble(store, conditions, unended),
         known=known,
         long_retries=(await find_long_retries(store)).runs,
+        held_up=(await find_held_up_keys(store)).entities,
     )
 
 

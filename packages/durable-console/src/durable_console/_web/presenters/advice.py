@@ -17,7 +17,7 @@ from durable_console._web.presenters.shortlist import Shortlist
 _MOST_OF_KIND = 10  # cautions or actions
 
 Control: TypeAlias = Literal[
-    "other page", "supply", "retry", "end", "give up", "fork", "cancel", "command"
+    "other page", "supply", "retry", "end", "give up", "fork", "cancel", "skip", "command"
 ]
 
 
@@ -64,8 +64,10 @@ class AdviceBox:
         is_own = action.workflow == self._view.workflow
         if not self._may_write:
             return "command"
+        if action.kind == "skip":
+            return "skip"
         if action.kind == "give up":
-            return "give up"
+            return "give up" if is_own else "other page"
         if action.kind == "cancel" and is_own and self._recovery.hold_up:
             return "end"
         if not self._may_change:
@@ -93,6 +95,9 @@ class AdviceBox:
             effect = "That undoes its saga, and cancels it."
         elif is_overdue:
             effect = "A shielded step may still complete its work. Otherwise it is cancelled."
+        elif self._view.entity or self._view.request:
+            when = "" if action.has_condition else "Do that once the cause is fixed. "
+            effect = when + visible(action.effect)
         elif attempts.has_steps(self._view.timeline):
             effect = "It keeps its records, and resumes where it stopped. " + visible(action.effect)
         else:
@@ -100,7 +105,7 @@ class AdviceBox:
         if recovery.hold_up:
             label += " the step"
         if action.workflow != self._view.workflow:
-            label += " its parent"
+            label += " the request" if self._view.entity else " its parent"
         if is_overdue:
             label += " past the deadline"
         is_primary = action.is_safe and not (action.is_alternative or is_overdue)

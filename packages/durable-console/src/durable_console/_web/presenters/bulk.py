@@ -39,6 +39,8 @@ class BulkPage:
             if is_job:
                 return "Each runs again, with all its attempts."
             return "A workflow resumes where it stopped, and a job runs again."
+        if any(one.workflow in self.job.roles for one in self.job.workflows):
+            return "This cannot be undone."  # the notes say what it does to entities
         if self.job.action == "delete":
             effect = "Each stops immediately, without cleanup, and loses its records."
         elif is_job:

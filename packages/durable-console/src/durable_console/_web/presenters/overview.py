@@ -38,6 +38,7 @@ class OverviewPage:
         self.overdue = Shortlist(found.hung.overdue, FEW)
         self.outliving = Shortlist(found.hung.outliving, FEW)
         self.long_retries = Shortlist(found.long_retries, FEW)
+        self.held_up = Shortlist(found.held_up, FEW)
 
         schedules = found.troubled_schedules
         self.missed = Shortlist([one for one in schedules if one.is_overdue], FEW)
@@ -72,6 +73,9 @@ class OverviewPage:
         return self._lesser_alarm()
 
     def _lesser_alarm(self) -> str:
+        if held_up := sum(one.number for one in self.found.held_up):
+            at_least = "" if all(one.are_all for one in self.found.held_up) else "At least "
+            return f"{at_least}{count(held_up, 'entity is', 'entities are')} held up"
         if self.skipping:
             return f"{count(self.skipping.total, 'schedule keeps', 'schedules keep')} skipping runs"
         obstacles = [row.obstacle.kind for row in self.found.names.rows if row.obstacle]

@@ -52,7 +52,7 @@ class StepChart:
             GroupRow(row) if isinstance(row, Alike) else StepRow(row, self) for row in rows
         ]
         is_in_saga = timeline.undoings or view.recovery.owed_undos or view.point_of_no_return
-        self.may_fork = may_change and not is_in_saga
+        self.may_fork = may_change and not is_in_saga and view.request is None
 
     @property
     def title(self) -> str:

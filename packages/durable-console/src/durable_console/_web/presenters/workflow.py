@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from markupsafe import Markup, escape
 
 from durable_console._service.reading import queries
-from durable_console._service.run_view import RunView
+from durable_console._service.run_view import EntityView, RunView
 from durable_console._service.status import activity, attempts
 from durable_console._service.text.formatting import as_text, count
 from durable_console._web.pages import breakable, facts, page_of_name
@@ -15,13 +15,17 @@ from durable_console._web.presenters.advice import AdviceBox
 from durable_console._web.presenters.family import Family
 from durable_console._web.presenters.inline import ago, badge, clipped, link, span
 from durable_console._web.presenters.phrases import awaits, running
+from durable_console._web.presenters.shortlist import Shortlist
 from durable_console._web.presenters.steps import StepChart
 from durable_core.contract import Written
+from durable_flow._timeline.entities import ThenCall, TimedMessage
 from durable_flow._timeline.waits import overdue_steps, snoozes_until
 from durable_flow._timeline.wording import error_first
 
 _MOST_HANDLERS = 5
 _MOST_MESSAGES = 20
+_MOST_TIMERS = 10
+_MOST_CALLS = 20
 
 
 class WorkflowPage:
@@ -52,9 +56,18 @@ class WorkflowPage:
     @property
     def lead(self) -> Markup:
         """The line under the title: its state, what it does, and what has happened to it."""
+        if self.view.entity is not None:
+            return self._lead_of_entity(self.view.entity)
         state = self.view.remarks.state_of(self.view.workflow, self.view.listed.state)
         status = badge("cancelled" if self.timeline.was_cancelled else state) + self._activity()
         return Markup("; ").join([status, *self._events()])
+
+    def _lead_of_entity(self, entity: EntityView) -> Markup:
+        style = "alarm-text" if entity.condition == "held up" else ""
+        lead = "Entity, " + span(style, entity.condition)
+        if entity.is_line_delayed:
+            return lead + ": " + badge(self.view.listed.state) + self._activity()
+        return lead
 
     def _activity(self) -> Markup:
         """Continues the sentence that the state begins."""
@@ -95,6 +108,11 @@ class WorkflowPage:
             yield "first snoozed " + ago(since, self.view.now)
         if self.timeline.parent:
             yield "started by " + link(self.timeline.parent)
+        if (of_entity := self.view.request) is not None:
+            which = "a skipped request" if of_entity.skipped is not None else "a request"
+            yield f"{which} of the entity " + link(of_entity.line)
+            if of_entity.is_cancel_ignored:
+                yield "it has ignored a plain cancel"
 
     def _reason_to_cancel(self) -> Markup:
         request = self.timeline.cancelled
@@ -143,7 +161,27 @@ class WorkflowPage:
     @property
     def has_values(self) -> bool:
         """Whether there is an input, a context or a result to show."""
-        return bool(self.input or self.timeline.context or self.view.result)
+        return bool(self.input or self.timeline.context or self.view.result or self.view.request)
+
+    @property
+    def timers(self) -> Shortlist[TimedMessage]:
+        """The next timers of an entity's key."""
+        entity = self.view.entity
+        return Shortlist(entity.line.timers if entity else (), _MOST_TIMERS)
+
+    @property
+    def backlog(self) -> Shortlist[TimedMessage]:
+        """The next messages of an entity's key."""
+        if (entity := self.view.entity) is None:
+            return Shortlist((), 0)
+        return Shortlist(entity.line.next_messages, _MOST_MESSAGES, entity.line.backlog)
+
+    @property
+    def then_calls(self) -> Shortlist[ThenCall]:
+        """The calls of `then` of a request, or those that a key has yet to make."""
+        if (entity := self.view.entity) is not None:
+            return Shortlist(entity.line.owed_calls, _MOST_CALLS)
+        return Shortlist(self.view.request.then if self.view.request else (), _MOST_CALLS)
 
     @property
     def may_end_snooze(self) -> bool:
@@ -153,6 +191,8 @@ class WorkflowPage:
     @property
     def is_cancellable(self) -> bool:
         """Whether a cancellation would do anything. A failed run has to be woken for it."""
+        if self.view.entity or self.view.request:  # the advice says how to skip a request
+            return False
         if self.view.listed.state == "failed":
             return self.may_change
         return not (self.view.is_finished or self.timeline.cancelled)

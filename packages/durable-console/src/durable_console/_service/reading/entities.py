@@ -1,0 +1,59 @@
+"""Tells the lines and the requests of entities from other workflows, which no list does."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Sequence
+
+from durable_console._service.reading.concurrency import together
+from durable_console._service.reading.queries import name_of
+from durable_core import NotParsed, Store, keys
+from durable_core._flow import load_at_least
+from durable_core._flow.history import Role, role_of
+from durable_core.contract import Listed
+from durable_flow._timeline.entities import is_busy_line, is_idle_line
+
+_AT_ONCE = 50  # reads
+_SAMPLE = 3  # runs that show whether a name is that of an entity
+
+
+async def read_role(store: Store, workflow: str) -> Role | None:
+    """Returns which part of an entity a workflow is. `None` also stands for an unreadable one."""
+    if "/" not in workflow:
+        return None
+    try:
+        return role_of(await load_at_least(store.checkpointer, workflow, [keys.STARTED]))
+    except NotParsed:
+        return None
+
+
+async def read_roles(store: Store, workflows: Sequence[str]) -> dict[str, Role]:
+    """Is `read_role` for each of some workflows, and leaves out those without a role."""
+    roles: dict[str, Role] = {}
+    for first in range(0, len(workflows), _AT_ONCE):
+        batch = workflows[first : first + _AT_ONCE]
+        found = await together(*(read_role(store, workflow) for workflow in batch))
+        roles |= {workflow: role for workflow, role in zip(batch, found, strict=True) if role}
+    return roles
+
+
+async def screen_roles(store: Store, workflows: Sequence[Listed]) -> dict[str, Role]:
+    """Is `read_roles` for very many: it skips a name of which a few runs show no entity."""
+    by_name = defaultdict[str, list[Listed]](list)
+    for one in workflows:
+        by_name[name_of(one.workflow)].append(one)
+    roles: dict[str, Role] = {}
+    for runs in by_name.values():
+        ids = [one.workflow for one in runs]
+        has_line = any(is_idle_line(one) or is_busy_line(one) for one in runs)
+        if has_line or await read_roles(store, ids[:_SAMPLE]):
+            roles |= await read_roles(store, ids)
+    return roles
+
+
+async def has_name_of_entity(store: Store, workflow: str) -> bool:
+    """Returns whether a workflow, or one of the first of its name, belongs to an entity."""
+    if not (name := name_of(workflow)):
+        return False
+    first = await store.workflows(prefix=f"{name}/", limit=_SAMPLE)
+    return bool(await read_roles(store, [workflow, *(one.workflow for one in first)]))
