@@ -1,5 +1,8 @@
 """The commands for workflows neither harm an entity, nor pretend to have changed it."""
 
+import sys
+from types import SimpleNamespace
+
 import pytest
 from bank import HOUR
 from desk import text_of
@@ -128,3 +131,10 @@ async def test_wake_finds_no_lost_child_of_a_key(desk, bank):
     await bank.work(2 * HOUR)
     assert (await desk.cli("wake", "account/7")).startswith("it gets a pass")
     assert await desk.verdicts("parent") == []
+
+
+async def test_replay_checks_the_requests_and_not_the_key(desk, bank, monkeypatch):
+    monkeypatch.setitem(sys.modules, "bank_code", SimpleNamespace(functions=bank.functions))
+    await bank.hold_up("retried")
+    said = await desk.cli("replay", "bank_code:functions", "--finished")
+    assert said == "2 replayed, 0 incompatible\n"

@@ -119,6 +119,7 @@ async def test_a_timer_shows_its_message(desk, bank):
     assert "the timer fires a day later" in await desk.cli("show", "account/7")
 
 
+@pytest.mark.slow
 async def test_each_store_shows_and_deletes_a_key_only_with_its_codec(url, monkeypatch):
     monkeypatch.setattr(sys, "path", list(sys.path))  # --app adds the working directory
 

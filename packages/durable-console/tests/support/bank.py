@@ -78,7 +78,7 @@ class Bank:
     async def work(self, after=None):
         if after:
             self.clock.advance(after)
-        await Worker(self.store, retry=Retry(attempts=1)).settle(self.functions)
+        await Worker(self.store, retry=Retry(attempts=1), budget=HOUR).settle(self.functions)
 
     async def deposit(self, once, cents, memo="", key=7):
         await self.account.send(self.store, key, Deposit(cents, memo), once=once)

@@ -166,7 +166,7 @@ def input_of(records: History) -> object:
     """Returns a workflow's input. That of a request is its message, and a line has none."""
     if (request := read_request(records)) is not None:
         return request.message.value
-    return None if role_of(records) else records.get(keys.INPUT)
+    return records[keys.INPUT] if keys.INPUT in records and not role_of(records) else None
 
 
 def _message_of(given: RequestInput) -> Message:
@@ -192,7 +192,8 @@ def _then_call(call: Call) -> ThenCall:
 
 def _open(sent: object) -> tuple[str, Message]:
     """Returns the `once` and the message. `durable send` sends a bare one."""
+    bare = Message(value=sent)
     if not isinstance(sent, dict) or ONCE not in sent:
-        return "", {"value": cast("object", sent)}
+        return "", bare
     members = cast("Mapping[str, object]", sent)
     return str(members[ONCE]), cast("Message", members["message"])  # from `Letter.post`

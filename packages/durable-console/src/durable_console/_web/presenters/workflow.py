@@ -64,7 +64,7 @@ class WorkflowPage:
 
     def _lead_of_entity(self, entity: EntityView) -> Markup:
         style = "alarm-text" if entity.condition == "held up" else ""
-        lead = "Entity, " + span(style, entity.condition)
+        lead = escape("Entity, ") + span(style, entity.condition)
         if entity.is_line_delayed:
             return lead + ": " + badge(self.view.listed.state) + self._activity()
         return lead
