@@ -131,6 +131,11 @@ class RunView:
         return self.listed.state == "finished"
 
     @property
+    def is_of_entity(self) -> bool:
+        """Whether it is the key of an entity, or one of its requests."""
+        return self.entity is not None or self.request is not None
+
+    @property
     def is_state_known(self) -> bool:
         """Whether more is known than that it has not ended."""
         return self.has_catalog or self.listed.state != "waiting"
@@ -231,7 +236,7 @@ async def _read_timeline(store: Store, view: RunView) -> None:
     lease = store.scheduler.lease if view.has_catalog else None
     recorded = build_timeline(view.listed, view.history, view.failure, view.now, lease)
     view.timeline = with_unknown_outcomes(recorded, view.listed, view.history, view.now)
-    if view.has_catalog and not (view.entity or view.request):
+    if view.has_catalog and not view.is_of_entity:
         view.noun = await noun_of_run(store, view.listed, view.timeline)
 
 

@@ -95,7 +95,7 @@ class AdviceBox:
             effect = "That undoes its saga, and cancels it."
         elif is_overdue:
             effect = "A shielded step may still complete its work. Otherwise it is cancelled."
-        elif self._view.entity or self._view.request:
+        elif self._view.is_of_entity:
             when = "" if action.has_condition else "Do that once the cause is fixed. "
             effect = when + visible(action.effect)
         elif attempts.has_steps(self._view.timeline):

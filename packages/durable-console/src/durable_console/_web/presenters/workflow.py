@@ -17,7 +17,7 @@ from durable_console._web.presenters.inline import ago, badge, clipped, link, sp
 from durable_console._web.presenters.phrases import awaits, running
 from durable_console._web.presenters.shortlist import Shortlist
 from durable_console._web.presenters.steps import StepChart
-from durable_core.contract import Written
+from durable_core.contract import Listed, Written
 from durable_flow._timeline.entities import ThenCall, TimedMessage
 from durable_flow._timeline.waits import overdue_steps, snoozes_until
 from durable_flow._timeline.wording import error_first
@@ -164,6 +164,16 @@ class WorkflowPage:
         return bool(self.input or self.timeline.context or self.view.result or self.view.request)
 
     @property
+    def open_request(self) -> Listed | None:
+        """The request for which an entity's key waits."""
+        return None if self.view.entity is None else self.view.entity.request
+
+    @property
+    def refusal(self) -> str | None:
+        """The reason, if it is a request that has refused its message."""
+        return None if self.view.request is None else self.view.request.refused
+
+    @property
     def timers(self) -> Shortlist[TimedMessage]:
         """The next timers of an entity's key."""
         entity = self.view.entity
@@ -191,7 +201,7 @@ class WorkflowPage:
     @property
     def is_cancellable(self) -> bool:
         """Whether a cancellation would do anything. A failed run has to be woken for it."""
-        if self.view.entity or self.view.request:  # the advice says how to skip a request
+        if self.view.is_of_entity:  # the advice says how to skip a request
             return False
         if self.view.listed.state == "failed":
             return self.may_change
