@@ -77,7 +77,7 @@ class Turn(TypedDict):
     """A line's decision to run a request, for the message `entry` or for the timer `timer`."""
 
     request: str
-    ticket: str  # differs for each start of a request
+    ticket: str  # differs for each message and each firing of a timer
     at: str  # is `arrived_at`
     since: str  # when the line took the decision
     entry: NotRequired[str]

@@ -116,7 +116,7 @@ class LinePass:
             turn = await self._take_turn(line, saved)
             if turn is None:
                 return self._rest(line, saved)
-            if await self._start(turn, saved):
+            if await self._start(turn, saved) and REPORT + turn["ticket"] not in records:
                 return self._wait_for(turn)
 
     def _rest(self, line: Line, saved: Saved | None) -> Wait | Again[Memory] | None:
@@ -162,7 +162,7 @@ class LinePass:
             if timer is None or due_at(timer) > records.claim.now():
                 return None
             # This write waits for a transaction that has sent a message. [RUN-ENTITY-DEADLINE]
-            await records.note(DUE + self._ticket(line), None)
+            await records.note(f"{DUE}{records.claim.holder.token}:{line.turn_count}", None)
             await records.refresh()
             waiting = records.entries(line.handled)
         if waiting:
@@ -170,7 +170,8 @@ class LinePass:
             if timer is None or arrival < due_at(timer):
                 return await self._turn_of_message(line, waiting[0], arrival)
         assert timer is not None
-        turn = self._new_turn(line, f"timer@{timer['at']}-{timer['id']}", due_at(timer))
+        ticket = _ticket_for(timer["id"], timer.get("skipped"), due_at(timer))
+        turn = self._new_turn(line, f"timer@{timer['at']}-{timer['id']}", ticket, due_at(timer))
         turn["timer"] = timer["id"]
         await records.note(f"{TURN}{timer['id']}@{turn['ticket']}", turn)
         return turn
@@ -178,27 +179,23 @@ class LinePass:
     async def _turn_of_message(self, line: Line, entry: str, arrival: datetime) -> Turn:
         records = self._records
         once, _ = open_letter(message_in(records[entry]))
-        turn = self._new_turn(line, once or f"message@{self._ticket(line)}", arrival)
+        ticket = _ticket_for(entry, once, arrival)
+        turn = self._new_turn(line, once or f"message@{ticket}", ticket, arrival)
         turn["entry"] = entry
         if records.limits.messages is not None:  # by which a sender counts the unread ones
             await records.note(keys.READ + entry, entry)
         await records.note(TURN + entry, turn)
         return turn
 
-    def _new_turn(self, line: Line, name: str, moment: datetime) -> Turn:
+    def _new_turn(self, line: Line, name: str, ticket: str, moment: datetime) -> Turn:
         if last := self._last_time(line):  # a message from a long transaction may be earlier
             moment = max(moment, datetime.fromisoformat(last))
         return Turn(
             request=f"{self._records.workflow}/{name}",
-            ticket=self._ticket(line),
+            ticket=ticket,
             at=moment.isoformat(),
             since=self._records.claim.now().isoformat(),
         )
-
-    def _ticket(self, line: Line) -> str:
-        """With the time in it, a ticket is new also after a deletion or a restore."""
-        holder = self._records.claim.holder
-        return digest(f"{holder.at.isoformat()} {holder.token} {line.turn_count}")
 
     # Starting it
 
@@ -308,6 +305,16 @@ class LinePass:
             turn["request"],
             timer["put_off_to"],
         )
+
+
+def _ticket_for(cause: str, detail: str | None, moment: datetime) -> str:
+    """With the time in it, a ticket is new also after a deletion.
+
+    It does not depend on the pass. In a cluster, a failover can lose a turn and keep its request,
+    which the line would otherwise take for a repeat, and so drop its change of the state.
+    Test: `test_a_key_goes_on_if_the_latest_writes_are_lost`.
+    """
+    return digest(f"{cause} {detail} {moment.timestamp()}")
 
 
 def _timer_of(turn: Turn, saved: Saved | None) -> Timer:
