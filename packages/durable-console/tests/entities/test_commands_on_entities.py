@@ -133,8 +133,8 @@ async def test_wake_finds_no_lost_child_of_a_key(desk, bank):
     assert await desk.verdicts("parent") == []
 
 
-async def test_replay_checks_the_requests_and_not_the_key(desk, bank, monkeypatch):
+async def test_replay_checks_a_key_and_its_requests(desk, bank, monkeypatch):
     monkeypatch.setitem(sys.modules, "bank_code", SimpleNamespace(functions=bank.functions))
     await bank.hold_up("retried")
     said = await desk.cli("replay", "bank_code:functions", "--finished")
-    assert said == "2 replayed, 0 incompatible\n"
+    assert said == "3 replayed, 0 incompatible\n"

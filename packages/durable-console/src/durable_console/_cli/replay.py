@@ -19,7 +19,6 @@ from durable_console._cli.options import (
     with_store,
 )
 from durable_console._service.reading import queries
-from durable_console._service.reading.entities import read_role
 from durable_console._service.text import formatting
 from durable_core import Store, keys, status
 from durable_core.contract import State
@@ -77,8 +76,6 @@ async def replay(
     async for workflow in _ids_to_check(store, prefix, finished=finished):
         if (function := functions.of(workflow)) is None:
             left_out[queries.body_of(workflow)] += 1
-            continue
-        if await read_role(store, workflow) == "line":  # only its requests run that function
             continue
         if checked == limit:
             click.echo(f"stopped at --limit {limit}: there are more", err=True)
