@@ -11,6 +11,7 @@ from datetime import datetime, timedelta
 import blocking_mutants
 import calls_mutants
 import details_mutants
+import entity_mutants
 import hold_mutants
 import inbox_mutants
 import job_mutants
@@ -29,6 +30,7 @@ MUTANTS = Mutants()
 MUTANTS.extend(blocking_mutants.MUTANTS)
 MUTANTS.extend(calls_mutants.MUTANTS)
 MUTANTS.extend(details_mutants.MUTANTS)
+MUTANTS.extend(entity_mutants.MUTANTS)
 MUTANTS.extend(hold_mutants.MUTANTS)
 MUTANTS.extend(inbox_mutants.MUTANTS)
 MUTANTS.extend(job_mutants.MUTANTS)

@@ -204,7 +204,8 @@ def test_calling_a_workflow_like_a_function_says_what_to_write():
 @pytest.mark.slow
 @pytest.mark.parametrize("checker", [["mypy", "--strict"], ["pyright"]], ids=["mypy", "pyright"])
 @pytest.mark.parametrize(
-    "name", ["typed_program.txt", "typed_jobs.txt", "typed_sagas.txt", "typed_imports.txt"]
+    "name",
+    [f"typed_{topic}.txt" for topic in ("program", "jobs", "sagas", "imports", "entities")],
 )
 def test_type_checkers_refuse_exactly_the_wrong_lines(checker, name, tmp_path):
     source = (Path(__file__).parents[1] / "support" / name).read_text()

@@ -1,0 +1,55 @@
+"""What a message costs, in Python calls of the engine."""
+
+import sys
+from contextlib import contextmanager
+from pathlib import Path
+
+import pytest
+from entity_bench import DAY, Bench
+
+import durable_core
+import durable_flow
+from durable_core import Run
+from durable_flow import entity
+
+# The memory store is left out, because it copies in Python what a server does by itself.
+ENGINE = tuple(str(Path(package.__file__).parent) for package in (durable_core, durable_flow))
+MEASURED = 32  # messages, which are two iterations of a line
+
+
+@contextmanager
+def counting(calls):
+    def note(frame, event, _):
+        if event == "call" and frame.f_code.co_filename.startswith(ENGINE):
+            calls.append(frame.f_code.co_qualname)
+
+    profile = sys.getprofile()
+    sys.setprofile(note)
+    try:
+        yield
+    finally:
+        sys.setprofile(profile)
+
+
+async def calls_behind(backlog):
+    """Counts the calls for some messages that have so many behind them, once a worker is warm."""
+    calls, marks = [], {}
+
+    @entity
+    async def counter(run: Run, number: int, state: dict[str, int]) -> None:
+        marks.setdefault(number, len(calls))
+        state["last"] = number
+        if number == 2 * MEASURED:
+            await run.sleep("enough", DAY)
+
+    bench = Bench(counter)
+    for number in range(2 * MEASURED + backlog):
+        await counter.send(bench.store, 1, number, once=number)
+    with counting(calls):
+        await bench.work()
+    return marks[2 * MEASURED] - marks[MEASURED]
+
+
+@pytest.mark.slow
+async def test_a_message_makes_as_many_calls_behind_any_backlog():
+    assert await calls_behind(2_000) < 1.1 * await calls_behind(250)

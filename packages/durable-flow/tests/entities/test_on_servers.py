@@ -1,0 +1,160 @@
+"""What depends on the server: the order under two workers, and deadlines beside transactions."""
+
+import asyncio
+import itertools
+from datetime import datetime, timedelta
+from uuid import uuid4
+
+import psycopg
+import pytest
+from entity_bench import Agenda, Alarm, Diary
+
+import durable_core
+from durable_conformance.servers.fixtures import shared_redis  # noqa: F401
+from durable_core import Run, Worker
+from durable_flow import current_request, entity, joined
+
+pytestmark = pytest.mark.slow
+LONG = timedelta(minutes=2)
+
+
+@pytest.fixture(params=["sqlite", "postgres", "redis"])
+def open_store(request, tmp_path):
+    """Opens another connection to one empty store."""
+    if request.param == "sqlite":
+        return lambda: durable_core.open(f"sqlite:///{tmp_path / 'store.db'}")
+    if request.param == "postgres":
+        url = request.getfixturevalue("postgres_database")
+        return lambda: durable_core.open(url)
+    address, namespace = request.getfixturevalue("shared_redis"), f"test{uuid4().hex}"
+    return lambda: durable_core.open(address.url, namespace=namespace)
+
+
+async def test_two_workers_run_each_message_once_and_one_at_a_time(open_store):
+    """RUN-ENTITY-ORDER, RUN-ENTITY-ONCE, RUN-ENTITY-THEN"""
+    running = set()
+
+    async def work_alone(key: str) -> bool:
+        is_alone = key not in running
+        running.add(key)
+        await asyncio.sleep(0.002)
+        running.discard(key)
+        return is_alone
+
+    @entity
+    async def log(run: Run, number: int, numbers: list[int]) -> list[int]:
+        numbers.append(number)
+        return numbers
+
+    @entity
+    async def counter(run: Run, number: int) -> None:
+        request = current_request(run)
+        if await run.step("work", work_alone, request.key):
+            request.then(log, request.key, number)
+
+    async def send_all(store, key):
+        for number in range(20):
+            await counter.send(store, key, number, once=number)
+        await counter.ask(store, key, 20, once=20, timeout=LONG)
+        return await log.ask(store, key, 21, once="last", timeout=LONG)
+
+    async with (
+        open_store() as first,
+        open_store() as second,
+        Worker(first).running([counter, log]),
+        Worker(second).running([counter, log]),
+    ):
+        senders = [send_all(store, key) for store in (first, second) for key in "ab"]
+        assert await asyncio.gather(*senders) == 4 * [[*range(22)]]
+
+
+async def past(store, moment):
+    while await store.scheduler.now() <= moment:  # noqa: ASYNC110
+        await asyncio.sleep(0.01)
+
+
+async def test_a_backlog_keeps_its_place_around_a_deadline_without_a_worker(open_store):
+    """RUN-ENTITY-DEADLINE, RUN-ENTITY-TIME"""
+
+    @entity(timers=Agenda.timers)
+    async def auction(run: Run, word: str, agenda: Agenda) -> list[tuple[str, datetime]]:
+        agenda.alarms["closed"] = deadline
+        agenda.heard.append((word, current_request(run).arrived_at))
+        return agenda.heard
+
+    async with open_store() as store:
+        for number in range(6):
+            await auction.send(store, 1, "in time", once=number)
+        deadline = await store.scheduler.now() + timedelta(milliseconds=2)
+        await past(store, deadline + timedelta(milliseconds=2))
+        await auction.send(store, 1, "late", once="late")
+        async with Worker(store).running([auction]):
+            heard = await auction.ask(store, 1, "last", once="last", timeout=LONG)
+    assert [word for word, _ in heard] == [*6 * ["in time"], "closed", "late", "last"]
+    times = [at for _, at in heard]
+    assert (times, times[6]) == (sorted(times), deadline)
+
+
+async def commit_when_waited_for(connection, url, working):
+    """Commits once the worker waits for a lock, or has nothing to do."""
+    waits = "select 1 from pg_stat_activity where datname = current_database()"
+    waits += " and wait_event_type = 'Lock'"
+    async with await psycopg.AsyncConnection.connect(url, autocommit=True) as observer:
+        while not working.done() and not await (await observer.execute(waits)).fetchone():  # noqa: ASYNC110
+            await asyncio.sleep(0.01)
+    await connection.commit()
+
+
+async def bid_in_a_slow_transaction(store, url, key, margin, in_pass):
+    """Returns what a key hears, or `None` if the machine was too slow to send within `margin`.
+
+    The transaction sends in that pass of the line, or after its last one. It commits too late.
+    """
+    diary = Diary().diary
+    deadline = await store.scheduler.now() + margin
+    passes, times = itertools.count(1), []
+
+    async def bid():
+        await diary.send(joined(store, connection), key, "in time", once="bid")
+        times.append(await store.scheduler.now())
+        await past(store, deadline + timedelta(milliseconds=100))
+
+    async def begin_slowly(*arguments, **options):
+        turns = await type(store).begin(store, *arguments, **options)
+        if any(turn.holder.workflow == diary.id(key) for turn in turns) and next(passes) == in_pass:
+            await bid()
+        return turns
+
+    store.begin = begin_slowly
+
+    async def work():
+        await Worker(store).settle([diary])
+        if not times:
+            await bid()
+            await Worker(store).settle([diary])
+
+    async with await psycopg.AsyncConnection.connect(url) as connection:
+        await diary.send(store, key, Alarm("closed", deadline), once="arm")
+        working = asyncio.create_task(work())
+        await past(store, deadline)
+        await commit_when_waited_for(connection, url, working)
+        await working
+        await connection.commit()
+    async with Worker(store).running([diary]):
+        await diary.ask(store, key, "late", once="late", timeout=LONG)
+    heard = (await diary.state(store, key)).heard
+    return [word for word, _ in heard] if times[0] < deadline else None
+
+
+@pytest.mark.parametrize("in_pass", [None, 1, 2, 3])
+async def test_a_timer_waits_for_a_transaction_that_has_sent_in_time(postgres_database, in_pass):
+    """RUN-ENTITY-DEADLINE"""
+    async with durable_core.open(postgres_database) as store:
+        for seconds in 1, 4, 16, 64:
+            margin = timedelta(seconds=seconds)
+            words = await bid_in_a_slow_transaction(
+                store, postgres_database, seconds, margin, in_pass
+            )
+            if words is not None:
+                break
+    assert words == ["in time", "closed", "late"]

@@ -1,0 +1,204 @@
+"""The wrong entities of `test_flow_mutants.py`."""
+
+from contextlib import nullcontext
+from datetime import datetime, timedelta
+
+from durable_core import GiveUp, Retry
+from durable_core._flow.history import ENDING, REPORT
+from durable_core.contract import Wait
+from durable_flow._history.entities import PUT_OFF
+from replacing import Mutants
+
+MUTANTS = Mutants()
+breaks = MUTANTS.breaks
+
+ENTITIES = "durable_flow.entities"
+STORED = "durable_flow._history.entities"
+ASKING = f"{ENTITIES}._asking:Asking"
+LINE = f"{ENTITIES}._line:LinePass"
+MESSAGES = f"{ENTITIES}._messages:Messages"
+REQUEST = f"{ENTITIES}._request:Request"
+STATES = f"{ENTITIES}._state:States"
+TIMERS = f"{ENTITIES}._timers:Timers"
+
+
+@breaks("RUN-ENTITY-ASK", f"{MESSAGES}.are_equal", "compare=False does not count")
+@breaks("RUN-ENTITY-DEPLOY", f"{MESSAGES}.are_equal", "stored forms are compared")
+def _(_real, _messages, first, second):
+    return first == second
+
+
+@breaks("RUN-ENTITY-CANCEL", "durable_core.history._entities:ignores_cancel", "it always applies")
+@breaks("RUN-ENTITY-CANCEL", f"{REQUEST}._has_begun_work", "it skips after a step")
+@breaks("RUN-ENTITY-CANCEL", f"{REQUEST}._skip_if_cancelled", "it never skips")
+@breaks("RUN-ENTITY-REFUSE", f"{REQUEST}._has_begun_work", "a bad key refuses after a step")
+def _(*_):
+    return False
+
+
+@breaks("RUN-ENTITY-CANCEL", "durable_core.history._entities:ignores_cancel", "give_up is ignored")
+@breaks("RUN-ENTITY-ASK", f"{MESSAGES}.are_equal", "any message gets the reply")
+@breaks("RUN-ENTITY-DEPLOY", f"{TIMERS}.is_listed", "a dropped timer fires")
+def _(*_):
+    return True
+
+
+@breaks("RUN-ENTITY-COMMIT", "durable_core._operations.entities:end_request", "it runs anew")
+@breaks("RUN-ENTITY-DELETE", f"{ENTITIES}._deleting:_settle", "the calls that are owed are lost")
+@breaks("RUN-ENTITY-DELETE", f"{ENTITIES}._deleting:delete_requests", "the receipts stay")
+@breaks("RUN-ENTITY-THEN", f"{ASKING}._wait_for_calls", "ask returns before the calls")
+async def _(*_):
+    return 0
+
+
+@breaks("RUN-ENTITY-COMMIT", "durable_core.worker._entities:commit", "the line gets no report")
+async def _(_real, _store, records, finish):
+    await records.note(ENDING, {"outcome": finish.value, "report": records.hooks.report})
+    return finish
+
+
+@breaks("RUN-ENTITY-CONTEXT", f"{ENTITIES}._calls:make_call", "calls have no context")
+async def _(real, store, call, _context):
+    await real(store, call, {})
+
+
+@breaks("RUN-ENTITY-CONTEXT", f"{TIMERS}._describe_new", "a timer has no context")
+def _(real, timers, records, timer, fired):
+    real(timers, records, timer, fired)
+    timer.pop("context", None)
+
+
+@breaks("RUN-ENTITY-DEADLINE", f"{ENTITIES}._arrivals:Arrivals.of", "the worker's clock decides")
+@breaks("RUN-ENTITY-TIME", f"{ENTITIES}._arrivals:Arrivals.of", "it is the time of the turn")
+async def _(_real, arrivals, *_):
+    return arrivals._records.claim.now()
+
+
+@breaks("RUN-ENTITY-END", f"{REQUEST}._saved", "an unchanged new state is kept")
+def _(real, request, state):
+    return real(request, state) or {"state": state.default, "timers": []}
+
+
+@breaks("RUN-ENTITY-END", f"{ENTITIES}._current:CurrentRequest.end_entity", "the state stays")
+@breaks("RUN-ENTITY-SPIN", f"{TIMERS}._describe_new", "timers in a row are not counted")
+def _(*_):
+    pass
+
+
+@breaks("RUN-ENTITY-FAILURE", "durable_core._flow.engine:set_default_retry", "steps give up")
+def _(real, run, _retry):
+    real(run, Retry(attempts=3))
+
+
+@breaks("RUN-ENTITY-FAILURE", f"{REQUEST}._refusal_in", "a bug refuses the message")
+@breaks("RUN-ENTITY-REFUSE", f"{REQUEST}._refusal_in", "a timer can be refused")
+def _(_real, _request, error):
+    return error.reason if isinstance(error, GiveUp) else str(error)
+
+
+@breaks("RUN-ENTITY-FIELDS", f"{STATES}._foreign_fields", "unknown fields are dropped")
+def _(*_):
+    return {}
+
+
+@breaks("RUN-ENTITY-FIELDS", f"{STATES}.close", "a renamed field is kept")
+def _(real, states, records, state):
+    stored = real(states, records, state)
+    return {**state.foreign, **stored} if state.foreign else stored
+
+
+@breaks("RUN-ENTITY-LINE", "durable_core.backend.sizes:copying", "copies have a size limit")
+def _(*_):
+    return nullcontext()
+
+
+@breaks("RUN-ENTITY-LINE", f"{LINE}.run", "an idle line looks every hour")
+async def _(real, line):
+    wait = await real(line)
+    until = line._records.claim.now() + timedelta(hours=1)
+    return Wait(wait.kind, wait.key, until) if isinstance(wait, Wait) else wait
+
+
+@breaks("RUN-ENTITY-MESSAGE", f"{MESSAGES}.wrap", "a wrong message is stored")
+def _(real, messages, workflow, message):
+    return {"value": message} if isinstance(message, str) else real(messages, workflow, message)
+
+
+@breaks("RUN-ENTITY-MESSAGE", f"{MESSAGES}.unwrap", "the first class that fits is taken")
+def _(real, messages, workflow, message):
+    renamed = {**message, "kind": next(iter(messages._kinds))} if "kind" in message else message
+    return real(messages, workflow, renamed)
+
+
+@breaks("RUN-ENTITY-NEW", f"{STATES}._reread", "a default that varies is not recorded")
+def _(_real, states, records, _stored):
+    return _EqualToAll()
+
+
+class _EqualToAll:
+    __hash__ = None
+
+    def __eq__(self, other):
+        return True
+
+
+@breaks("RUN-ENTITY-ONCE", f"{ENTITIES}._address:Letter.post", "the inbox takes a repeat")
+async def _(real, letter, client, **_):
+    return await real(letter, client, is_new=True)
+
+
+@breaks("RUN-ENTITY-ONCE", f"{ENTITIES}._address:open_letter", "each message has a new request")
+def _(real, sent):
+    return None, real(sent)[1]
+
+
+@breaks("RUN-ENTITY-ORDER", f"{LINE}._is_open", "a wakeup ends the wait for a request")
+async def _(_real, line_pass, _line, turn):
+    await line_pass._records.note(REPORT + turn["ticket"], {})
+    return False
+
+
+@breaks("RUN-ENTITY-SKIPPED", f"{LINE}._put_off", "a skipped timer counts as fired")
+async def _(real, line_pass, line, turn):
+    await line_pass._records.note(PUT_OFF + turn["ticket"], {**line.saved(), "timers": []})
+
+
+@breaks("RUN-ENTITY-SPIN", f"{ENTITIES}._timers:_time_of", "later timers count too")
+def _(*_):
+    return datetime.min
+
+
+@breaks("RUN-ENTITY-STATE", f"{STORED}:Line.saved", "only a restart shows a state")
+def _(_real, line):
+    memory = line.memory()
+    return memory and memory["saved"]
+
+
+@breaks("RUN-ENTITY-THEN", f"{ENTITIES}._current:CurrentRequest._key_of_next_call", "one id")
+def _(*_):
+    return "call"
+
+
+@breaks("RUN-ENTITY-THEN", f"{STORED}:Line.calls_made", "calls that were made are made again")
+def _(*_):
+    return 0
+
+
+@breaks("RUN-ENTITY-TIME", f"{LINE}._last_time", "it may decrease")
+def _(*_):
+    return None
+
+
+@breaks("RUN-ENTITY-TIMER", f"{STORED}:pending_timers", "timers fire in the order of the list")
+def _(real, saved):
+    return sorted(real(saved), key=saved["timers"].index) if saved else []
+
+
+@breaks("RUN-ENTITY-TIMER", f"{TIMERS}._stable_pairs", "timers may read a clock")
+def _(_real, timers, records, state):
+    return list(timers._pairs(records, state))
+
+
+@breaks("RUN-ENTITY-TIMER", f"{TIMERS}.after_request", "a message renews a timer that has fired")
+def _(real, timers, records, state, earlier, ticket, fired):
+    return real(timers, records, state, earlier if fired else [], ticket, fired)
