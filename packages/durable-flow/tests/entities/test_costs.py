@@ -5,22 +5,30 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
+from counting import is_in_heartbeat
 from entity_bench import DAY, Bench
 
+import durable_conformance
 import durable_core
 import durable_flow
 from durable_core import Run
 from durable_flow import entity
 
-# The memory store is left out, because it copies in Python what a server does by itself.
 ENGINE = tuple(str(Path(package.__file__).parent) for package in (durable_core, durable_flow))
+# The calls of the memory store are left out: it does in Python what a server does by itself.
+STORE = str(Path(durable_conformance.__file__).parent)
 MEASURED = 32  # messages, which are two iterations of a line
+
+
+def is_in(folders, frame):
+    return frame.f_code.co_filename.startswith(folders)
 
 
 @contextmanager
 def counting(calls):
     def note(frame, event, _):
-        if event == "call" and frame.f_code.co_filename.startswith(ENGINE):
+        is_of_engine = event == "call" and is_in(ENGINE, frame) and not is_in(STORE, frame.f_back)
+        if is_of_engine and not is_in_heartbeat(frame):
             calls.append(frame.f_code.co_qualname)
 
     profile = sys.getprofile()
@@ -52,4 +60,4 @@ async def calls_behind(backlog):
 
 @pytest.mark.slow
 async def test_a_message_makes_as_many_calls_behind_any_backlog():
-    assert await calls_behind(2_000) < 1.1 * await calls_behind(250)
+    assert await calls_behind(900) < 1.03 * await calls_behind(250)
