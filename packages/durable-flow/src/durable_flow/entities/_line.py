@@ -206,7 +206,7 @@ class LinePass:
             (written,) = await self._insist(
                 partial(cast("Starter", self._store).start_many, [start])
             )
-        match written.value:
+        match cast("dict[str, object] | None", written.value):  # or any input: see the last case
             case {"ticket": ticket} if ticket == turn["ticket"]:
                 return True
             case {"ticket": ticket} if "timer" in turn:
