@@ -49,19 +49,43 @@ async def test_an_account_books_once_and_takes_back_a_rejected_payout(skip):
                 raise page["Rejected"]
             paid.setdefault(key, cents)
 
+        async def is_transferred(key: str) -> bool:
+            return key in paid
+
+        async def withdraw(cents, click_id):
+            for _ in range(100):
+                if (reply := await page["withdraw"](sim.store, 7, cents, click_id)) != "pending":
+                    return reply
+            raise AssertionError("no reply came")
+
         page["transfer"] = sim.service(transfer, raises=TimeoutError)
-        assert not await patiently(page["withdraw"], sim.store, 7, 60, "too early")
+        page["is_transferred"] = is_transferred
+        assert await withdraw(60, "too early") == "refused"
         for _ in range(2):  # the second time, each request is a late repeat
             await page["on_deposit"](sim.store, 7, 100, "deposit")
-            assert not await patiently(page["withdraw"], sim.store, 7, 60, "too early")
-            assert await patiently(page["withdraw"], sim.store, 7, 60, "first")
-            assert not await patiently(page["withdraw"], sim.store, 7, 60, "uncovered")
-            assert await patiently(page["withdraw"], sim.store, 7, 13, "rejected")
+            assert await withdraw(60, "too early") == "refused"
+            assert await withdraw(60, "first") == "accepted"
+            assert await withdraw(101, "uncovered") == "refused"
+            assert await withdraw(13, "rejected") == "accepted"
             await sim.run(until=2 * DAY)
         books = await page["balance"](sim.store, 7), list(paid.values())
-        assert books == (40, [60]) or (sim.cancelled and books in [(40, []), (27, [60])])
+        assert books == (40, [60]) or (sim.cancelled and books == (100, []))
 
     await simulate(scenario, [page["account"], page["pay_out"]], skip=skip)
+
+
+@with_and_without_faults
+async def test_an_outbox_keeps_the_order_of_mails(skip):
+    page = Page("entities")
+
+    async def scenario(sim):
+        mails = fake_mail(sim, page)
+        for text in "picked up", "in transit", "delivered":
+            await page["outbox"].send(sim.store, "ada", text, once=text)
+        await sim.run(until=2 * DAY)
+        assert [text for _, text in mails] == ["picked up", "in transit", "delivered"]
+
+    await simulate(scenario, [page["outbox"]], skip=skip)
 
 
 @with_and_without_faults
@@ -111,6 +135,38 @@ async def test_an_outage_does_not_shorten_an_offer(skip):
         assert (late, len(mails)) == ("expired", 2) or sim.cancelled
 
     await simulate(scenario, [offer, page["send_offer"]], skip=skip)
+
+
+async def test_an_offer_expires_if_its_mail_never_goes_out():
+    page = Page("entities")
+    offer = page["offer"]
+
+    async def bounce(to: str, text: str, key: str) -> None:
+        raise ConnectionError
+
+    async def scenario(sim):
+        page["send_mail"] = bounce
+        await offer.send(sim.store, "ada", "make", once="make")
+        await sim.run(until=DAY + HOUR)
+        assert (await offer.state(sim.store, "ada")).status == "expired"
+
+    await simulate(scenario, [offer, page["send_offer"]], skip=NO_FAULT)
+
+
+async def test_no_digest_comes_for_who_has_unsubscribed_during_an_outage():
+    page = Page("entities")
+    digest, changed = page["digest"], page["Changed"]
+
+    async def scenario(sim):
+        mails = fake_mail(sim, page)
+        await digest.send(sim.store, "ada", changed(True, sim.clock.now()), once="on")
+        await sim.run(until=DAY)
+        sim.clock.advance(2 * WEEK)
+        await digest.send(sim.store, "ada", changed(False, sim.clock.now()), once="off")
+        await sim.run(until=2 * WEEK)
+        assert not mails
+
+    await simulate(scenario, [digest, page["mail"]], skip=NO_FAULT)
 
 
 @with_and_without_faults

@@ -47,6 +47,7 @@ _INSTEAD_OF = {
     **dict.fromkeys(("signal", "answer", "delay", "adelay"), "call send()"),
     **dict.fromkeys(("result", "describe"), "call ask() for a reply, or state()"),
     **dict.fromkeys(("revive", "status"), _OF_REQUEST),
+    "runs": "call workflows(store, prefix=...), which lists its keys and their requests",
     "cancel": "send it a message that changes its state, or call delete()",
     "fork": "send a message to another key",
 }
@@ -150,7 +151,7 @@ class Entity(Generic[Message_contra, State_co, Reply_co]):
         Args:
             key: The key.
             once: The `once=` of a message. With it, this returns the id of that message's request,
-                which you can retry or cancel like a workflow.
+                which exists once the message has had its turn. Use it to retry or skip the request.
 
         Raises:
             TypeError: The key is not an int, a str or a UUID.
