@@ -233,8 +233,6 @@ class Comparison(System):
                 self.faults.setdefault("ring", self.random.choice(PLACES))
             case _:
                 await self.delete_with_crash(KEY)
-                if await self.status(KEY) is None and await self.ids(KEY):
-                    await self.book.delete(self.store, 1)
                 model.delete_key()
 
     async def _work_and_compare(self, until):
