@@ -119,13 +119,12 @@ async def bid_in_a_slow_transaction(store, url, key, margin, in_pass):
         times.append(await store.scheduler.now())
         await past(store, deadline + timedelta(milliseconds=100))
 
-    async def begin_slowly(*arguments, **options):
-        turns = await type(store).begin(store, *arguments, **options)
-        if any(turn.holder.workflow == diary.id(key) for turn in turns) and next(passes) == in_pass:
+    async def run_line_slowly(*arguments):
+        if next(passes) == in_pass:
             await bid()
-        return turns
+        return await run_line(*arguments)
 
-    store.begin = begin_slowly
+    run_line, diary._run_line = diary._run_line, run_line_slowly  # a line has no code of the user
 
     async def work():
         await Worker(store).settle([diary])
