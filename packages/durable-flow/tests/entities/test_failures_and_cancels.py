@@ -163,7 +163,7 @@ async def test_cancel_does_not_skip_a_request_that_has_reached_a_step_since_its_
         ("step", {"retry": ONE_ATTEMPT}, "durable:request"),
     ],
 )
-async def test_giving_up_skips_a_request(place, options, name, after_plain_cancel):
+async def test_giving_up_skips_a_request(place, options, name, after_plain_cancel, caplog):
     """RUN-ENTITY-CANCEL"""
     bank = await held_up(place, **options)
     if after_plain_cancel and place != "before":
@@ -171,6 +171,7 @@ async def test_giving_up_skips_a_request(place, options, name, after_plain_cance
         await bank.work()
     await cancel(bank.store, REQUEST, give_up=name)
     await check_skipped(bank)
+    assert "has changed nothing" not in caplog.text
 
 
 async def test_giving_up_a_step_that_has_its_result_skips_nothing():

@@ -25,6 +25,8 @@ ENDING = f"{REPORT}ending"
 """In a request: `{"outcome": ..., "report": ...}`."""
 IGNORED_CANCEL = "life:ignored-cancel"
 """The key under which a pass sees a `cancel:` that does not apply. It is never stored."""
+WHOLE_REQUEST = "durable:request"
+"""The name that an operator gives up to skip a request, whatever it has done."""
 LINE_NOTE: Mapping[str, object] = {"entity": "line"}
 
 

@@ -12,12 +12,11 @@ from urllib.parse import unquote
 
 from durable_core import keys
 from durable_core._flow.history import REPORT, call_at_work
+from durable_core._flow.history import WHOLE_REQUEST as WHOLE_REQUEST
 from durable_core.history import History
 
 ONCE = "durable:once"
 """Marks a message from `Entity.send`, which is `{ONCE: id, "message": Message}`."""
-WHOLE_REQUEST = "durable:request"
-"""The name that an operator gives up to skip a request, whatever it has done."""
 IDLE = "durable:entity"
 """The key of the wait of a line that has no open request."""
 
