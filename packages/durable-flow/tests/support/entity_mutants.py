@@ -147,7 +147,11 @@ async def _(real, letter, client, **_):
     return await real(letter, client, is_new=True)
 
 
-@breaks("RUN-ENTITY-ONCE", f"{ENTITIES}._address:open_letter", "each message has a new request")
+@breaks(
+    "RUN-ENTITY-ONCE",
+    "durable_flow._history.entities:open_letter",
+    "each message has a new request",
+)
 def _(real, sent):
     return None, real(sent)[1]
 

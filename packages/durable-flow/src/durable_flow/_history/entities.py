@@ -174,6 +174,17 @@ class Line:
         return next((count for count in counts if calls_key(ticket, count) in self._records), 0)
 
 
+def open_letter(sent: object) -> tuple[str | None, Message]:
+    """Returns the `once` and the message of what a line has got.
+
+    `durable send` and `durable_core.send` know nothing of entities, and send a bare message.
+    """
+    members = cast("Mapping[str, object]", sent)  # if the next line agrees
+    if not isinstance(sent, dict) or ONCE not in members:
+        return None, {"value": sent}
+    return str(members[ONCE]), cast("Message", members["message"])  # from `Letter.post`
+
+
 def calls_key(ticket: str, count: int) -> str:
     """Returns the key which says that so many of a request's calls of `then` have been made."""
     return f"{CALLS_MADE}{ticket}:{count}"

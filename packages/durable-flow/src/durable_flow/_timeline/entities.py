@@ -20,7 +20,6 @@ from durable_core.history import History
 from durable_core.history.messages import message_in
 from durable_flow._history.entities import (
     IDLE,
-    ONCE,
     Call,
     Ending,
     Line,
@@ -29,6 +28,7 @@ from durable_flow._history.entities import (
     RequestInput,
     due_at,
     has_failed_before_work,
+    open_letter,
     pending_timers,
 )
 
@@ -181,19 +181,10 @@ def _timed(at: datetime, message: Message, once: str = "") -> TimedMessage:
 
 
 def _waiting(entry: Written) -> TimedMessage:
-    once, message = _open(message_in(entry.value))
-    return _timed(entry.at, message, once)
+    once, message = open_letter(message_in(entry.value))
+    return _timed(entry.at, message, once or "")
 
 
 def _then_call(call: Call) -> ThenCall:
-    value = _open(call["value"])[1]["value"] if call["kind"] == "send" else call["value"]
+    value = open_letter(call["value"])[1]["value"] if call["kind"] == "send" else call["value"]
     return ThenCall(call["kind"], call["id"], value)
-
-
-def _open(sent: object) -> tuple[str, Message]:
-    """Returns the `once` and the message. `durable send` sends a bare one."""
-    bare = Message(value=sent)
-    if not isinstance(sent, dict) or ONCE not in sent:
-        return "", bare
-    members = cast("Mapping[str, object]", sent)
-    return str(members[ONCE]), cast("Message", members["message"])  # from `Letter.post`

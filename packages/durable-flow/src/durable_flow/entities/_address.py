@@ -1,6 +1,5 @@
 """`Address`: the ids of an entity's keys and requests, and how a message gets to a key."""
 
-from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import cast
 
@@ -83,14 +82,3 @@ class Address:
         name, text, once = self.request(key, once).split("/", 2)
         line = f"{name}/{text}"
         return Letter(line, once, self.messages.wrap(line, message), self.queue)
-
-
-def open_letter(sent: object) -> tuple[str | None, Message]:
-    """Returns the `once` and the message of what a line has got.
-
-    `durable send` and `durable_core.send` know nothing of entities, and send a bare message.
-    """
-    members = cast("Mapping[str, object]", sent)  # if the next line agrees
-    if not isinstance(sent, dict) or ONCE not in members:
-        return None, {"value": sent}
-    return str(members[ONCE]), cast("Message", members["message"])  # from `Letter.post`

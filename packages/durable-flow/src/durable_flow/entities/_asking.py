@@ -34,7 +34,7 @@ _POLL = 0.25  # seconds between two looks at what no store announces either
 _FIRST_POLL = 0.002
 _SLOWEST = 30.0  # seconds between two looks, which grow with the time that a call has waited
 _LEAST_FOR_POST = 5.0  # seconds, so that a short timeout still delivers the message
-_NOBODY = f"{keys.REPLY}nobody"  # to watch this id is to sleep by the store's clock
+NOBODY = f"{keys.REPLY}nobody"  # to watch this id is to sleep by the store's clock
 
 
 class Asking:
@@ -140,7 +140,7 @@ class Asking:
         request = self._letter.request
         if has_started and isinstance(await self._store.result(request), Failed):
             advice = f"has failed: retry it, or see `durable show {request}`"
-            await self._store.watch(_NOBODY, self._at_most(_POLL, advice))
+            await self._store.watch(NOBODY, self._at_most(_POLL, advice))
         else:
             await self._store.watch(request, self._at_most(_RECHECK, "has not finished"))
 
@@ -157,7 +157,7 @@ class Asking:
                 await sleep(pause)
                 pause *= 2
             elif await self._is_last_turn(report):
-                await self._store.watch(_NOBODY, wait)
+                await self._store.watch(NOBODY, wait)
             else:
                 return
 

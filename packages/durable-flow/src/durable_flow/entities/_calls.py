@@ -14,8 +14,8 @@ from durable_core.contract import Client
 from durable_core.errors import Misconfigured, shortened
 from durable_core.history.starts import StartOptions
 from durable_flow._carry import starts_carry
-from durable_flow._history.entities import ONCE, Call
-from durable_flow.entities._address import Address, Letter, open_letter
+from durable_flow._history.entities import ONCE, Call, open_letter
+from durable_flow.entities._address import Address, Letter
 from durable_flow.entities._errors import BadKey
 from durable_flow.jobs._decorator import NO_RETRY
 from durable_flow.jobs._enqueuing import KeyKind, Request

@@ -60,9 +60,9 @@ from durable_flow._history.entities import (
     Turn,
     calls_key,
     due_at,
+    open_letter,
     pending_timers,
 )
-from durable_flow.entities._address import open_letter
 from durable_flow.entities._arrivals import Arrivals
 from durable_flow.entities._calls import make_call
 from durable_flow.entities._messages import Messages, digest

@@ -2,8 +2,7 @@
 
 from durable_core._flow.engine import Records
 from durable_core.history.messages import message_in
-from durable_flow._history.entities import Line
-from durable_flow.entities._address import open_letter
+from durable_flow._history.entities import Line, open_letter
 from durable_flow.entities._declaration import Declaration
 
 
