@@ -34,6 +34,12 @@ async def test_a_filter_without_a_name_deletes_no_key_and_no_unfinished_request(
     assert await ids(desk) == ["account/7", "account/7/bad", "account/8"]
 
 
+async def test_a_command_for_a_waiting_message_says_that_it_has_no_request_yet(desk, bank):
+    await bank.deposit("first", 5)
+    said = await desk.cli("cancel", "account/7/first", "--yes")
+    assert "A message for the entity account/7 has no request until its turn" in said
+
+
 async def test_a_filter_with_the_name_deletes_keys_with_their_requests(desk, bank):
     await bank.hold_up("before")
     said = await desk.cli("delete", "--name", "account", "--yes")

@@ -303,6 +303,29 @@ async def test_a_receiver_that_refuses_holds_up_the_key_and_the_reply_until_it_a
     assert bank.mailed.count(-10) == 1
 
 
+async def test_a_key_that_owes_a_refused_call_is_deleted_only_after_that_call():
+    """RUN-ENTITY-DELETE"""
+    bank = Bank({1: "step"})
+
+    @entity
+    async def payer(run: Run, cents: int, paid: list[int]) -> None:
+        current_request(run).then(bank.account, 1, cents)
+
+    bank.functions.append(payer)
+    await bank.handle(1, 2, 3)
+    set_limits(bank.store, SizeLimits(messages=2))
+    await payer.send(bank.store, 1, 10, once="first")
+    await bank.work()
+    with pytest.raises(Misconfigured, match="owes a call to 'account/1'"):
+        await payer.delete(bank.store, 1)
+
+    set_limits(bank.store, SizeLimits())
+    await payer.delete(bank.store, 1)
+    bank.faults.clear()
+    await bank.work(after=HOUR)
+    assert (await bank.ids("payer/"), await bank.balance()) == ([], 16)
+
+
 async def test_all_targets_get_the_context_of_the_request(office):
     """RUN-ENTITY-CONTEXT"""
     with carrying(lambda: {"tenant": "acme"}):

@@ -13,7 +13,7 @@ from durable_core._flow import end_request, line_deleters, load_at_least
 from durable_core._flow.history import report_address, role_of
 from durable_core.backend import sizes
 from durable_core.contract import Catalog, Durable, offers
-from durable_core.errors import Misconfigured
+from durable_core.errors import DurableError, Misconfigured
 from durable_flow._history.entities import Line
 from durable_flow.entities._calls import make_call
 
@@ -57,7 +57,13 @@ async def _settle(store: Durable[Never], line_id: str) -> None:
     if line.report is not None:
         with sizes.copying():
             for call in line.report.get("then", [])[line.calls_made() :]:
-                await make_call(store, call, line.report.get("context", {}))
+                try:
+                    await make_call(store, call, line.report.get("context", {}))
+                except DurableError as refused:
+                    raise Misconfigured(
+                        f"the entity {line_id!r} is not deleted yet, because it owes a call to "
+                        f"{call['id']!r}. Mend that, and delete it again: {refused}"
+                    ) from refused
 
 
 async def delete_requests(store: Durable[Never], line: str, before: datetime | None = None) -> int:
