@@ -55,11 +55,10 @@ def skipped_ending(reason: str) -> dict[str, object]:
 
 def is_skipped(records: History) -> bool:
     """Returns whether a request has such an ending."""
-    match records.get(ENDING):
-        case {"report": {"skipped": _}}:
-            return True
-        case _:
-            return False
+    if ENDING not in records:
+        return False
+    ending = cast("Mapping[str, Mapping[str, object]]", records[ENDING])  # as under `ENDING`
+    return "skipped" in ending["report"]
 
 
 def ignores_cancel(records: History) -> bool:
