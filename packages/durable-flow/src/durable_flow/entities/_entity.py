@@ -24,8 +24,8 @@ from durable_flow.entities._asking import Asking
 from durable_flow.entities._declaration import Declaration
 from durable_flow.entities._deleting import delete_key
 from durable_flow.entities._errors import NoSuchMethod
+from durable_flow.entities._fitting import check_line
 from durable_flow.entities._line import run_line
-from durable_flow.entities._replay import check_line
 from durable_flow.entities._request import Request
 from durable_flow.entities._timers import TimersOf
 from durable_flow.workflows import ASK_TIMEOUT, Key
