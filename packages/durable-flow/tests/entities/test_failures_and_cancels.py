@@ -174,10 +174,11 @@ async def test_giving_up_skips_a_request(place, options, name, after_plain_cance
     assert "has changed nothing" not in caplog.text
 
 
-async def test_giving_up_a_step_that_has_its_result_skips_nothing():
+@pytest.mark.parametrize("name", ["book", "boko"], ids=["has its result", "misspelt"])
+async def test_giving_up_a_step_that_is_not_open_skips_nothing(name):
     """RUN-ENTITY-CANCEL"""
     bank = await held_up("after")
-    await cancel(bank.store, REQUEST, give_up="book")
+    await cancel(bank.store, REQUEST, give_up=name)
     await bank.work()
     assert await bank.ids(state="failed") == [REQUEST]
 

@@ -14,7 +14,6 @@ from durable_core import keys
 from durable_core._values.plain_form import is_dict
 from durable_core.history._cancellation import cancelled_outcome, given_up
 from durable_core.history._records import History
-from durable_core.history._results import has_result
 
 T = TypeVar("T")
 Role: TypeAlias = Literal["line", "request"]
@@ -66,8 +65,17 @@ def ignores_cancel(records: History) -> bool:
     role = role_of(records)
     if role != "request":
         return role == "line"
-    is_given_up = not all(has_result(records, name) for name in given_up(records))
+    is_given_up = any(can_give_up(records, name) for name in given_up(records))
     return keys.CANCELLED not in records and not is_given_up
+
+
+def can_give_up(request: History, name: str) -> bool:
+    """Returns whether a name is that of the whole request, or of a call that is still open.
+
+    The keys of the markers of a call end with its name. A misspelt name must not skip a request.
+    """
+    has_begun = any(key.endswith(f":{name}") for key in request if keys.is_reserved(key))
+    return name == WHOLE_REQUEST or (has_begun and name not in request)
 
 
 def with_cancel_ignored(records: Mapping[str, T]) -> dict[str, T]:

@@ -33,8 +33,10 @@ DUE = "life:entity:due:"
 
 FIRST_STATE = "life:entity:state"
 """In a request: the state to begin with, if the defaults of its class vary."""
+CALLED = "life:entity:called:"
+"""In a request, followed by a name: a failed pass has made this call, which left no record."""
 BEFORE_WORK = "life:entity:before-work:"
-"""In a request, followed by a token: whether that pass has failed before any step."""
+"""In a request, followed by a number: whether the last pass has failed before any step."""
 
 
 class Message(TypedDict):
@@ -204,7 +206,7 @@ def pending_timers(saved: Saved | None) -> list[Timer]:
 def has_begun_work(request: History) -> bool:
     """Returns whether the records of a request show a step or a child."""
     return any(
-        call_at_work(key) is not None or key.startswith(keys.STARTING)
+        call_at_work(key) is not None or key.startswith((keys.STARTING, CALLED))
         if keys.is_reserved(key)
         else key != keys.INPUT
         for key in request

@@ -10,9 +10,7 @@ and costs more. `durable_flow._history.entities` has the stored forms.
 
 # A package comes before its modules, or two threads that import them can deadlock.
 from durable_flow import jobs as _jobs_package  # noqa: F401  # pyright: ignore[reportUnusedImport]
-from durable_flow.entities._asking import NOBODY as NOBODY
 from durable_flow.entities._current import CurrentRequest, current_request
-from durable_flow.entities._entity import AnyEntity as AnyEntity
 from durable_flow.entities._entity import Entity, EntityDecorator, entity
 from durable_flow.entities._errors import OnceReused, Refused
 

@@ -261,8 +261,9 @@ class Entity(Generic[Message_contra, State_co, Reply_co]):
     async def delete(self, store: Durable[E], key: Key, /) -> int:
         """Erases a key immediately: its state, timers, waiting messages, requests and `once` ids.
 
-        Jobs and workflows that the key has started with `then` go on. The deletion takes several
-        commits, so repeat a call that was interrupted.
+        Jobs and workflows that the key has started with `then` go on. They and the children of
+        its requests keep their own records, so delete them too if you have to erase data. The deletion
+        takes several commits, so repeat a call that was interrupted.
 
         Args:
             store: The store.

@@ -8,7 +8,8 @@
 [RUN-ENTITY-FAILURE] Steps retry forever by default. Any other failure holds up the key until the
     request is retried or skipped, and senders are not refused meanwhile.
 [RUN-ENTITY-CANCEL] A plain `cancel` skips a request only if it has failed before any step. With
-    `give_up`, any request is cancelled as a workflow is. A line ignores `cancel`.
+    `give_up` of an open call or of "durable:request", it is cancelled as a workflow is. A line
+    ignores `cancel`.
 [RUN-ENTITY-CONTEXT] A request has the context of its own sender, and passes it to its calls of
     `then`. A timer has the context of the request that first listed it.
 """
@@ -20,12 +21,13 @@ from typing import Never, cast
 
 from durable_core import Again, Cancelled, GiveUp, Run, keys
 from durable_core._flow.engine import Records, calls_of, final_member, never_cache, records_of
-from durable_core._flow.history import IGNORED_CANCEL
+from durable_core._flow.history import IGNORED_CANCEL, can_give_up
 from durable_core.errors import Misconfigured
 from durable_core.events import log
 from durable_core.parsing import as_declared
 from durable_flow._history.entities import (
     BEFORE_WORK,
+    CALLED,
     WHOLE_REQUEST,
     Message,
     Report,
@@ -67,15 +69,24 @@ class Request:
             if not self._has_begun_work():
                 self._skip_if_cancelled()
                 await self._note_before_work(has_failed=True)
-            elif IGNORED_CANCEL in records:
-                log.warning(
-                    "%s: is not skipped, because its state would not show what a step has done. "
-                    "To accept that, cancel it with --give-up %s",
-                    records.workflow,
-                    WHOLE_REQUEST,
-                )
+            else:
+                await self._prepare_giving_up()
             raise
         return outcome
+
+    async def _prepare_giving_up(self) -> None:
+        """Lets an operator name a step that has raised, although it has no record of that."""
+        records = self._records
+        for name in [name for name in calls_of(self._run) if name not in records]:
+            if not can_give_up(records, name):
+                await records.note(CALLED + name, None)
+        if IGNORED_CANCEL in records:
+            log.warning(
+                "%s: is not skipped, because its state would not show what a step has done. To "
+                "accept that, cancel it with --give-up %s",
+                records.workflow,
+                WHOLE_REQUEST,
+            )
 
     def _skip_if_cancelled(self) -> None:
         if IGNORED_CANCEL in self._records:

@@ -10,7 +10,7 @@ from durable_console._service.recovery.members import Member
 from durable_console._service.recovery.offers import Action, Recovery
 from durable_console._service.recovery.retries import safe_retry
 from durable_console._service.text.formatting import count
-from durable_core._flow.history import ENDING, command_line, has_result
+from durable_core._flow.history import ENDING, can_give_up, command_line
 from durable_flow._history.entities import WHOLE_REQUEST, has_begun_work, has_failed_before_work
 from durable_flow._timeline.entities import LineSeen, RequestSeen
 from durable_flow._timeline.waits import running_steps
@@ -26,7 +26,7 @@ async def step_to_give_up(families: Families, request: Member) -> str:
     steps = [step.name for step in running_steps(request.listed)]
     if request.listed.state in ("failed", "retrying"):
         steps = [await families.failed_step(request)]
-    open_steps = (step for step in steps if step and not has_result(request.records, step))
+    open_steps = (step for step in steps if step and can_give_up(request.records, step))
     return next(open_steps, WHOLE_REQUEST)
 
 
@@ -36,7 +36,7 @@ def is_skipped_by_cancel(request: Member, give_up: str) -> bool:
         return False
     if request.is_cancelled or has_failed_before_work(request.records):
         return True
-    return bool(give_up) and not has_result(request.records, give_up)
+    return bool(give_up) and can_give_up(request.records, give_up)
 
 
 def _skip_command(request: Member, step: str) -> str:
