@@ -135,7 +135,7 @@ async def test_send_gives_a_key_a_bare_message(desk, bank):
 async def test_wake_finds_no_lost_child_of_a_key(desk, bank):
     await bank.hold_up("before")
     await bank.work(2 * HOUR)
-    assert (await desk.cli("wake", "account/7")).startswith("it gets a pass")
+    assert (await desk.cli("wake", "account/7")).startswith("it will run")
     assert await desk.verdicts("parent") == []
 
 
