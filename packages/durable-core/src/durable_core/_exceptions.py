@@ -158,7 +158,11 @@ class Cancelled(_AtKey):
 
 
 class DurableError(Exception):
-    """The base class of errors in the workflow's data, code or configuration."""
+    """The base class of errors in the workflow's data, code or configuration.
+
+    For example, `StepFailed`, `NotAsked` and `Misconfigured` derive from it. `Cancelled` and
+    `Suspended` do not, because they are `BaseException`s.
+    """
 
 
 class Unread(WithAttributes, DurableError):
@@ -182,8 +186,8 @@ class NotAsked(WithAttributes, DurableError):
         key: The name of the wait that you answered, or `None` for a message.
         state: The state of the workflow, or `None` if the workflow is unknown.
         waiting: The names under which the workflow does wait for values.
-        wanted: If your value had another type, the required type, as in `Wait.type`.
-        given: In that case, your value.
+        wanted: If your value had another type, the required type as text.
+        given: In that case, your value as text.
         problem: Which fields or formats are wrong.
     """
 
@@ -228,7 +232,7 @@ class NotAsked(WithAttributes, DurableError):
 
 
 class NoReply(WithAttributes, DurableError):
-    """`ask` raises this if the workflow ended or returned `Again` without replying.
+    """`ask` raises this if the workflow ended, returned `Again` or was deleted without replying.
 
     Attributes:
         workflow: The id of the workflow.
@@ -322,16 +326,23 @@ class NotEncodable(WithAttributes, DurableError):
 
 
 class TooLarge(NotEncodable):
-    """A value, a `run.each`, a history or an inbox exceeds its size limit. Nothing was written.
+    """A value or a collection exceeds a size limit. Nothing was written.
 
-    `durable_core.SizeLimits` has the limits.
+    You can set some limits with `durable_core.SizeLimits`: the size of a value, the items of a
+    `run.each` or `run.children`, the records of a history, and the unread messages of an inbox.
+    Others do not come from there: what the store's server can hold, 256,000 bytes for the details
+    of a failure, and 4,096 bytes for the context of `carrying` or `carry=`.
+
+    This is a kind of `NotEncodable`. Keep large data elsewhere, and store a reference to it.
     """
 
     # Clauses: [RUN-SIZE]
 
 
 class NotParsed(_AtKey, DurableError):
-    """A stored value does not have the expected type: the codec or the parser has refused it.
+    """A stored value does not have the type that your code asks for, or cannot be decoded.
+
+    For example, you have changed the return type of a step that a workflow has already recorded.
 
     Attributes:
         stored: A short rendering of the value. The message leaves it out, because the message goes

@@ -42,7 +42,9 @@ class CurrentStep:
 def current_step() -> CurrentStep | None:
     """Returns the running step's workflow, name, attempt and context, as a `CurrentStep`.
 
-    You can call it in a step function, in that function's threads, and in a step context.
+    You can call it in a step function, in that function's threads, and in a context manager that
+    `step_context` puts around the step. The context is the dict that the workflow's starter has
+    sent along with `carry=` or `carrying`.
 
     Returns:
         The step, or `None` outside a step, which includes the workflow function.
@@ -70,7 +72,7 @@ def carrying(carry: Callable[[], Mapping[str, object] | None], /) -> AbstractCon
     The context applies to `start`, `start_many`, `delay`, `adelay`, and to `send` and `ask` with
     `start=`, on any store or client. The context replaces a client's own `carry` and, inside a
     step, the context that would be inherited. The calls raise `NotEncodable` for a context that is
-    not JSON, and `TooLarge` for a context above the limit, before writing anything.
+    not JSON, and `TooLarge` for a context above 4,096 bytes, before writing anything.
 
     Args:
         carry: A function that returns a dict or `None`. It is called at each of these calls.

@@ -33,18 +33,18 @@ def current_store() -> _StoreOrClient:
 
     A step may run again, so give each signal and message `once=`, and each start a fixed key. Every
     call is a separate commit, also in a transactional step. A start goes to the worker's queue
-    unless the start has `queue=`, and inherits the step's context. If that context is empty, the
-    start calls the `carry` of the job's client, or Django's `CARRY`.
+    unless the start has `queue=`, and inherits `current_step().context`. If that dict is empty, the
+    start gets one from the `carry=` of the job's client, or from Django's setting `CARRY`.
 
-    In eager mode there is no worker, and the result is the store of the job's client.
+    In a test with `eager` there is no worker, and the result is the store of the job's client.
 
     Returns:
         A `Store` in async code, and a `BlockingClient` on that store in a plain function. Do not
         close the store, or keep the store beyond the step.
 
     Raises:
-        Misconfigured: The caller is not a step or a job, or the workflow is run with only a
-            checkpointer instead of a whole store.
+        Misconfigured: The caller is not a step or a job, or you run the workflow with `resume` and
+            have not given that the store.
 
     Example:
         ```python

@@ -27,6 +27,9 @@ class Again(Value, Generic[T_co]):
     to load them all. So if thousands of messages can pile up, read them in batches, as with
     `limit=100`.
 
+    Attributes:
+        value: The input of the next iteration.
+
     Example:
         ```python
         async def count(run: Run) -> Again[int]:

@@ -41,7 +41,8 @@ async def last_told(
             entry matches, the whole stream is read.
 
     Returns:
-        The entry, or `None` if the workflow has published none or is unknown.
+        The entry, which is a `Published` with the `value`, its `number` in the stream, the time
+        `at` and the `step`. `None` if the workflow has published none or is unknown.
 
     Raises:
         NotParsed: `parse` refuses the value.

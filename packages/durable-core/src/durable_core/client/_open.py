@@ -21,8 +21,8 @@ ENTRY_POINTS = urls.ENTRY_POINTS
 class Store(Durable, Catalog, Protocol):
     """A store that was opened by URL, as `open` and `serve` yield it. It keeps your workflows.
 
-    Give it to calls such as `order.start(store, 42)`, or to a `Worker`. It also has a catalog, with
-    methods that list and count workflows.
+    Give it to calls such as `order.start(store, 42)`, or to a `Worker`. It also has methods that
+    list and count workflows, such as `workflows` and `counts`.
     """
 
 
@@ -32,8 +32,10 @@ def open(url: urls.StoreUrl, /, **options: object) -> AbstractAsyncContextManage
     Args:
         url: For example `sqlite:///shop.db`, `postgresql://…` or `redis://…`, or the path of an
             SQLite file. `durable_core.backend.urls.normalize` lists the spellings.
-        **options: `queue`, `lease`, `codec`, `limits` (a `SizeLimits`), and the store's own
-            options.
+        **options: `queue` is the queue to which starts go and which a worker serves. `lease` is how
+            long a worker that has died keeps its workflows, a minute by default. `codec` encodes
+            the values, by default as JSON. `limits` is a `SizeLimits`. Each store has further
+            options of its own.
 
     Returns:
         A context manager that yields the store, and closes the store afterwards.

@@ -62,8 +62,8 @@ class CurrentRequest:
     def then(self, target: object, /, *args: object, **kwargs: object) -> None:
         """Enqueues a job, starts a workflow or sends to an entity, once the state is saved.
 
-        The call is made exactly once if the entity's function returns, and otherwise never. The
-        entity does not wait for the job or the workflow. The arguments are checked and copied now.
+        That happens exactly once if the entity's function returns, and otherwise never. The entity
+        does not wait for the job or the workflow. The arguments are checked and copied now.
 
         Args:
             target: A job with `retry=`, a workflow or an entity.
@@ -129,10 +129,10 @@ requests: WeakKeyDictionary[Run[Never], CurrentRequest] = WeakKeyDictionary()
 
 
 def current_request(run: Run[Never] | BlockingRun[Never], /) -> CurrentRequest:
-    """Returns the request that an entity's function is handling.
+    """Returns a `CurrentRequest` for the message or timer that an entity's function is handling.
 
-    Use it for the key and the time of the message, to act on a change with `then`, and to end the
-    entity.
+    It has the entity's `key` and the message's `arrived_at`. Its `then` enqueues work once the
+    state is saved, and its `end_entity` drops the state.
 
     Args:
         run: The first argument of the entity's function.

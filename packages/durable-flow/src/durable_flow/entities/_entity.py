@@ -56,6 +56,9 @@ _INSTEAD_OF = {
 class Entity(Generic[Message_contra, State_co, Reply_co]):
     """A function decorated by `@entity`. Use it to send messages to its keys, and to read them.
 
+    An entity keeps a state for each key, such as each customer, and handles the messages for one
+    key one at a time, in order. The handling of one message is called a request.
+
     Give it to a worker like a workflow. In synchronous code, pass it to a `BlockingClient`.
 
     Example:
@@ -142,16 +145,17 @@ class Entity(Generic[Message_contra, State_co, Reply_co]):
 
     @property
     def workflow_name(self) -> str:
-        """The name of the entity, with which the ids of its keys and requests begin."""
+        """The name with which the entity's ids begin, such as "account" in "account/7"."""
         return self.__name__
 
     def id(self, key: Key, /, once: Key | None = None) -> str:
         """Returns the id of a key, as the CLI and the console show it, such as `account/7`.
 
         Args:
-            key: The key.
-            once: The `once=` of a message. With it, this returns the id of that message's request,
-                which exists once the message has had its turn. Use it to retry or skip the request.
+            key: The key, such as the id of a customer.
+            once: The `once=` of a message. With it, you get the id of the request, which is the
+                workflow that handles this one message. It exists once the entity has come to the
+                message. Use its id to retry or skip the request.
 
         Raises:
             TypeError: The key is not an int, a str or a UUID.
@@ -173,11 +177,13 @@ class Entity(Generic[Message_contra, State_co, Reply_co]):
             store: A store, or a client from `joined` to send in your own transaction.
             key: The key, such as the id of a customer.
             message: The second argument of the entity's function.
-            once: The id of the event or the click that the message stands for. A later message
-                for this key with the same id is ignored, until retention deletes the request.
+            once: The id of the event or the click that the message stands for. A later message for
+                this key with the same id is ignored, until the store's retention deletes the record
+                of the first.
 
         Raises:
-            Misconfigured: The message does not fit the annotation, or the store is a split store.
+            Misconfigured: The message does not fit the annotation, or the store is a split store
+                (`durable-split`).
             ValueError: The key is empty, or the key or `once` is too long.
             TooLarge: The message or the backlog exceeds a size limit.
 
@@ -204,8 +210,12 @@ class Entity(Generic[Message_contra, State_co, Reply_co]):
             store: The store.
             key: The key, such as the id of a customer.
             message: The second argument of the entity's function.
-            once: The id of the event or the click, as for `send`. A repeat gets the first reply.
-            timeout: How long to wait for the reply.
+            once: The id of the event or the click that the message stands for. A repeat with the
+                same id is not handled again, and gets the first reply.
+            timeout: How long to wait for the reply, 30 seconds by default.
+
+        Returns:
+            What the entity's function has returned for this message.
 
         Raises:
             Refused: The function has raised `GiveUp`, or an operator has skipped the request.
@@ -213,8 +223,8 @@ class Entity(Generic[Message_contra, State_co, Reply_co]):
             TimeoutError: No reply came in time. The message will still be handled, so repeat the
                 call to get the reply.
             NoReply: Somebody has deleted the key or the request during the wait.
-            Misconfigured: As for `send`. Or a step of this very key has called `ask`, and would
-                wait for itself.
+            Misconfigured: The message does not fit the annotation, or the store is a split store.
+                Or a step of this very key has called `ask`, and would wait for itself.
 
         Example:
             ```python
@@ -230,10 +240,11 @@ class Entity(Generic[Message_contra, State_co, Reply_co]):
         return cast("Reply_co", parsed(letter.request, keys.OUTCOME, declaration.reply_type, reply))
 
     async def state(self, store: Durable[E], key: Key, /) -> State_co:
-        """Returns a copy of a key's state after its last finished request.
+        """Returns a copy of a key's state, as it was after the last message that was handled.
 
         This does not wait for a worker, so messages may still be waiting. Use it to show a page,
-        and make decisions in the entity. A key that is unknown or has ended has a new state.
+        and make decisions in the entity. A key that is unknown or has ended has a new state, with
+        the defaults.
 
         Args:
             store: The store.
@@ -259,11 +270,12 @@ class Entity(Generic[Message_contra, State_co, Reply_co]):
         return cast("State_co", states.read(line, saved and saved["state"]))
 
     async def delete(self, store: Durable[E], key: Key, /) -> int:
-        """Erases a key immediately: its state, timers, waiting messages, requests and `once` ids.
+        """Erases a key immediately: its state, its timers, and its waiting and handled messages.
 
-        Jobs and workflows that the key has started with `then` go on. They and the children of
-        its requests keep their own records, so delete them too if you have to erase data. The deletion
-        takes several commits, so repeat a call that was interrupted.
+        The key's `once` ids are forgotten too. Jobs and workflows that the key has started with
+        `then` go on. They and the children of its requests keep their own records, so delete them
+        too if you have to erase data. The deletion takes several commits, so repeat a call that was
+        interrupted.
 
         Args:
             store: The store.
@@ -416,4 +428,17 @@ class EntityDecorator:
 
 
 entity: EntityDecorator = EntityDecorator()
-"""Declares an entity: `@entity`, or with options, as in `@entity(timers=Auction.timers)`."""
+"""Declares an entity: `@entity`, or with options, as in `@entity(timers=Auction.timers)`.
+
+An entity is a function that handles the messages for each key in order, and once each. It takes the
+run, the message, and optionally the key's state, which it changes in place. Different keys run in
+parallel. `EntityDecorator.__call__` describes the options.
+
+Example:
+    ```python
+    @entity
+    async def basket(run: Run, item: str, items: list[str]) -> int:
+        items.append(item)
+        return len(items)
+    ```
+"""

@@ -5,10 +5,12 @@ from durable_core.errors import DurableError, Misconfigured
 
 
 class Refused(WithAttributes, DurableError):
-    """`ask` raises this if the entity's state is unchanged because the message was not accepted.
+    """An entity's `ask` raises this if the message was not accepted, so the state is unchanged.
+
+    Either the entity's function has raised `GiveUp`, or an operator has skipped the message.
 
     Attributes:
-        workflow: The id of the request.
+        workflow: The id of the request, which is the workflow that has handled this message.
         reason: The text of the entity's `GiveUp`, or the reason for the cancellation.
         cancelled: Whether an operator has skipped the request. Some of its steps may have run.
     """
@@ -23,12 +25,12 @@ class Refused(WithAttributes, DurableError):
 
 
 class OnceReused(WithAttributes, DurableError):
-    """`ask` raises this if its `once=` already belongs to a different message.
+    """An entity's `ask` raises this if its `once=` already belongs to a different message.
 
-    The first message counts, and this one is ignored.
+    The first message counts, and this one is ignored. Give each message its own `once=`.
 
     Attributes:
-        workflow: The id of the first message's request.
+        workflow: The id of the request, which is the workflow that handles the first message.
     """
 
     workflow: str

@@ -52,11 +52,13 @@ class RunInfo(Generic[Input_co, Result_co]):
     Attributes:
         id: The id of the workflow.
         key: The part of the id after the name.
-        status: How the run has ended, or "open". A cancelled run is "open" during its cleanup, and
-            has "succeeded" if it catches the cancellation and returns. Only its own `deadline=`
-            makes it "timed_out". The `timeout=` of a step or a job makes it "failed".
+        status: "succeeded", "failed", "cancelled" or "timed_out", or "open" if the run has not
+            ended. A cancelled run is "open" during its cleanup, and has "succeeded" if it catches
+            the cancellation and returns. Only its own `deadline=` makes it "timed_out". The
+            `timeout=` of a step or a job makes it "failed".
         started: When the run was started. `Again` may renew this time.
-        ended: When the run ended, or `None`. A split store does not have the time of a failure.
+        ended: When the run ended, or `None`. A split store (`durable-split`) does not have the time
+            of a failure.
         reason: Why the run has failed or was cancelled, or the last failure of an open run.
         tags: The tags.
         parent: The id of the workflow that has started the run as a child, or `None`.
@@ -79,7 +81,7 @@ class RunInfo(Generic[Input_co, Result_co]):
         """The input as its declared type. For a job, the arguments by name.
 
         Raises:
-            Misconfigured: The run is from a list without `values=True`.
+            Misconfigured: The run came from `runs` without `values=True`.
             NotParsed: The stored input does not fit the type.
         """
         return cast("Input_co", self._values_for("input").input)  # as the workflow is typed
@@ -89,7 +91,7 @@ class RunInfo(Generic[Input_co, Result_co]):
         """The result as its declared type, or `None` unless the run has succeeded.
 
         Raises:
-            Misconfigured: The run is from a list without `values=True`.
+            Misconfigured: The run came from `runs` without `values=True`.
             NotParsed: The stored result does not fit the type.
             NotEncodable: The return value of a job could not be stored.
         """
