@@ -108,7 +108,7 @@ async def test_a_reply_that_looks_like_a_refusal_is_a_reply():
 
 
 @pytest.mark.parametrize(
-    ("has_worker", "advice"), [(False, "has not finished"), (True, "has failed: retry it")]
+    ("has_worker", "advice"), [(False, "has not had its turn: see"), (True, "has failed: retry it")]
 )
 async def test_a_message_is_kept_after_a_timeout(has_worker, advice):
     bank = Bank({5: "before"})

@@ -200,9 +200,11 @@ def _(real, saved):
 
 @breaks("RUN-ENTITY-TIMER", f"{TIMERS}._stable_pairs", "timers may read a clock")
 def _(_real, timers, records, state):
-    return list(timers._pairs(records, state))
+    from durable_flow.entities._messages import as_text
+
+    return {(at, as_text(one)): (at, one) for at, one in timers._pairs(records, state)}
 
 
 @breaks("RUN-ENTITY-TIMER", f"{TIMERS}.after_request", "a message renews a timer that has fired")
-def _(real, timers, records, state, earlier, ticket, fired):
-    return real(timers, records, state, earlier if fired else [], ticket, fired)
+def _(real, timers, records, state, given, fired):
+    return real(timers, records, state, given if fired else given | {"saved": None}, fired)

@@ -103,6 +103,7 @@ class Call(TypedDict):
     value: object
     options: dict[str, object]  # of the start
     job: NotRequired[list[object]]  # the rest of a job's call
+    is_to_itself: NotRequired[bool]
 
 
 class Report(TypedDict, total=False):

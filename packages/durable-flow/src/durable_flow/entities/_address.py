@@ -9,6 +9,7 @@ from durable_core._flow.history import LINE_NOTE
 from durable_core.contract import Client
 from durable_core.errors import Misconfigured, shortened
 from durable_core.history.messages import Envelope
+from durable_core.history.starts import StartOptions
 from durable_flow._history.entities import ONCE, Message, line_id
 from durable_flow.entities._messages import Messages, as_text, digest
 from durable_flow.workflows import Key
@@ -25,6 +26,7 @@ class Letter:
     once: str
     message: Message
     queue: str | None
+    is_to_itself: bool = False  # then no limit applies, since only the sender can make room
 
     @property
     def request(self) -> str:
@@ -40,8 +42,15 @@ class Letter:
         """
         inbox_id = None if is_new else digest(self.once) + digest(as_text(self.message))
         envelope = Envelope({ONCE: self.once, "message": self.message}, start=None)
+        options: StartOptions = {"queue": self.queue}
         entry = await deliver(
-            client, self.line, envelope, inbox_id, {"queue": self.queue}, LINE_NOTE
+            client,
+            self.line,
+            envelope,
+            inbox_id,
+            options,
+            LINE_NOTE,
+            needs_room=not self.is_to_itself,
         )
         return entry.key
 

@@ -142,7 +142,9 @@ class Asking:
             advice = f"has failed: retry it, or see `durable show {request}`"
             await self._store.watch(NOBODY, self._at_most(_POLL, advice))
         else:
-            await self._store.watch(request, self._at_most(_RECHECK, "has not finished"))
+            state = "has not finished" if has_started else "has not had its turn"
+            advice = f"{state}: see `durable show {self._letter.line}`"
+            await self._store.watch(request, self._at_most(_RECHECK, advice))
 
     async def _wait_for_calls(self, report: str, count: int) -> None:
         """Waits until the line has made the calls of `then`, which is usually a moment later."""

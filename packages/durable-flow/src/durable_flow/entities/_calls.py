@@ -83,7 +83,7 @@ def _describe_job(
             options[name] = time.total_seconds()
         elif isinstance(time, datetime):
             options[name] = time.isoformat()
-    rest: list[object] = [request.positional, request.needs_note, request.key_kind.name]
+    rest: list[object] = [request.positional, request.needs_note, request.key_kind.name, key]
     return Call(
         kind="enqueue", id=request.workflow, value=request.arguments, options=options, job=rest
     )
@@ -95,14 +95,19 @@ async def make_call(store: Client, call: Call, context: Mapping[str, object]) ->
     with starts_carry(lambda _workflow: context):
         if call["kind"] == "send":
             once, message = open_letter(call["value"])
-            await Letter(call["id"], str(once), message, options.get("queue")).post(store)
+            is_to_itself = call.get("is_to_itself", False)
+            await Letter(call["id"], str(once), message, options.get("queue"), is_to_itself).post(
+                store
+            )
         elif call["kind"] == "start":
             await client.start(store, call["id"], call["value"], **options)
         else:
-            positional, needs_note, kind = cast("tuple[list[str], bool, str]", call.get("job"))
+            positional, needs_note, kind, once = cast(
+                "tuple[list[str], bool, str, str]", call.get("job")
+            )
             arguments = cast("Mapping[str, object]", call["value"])  # from `_describe_job`
             request = Request(call["id"], arguments, positional, needs_note, KeyKind[kind], options)
-            await request.write(store)
+            await request.write(store, once)
 
 
 def _start_options(stored: Mapping[str, object]) -> StartOptions:

@@ -84,6 +84,8 @@ class CurrentRequest:
         """
         self._check_caller("then")
         call = describe_call(self._key_of_next_call(), self._queue, target, args, kwargs)
+        if call["id"] == line_of(self._records.workflow):
+            call["is_to_itself"] = True
         self._calls.append(cast("Call", self._records.as_stored("then", call)))
 
     def end_entity(self) -> None:

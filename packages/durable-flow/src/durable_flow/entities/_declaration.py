@@ -45,7 +45,7 @@ class Declaration:
         self.states: States | None = None
         if state:
             self.states = States(name, partial(annotation, state[0].name))
-        self.timers: Timers = Timers(name, timers, self.messages)
+        self.timers: Timers = Timers(name, timers, self.messages, self.states)
         self.address: Address = Address(name, queue, self.messages)
         self.caller: Caller = Caller(
             name, function, self._signature, None, cached=False, retry=retry

@@ -16,13 +16,13 @@ from durable_core._flow import load_at_least, refuse_real_store
 from durable_core._flow.engine import records_of
 from durable_core._flow.history import role_of
 from durable_core.contract import Client, Durable, E
-from durable_core.errors import Misconfigured, shortened
+from durable_core.errors import Misconfigured, NotParsed, shortened
 from durable_core.parsing import parsed
 from durable_flow._history.entities import Line
 from durable_flow.entities._address import Address, Letter
 from durable_flow.entities._asking import Asking
 from durable_flow.entities._declaration import Declaration
-from durable_flow.entities._deleting import delete_key
+from durable_flow.entities._deleting import delete_key, delete_requests
 from durable_flow.entities._errors import NoSuchMethod
 from durable_flow.entities._fitting import check_line
 from durable_flow.entities._line import run_line
@@ -237,7 +237,11 @@ class Entity(Generic[Message_contra, State_co, Reply_co]):
         declaration = self._declaration
         whole = cast("Durable[Never]", store)  # no transaction is used
         reply = await Asking(whole, letter, declaration.messages, timeout).reply()
-        return cast("Reply_co", parsed(letter.request, keys.OUTCOME, declaration.reply_type, reply))
+        try:
+            return cast("Reply_co", parsed(letter.request, "reply", declaration.reply_type, reply))
+        except NotParsed as refused:
+            refused.advice = "The message was handled all the same, and has changed the state"
+            raise
 
     async def state(self, store: Durable[E], key: Key, /) -> State_co:
         """Returns a copy of a key's state, as it was after the last message that was handled.
@@ -294,7 +298,11 @@ class Entity(Generic[Message_contra, State_co, Reply_co]):
         line = self.id(key)
         whole = cast("Durable[Never]", store)  # no transaction is used
         records = await load_at_least(store.checkpointer, line, [keys.INPUT, keys.STARTED])
-        if keys.INPUT in records and role_of(records) != "line":
+        if keys.INPUT not in records:  # it has ended, and its requests may be left
+            return await delete_requests(
+                whole, line, await store.scheduler.now() + timedelta.resolution
+            )
+        if role_of(records) != "line":
             return await client.delete(store, line)  # with its children
         return await delete_key(whole, line)
 

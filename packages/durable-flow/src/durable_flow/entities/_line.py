@@ -108,7 +108,10 @@ class LinePass:
                     continue
                 await self._follow_up(line, line.turn, line.report)
             if keys.DELETING in records:
-                log.warning("%s: is being deleted; if it stays, delete it again", records.workflow)
+                if records.last_entry in records.after(keys.DELETING):  # a message has come since
+                    log.warning(
+                        "%s: is being deleted; if it stays, delete it again", records.workflow
+                    )
                 return Wait("time", keys.DELETING, None)
             saved = line.saved()
             if self._is_full(line):

@@ -2,7 +2,8 @@
 
 [RUN-ENTITY-MESSAGE] A message that does not fit the annotation is refused before anything is
     written. A message of a class with fields is stored with the name of the class, so a union needs
-    no tags. A worker that lacks the class fails the attempt.
+    no tags, and another class with the same fields is refused. A worker that lacks the class
+    fails the attempt.
 """
 
 import hashlib
@@ -10,18 +11,21 @@ import io
 import json
 import pickle
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from dataclasses import is_dataclass
 from functools import cached_property
 from types import UnionType
-from typing import Never, Union, cast, get_args, get_origin
+from typing import Annotated, Never, Union, cast, get_args, get_origin
 
 from durable_core.codec import plain
 from durable_core.errors import Misconfigured, NotEncodable, NotParsed
+from durable_core.events import log
 from durable_core.parsing import as_declared, check_parser, parsed
 from durable_flow._history.entities import Message
 from durable_flow.entities._errors import UnknownToThisCode
+from durable_flow.entities._fields import lost_fields
 
-_FIELD_LISTS = ("model_fields", "__struct_fields__", "__attrs_attrs__")
+_FIELD_LISTS = ("model_fields", "__struct_fields__", "_fields")
 
 
 class Messages:
@@ -29,12 +33,15 @@ class Messages:
 
     def __init__(self, name: str, annotation: Callable[[], object]) -> None:
         self._name = name
+        self._logged: set[tuple[str, object]] = set()
         self._annotation = annotation  # read at first use: it may name a class further down
 
     def wrap(self, workflow: str, message: object) -> Message:
         """Returns the stored form of a message. Raises: `Misconfigured`."""
         kind = type(message).__name__
         is_named = self._kinds.get(kind) is type(message)
+        if not is_named and has_fields(type(message)):
+            self._check_class(workflow, type(message))
         declared = type(message) if is_named else self._unnamed
         value = as_declared(declared, message)
         try:
@@ -46,6 +53,34 @@ class Messages:
                 f"entity {workflow!r} does not take this message: {refused.reason}"
             ) from None
         return {"value": value, "kind": kind} if is_named else {"value": value}
+
+    def _check_class(self, workflow: str, kind: type) -> None:
+        """A parser goes by the fields, and would read `Withdraw(5)` as `Deposit(5)`."""
+        members = [get_origin(one) or one for one in _members_of(self._annotation(), bare=True)]
+        classes = [one for one in members if isinstance(one, type) and has_fields(one)]
+        # A module that was imported twice has two classes of one name.
+        is_declared = any(one.__name__ == kind.__name__ or issubclass(one, kind) for one in classes)
+        if classes and not is_declared and object not in members:
+            raise Misconfigured(
+                f"entity {workflow!r} does not take a message of class {kind.__name__}: add the "
+                f"class to the annotation, which has {', '.join(one.__name__ for one in classes)}"
+            )
+
+    def warn_of_lost_fields(self, message: Message, argument: object) -> None:
+        """Warns, once, of each field that the sender's class has had, and this one lacks."""
+        if "kind" not in message:
+            return
+        with suppress(NotEncodable):
+            understood = plain(as_declared(type(argument), argument))
+            for *_, name in lost_fields(message["value"], understood):
+                if (message["kind"], name) not in self._logged:
+                    self._logged.add((message["kind"], name))
+                    log.warning(
+                        "entity %r ignores the field %r of a message, which its class %s lacks",
+                        self._name,
+                        name,
+                        message["kind"],
+                    )
 
     def unwrap(self, workflow: str, message: Message) -> object:
         """Returns the argument that a stored message stands for."""
@@ -112,15 +147,18 @@ def digest(text: str) -> str:
 
 
 def has_fields(kind: type) -> bool:
-    """Returns whether a class is a dataclass, or a class of pydantic, msgspec or attrs."""
+    """Returns whether a class is a dataclass, a named tuple, or of pydantic or msgspec."""
     return any(hasattr(kind, name) for name in _FIELD_LISTS) or is_dataclass(kind)
 
 
-def _members_of(declared: object) -> list[object]:
+def _members_of(declared: object, *, bare: bool = False) -> list[object]:
+    """Returns the members of a union. `bare` also looks inside `Annotated`."""
     declared = getattr(declared, "__value__", declared)  # of `type Message = A | B`
+    if bare and get_origin(declared) is Annotated:
+        return _members_of(get_args(declared)[0], bare=True)
     if get_origin(declared) not in (Union, UnionType):
         return [declared]
-    return [member for part in get_args(declared) for member in _members_of(part)]
+    return [member for part in get_args(declared) for member in _members_of(part, bare=bare)]
 
 
 def _as_parser(annotation: object) -> Callable[[object], object]:

@@ -16,6 +16,7 @@
 
 # pyright: reportPrivateUsage=false
 
+from copy import deepcopy
 from datetime import datetime
 from typing import Never, cast
 
@@ -28,6 +29,7 @@ from durable_core.parsing import as_declared
 from durable_flow._history.entities import (
     BEFORE_WORK,
     CALLED,
+    FIRST_STATE,
     WHOLE_REQUEST,
     Message,
     Report,
@@ -52,9 +54,10 @@ class Request:
         self._records: Records = records_of(run)
         self._given = cast("RequestInput", self._records[keys.INPUT])  # from the line
         saved = self._given["saved"]
-        self._earlier_timers = [] if saved is None else saved["timers"]
         fired = self._given.get("timer")
-        self._timer = None if fired is None else _timer_with(fired, self._earlier_timers)
+        self._timer = (
+            None if fired is None or saved is None else _timer_with(fired, saved["timers"])
+        )
 
     async def run(self) -> object:
         """Returns the outcome, and leaves the report for the worker to send."""
@@ -107,9 +110,10 @@ class Request:
     async def _handle(self) -> tuple[object, Report]:
         declaration = self._declaration
         saved = self._given["saved"]
+        stored = None if saved is None else deepcopy(saved["state"])  # the function may change it
         state = None
         if declaration.states is not None:
-            state = await declaration.states.open(self._records, saved and saved["state"])
+            state = await declaration.states.open(self._records, stored)
         arrived_at = datetime.fromisoformat(self._given["at"])
         current = CurrentRequest(self._records, arrived_at, declaration.queue_of_calls)
         requests[self._run] = current
@@ -127,29 +131,38 @@ class Request:
     async def _call(self, state: OpenState | None) -> object:
         """Calls the function, and returns the stored form of its reply."""
         declaration = self._declaration
-        if (message := self._message(state)) is None:
+        if (message := self._message()) is None:
             return None
         args = [declaration.messages.unwrap(self._run.workflow, message)]
+        declaration.messages.warn_of_lost_fields(message, args[0])
         if state is not None:
             args.append(state.value)
         return await declaration.caller.run_pass(self._run, self._as_reply, args)
 
     def _as_reply(self, reply: object) -> object:
-        if isinstance(reply, Again):
+        if isinstance(reply, (Again, GiveUp)):
             raise Misconfigured(
-                f"entity {self._run.workflow!r} has returned Again: change the state in place, "
-                "and return a reply"
+                f"entity {self._run.workflow!r} has returned {type(reply).__name__}: change the "
+                "state in place and return a reply, or raise GiveUp"
             )
         return as_declared(self._declaration.reply_type, reply)
 
-    def _message(self, state: OpenState | None) -> Message | None:
+    def _message(self) -> Message | None:
         """Returns `None` for a timer that a deploy has dropped. [RUN-ENTITY-DEPLOY]"""
         timer = self._timer
-        if timer is None:
+        saved = self._given["saved"]
+        if timer is None or saved is None:
             return self._given.get("message")
-        timers = self._declaration.timers
-        is_listed = state is not None and timers.is_listed(self._records, state.value, timer)
-        return timer["message"] if is_listed or has_begun_work(self._records) else None
+        records = self._records
+        state = records.get(FIRST_STATE, saved["state"])
+        if has_begun_work(records) or self._declaration.timers.is_listed(records, state, timer):
+            return deepcopy(timer["message"])  # the function may change its argument
+        log.warning(
+            "%s: this code does not list the timer, so it does not fire. If a deploy is under way, "
+            "send the key a message afterwards",
+            records.workflow,
+        )
+        return None
 
     def _refusal_in(self, error: Exception) -> str | None:
         """Returns the reason if an exception refuses the message."""
@@ -178,9 +191,7 @@ class Request:
         declaration = self._declaration
         assert declaration.states is not None
         stored = declaration.states.close(self._records, state)
-        timers = declaration.timers.after_request(
-            self._records, state.value, self._earlier_timers, self._given["ticket"], self._timer
-        )
+        timers = declaration.timers.after_request(self._records, stored, self._given, self._timer)
         is_unused = stored == state.default and not timers
         return None if is_unused else Saved(state=stored, timers=timers)
 

@@ -2,17 +2,19 @@
 
 [RUN-ENTITY-FIELDS] No field of a stored state is dropped. A field that the class lacks is kept with
     a warning, unless the class reads it under another name. Inside a nested class, such a field
-    fails the request.
+    fails the request. So does a change of an attribute that is no stored field.
 [RUN-ENTITY-NEW] All passes of a request begin with the same state, also if a default of the class
     varies, as `uuid4` does.
 """
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Mapping
 from contextlib import suppress
-from copy import deepcopy
 from dataclasses import dataclass
+from datetime import date, timedelta
+from decimal import Decimal
 from functools import cached_property
-from typing import TypeAlias, cast
+from types import NoneType
+from typing import cast, get_origin
 
 from durable_core._flow.engine import Records
 from durable_core.errors import Misconfigured, NotParsed
@@ -20,9 +22,11 @@ from durable_core.events import log
 from durable_core.parsing import as_declared, check_parser, parsed
 from durable_flow._history.entities import FIRST_STATE
 from durable_flow.entities._errors import UnknownToThisCode
+from durable_flow.entities._fields import lost_fields, with_defaults, without
 from durable_flow.entities._messages import has_fields
 
-_Path: TypeAlias = tuple[str | int, ...]
+_MISSING = object()
+_COMPARABLE = (int, float, str, bytes, Decimal, date, timedelta, list, dict, set, tuple, NoneType)
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,7 +58,7 @@ class States:
         declared = cast("Callable[..., object]", self._annotation())  # as the next lines find out
         state = None
         with suppress(TypeError, ValueError):
-            state = declared()
+            state = _new(declared)
         if not _can_change(state):
             raise Misconfigured(
                 f"entity {self._name!r} changes its state in place: annotate it as a list, a dict, "
@@ -66,7 +70,7 @@ class States:
     def read(self, workflow: str, stored: object) -> object:
         """Parses a stored state, or makes a new one for `None`."""
         if stored is None:
-            return self.declared()
+            return _new(self.declared)
         return parsed(workflow, "state", self.declared, stored)
 
     async def open(self, records: Records, stored: object) -> OpenState:
@@ -79,7 +83,7 @@ class States:
             return OpenState(state, None, {})
         # Either it is new, or its class has changed.
         if FIRST_STATE not in records and self._reread(records, stored) != understood:
-            await records.note(FIRST_STATE, _with_defaults(stored, understood))
+            await records.note(FIRST_STATE, with_defaults(stored, understood))
             return await self.open(records, None)
         foreign = self._foreign_fields(records, stored, understood)
         return OpenState(state, understood if stored is None else None, foreign)
@@ -88,7 +92,7 @@ class States:
         """Returns the stored form of a state that the function has changed."""
         stored = self._as_stored(records, state.value)
         # If it cannot be read again, this request has to fail, and not the next one.
-        self.read(records.workflow, stored)
+        self._check_attributes(state.value, self.read(records.workflow, stored), stored)
         if not state.foreign:
             return stored
         own = cast("Mapping[str, object]", stored)  # like the state that had those fields
@@ -102,6 +106,20 @@ class States:
             self._logged.add(name)
             log.warning("entity %r keeps the field %r, which its class lacks", self._name, name)
         return {**own, **kept}
+
+    def _check_attributes(self, state: object, read_back: object, stored: object) -> None:
+        """Refuses a change of an attribute that is no stored field, and would vanish."""
+        if not isinstance(stored, dict):  # a custom codec has stored the object itself
+            return
+        private = getattr(state, "__pydantic_private__", None) or {}
+        attributes = cast("dict[str, object]", {**getattr(state, "__dict__", {}), **private})
+        for name, value in attributes.items():
+            can_compare = name not in stored and isinstance(value, _COMPARABLE)
+            if can_compare and getattr(read_back, name, _MISSING) != value:
+                raise Misconfigured(
+                    f"entity {self._name!r} has changed the attribute {name!r} of its state, which "
+                    "is not stored: declare it as a field, with an annotation"
+                )
 
     def _as_stored(self, records: Records, state: object) -> object:
         return records.as_stored("state", as_declared(self.declared, state))
@@ -118,15 +136,21 @@ class States:
     ) -> dict[str, object]:
         """Returns the state's own fields that its class lacks. Refuses any that lie deeper."""
         foreign: dict[str, object] = {}
-        for *outer, name in _lost_fields(stored, understood):
+        for *outer, name in lost_fields(stored, understood):
             if not outer:
                 foreign[str(name)] = cast("Mapping[str | int, object]", stored)[name]
-            elif self._reread(records, _without(stored, outer, name)) == understood:
+            elif self._reread(records, without(stored, outer, name)) == understood:
                 raise UnknownToThisCode(
                     f"the state of entity {self._name!r} has a field {name!r} inside {outer[0]!r}, "
                     "which this code would drop: add it to its class again, with a default"
                 )
         return foreign
+
+
+def _new(declared: Callable[..., object]) -> object:
+    """`typing.Dict[str, int]` cannot be called, but its origin can."""
+    origin = get_origin(declared)
+    return origin() if origin in (list, dict, set) else declared()
 
 
 def _can_change(state: object) -> bool:
@@ -136,48 +160,4 @@ def _can_change(state: object) -> bool:
     of_dataclass = getattr(kind, "__dataclass_params__", None)
     options = of_dataclass or getattr(kind, "__struct_config__", None)
     is_frozen = getattr(options, "frozen", False) or getattr(kind, "model_config", {}).get("frozen")
-    return has_fields(kind) and not is_frozen
-
-
-def _pairs_in(stored: object, understood: object) -> Iterator[tuple[str | int, object, object]]:
-    """Yields the name or the index of each part that two values share, and both parts."""
-    if isinstance(stored, dict) and isinstance(understood, dict):
-        for name, part in cast("dict[str, object]", stored).items():
-            if name in understood:
-                yield name, part, cast("dict[str, object]", understood)[name]
-    elif isinstance(stored, list) and isinstance(understood, list):
-        both = zip(cast("list[object]", stored), cast("list[object]", understood), strict=False)
-        for number, (part, other) in enumerate(both):
-            yield number, part, other
-
-
-def _lost_fields(stored: object, understood: object) -> Iterator[_Path]:
-    """Yields the path of each field that is lost when a value is read and stored again."""
-    shared = _pairs_in(stored, understood)
-    if isinstance(stored, dict) and isinstance(understood, dict):
-        yield from ((name,) for name in cast("dict[str, object]", stored) if name not in understood)
-    for name, part, other in shared:
-        if part != other:
-            yield from ((name, *path) for path in _lost_fields(part, other))
-
-
-def _with_defaults(stored: object, understood: object) -> object:
-    """Returns a stored value with the fields that its class has added in reading it."""
-    if stored is None:
-        return understood
-    merged = deepcopy(stored)
-    for *outer, name in _lost_fields(understood, stored):
-        _part_at(merged, outer)[name] = _part_at(understood, outer)[name]
-    return merged
-
-
-def _without(stored: object, outer: Sequence[str | int], name: str | int) -> object:
-    """Returns a copy of a stored value that lacks one field."""
-    copied = deepcopy(stored)
-    del _part_at(copied, outer)[name]
-    return copied
-
-
-def _part_at(value: object, path: Sequence[str | int]) -> dict[str | int, object]:
-    part = cast("dict[str | int, object]", value)  # or a list, as the path says
-    return _part_at(part[path[0]], path[1:]) if path else part
+    return has_fields(kind) and not is_frozen and not isinstance(state, tuple)

@@ -6,20 +6,23 @@
     for one state, fails the request.
 [RUN-ENTITY-DEPLOY] A timer is looked up again before it fires, so one that a deploy has dropped or
     postponed does not fire. Messages are compared as the present code reads them, so a new field
-    with a default does not fire a timer again.
+    with a default does not fire a timer again. A timer that only other code lists is kept until it
+    is due.
 [RUN-ENTITY-SPIN] A request fails if it is that of the hundredth timer in a row that lists a new
     timer which is no later than itself.
 """
 
-from collections import defaultdict
-from collections.abc import Callable, Iterable, Iterator, Sequence
-from datetime import UTC, datetime
+from collections.abc import Callable, Iterable, Iterator
+from copy import deepcopy
+from datetime import datetime
 from typing import TypeAlias, cast
 
+from durable_core import keys
 from durable_core._flow.engine import Records
 from durable_core.errors import Misconfigured, shortened
-from durable_flow._history.entities import Message, Timer
+from durable_flow._history.entities import Message, RequestInput, Timer
 from durable_flow.entities._messages import Messages, as_text, digest
+from durable_flow.entities._state import States
 
 TimersOf: TypeAlias = Callable[..., Iterable[tuple[datetime | None, object]] | None]
 
@@ -29,49 +32,65 @@ _MOST_IN_A_ROW = 100
 class Timers:
     """Calls the `timers=` of an entity."""
 
-    def __init__(self, name: str, function: TimersOf | None, messages: Messages) -> None:
+    def __init__(
+        self, name: str, function: TimersOf | None, messages: Messages, states: States | None
+    ) -> None:
         self._name = name
         self._function = function
         self._messages = messages
+        self._states = states
 
     def is_listed(self, records: Records, state: object, timer: Timer) -> bool:
-        """Returns whether the present code lists a timer for a state."""
-        return any(
-            at == timer["at"] and self._messages.are_equal(message, timer["message"])
-            for at, message in self._pairs(records, state)
-        )
+        """Returns whether the present code lists a timer for a stored state."""
+        return self._is_among(self._pairs(records, state), timer)
+
+    def _is_among(self, pairs: Iterable[tuple[str, Message]], timer: Timer) -> bool:
+        same_time = [message for at, message in pairs if at == timer["at"]]
+        own = timer["message"]
+        return own in same_time or any(self._messages.are_equal(one, own) for one in same_time)
 
     def after_request(
-        self,
-        records: Records,
-        state: object,
-        earlier: Sequence[Timer],
-        ticket: str,
-        fired: Timer | None,
+        self, records: Records, state: object, given: RequestInput, fired: Timer | None
     ) -> list[Timer]:
-        """Returns the timers of a state. One that stays listed keeps its id, and what it knows."""
-        if self._function is None:
-            return []
-        known: defaultdict[str, list[Timer]] = defaultdict(list)
-        for listed in earlier:
-            known[listed["at"]].append(listed)
-        timers: dict[str, Timer] = {}
-        for number, (at, message) in enumerate(self._stable_pairs(records, state)):
-            timer = self._find(known[at], message)
+        """Returns the timers of a stored state. One that stays listed keeps its id and its past."""
+        before = given["saved"]
+        earlier = [] if before is None else before["timers"]
+        unmatched = {(timer["at"], as_text(timer["message"])): timer for timer in earlier}
+        pairs = self._stable_pairs(records, state)
+        found = {key: unmatched.pop(key, None) for key in pairs}
+        timers: list[Timer] = []
+        for number, (key, (at, message)) in enumerate(pairs.items()):
+            timer = found[key] or self._take_equal(unmatched, at, message)
             if timer is None:
-                timer = Timer(id=digest(f"{ticket} {number}"), at=at, message=message)
+                timer = Timer(id=digest(f"{given['ticket']} {number}"), at=at, message=message)
                 self._describe_new(records, timer, fired)
-                known[at].append(timer)
             elif timer is fired:
                 timer = Timer(id=timer["id"], at=at, message=message, has_fired=True)
-            timers.setdefault(timer["id"], timer)
-        return list(timers.values())
+            timers.append(timer)
+        left = [timer for timer in unmatched.values() if timer is not fired]
+        if before is not None and left:
+            timers += self._of_other_code(records, before["state"], left)
+        return timers
 
-    def _find(self, timers: Sequence[Timer], message: Message) -> Timer | None:
-        """Looks for the same stored form first, which is cheaper than to parse."""
-        same = (timer for timer in timers if timer["message"] == message)
-        equal = (timer for timer in timers if self._messages.are_equal(timer["message"], message))
-        return next(same, None) or next(equal, None)
+    def _take_equal(
+        self, unmatched: dict[tuple[str, str], Timer], at: str, message: Message
+    ) -> Timer | None:
+        """Finds a timer whose message has another stored form, as after a deploy."""
+        for key, timer in unmatched.items():
+            if timer["at"] == at and self._messages.are_equal(timer["message"], message):
+                return unmatched.pop(key)
+        return None
+
+    def _of_other_code(self, records: Records, before: object, left: list[Timer]) -> list[Timer]:
+        """Returns the timers that this code has not listed before the request either.
+
+        They stay, or one request on an old worker would lose them, or let them fire again.
+        """
+        try:
+            pairs = list(self._pairs(records, before))
+        except Exception:  # this request has repaired the state
+            return []
+        return [timer for timer in left if not self._is_among(pairs, timer)]
 
     def _describe_new(self, records: Records, timer: Timer, fired: Timer | None) -> None:
         if records.context:
@@ -85,26 +104,35 @@ class Timers:
                 f"timer for {timer['at']} or earlier: move the time when you handle a timer"
             )
 
-    def _stable_pairs(self, records: Records, state: object) -> list[tuple[str, Message]]:
-        pairs = list(self._pairs(records, state))
-        again = list(self._pairs(records, state))
-        if pairs != again and _as_texts(pairs) != _as_texts(again):
+    def _stable_pairs(
+        self, records: Records, state: object
+    ) -> dict[tuple[str, str], tuple[str, Message]]:
+        """Returns each pair once, by its time and the text of its message."""
+        first, again = (
+            {(at, as_text(message)): (at, message) for at, message in self._pairs(records, state)}
+            for _ in range(2)
+        )
+        if first.keys() != again.keys():
             raise Misconfigured(
                 f"timers= of entity {self._name!r} has listed other timers for the same state: "
                 "keep each time in the state, and read no clock there"
             )
-        return pairs
+        return first
 
     def _pairs(self, records: Records, state: object) -> Iterator[tuple[str, Message]]:
-        listed = None if self._function is None else self._function(state)
-        for pair in listed or ():
+        """The function gets its own copy of the state, as the next request would read it."""
+        if self._function is None or self._states is None:
+            return
+        listed = self._function(self._states.read(records.workflow, deepcopy(state))) or ()
+        for pair in listed if isinstance(cast("object", listed), Iterable) else [listed]:
             match cast("object", pair):
                 case (None, object()):
                     continue
                 case (datetime() as at, object() as message) if at.utcoffset() is not None:
                     wrapped = self._messages.wrap(records.workflow, message)
                     stored = cast("Message", records.as_stored("timer", wrapped))
-                    yield at.astimezone(UTC).isoformat(), stored
+                    moment = keys.check_moment(at, f"the time of a timer of entity {self._name!r}")
+                    yield moment.isoformat(), stored
                 case _:
                     raise Misconfigured(
                         f"timers= of entity {self._name!r} has listed {shortened(pair)}: each "
@@ -114,8 +142,3 @@ class Timers:
 
 def _time_of(timer: Timer) -> datetime:
     return datetime.fromisoformat(timer["at"])
-
-
-def _as_texts(pairs: Iterable[tuple[str, Message]]) -> list[tuple[str, str]]:
-    """An object of a custom codec may have no `==`."""
-    return [(at, as_text(message)) for at, message in pairs]
