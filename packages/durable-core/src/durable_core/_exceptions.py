@@ -176,19 +176,21 @@ class Unread(WithAttributes, DurableError):
 
 
 class NotAsked(WithAttributes, DurableError):
-    """The workflow does not wait for the value or message that you sent. Nothing was changed.
+    """The workflow cannot take what you sent, and nothing was changed.
 
-    Calls such as `answer`, `signal` and `send` raise it, for example if the workflow is unknown or
-    has finished.
+    `signal`, `send`, `ask` and `cancel` raise it if the workflow is unknown or has finished. A
+    message is also refused if the workflow has failed, and a value if it has the wrong type. Only
+    `answer` also raises it if the workflow is not waiting yet: an early signal is kept.
 
     Attributes:
         workflow: The id of the workflow.
-        key: The name of the wait that you answered, or `None` for a message.
+        key: The name of the wait that you answered, `None` for a message, and "cancel:" for a
+            cancellation.
         state: The state of the workflow, or `None` if the workflow is unknown.
         waiting: The names under which the workflow does wait for values.
         wanted: If your value had another type, the required type as text.
         given: In that case, your value as text.
-        problem: Which fields or formats are wrong.
+        problem: Which fields or formats are wrong, or why the workflow has refused an `ask`.
     """
 
     # Clauses: [DUR-ARRIVE-ASKED]

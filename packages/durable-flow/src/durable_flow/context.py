@@ -42,9 +42,10 @@ class CurrentStep:
 def current_step() -> CurrentStep | None:
     """Returns the running step's workflow, name, attempt and context, as a `CurrentStep`.
 
-    You can call it in a step function, in that function's threads, and in a context manager that
-    `step_context` puts around the step. The context is the dict that the workflow's starter has
-    sent along with `carry=` or `carrying`.
+    You can call it in a step function, in its `asyncio.to_thread` calls, and in a context manager
+    that `step_context` puts around the step. A thread that you start yourself counts as outside the
+    step, unless it runs in a copy of the step's `contextvars`. The context is the dict that the
+    workflow's starter has sent along with `carry=` or `carrying`.
 
     Returns:
         The step, or `None` outside a step, which includes the workflow function.

@@ -43,8 +43,8 @@ def current_store() -> _StoreOrClient:
         close the store, or keep the store beyond the step.
 
     Raises:
-        Misconfigured: The caller is not a step or a job, or you run the workflow with `resume` and
-            have not given that the store.
+        Misconfigured: The caller is not a step or a job, or you run the workflow with `resume`,
+            without `durable=store`.
 
     Example:
         ```python
