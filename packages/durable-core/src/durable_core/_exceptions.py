@@ -333,7 +333,8 @@ class TooLarge(NotEncodable):
     You can set some limits with `durable_core.SizeLimits`: the size of a value, the items of a
     `run.each` or `run.children`, the records of a history, and the unread messages of an inbox.
     Others do not come from there: what the store's server can hold, 256,000 bytes for the details
-    of a failure, and 4,096 bytes for the context of `carrying` or `carry=`.
+    of a failure, and 4,096 bytes for the context of `carrying` or `carry=`. A failure with larger
+    details is recorded without them, and its `details_as` raises this error.
 
     This is a kind of `NotEncodable`. Keep large data elsewhere, and store a reference to it.
     """
