@@ -7,9 +7,11 @@ import pytest
 from entity_bench import DAY, HOUR, MINUTE, START, Alarm, Bank, Bench, Diary, Mortal
 
 import durable_core
-from durable_core import Fenced, Run, cancel
+from durable_core import Fenced, Run, Worker, cancel
 from durable_core._flow import line_deleters
+from durable_core.contract import Recorded
 from durable_core.errors import Misconfigured
+from durable_core.events import PassEnded
 from durable_flow import current_request, entity, workflow
 from durable_flow.fork import fork
 
@@ -224,3 +226,55 @@ async def test_an_idle_key_has_a_wakeup_for_its_first_timer():
     diary = Diary()
     await diary.handle(Alarm("second", START + 90 * DAY), Alarm("first", START + 30 * DAY))
     assert (await diary.status("diary/1")).due == START + 30 * DAY
+
+
+@pytest.mark.parametrize("begins_anew", [False, True])
+async def test_a_request_whose_start_lands_after_the_deletion_does_not_run(begins_anew):
+    """RUN-ENTITY-DELETE"""
+    bank = Bank()
+    await bank.handle(100)
+    start_many = bank.store.start_many
+
+    async def start_late(starts):
+        del bank.store.start_many
+        await bank.account.delete(bank.store, 1)
+        if begins_anew:
+            await bank.account.send(bank.store, 1, 1, once="new")
+        return await start_many(starts)
+
+    bank.store.start_many = start_late
+    await bank.account.send(bank.store, 1, 7, once="late")
+    await bank.worker().settle(bank.functions)
+    assert await bank.ids("account/1/late") == []
+    assert (7 in bank.booked, await bank.balance()) == (False, int(begins_anew))
+
+
+async def test_a_request_that_returns_just_before_the_line_goes_makes_its_calls_and_is_erased():
+    """RUN-ENTITY-DELETE"""
+    bank = Bank()
+    await bank.handle(100)
+    await bank.account.send(bank.store, 1, 7, once="late")
+    held = []
+
+    async def hold_back(starts):
+        held.extend(starts)
+        return [Recorded(start.value, True) for start in starts]
+
+    bank.store.start_many = hold_back
+    await bank.worker().settle(bank.functions)
+    del bank.store.start_many
+    delete_records = bank.store.delete
+
+    async def delete_late(workflow):
+        if workflow == "account/1":
+            await bank.store.start_many(held)
+            stop = lambda event: isinstance(event, PassEnded) and worker.drain()  # noqa: E731
+            worker = Worker(bank.store, limit=1, observer=stop)
+            await worker.run(bank.functions)
+        return await delete_records(workflow)
+
+    bank.store.delete = delete_late
+    await bank.account.delete(bank.store, 1)
+    await bank.work()
+    assert await bank.ids("account/") == []
+    assert (bank.booked, bank.mailed) == ([100, 7], [100, 7])

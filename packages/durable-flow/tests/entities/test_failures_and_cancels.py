@@ -174,7 +174,7 @@ async def test_giving_up_skips_a_request(place, options, name, after_plain_cance
     assert "has changed nothing" not in caplog.text
 
 
-@pytest.mark.parametrize("name", ["book", "boko"], ids=["has its result", "misspelt"])
+@pytest.mark.parametrize("name", ["book", "boko", "start"])
 async def test_giving_up_a_step_that_is_not_open_skips_nothing(name):
     """RUN-ENTITY-CANCEL"""
     bank = await held_up("after")

@@ -1,15 +1,17 @@
 """Ordinary slips in an entity's code, and deploys under way, change no result in silence."""
 
+import asyncio
 import typing
 from dataclasses import dataclass, field, make_dataclass
 from datetime import datetime
 from functools import cached_property
+from uuid import uuid4
 
 import pydantic
 import pytest
 from entity_bench import DAY, HOUR, START, Bench
 
-from durable_core import GiveUp, NotParsed, Retry, Run, SizeLimits, set_limits
+from durable_core import GiveUp, NotParsed, Retry, Run, SizeLimits, cancel, set_limits
 from durable_core.errors import Misconfigured
 from durable_flow import BlockingClient, current_request, entity
 from durable_flow.entities import _calls
@@ -95,6 +97,56 @@ async def test_a_class_that_the_annotation_lacks_is_refused(declared, message):
     assert await bench.ids() == []
 
 
+async def test_a_base_class_is_not_read_as_its_subclass():
+    """RUN-ENTITY-MESSAGE"""
+
+    @entity
+    async def account(run: Run, message: Bonus) -> None: ...
+
+    with pytest.raises(Misconfigured, match="class Deposit: add the class"):
+        await account.send(Bench().store, 1, Deposit(5), once="e")
+
+
+@dataclass
+class Reminder:
+    heard: int = field(compare=False)
+    token: str = field(default_factory=lambda: uuid4().hex, compare=False)
+
+
+async def test_a_timer_fires_once_with_the_latest_values_of_uncompared_fields():
+    """RUN-ENTITY-TIMER"""
+
+    @entity(timers=lambda heard: [(START + HOUR, Reminder(len(heard)))])
+    async def bell(run: Run, message: Reminder | int, heard: list[int]) -> None:
+        heard.append(message.heard if isinstance(message, Reminder) else message)
+
+    bench = Bench(bell)
+    for number in 10, 20:
+        await bell.send(bench.store, 1, number, once=number)
+    await bench.work(after=DAY)
+    assert await bell.state(bench.store, 1) == [10, 20, 2]
+
+
+async def test_cancel_skips_a_request_that_has_awaited_a_cancelled_task():
+    """RUN-ENTITY-CANCEL"""
+
+    @entity
+    async def racer(run: Run, word: str, heard: list[str]) -> None:
+        if word == "bad":
+            task = asyncio.create_task(asyncio.Event().wait())
+            task.cancel()
+            await task
+        heard.append(word)
+
+    bench = Bench(racer)
+    for word in "bad", "good":
+        await racer.send(bench.store, 1, word, once=word)
+    await bench.work()
+    await cancel(bench.store, racer.id(1, "bad"))
+    await bench.work()
+    assert await racer.state(bench.store, 1) == ["good"]
+
+
 async def test_named_tuples_with_the_same_fields_keep_their_class():
     """RUN-ENTITY-MESSAGE"""
     add = typing.NamedTuple("Add", [("item", str)])  # noqa: UP014
@@ -137,6 +189,24 @@ class Excluded(pydantic.BaseModel):
     count: int = pydantic.Field(0, exclude=True)
 
 
+@dataclass
+class Shared:
+    count = []  # noqa: RUF012
+
+
+async def test_a_change_of_a_list_that_all_keys_share_fails_the_request():
+    """RUN-ENTITY-FIELDS"""
+
+    @entity
+    async def counter(run: Run, word: str, state: Shared) -> None:
+        state.count.append(word)
+
+    bench = Bench(counter)
+    await counter.send(bench.store, 1, "tick", once="e")
+    await bench.work()
+    assert "'count' of its state, which is not stored" in await bench.failure()
+
+
 @pytest.mark.parametrize("kind", [Unannotated, SetLater, Excluded])
 async def test_a_change_of_an_attribute_that_is_not_stored_fails_the_request(kind):
     """RUN-ENTITY-FIELDS"""
@@ -156,7 +226,7 @@ class Derived:
     prices: list[int] = field(default_factory=list)
 
     def __post_init__(self):
-        self.unit, self.guard = "cents", object()
+        self.first_count, self.guard = len(self.prices), object()
 
     @cached_property
     def total(self):
@@ -168,8 +238,9 @@ async def test_twin_attributes_that_a_state_derives_from_its_fields_are_no_chang
 
     @entity
     async def cart(run: Run, price: int, state: Derived) -> int:
+        before = state.total
         state.prices.append(price)
-        return state.total
+        return before + price
 
     bench = Bench(cart)
     assert [await bench.ask(cart, 1, price, price) for price in (1, 2)] == [1, 3]

@@ -4,7 +4,9 @@ from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from typing import Never, cast
 
+from durable_core import keys
 from durable_core._operations.store_calls import send_to_engine
+from durable_core.backend._excerpts import load_at_least
 from durable_core.contract import Durable
 from durable_core.errors import Misconfigured, NotAsked
 from durable_core.history import History
@@ -19,6 +21,14 @@ async def report_ending(durable: Durable[Never], request: History, ending: objec
     line, key = report_address(request)
     report = cast("Mapping[str, object]", ending)["report"]  # as under `ENDING`
     return await send_to_engine(durable, line, key, report)
+
+
+async def has_turn(durable: Durable[Never], request: History) -> bool:
+    """Returns false for a request whose start has landed after its key was deleted."""
+    note = cast("Mapping[str, str]", request[keys.STARTED])  # from `request_note`
+    line = await load_at_least(durable.checkpointer, note["line"], [note["turn"]])
+    turn = cast("Mapping[str, object]", line.get(note["turn"], {}))
+    return turn.get("ticket") == note["ticket"]
 
 
 async def end_request(durable: Durable[Never], workflow: str, request: History) -> None:

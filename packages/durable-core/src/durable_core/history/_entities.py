@@ -14,6 +14,7 @@ from durable_core import keys
 from durable_core._values.plain_form import is_dict
 from durable_core.history._cancellation import cancelled_outcome, given_up
 from durable_core.history._records import History
+from durable_core.history._results import call_at_work
 
 T = TypeVar("T")
 Role: TypeAlias = Literal["line", "request"]
@@ -26,12 +27,14 @@ IGNORED_CANCEL = "life:ignored-cancel"
 """The key under which a pass sees a `cancel:` that does not apply. It is never stored."""
 WHOLE_REQUEST = "durable:request"
 """The name that an operator gives up to skip a request, whatever it has done."""
+CALLED = "life:entity:called:"
+"""In a request, followed by a name: a failed pass has made this call, which left no record."""
 LINE_NOTE: Mapping[str, object] = {"entity": "line"}
 
 
-def request_note(line: str, ticket: str) -> dict[str, object]:
-    """Returns the note of a request's start."""
-    return {"entity": "request", "line": line, "ticket": ticket}
+def request_note(line: str, turn: str, ticket: str) -> dict[str, object]:
+    """Returns the note of a request's start. `turn` is the key of the ticket in the line."""
+    return {"entity": "request", "line": line, "turn": turn, "ticket": ticket}
 
 
 def role_of(records: History) -> Role | None:
@@ -70,11 +73,13 @@ def ignores_cancel(records: History) -> bool:
 
 
 def can_give_up(request: History, name: str) -> bool:
-    """Returns whether a name is that of the whole request, or of a call that is still open.
-
-    The keys of the markers of a call end with its name. A misspelt name must not skip a request.
-    """
-    has_begun = any(key.endswith(f":{name}") for key in request if keys.is_reserved(key))
+    """Returns whether a name is that of the whole request, or of a call that is still open."""
+    markers = (CALLED + name, keys.EACH + name)
+    has_begun = any(
+        key in markers or name in (keys.call_of(key), call_at_work(key))
+        for key in request
+        if keys.is_reserved(key)
+    )
     return name == WHOLE_REQUEST or (has_begun and name not in request)
 
 

@@ -2,11 +2,13 @@
 
 from collections.abc import Awaitable, Callable, Mapping
 from datetime import timedelta
+from functools import partial
 from typing import TypeAlias, cast
 
 from durable_core._engine.records.records import Records
-from durable_core._operations.entities import report_ending
+from durable_core._operations.entities import has_turn, report_ending
 from durable_core.contract import Durable, Failed, Wait
+from durable_core.errors import Fenced
 from durable_core.history._cancellation import read_outcome
 from durable_core.history._entities import ENDING, role_of, skipped_ending
 from durable_core.run import Again
@@ -39,7 +41,10 @@ async def decide_without_pass(
     if run_line is None:
         return _NO_ENTITY
     if role == "request":
-        return None
+        if await records.claim.insist(None, partial(has_turn, store, records)):
+            return None
+        await store.delete(records.workflow)
+        raise Fenced(records.workflow, records.claim.holder.token)
     match await run_line(store, records):
         case Wait(due=due) as wait:
             return Pause(due, (wait,), "waiting" if due is None else "sleeping")
@@ -62,7 +67,7 @@ async def commit(store: Durable, records: Records, finish: Finish) -> Finish:
         await records.note(ENDING, ending)
     recorded = records[ENDING]
     if not await report_ending(store, records, recorded):
-        await store.delete(records.workflow)  # its key was deleted while the request was starting
+        await store.delete(records.workflow)  # its key is gone
     return _finish_with(recorded)
 
 

@@ -11,7 +11,7 @@ from typing import Literal, NotRequired, TypedDict, cast
 from urllib.parse import unquote
 
 from durable_core import keys
-from durable_core._flow.history import REPORT, call_at_work
+from durable_core._flow.history import CALLED, REPORT, call_at_work
 from durable_core._flow.history import WHOLE_REQUEST as WHOLE_REQUEST
 from durable_core.history import History
 
@@ -21,7 +21,7 @@ IDLE = "durable:entity"
 """The key of the wait of a line that has no open request."""
 
 TURN = "life:entity:turn:"
-"""In a line, followed by the key of a message, or by the id and the time of a timer: a `Turn`."""
+"""In a line, followed by the key of a message, or by the ticket of a timer: a `Turn`."""
 CALLS_MADE = "life:entity:calls:"
 """In a line, followed by a ticket and a number: so many calls of `then` have been made."""
 PUT_OFF = "life:entity:put-off:"
@@ -33,8 +33,6 @@ DUE = "life:entity:due:"
 
 FIRST_STATE = "life:entity:state"
 """In a request: the state to begin with, if the defaults of its class vary."""
-CALLED = "life:entity:called:"
-"""In a request, followed by a name: a failed pass has made this call, which left no record."""
 BEFORE_WORK = "life:entity:before-work:"
 """In a request, followed by a number: whether the last pass has failed before any step."""
 
@@ -186,6 +184,11 @@ def open_letter(sent: object) -> tuple[str | None, Message]:
     if not isinstance(sent, dict) or ONCE not in members:
         return None, {"value": sent}
     return str(members[ONCE]), cast("Message", members["message"])  # from `Letter.post`
+
+
+def turn_key(turn: Turn) -> str:
+    """Returns the key under which a line records a turn."""
+    return TURN + turn.get("entry", turn["ticket"])
 
 
 def calls_key(ticket: str, count: int) -> str:

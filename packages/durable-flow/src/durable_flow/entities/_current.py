@@ -71,7 +71,8 @@ class CurrentRequest:
             **kwargs: The job's keyword arguments.
 
         Raises:
-            Misconfigured: An argument does not fit, the job has no `retry=`, or a step calls this.
+            Misconfigured: An argument does not fit, or the job has no `retry=`. Also if a step
+                calls this, or a task after the entity's function has returned.
             ValueError: The receiver's key is empty or too long. If you do not catch this, and have
                 begun no step, the message is refused.
 

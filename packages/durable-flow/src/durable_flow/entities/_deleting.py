@@ -5,36 +5,44 @@
     anything is deleted, and an interrupted deletion can be repeated.
 """
 
-from datetime import datetime
+from collections.abc import AsyncIterator
+from datetime import datetime, timedelta
 from typing import Never, cast
 
 from durable_core import client, keys
 from durable_core._flow import end_request, line_deleters, load_at_least
-from durable_core._flow.history import report_address, role_of
+from durable_core._flow.history import ENDING, report_address, role_of
 from durable_core.backend import sizes
 from durable_core.contract import Catalog, Durable, offers
 from durable_core.errors import DurableError, Misconfigured
-from durable_flow._history.entities import Line
+from durable_flow._history.entities import Ending, Line, Report
 from durable_flow.entities._calls import make_call
 
 
 async def delete_key(store: Durable[Never], line: str) -> int:
     """Deletes a line and its requests, and returns the number of their records.
 
-    The line goes last, so that a repeated call finds it. Its mark keeps it from starting requests.
+    The line goes after its requests, so that a repeated call finds it. A mark keeps its later
+    passes from starting more.
     """
     if not offers(cast("object", store), Catalog):
         raise Misconfigured(
             f"{type(store).__name__} cannot delete the entity {line!r}, because it cannot list "
             "its requests: that needs a store with the protocol durable_core.contract.Catalog"
         )
-    await store.checkpointer.supply(line, keys.DELETING, None)
     count = 0
-    while True:  # a pass from before the mark may start one more
+    while True:  # a pass from before the mark may start a request, or restart without the mark
+        await store.checkpointer.supply(line, keys.DELETING, None)
         await _settle(store, line)
         if not (deleted := await delete_requests(store, line)):
-            return count + max(0, await store.delete(line) - 1)  # without the mark
+            break
         count += deleted
+    count += max(0, await store.delete(line) - 1)  # without the mark
+    deleted_at = await store.scheduler.now() + timedelta.resolution
+    async for late in _requests_of(store, line, deleted_at):
+        await _make_owed_calls(store, line, await _last_report(store, late))
+        count += await client.delete(store, late)
+    return count
 
 
 async def delete_without_requests(store: Durable[Never], workflow: str) -> int:
@@ -54,16 +62,31 @@ async def _settle(store: Durable[Never], line_id: str) -> None:
         if role_of(request) == "request":
             await end_request(store, line.turn["request"], request)
         line = Line(await store.checkpointer.load(line_id))
-    if line.report is not None:
-        with sizes.copying():
-            for call in line.report.get("then", [])[line.calls_made() :]:
-                try:
-                    await make_call(store, call, line.report.get("context", {}))
-                except DurableError as refused:
-                    raise Misconfigured(
-                        f"the entity {line_id!r} is not deleted yet, because it owes a call to "
-                        f"{call['id']!r}. Mend that, and delete it again: {refused}"
-                    ) from refused
+    await _make_owed_calls(store, line_id, line.report, line.calls_made())
+
+
+async def _last_report(store: Durable[Never], workflow: str) -> Report | None:
+    """Ends a request that has no line any more, and returns its report."""
+    if role_of(request := await store.checkpointer.load(workflow)) == "request":
+        await end_request(store, workflow, request)
+    ending = (await store.checkpointer.load(workflow)).get(ENDING)
+    return None if ending is None else cast("Ending", ending)["report"]
+
+
+async def _make_owed_calls(
+    store: Durable[Never], line: str, report: Report | None, made: int = 0
+) -> None:
+    if report is None:
+        return
+    for call in report.get("then", [])[made:]:
+        try:
+            with sizes.copying():
+                await make_call(store, call, report.get("context", {}))
+        except DurableError as refused:
+            raise Misconfigured(
+                f"the entity {line!r} is not deleted yet, because it owes a call to "
+                f"{call['id']!r}. Mend that, and delete it again: {refused}"
+            ) from refused
 
 
 async def delete_requests(store: Durable[Never], line: str, before: datetime | None = None) -> int:
@@ -72,8 +95,13 @@ async def delete_requests(store: Durable[Never], line: str, before: datetime | N
     If the line is gone already, a new message may start it anew. Then `before` is when it was
     deleted, and later requests stay.
     """
-    catalog = cast("Catalog", store)  # as the callers know
-    count = 0
+    return sum([await client.delete(store, one) async for one in _requests_of(store, line, before)])
+
+
+async def _requests_of(
+    store: Durable[Never], line: str, before: datetime | None
+) -> AsyncIterator[str]:
+    catalog = cast("Catalog", store)  # or `workflows` refuses it
     after = None
     while page := await client.workflows(catalog, prefix=f"{line}/", after=after):
         for listed in page:
@@ -81,9 +109,8 @@ async def delete_requests(store: Durable[Never], line: str, before: datetime | N
             if role_of(request) != "request" or report_address(request)[0] != line:
                 continue
             if before is None or await _was_started_before(store, listed.workflow, before):
-                count += await client.delete(store, listed.workflow)
+                yield listed.workflow
         after = page[-1].workflow
-    return count
 
 
 async def _was_started_before(store: Durable[Never], request: str, moment: datetime) -> bool:

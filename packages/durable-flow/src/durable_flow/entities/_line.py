@@ -48,7 +48,6 @@ from durable_flow._history.entities import (
     DUE,
     IDLE,
     PUT_OFF,
-    TURN,
     Ending,
     Line,
     Memory,
@@ -62,6 +61,7 @@ from durable_flow._history.entities import (
     due_at,
     open_letter,
     pending_timers,
+    turn_key,
 )
 from durable_flow.entities._arrivals import Arrivals
 from durable_flow.entities._calls import make_call
@@ -176,7 +176,7 @@ class LinePass:
         ticket = _ticket_for(timer["id"], timer.get("skipped"), due_at(timer))
         turn = self._new_turn(line, f"timer@{timer['at']}-{timer['id']}", ticket, due_at(timer))
         turn["timer"] = timer["id"]
-        await records.note(f"{TURN}{timer['id']}@{turn['ticket']}", turn)
+        await records.note(turn_key(turn), turn)
         return turn
 
     async def _turn_of_message(self, line: Line, entry: str, arrival: datetime) -> Turn:
@@ -187,7 +187,7 @@ class LinePass:
         turn["entry"] = entry
         if records.limits.messages is not None:  # by which a sender counts the unread ones
             await records.note(keys.READ + entry, entry)
-        await records.note(TURN + entry, turn)
+        await records.note(turn_key(turn), turn)
         return turn
 
     def _new_turn(self, line: Line, name: str, ticket: str, moment: datetime) -> Turn:
@@ -239,8 +239,8 @@ class LinePass:
             timer = _timer_of(turn, saved)
             given["timer"] = timer["id"]
             context = timer.get("context", {})
-        note = with_context(request_note(self._records.workflow, turn["ticket"]), context)
-        return Start(turn["request"], given, note=note)
+        note = request_note(self._records.workflow, turn_key(turn), turn["ticket"])
+        return Start(turn["request"], given, note=with_context(note, context))
 
     def _message_of(self, turn: Turn) -> Message:
         return open_letter(message_in(self._records[turn.get("entry", "")]))[1]

@@ -10,6 +10,7 @@ import hashlib
 import io
 import json
 import pickle
+import typing
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import is_dataclass
@@ -59,8 +60,9 @@ class Messages:
         members = [get_origin(one) or one for one in _members_of(self._annotation(), bare=True)]
         classes = [one for one in members if isinstance(one, type) and has_fields(one)]
         # A module that was imported twice has two classes of one name.
-        is_declared = any(one.__name__ == kind.__name__ or issubclass(one, kind) for one in classes)
-        if classes and not is_declared and object not in members:
+        names = {one.__name__.partition("[")[0] for one in classes}  # as in pydantic's `Box[int]`
+        takes_all = object in members or typing.Any in members  # noqa: TID251
+        if classes and kind.__name__.partition("[")[0] not in names and not takes_all:
             raise Misconfigured(
                 f"entity {workflow!r} does not take a message of class {kind.__name__}: add the "
                 f"class to the annotation, which has {', '.join(one.__name__ for one in classes)}"
@@ -152,8 +154,10 @@ def has_fields(kind: type) -> bool:
 
 
 def _members_of(declared: object, *, bare: bool = False) -> list[object]:
-    """Returns the members of a union. `bare` also looks inside `Annotated`."""
+    """Returns the members of a union. `bare` also looks inside `Annotated` and `NewType`."""
     declared = getattr(declared, "__value__", declared)  # of `type Message = A | B`
+    if bare and isinstance(declared, typing.NewType):
+        return _members_of(declared.__supertype__, bare=True)
     if bare and get_origin(declared) is Annotated:
         return _members_of(get_args(declared)[0], bare=True)
     if get_origin(declared) not in (Union, UnionType):

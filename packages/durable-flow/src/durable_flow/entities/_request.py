@@ -16,19 +16,19 @@
 
 # pyright: reportPrivateUsage=false
 
+import asyncio
 from copy import deepcopy
 from datetime import datetime
 from typing import Never, cast
 
 from durable_core import Again, Cancelled, GiveUp, Run, keys
 from durable_core._flow.engine import Records, calls_of, final_member, never_cache, records_of
-from durable_core._flow.history import IGNORED_CANCEL, can_give_up
+from durable_core._flow.history import CALLED, IGNORED_CANCEL, can_give_up
 from durable_core.errors import Misconfigured
 from durable_core.events import log
 from durable_core.parsing import as_declared
 from durable_flow._history.entities import (
     BEFORE_WORK,
-    CALLED,
     FIRST_STATE,
     WHOLE_REQUEST,
     Message,
@@ -68,7 +68,9 @@ class Request:
             await self._note_before_work(has_failed=False)  # this pass may begin a step
         try:
             outcome, records.hooks.report = await self._handle()
-        except Exception:
+        except (Exception, asyncio.CancelledError):
+            if (task := asyncio.current_task()) is not None and task.cancelling():
+                raise  # the worker stops the pass
             if not self._has_begun_work():
                 self._skip_if_cancelled()
                 await self._note_before_work(has_failed=True)
@@ -192,7 +194,7 @@ class Request:
         assert declaration.states is not None
         stored = declaration.states.close(self._records, state)
         timers = declaration.timers.after_request(self._records, stored, self._given, self._timer)
-        is_unused = stored == state.default and not timers
+        is_unused = state.is_unchanged_default(stored) and not timers
         return None if is_unused else Saved(state=stored, timers=timers)
 
 

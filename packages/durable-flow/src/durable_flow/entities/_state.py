@@ -2,7 +2,8 @@
 
 [RUN-ENTITY-FIELDS] No field of a stored state is dropped. A field that the class lacks is kept with
     a warning, unless the class reads it under another name. Inside a nested class, such a field
-    fails the request. So does a change of an attribute that is no stored field.
+    fails the request. So does a change of an attribute of the state's own class that is no
+    stored field.
 [RUN-ENTITY-NEW] All passes of a request begin with the same state, also if a default of the class
     varies, as `uuid4` does.
 """
@@ -10,10 +11,7 @@
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
-from datetime import date, timedelta
-from decimal import Decimal
 from functools import cached_property
-from types import NoneType
 from typing import cast, get_origin
 
 from durable_core._flow.engine import Records
@@ -23,10 +21,8 @@ from durable_core.parsing import as_declared, check_parser, parsed
 from durable_flow._history.entities import FIRST_STATE
 from durable_flow.entities._errors import UnknownToThisCode
 from durable_flow.entities._fields import lost_fields, with_defaults, without
-from durable_flow.entities._messages import has_fields
-
-_MISSING = object()
-_COMPARABLE = (int, float, str, bytes, Decimal, date, timedelta, list, dict, set, tuple, NoneType)
+from durable_flow.entities._messages import as_text, has_fields
+from durable_flow.entities._unstored import Unstored
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,11 +33,19 @@ class OpenState:
         value: The argument of the entity's function.
         default: The stored form of a state that need not be saved, if the key has none yet.
         foreign: The stored fields that the class lacks.
+        unstored: Its attributes that are no fields.
     """
 
     value: object
     default: object
     foreign: Mapping[str, object]
+    unstored: Unstored
+
+    def is_unchanged_default(self, stored: object) -> bool:
+        """Compares texts, since `==` of a custom codec's object may leave fields out."""
+        if self.default is None:
+            return False
+        return as_text({"value": stored}) == as_text({"value": self.default})
 
 
 class States:
@@ -80,19 +84,25 @@ class States:
         state = self.read(records.workflow, stored)
         understood = self._as_stored(records, state)
         if understood == stored:
-            return OpenState(state, None, {})
+            return OpenState(state, None, {}, Unstored(state, understood))
         # Either it is new, or its class has changed.
         if FIRST_STATE not in records and self._reread(records, stored) != understood:
             await records.note(FIRST_STATE, with_defaults(stored, understood))
             return await self.open(records, None)
         foreign = self._foreign_fields(records, stored, understood)
-        return OpenState(state, understood if stored is None else None, foreign)
+        default = understood if stored is None else None
+        return OpenState(state, default, foreign, Unstored(state, understood))
 
     def close(self, records: Records, state: OpenState) -> object:
         """Returns the stored form of a state that the function has changed."""
         stored = self._as_stored(records, state.value)
         # If it cannot be read again, this request has to fail, and not the next one.
-        self._check_attributes(state.value, self.read(records.workflow, stored), stored)
+        read_back = self.read(records.workflow, stored)
+        if (name := state.unstored.lost_change(read_back, stored)) is not None:
+            raise Misconfigured(
+                f"entity {self._name!r} has changed the attribute {name!r} of its state, which is "
+                "not stored: declare it as a field, with an annotation"
+            )
         if not state.foreign:
             return stored
         own = cast("Mapping[str, object]", stored)  # like the state that had those fields
@@ -106,20 +116,6 @@ class States:
             self._logged.add(name)
             log.warning("entity %r keeps the field %r, which its class lacks", self._name, name)
         return {**own, **kept}
-
-    def _check_attributes(self, state: object, read_back: object, stored: object) -> None:
-        """Refuses a change of an attribute that is no stored field, and would vanish."""
-        if not isinstance(stored, dict):  # a custom codec has stored the object itself
-            return
-        private = getattr(state, "__pydantic_private__", None) or {}
-        attributes = cast("dict[str, object]", {**getattr(state, "__dict__", {}), **private})
-        for name, value in attributes.items():
-            can_compare = name not in stored and isinstance(value, _COMPARABLE)
-            if can_compare and getattr(read_back, name, _MISSING) != value:
-                raise Misconfigured(
-                    f"entity {self._name!r} has changed the attribute {name!r} of its state, which "
-                    "is not stored: declare it as a field, with an annotation"
-                )
 
     def _as_stored(self, records: Records, state: object) -> object:
         return records.as_stored("state", as_declared(self.declared, state))

@@ -6,13 +6,12 @@
     for one state, fails the request.
 [RUN-ENTITY-DEPLOY] A timer is looked up again before it fires, so one that a deploy has dropped or
     postponed does not fire. Messages are compared as the present code reads them, so a new field
-    with a default does not fire a timer again. A timer that only other code lists is kept until it
-    is due.
+    with a default does not fire a timer again. A timer that only other code lists is kept.
 [RUN-ENTITY-SPIN] A request fails if it is that of the hundredth timer in a row that lists a new
     timer which is no later than itself.
 """
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from copy import deepcopy
 from datetime import datetime
 from typing import TypeAlias, cast
@@ -64,7 +63,7 @@ class Timers:
             if timer is None:
                 timer = Timer(id=digest(f"{given['ticket']} {number}"), at=at, message=message)
                 self._describe_new(records, timer, fired)
-            elif timer is fired:
+            elif fired is not None and timer["id"] == fired["id"]:
                 timer = Timer(id=timer["id"], at=at, message=message, has_fired=True)
             timers.append(timer)
         left = [timer for timer in unmatched.values() if timer is not fired]
@@ -78,7 +77,7 @@ class Timers:
         """Finds a timer whose message has another stored form, as after a deploy."""
         for key, timer in unmatched.items():
             if timer["at"] == at and self._messages.are_equal(timer["message"], message):
-                return unmatched.pop(key)
+                return unmatched.pop(key) | {"message": message}
         return None
 
     def _of_other_code(self, records: Records, before: object, left: list[Timer]) -> list[Timer]:
@@ -112,12 +111,21 @@ class Timers:
             {(at, as_text(message)): (at, message) for at, message in self._pairs(records, state)}
             for _ in range(2)
         )
-        if first.keys() != again.keys():
+        if first.keys() != again.keys() and not self._are_equal(first.values(), again.values()):
             raise Misconfigured(
                 f"timers= of entity {self._name!r} has listed other timers for the same state: "
                 "keep each time in the state, and read no clock there"
             )
         return first
+
+    def _are_equal(
+        self, first: Collection[tuple[str, Message]], second: Collection[tuple[str, Message]]
+    ) -> bool:
+        """Two lists may differ in fields with `compare=False`."""
+        return len(first) == len(second) and all(
+            at == other_at and self._messages.are_equal(message, other)
+            for (at, message), (other_at, other) in zip(first, second, strict=True)
+        )
 
     def _pairs(self, records: Records, state: object) -> Iterator[tuple[str, Message]]:
         """The function gets its own copy of the state, as the next request would read it."""
