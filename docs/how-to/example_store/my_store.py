@@ -1,5 +1,6 @@
 """A starter store: it has every required method, and breaks many clauses."""
 
+import asyncio
 from datetime import UTC, datetime, timedelta
 from typing import Any, Never
 
@@ -104,6 +105,8 @@ class DictScheduler:
         self.due.append(workflow)
 
     async def next_delivery(self, wait: timedelta, /) -> Delivery | None:
+        if not self.due:  # a caller that polls must not block the event loop
+            await asyncio.sleep(min(wait.total_seconds(), 0.01))
         return Delivery(self.due.pop(0), "receipt", 1, 0, now()) if self.due else None
 
     async def renew(self, delivery: Delivery, /) -> Delivery:
