@@ -13,8 +13,8 @@ from entity_bench import DAY, HOUR, START, Bench
 
 from durable_core import GiveUp, NotParsed, Retry, Run, SizeLimits, cancel, set_limits
 from durable_core.errors import Misconfigured
-from durable_flow import BlockingClient, current_request, entity
-from durable_flow.entities import _calls
+from durable_flow import BlockingClient, BlockingRun, current_request, entity
+from durable_flow.entities import _calls, _current
 
 
 async def test_a_timer_fires_once_if_the_function_changes_its_message():
@@ -329,3 +329,14 @@ async def test_a_job_with_a_waiting_key_runs_once_after_a_lost_reply(monkeypatch
     await bench.work()
     await bench.work(after=HOUR)
     assert len(runs) == 1
+
+
+async def test_a_plain_function_that_fails_leaves_no_request_in_memory():
+    @entity
+    def broken(run: BlockingRun, word: str) -> None:
+        raise KeyError(current_request(run).key)
+
+    bench = Bench(broken)
+    await broken.send(bench.store, 1, "go", once="e")
+    await bench.work()
+    assert (await bench.failure(), _current.requests) == ("KeyError: '1'", {})

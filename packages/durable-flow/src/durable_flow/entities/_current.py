@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from datetime import datetime
 from typing import Never, ParamSpec, TypeVar, cast, overload
-from weakref import WeakKeyDictionary
 
 from durable_core import Run
 from durable_core._flow import attempting
@@ -128,7 +127,7 @@ class CurrentRequest:
         return f"{line}/{unique}" if len(line.encode()) <= _MOST_IN_KEY else unique
 
 
-requests: WeakKeyDictionary[Run[Never], CurrentRequest] = WeakKeyDictionary()
+requests: dict[Run[Never], CurrentRequest] = {}  # while the function runs
 
 
 def current_request(run: Run[Never] | BlockingRun[Never], /) -> CurrentRequest:
@@ -141,7 +140,7 @@ def current_request(run: Run[Never] | BlockingRun[Never], /) -> CurrentRequest:
         run: The first argument of the entity's function.
 
     Raises:
-        Misconfigured: The run is not that of an `@entity`.
+        Misconfigured: The run is not that of an `@entity`, or its function has returned.
 
     Example:
         ```python
@@ -152,5 +151,8 @@ def current_request(run: Run[Never] | BlockingRun[Never], /) -> CurrentRequest:
     """
     inner = run._run if isinstance(run, BlockingRun) else run  # pyright: ignore[reportPrivateUsage]
     if not isinstance(cast("object", inner), Run) or inner not in requests:
-        raise Misconfigured(f"current_request() takes the run of an @entity, not {shortened(run)}")
+        raise Misconfigured(
+            "current_request() takes the run of an @entity whose function has yet to return, and "
+            f"not {shortened(run)}"
+        )
     return requests[inner]

@@ -35,7 +35,6 @@ from durable_flow._history.entities import (
     Report,
     RequestInput,
     Saved,
-    Timer,
     has_begun_work,
     has_failed_before_work,
 )
@@ -55,9 +54,8 @@ class Request:
         self._given = cast("RequestInput", self._records[keys.INPUT])  # from the line
         saved = self._given["saved"]
         fired = self._given.get("timer")
-        self._timer = (
-            None if fired is None or saved is None else _timer_with(fired, saved["timers"])
-        )
+        timers = [] if saved is None else saved["timers"]
+        self._timer = next((timer for timer in timers if timer["id"] == fired), None)
 
     async def run(self) -> object:
         """Returns the outcome, and leaves the report for the worker to send."""
@@ -111,8 +109,9 @@ class Request:
 
     async def _handle(self) -> tuple[object, Report]:
         declaration = self._declaration
-        saved = self._given["saved"]
-        stored = None if saved is None else deepcopy(saved["state"])  # the function may change it
+        # A copy of its own, since the function may change parts that no class has parsed.
+        saved = cast("RequestInput", self._records[keys.INPUT])["saved"]
+        stored = None if saved is None else saved["state"]
         state = None
         if declaration.states is not None:
             state = await declaration.states.open(self._records, stored)
@@ -128,6 +127,7 @@ class Request:
             return {"refused": reason}, {"refused": reason}
         finally:
             current._is_over = True
+            del requests[self._run]
         return self._records.as_stored(keys.OUTCOME, reply), self._report(current, state)
 
     async def _call(self, state: OpenState | None) -> object:
@@ -196,7 +196,3 @@ class Request:
         timers = declaration.timers.after_request(self._records, stored, self._given, self._timer)
         is_unused = state.is_unchanged_default(stored) and not timers
         return None if is_unused else Saved(state=stored, timers=timers)
-
-
-def _timer_with(timer_id: str, timers: list[Timer]) -> Timer:
-    return next(timer for timer in timers if timer["id"] == timer_id)
