@@ -29,7 +29,7 @@ TESTED = {
         "steps.md": "start_document report_upload",
         "synchronous.md": "register",
     },
-    "test_guide_entities.py": {"entities.md": "pay_out on_deposit withdraw send_offer"},
+    "test_guide_entities.py": {"entities.md": "pay_out take_back on_deposit withdraw send_offer"},
     "test_guide_applications.py": {
         "agents.md": "approve",
         "fastapi.md": "place confirm",

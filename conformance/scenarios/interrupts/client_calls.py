@@ -8,7 +8,7 @@ from datetime import UTC, datetime, timedelta
 import durable_core as core
 from conformance.scenarios.interrupts.checks import new_key
 from durable_core.replaying import replay
-from durable_flow import Run, workflow
+from durable_flow import Run, entity, workflow
 from durable_flow.fork import fork
 from durable_flow.schedule import backfill, pause, resume, schedule, schedules, trigger
 
@@ -29,6 +29,11 @@ async def order(run: Run, item: str = "book") -> bool:
     return await run.awaiting("paid", bool)
 
 
+@entity
+async def basket(run: Run, item: str, items: list[str]) -> None:
+    items.append(item)
+
+
 # ------------------------------------------------------------------------------------------- scenes
 
 
@@ -43,6 +48,11 @@ async def waiting(store, key, item="book"):
 
 async def failed(store, key):
     await waiting(store, key, "unknown")
+
+
+async def filled(store, key):
+    await basket.send(store, key, "book", once="first")
+    await core.Worker(store).settle([basket])
 
 
 async def numbered(store, key):
@@ -130,6 +140,13 @@ CALLS = {
     "trigger": _of_schedule(trigger),
     "backfill": _of_schedule(backfill, PAST, PAST + DAY),
     "schedules": _read(lambda store, _: schedules(store), scheduled),
+    "Entity.send": ClientCall(unknown, _by_key(basket.send, "pen", once="next")),
+    "Entity.ask": ClientCall(
+        unknown,
+        lambda store, key: _unanswered(basket.ask(store, key, "pen", once="next", timeout=BRIEF)),
+    ),
+    "Entity.state": _read(basket.state, filled),
+    "Entity.delete": ClientCall(filled, basket.delete),
     "Workflow.start": ClientCall(unknown, _by_key(order.start, "book")),
     "Workflow.start_many": ClientCall(
         unknown, lambda store, key: order.start_many(store, {key: "book", new_key(): "pen"})

@@ -20,7 +20,8 @@ def case(name, kind):
         return pytest.param(name, kind)
     # Most methods of a workflow only pass their arguments on to the function of their name.
     is_repetition = name.startswith("Workflow.") and name.removeprefix("Workflow.") in CALLS
-    if is_repetition and kind in POSTGRES_SETTINGS:
+    is_composite = name.startswith("Entity.")  # of many calls, each of which has its own case
+    if (is_repetition or is_composite) and kind in POSTGRES_SETTINGS:
         return pytest.param(name, kind, marks=pytest.mark.nightly)
     return pytest.param(name, kind, marks=pytest.mark.slow)
 

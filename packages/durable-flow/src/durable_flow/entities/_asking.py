@@ -102,7 +102,8 @@ class Asking:
         try:
             await asyncio.wait([posting], timeout=patience)
         finally:
-            is_late = posting.cancel()
+            if is_late := posting.cancel():
+                await asyncio.wait([posting])
         if is_late:
             raise TimeoutError(
                 f"after {patience:.0f} s, the store has not taken the message for "
