@@ -87,10 +87,13 @@ def pytest_pycollect_makeitem(collector: pytest.Collector) -> Generator[None, ob
     """Notes that a file has given the sample its case."""
     made = yield
     if made and collector.config.getoption("sample") and _is_cut_to_one(collector):
-        nodes = cast("list[object]", made) if isinstance(made, list) else [made]  # as pytest says
-        if any(isinstance(node, pytest.Item) and _is_quick(node) for node in nodes):
+        if any(isinstance(node, pytest.Item) and _is_quick(node) for node in _as_list(made)):
             collector.stash[_HAS_ITS_CASE] = True
     return made
+
+
+def _as_list(made: object) -> list[object]:
+    return cast("list[object]", made) if isinstance(made, list) else [made]  # as pytest says
 
 
 @pytest.hookimpl(wrapper=True, tryfirst=True)  # around the hook that prints pytest's summary

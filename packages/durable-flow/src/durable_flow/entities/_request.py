@@ -142,9 +142,10 @@ class Request:
         return await declaration.caller.run_pass(self._run, self._as_reply, args)
 
     def _as_reply(self, reply: object) -> object:
-        if isinstance(reply, (Again, GiveUp)):
+        kind = type(reply)
+        if issubclass(kind, (Again, GiveUp)):
             raise Misconfigured(
-                f"entity {self._run.workflow!r} has returned {type(reply).__name__}: change the "
+                f"entity {self._run.workflow!r} has returned {kind.__name__}: change the "
                 "state in place and return a reply, or raise GiveUp"
             )
         return as_declared(self._declaration.reply_type, reply)

@@ -24,6 +24,8 @@ from durable_flow.entities._fields import lost_fields, with_defaults, without
 from durable_flow.entities._messages import as_text, has_fields
 from durable_flow.entities._unstored import Unstored
 
+_CONTAINERS: tuple[type, ...] = (list, dict, set)
+
 
 @dataclass(frozen=True, slots=True)
 class OpenState:
@@ -145,13 +147,13 @@ class States:
 
 def _new(declared: Callable[..., object]) -> object:
     """`typing.Dict[str, int]` cannot be called, but its origin can."""
-    origin = get_origin(declared)
-    return origin() if origin in (list, dict, set) else declared()
+    origin = cast("Callable[[], object]", get_origin(declared))
+    return origin() if origin in _CONTAINERS else declared()
 
 
 def _can_change(state: object) -> bool:
     kind = type(state)
-    if isinstance(state, (list, dict, set)):
+    if isinstance(state, _CONTAINERS):
         return True
     of_dataclass = getattr(kind, "__dataclass_params__", None)
     options = of_dataclass or getattr(kind, "__struct_config__", None)

@@ -77,7 +77,9 @@ class Timers:
         """Finds a timer whose message has another stored form, as after a deploy."""
         for key, timer in unmatched.items():
             if timer["at"] == at and self._messages.are_equal(timer["message"], message):
-                return unmatched.pop(key) | {"message": message}
+                renewed = unmatched.pop(key).copy()
+                renewed["message"] = message  # whose uncompared fields may be newer
+                return renewed
         return None
 
     def _of_other_code(self, records: Records, before: object, left: list[Timer]) -> list[Timer]:
