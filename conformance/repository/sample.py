@@ -86,9 +86,10 @@ def pytest_skip_later_tests(collector: pytest.Collector) -> list[pytest.Item] | 
 def pytest_pycollect_makeitem(collector: pytest.Collector) -> Generator[None, object, object]:
     """Notes that a file has given the sample its case."""
     made = yield
-    if made and collector.config.getoption("sample") and _is_cut_to_one(collector):
-        if any(isinstance(node, pytest.Item) and _is_quick(node) for node in _as_list(made)):
-            collector.stash[_HAS_ITS_CASE] = True
+    if not (made and collector.config.getoption("sample") and _is_cut_to_one(collector)):
+        return made
+    if any(isinstance(node, pytest.Item) and _is_quick(node) for node in _as_list(made)):
+        collector.stash[_HAS_ITS_CASE] = True
     return made
 
 
