@@ -1,26 +1,22 @@
 """What a test leaves in a closed loop reaches its own log, and no later one."""
 
 import asyncio
-import gc
 
 from conformance.repository import closed_loops
 
 
-def with_unread_exception():
+def with_unread_exception(message):
     loop = asyncio.new_event_loop()
     future = loop.create_future()
-    future.set_exception(ConnectionError())
+    future.set_exception(ConnectionError(message))
     loop.close()
     return future
 
 
 def test_only_the_loops_of_this_test_report(caplog):
-    futures = [with_unread_exception()]
+    earlier = with_unread_exception("left by an earlier test")
     closed_loops.pytest_runtest_setup()
-    futures.append(with_unread_exception())
-    del futures[0]
-    gc.collect()
-    assert not caplog.records
-    futures.clear()
-    gc.collect()
-    assert "never retrieved" in caplog.text
+    own = with_unread_exception("left by this test")
+    del earlier, own
+    assert "left by this test" in caplog.text
+    assert "left by an earlier test" not in caplog.text
