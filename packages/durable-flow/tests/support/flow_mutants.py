@@ -9,6 +9,7 @@ from dataclasses import replace
 from datetime import datetime, timedelta
 
 import blocking_mutants
+import burst_mutants
 import calls_mutants
 import details_mutants
 import entity_mutants
@@ -28,6 +29,7 @@ from replacing import Mutants
 
 MUTANTS = Mutants()
 MUTANTS.extend(blocking_mutants.MUTANTS)
+MUTANTS.extend(burst_mutants.MUTANTS)
 MUTANTS.extend(calls_mutants.MUTANTS)
 MUTANTS.extend(details_mutants.MUTANTS)
 MUTANTS.extend(entity_mutants.MUTANTS)

@@ -8,9 +8,10 @@ import pytest
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable
 from durable_core import Finished, Run, Worker, result, start, status
-from durable_core._flow.worker import Burst, work_in_burst
+from durable_core._flow.worker import work_in_burst
 from durable_core.errors import Misconfigured
 from durable_core.history import CrashCount, began_key
+from durable_flow.worker._burst import Burst
 
 HOUR = timedelta(hours=1)
 

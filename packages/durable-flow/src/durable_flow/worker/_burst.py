@@ -14,22 +14,11 @@ import math
 from collections.abc import Sequence
 from contextlib import suppress
 from datetime import timedelta
-from typing import Protocol
 
+from durable_core._flow.worker import Loop, ServedQueue
 from durable_core.contract import E
-from durable_core.worker._queues import ServedQueue
-from durable_core.worker._shared_slots import Taker
 
 _PAUSE = 0.2  # seconds between two searches that find nothing
-
-
-class BurstTaker(Taker[E], Protocol[E]):
-    """The worker's loop, which documents these members."""
-
-    @property
-    def turn_count(self) -> int: ...
-
-    async def wait_for_one_turn(self) -> None: ...
 
 
 class Burst:
@@ -45,7 +34,7 @@ class Burst:
         self.is_idle: bool = False
         self._served_at: dict[str | None, float] = {}  # by queue
 
-    async def take_turns(self, loop: BurstTaker[E], queues: Sequence[ServedQueue[E]]) -> None:
+    async def take_turns(self, loop: Loop[E], queues: Sequence[ServedQueue[E]]) -> None:
         """Returns when the burst is over."""
         for queue in queues:
             await loop.check_at_startup(queue)
@@ -62,7 +51,7 @@ class Burst:
                     async with asyncio.timeout(_PAUSE):
                         await loop.wait_for_one_turn()
 
-    async def _start_due(self, loop: BurstTaker[E], queues: Sequence[ServedQueue[E]]) -> bool:
+    async def _start_due(self, loop: Loop[E], queues: Sequence[ServedQueue[E]]) -> bool:
         """Offers each queue its share of the free slots, and returns whether any has used it."""
         has_started = False
         for place, queue in enumerate(sorted(queues, key=self._rank)):
