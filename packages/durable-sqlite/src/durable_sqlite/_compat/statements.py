@@ -16,11 +16,19 @@ SELECT (SELECT value FROM workflow_checkpoint WHERE workflow = ? AND key = 'outc
 NOT_OPEN = """
 SELECT workflow FROM workflow_queue EXCEPT SELECT workflow FROM workflow_open ORDER BY workflow
 """
+STAYING = """
+SELECT key, value, at, once FROM workflow_checkpoint
+WHERE workflow = ?1 AND (
+    key > max('inbox:', ?2) AND key < 'inbox;' OR key IN ('parent:', 'life:start')
+    OR key = 'cancel:' AND NOT EXISTS (SELECT 1 FROM workflow_checkpoint
+        WHERE workflow = ?1 AND key = 'cancelled:')
+) ORDER BY position
+"""
 IN_QUEUES = "SELECT workflow, count(*) FROM workflow_queue GROUP BY workflow HAVING count(*) > 1"
 
 FORMER = {
     "durable_sqlite.sql": {
         name: (f"{__name__}:{name}", "the methods of the store")
-        for name in ("IN_QUEUES", "NEXT_TURNS", "NOT_OPEN", "PLACES_KEPT", "RESULT")
+        for name in ("IN_QUEUES", "NEXT_TURNS", "NOT_OPEN", "PLACES_KEPT", "RESULT", "STAYING")
     }
 }

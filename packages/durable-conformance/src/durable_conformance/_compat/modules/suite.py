@@ -18,6 +18,9 @@ _durable = ModuleType(f"{__name__}.durable")
 for _part in ("begin", "client", "co_commit", "ends", "turns"):
     vars(_durable).update(vars(_current[_part]) | vars(_durable))
 
+_reports = vars(_current["pass_reports"])
+_reports["without_seen_it_does_not_look"] = _reports["finish_without_seen_ignores_unread_messages"]
+
 _former = {
     **_current,
     "durable": _durable,
