@@ -139,7 +139,7 @@ class Child:
     """Carries out requests, each in a task of its own."""
 
     def __init__(
-        self, harness: AnyHarness, at: Opening, output: BinaryIO, forker: Forker | None
+        self, harness: AnyHarness, at: Opening, output: BinaryIO, forker: Forker | None = None
     ) -> None:
         self._harness, self._at, self._output, self._forker = harness, at, output, forker
 
