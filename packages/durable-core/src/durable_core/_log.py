@@ -71,13 +71,17 @@ def _omit_repeated_traceback(record: logging.LogRecord) -> bool:
     return True
 
 
+def _escaped(text: str, *, keep: str = "") -> str:
+    """Escapes only what is not printable: `repr` of the whole would undo a command's quotes."""
+    if text.isprintable():
+        return text
+    return "".join(one if one.isprintable() or one in keep else repr(one)[1:-1] for one in text)
+
+
 def _escape_arguments(record: logging.LogRecord) -> bool:
     """Escapes control characters, so that an id or a message cannot pose as a line of the log."""
     if isinstance(record.args, tuple):
-        record.args = tuple(
-            repr(one)[1:-1] if isinstance(one, str) and not one.isprintable() else one
-            for one in record.args
-        )
+        record.args = tuple(_escaped(one) if isinstance(one, str) else one for one in record.args)
     return True
 
 
@@ -91,9 +95,7 @@ def _escape_traceback(record: logging.LogRecord) -> bool:
         with suppress(Exception):  # of the exception's own code; `logging` reports that
             text = "".join(traceback.format_exception(record.exc_info[1])).removesuffix("\n")
             if not text.replace("\n", "").replace("\t", "").isprintable():
-                record.exc_text = "".join(
-                    one if one.isprintable() or one in "\n\t" else repr(one)[1:-1] for one in text
-                )
+                record.exc_text = _escaped(text, keep="\n\t")
     return True
 
 

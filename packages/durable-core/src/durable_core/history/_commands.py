@@ -1,9 +1,13 @@
 """Words the commands that messages offer, so that a shell reads each name as it is stored."""
 
+import re
 import shlex
 from collections.abc import Sequence
 
-_PLAIN_BYTES = frozenset(range(0x20, 0x7F)) - set(b"'\\")  # inside $'…' of a shell
+_PLAIN_BYTES = frozenset(range(0x20, 0x7F)) - set(b"'\\`")  # inside $'…' of a shell
+# Printable, but changed on the way to the reader: a backtick ends the command in a message, a
+# browser shows two spaces as one, and the console spells out the others.
+_FRAGILE = re.compile("`|  |[\ufffc\ufffd\U000e0100-\U000e01ef]")
 
 
 def command_line(name: str, *arguments: str, options: Sequence[str] = ()) -> str:
@@ -13,12 +17,18 @@ def command_line(name: str, *arguments: str, options: Sequence[str] = ()) -> str
     return " ".join(map(shell_word, ["durable", *name.split(), *words]))
 
 
+def shell_option(flag: str, value: str) -> str:
+    """Returns a flag with its value. After a space, `argparse` would take `-x` for another flag."""
+    separator = "=" if value.startswith("-") else " "
+    return f"{flag}{separator}{shell_word(value)}"
+
+
 def shell_word(text: str) -> str:
-    """Quotes in printable characters: a log would escape any other, and the quotes with it."""
-    if text.isprintable():
+    """Quotes in characters that a log, a terminal and a page all show as they are."""
+    if text.isprintable() and not _FRAGILE.search(text):
         return shlex.quote(text)
     escaped = "".join(
         chr(byte) if byte in _PLAIN_BYTES else f"\\x{byte:02x}"
         for byte in text.encode(errors="surrogatepass")
     )
-    return f"$'{escaped}'"
+    return "$'" + escaped.replace("  ", r" \x20") + "'"
