@@ -4,6 +4,7 @@ import itertools
 
 import pytest
 from entity_bench import HOUR, MINUTE, ONE_ATTEMPT, Account, Bank, Bench, Mortal, begun
+from pasting import between_backticks, each_awkward_name, pasted
 
 from durable_core import GiveUp, NoReply, Run, delete
 from durable_flow import OnceReused, Refused, entity
@@ -120,6 +121,30 @@ async def test_a_message_is_kept_after_a_timeout(has_worker, advice):
         await asking
     await bank.work()
     assert await bank.ids(state="failed") == ["account/1/5"]
+
+
+async def advised_at_timeout(bank, key, once):
+    """Returns the arguments of the command that the timeout of an `ask` advises."""
+    asking = await begun(bank.account.ask(bank.store, key, 5, once=once, timeout=MINUTE))
+    bank.clock.advance(HOUR)
+    with pytest.raises(TimeoutError) as raised:
+        await asking
+    assert str(raised.value).isprintable()
+    return pasted(between_backticks(str(raised.value), "durable"))
+
+
+@each_awkward_name
+async def test_a_timeout_advises_a_command_for_exactly_its_key(name):
+    bank = Bank()
+    assert await advised_at_timeout(bank, name, 1) == ["show", *await bank.ids()]
+
+
+@each_awkward_name
+async def test_a_timeout_advises_a_command_for_exactly_its_failed_request(name):
+    bank = Bank({5: "before"})
+    await bank.account.send(bank.store, 1, 5, once=name)
+    await bank.work()
+    assert await advised_at_timeout(bank, 1, name) == ["show", *await bank.ids(state="failed")]
 
 
 @pytest.mark.parametrize(

@@ -13,7 +13,7 @@ from typing import Never, cast
 
 from durable_core import keys
 from durable_core._flow import as_stored, attempting, load_at_least, monotonic_of
-from durable_core._flow.history import ENDING, REPORT, report_address, role_of
+from durable_core._flow.history import ENDING, REPORT, command_line, report_address, role_of
 from durable_core.contract import Durable, Failed
 from durable_core.errors import Misconfigured, NoReply
 from durable_flow._history.entities import (
@@ -140,11 +140,11 @@ class Asking:
         """Waits a while for the request's end. A watch of a failed workflow returns immediately."""
         request = self._letter.request
         if has_started and isinstance(await self._store.result(request), Failed):
-            advice = f"has failed: retry it, or see `durable show {request}`"
+            advice = f"has failed: retry it, or see `{command_line('show', request)}`"
             await self._store.watch(NOBODY, self._at_most(_POLL, advice))
         else:
             state = "has not finished" if has_started else "has not had its turn"
-            advice = f"{state}: see `durable show {self._letter.line}`"
+            advice = f"{state}: see `{command_line('show', self._letter.line)}`"
             await self._store.watch(request, self._at_most(_RECHECK, advice))
 
     async def _wait_for_calls(self, report: str, count: int) -> None:

@@ -6,6 +6,7 @@ from datetime import timedelta
 import pytest
 from django.core import checks
 from django.core.management import call_command
+from pasting import each_awkward_name, pasted
 
 from durable_core import Worker
 from durable_flow.django import client, job
@@ -68,6 +69,15 @@ def test_a_removed_entry_keeps_running_until_the_command_of_the_warning(deploy):
     client.call(lambda store: pause(store, purge))
     (warning,) = deploy({})
     assert "schedule:purge is no longer in DURABLE['SCHEDULES'], and stays paused" in warning
+
+
+@each_awkward_name
+def test_the_command_of_the_warning_can_be_pasted_for_any_name(deploy, name):
+    deploy({f"purge/{name}": "@yearly"})
+    (warning,) = deploy({})
+    _, *arguments = pasted(warning.partition("delete it: ")[2])
+    call_command(*arguments)
+    assert names() == []
 
 
 @pytest.mark.parametrize("queue", ["other", None])
