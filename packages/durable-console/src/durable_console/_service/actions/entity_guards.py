@@ -10,7 +10,7 @@ from durable_console._service.reading.entities import has_name_of_entity, read_r
 from durable_console._service.reading.queries import name_of
 from durable_console._service.text.formatting import count
 from durable_core import Store
-from durable_core._flow.history import Role, command_line
+from durable_core._flow.history import Role, command_line, shell_option
 from durable_core.contract import Listed
 from durable_flow._history.entities import line_of
 
@@ -90,4 +90,5 @@ class Spared(NamedTuple):
         left_out = f"Left out {' and '.join(filter(None, kinds))} of entities, such as {example}"
         if action == "cancel":
             return f"{left_out}, because a cancellation does not affect a key."
-        return f"{left_out}. To delete those too, pass `--name {name_of(example)}`."
+        by_name = shell_option("--name", name_of(example))
+        return f"{left_out}. To delete those too, pass `{by_name}`."

@@ -16,7 +16,7 @@ from durable_console._service.reading.kept_slots import kept_for
 from durable_console._service.text import formatting
 from durable_console._service.text.causes import causes, describes, with_shared_parts, without_key
 from durable_core import NotParsed, Retry, Store, result, status
-from durable_core._flow.history import signal_of
+from durable_core._flow.history import shell_option, signal_of
 from durable_core.contract import (
     Failed,
     KeptSlots,
@@ -296,9 +296,8 @@ def check_queue(*chosen: Listed | None) -> None:
         if one is not None and one.other_queue and one.state != "finished":
             queue = formatting.spelled(one.other_queue)
             workflow = formatting.spelled(one.workflow)
-            raise ValueError(
-                f"{workflow} is in the queue {queue}: start the command with --queue {queue}"
-            )
+            option = shell_option("--queue", one.other_queue)
+            raise ValueError(f"{workflow} is in the queue {queue}: start the command with {option}")
 
 
 def awaited(one: Listed) -> Wait | None:

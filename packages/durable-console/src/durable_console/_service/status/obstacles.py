@@ -18,7 +18,7 @@ from durable_console._service.reading.concurrency import together
 from durable_console._service.status import activity
 from durable_console._service.text.formatting import count, grouped
 from durable_core import Store
-from durable_core._flow.history import POSTPONED, command_line, shell_word
+from durable_core._flow.history import POSTPONED, command_line, shell_option
 from durable_core.contract import LimitSeen, Listed, WaitList, offers
 from durable_flow._history.limits import period_of
 
@@ -150,7 +150,7 @@ def _paused(queue: str) -> Obstacle:
 
 def advice_without_worker(queue: str) -> str:
     """Says what to do about a queue that has no worker."""
-    return f"Start a worker with `--queue {shell_word(queue)}`."
+    return f"Start a worker with `{shell_option('--queue', queue)}`."
 
 
 def _without_worker(queue: str) -> Obstacle:
