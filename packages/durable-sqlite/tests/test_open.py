@@ -14,6 +14,7 @@ from importlib.metadata import entry_points
 from pathlib import Path
 
 import pytest
+from pasting import between_backticks, pasted
 
 import durable_sqlite
 from durable_core.errors import Misconfigured, SchemaMismatch
@@ -133,6 +134,15 @@ async def test_nothing_is_opened_before_it_is_asked_for(path: Path) -> None:
     assert threads() == 1
     await durable.aclose()
     assert threads() == 0
+
+
+async def test_the_command_for_missing_tables_names_exactly_the_file(tmp_path: Path) -> None:
+    path = tmp_path / "ann's $(echo shop); 1.db"
+    path.touch()
+    with pytest.raises(SchemaMismatch, match="lacks tables") as raised:
+        await SqliteDurable.at(path, create=False).prepare()
+    command = between_backticks(str(raised.value), "python")
+    assert pasted(command) == ["-m", "durable_sqlite", "schema", str(path)]
 
 
 async def test_create_false_only_verifies(path: Path) -> None:

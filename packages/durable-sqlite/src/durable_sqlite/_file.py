@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shlex
 import sqlite3
 import time
 from collections.abc import Callable
@@ -168,7 +169,7 @@ def _set_up(connection: sqlite3.Connection, path: str, options: Options, writabl
     elif not _schema.verify(connection, path):
         raise SchemaMismatch(
             f"{path!r} lacks tables that the store needs: apply `python -m durable_sqlite schema "
-            f"{path}`, or use create=True"
+            f"{shlex.quote(path)}`, or use create=True"
         )
     if options.foreign_keys:
         connection.execute(_sql.FOREIGN_KEYS)
