@@ -9,6 +9,7 @@ A mark, unlike a wrapper, lets the exception keep its type for the workflow.
 | `durable_step` | the call that raises | the log, revivals, cancellation and sagas |
 | `durable_killed` | `--kill-after` | the attempt that records the failure |
 | `_durable_undone`, `_durable_open_saga` | a saga | the worker's log |
+| `_durable_grouped` | the attempt that takes a `GiveUp` out of a group; a saga | the worker's log |
 | `_durable_fallbacks` | a saga | the search for cleanups that a cancellation has cut off |
 | `durable_path` | the readers and writers of values | their error messages |
 | `durable_by_own_class` | the check of a value | the step that records it |
@@ -22,8 +23,8 @@ from collections.abc import Collection
 from inspect import getattr_static
 from typing import cast
 
-NOT_STORED = ("durable_step",)
-"""The marks that the record of a caught exception leaves out, because a replay sets them again."""
+NOT_STORED = ("durable_step", "_durable_grouped")
+"""The marks that the record of a caught exception leaves out. A replay sets the first again."""
 
 # Retries
 
@@ -94,6 +95,17 @@ def mark_caution(error: BaseException, caution: str) -> None:
 def take_caution(error: BaseException) -> str:
     """Returns the caution, or "", and removes it: another workflow may raise the same object."""
     return str(vars(error).pop("_durable_open_saga", ""))
+
+
+def mark_out_of_group(error: BaseException, key: str) -> None:
+    """Notes the step that has raised an exception inside a group."""
+    vars(error)["_durable_grouped"] = key
+
+
+def take_step_of_group(error: BaseException) -> str | None:
+    """Returns the step of `mark_out_of_group`, and removes it, as `take_caution` does."""
+    key: object = vars(error).pop("_durable_grouped", None)
+    return key if isinstance(key, str) else None
 
 
 # Cancellation

@@ -23,6 +23,7 @@ from durable_core._introspection.tasks import (
     errors_of_group_body,
     tasks_below,
 )
+from durable_core._marks import mark_out_of_group, take_step_of_group
 from durable_core.contract import Recorded, Wait
 from durable_core.errors import Cancelled, Nondeterministic
 from durable_core.run import Run
@@ -211,6 +212,11 @@ class SagaPass:
                 step for step in failures.errors if step in steps and step not in self.records
             ]
             failures.unrecorded.make_due(failed, is_for_cleanup=True)
+
+    def note_replaced(self, failure: BaseException, by: BaseException) -> None:
+        """Notes that a saga raises `by` in place of a failure. [RUN-STEP-GROUP-LOG]"""
+        if (step := take_step_of_group(failure)) is not None:
+            mark_out_of_group(by, step)
 
     # Cancellation
 

@@ -6,6 +6,7 @@ from datetime import timedelta
 from functools import partial
 
 from durable_core._engine.failure_report import leaves, origins_of
+from durable_core._engine.steps.groups import explain_give_up
 from durable_core._engine.steps.policy import StepPolicies
 from durable_core._introspection.stacks import keep_bare
 from durable_core._introspection.tracebacks import location_of
@@ -60,10 +61,7 @@ def log_failure(
         reason = reason.removesuffix(REVIVAL_CAUTION)  # one warning is enough
         next_try = f"{caution}; {next_try}"
     if error is not None and not step:
-        if own_caution := take_caution(error):
-            next_try = f"{own_caution}; {next_try}"
-        else:
-            next_try = _why_no_retry(error) or next_try
+        next_try = _adapt_to(error, next_try)
     if isinstance(error, RetryRefused):
         what, next_try = "the retry is refused", without_retry
     if isinstance(error, StepFailed):
@@ -115,6 +113,16 @@ def _way_on(workflow: str, *, may_retry_harm: bool) -> str:
     if may_retry_harm:
         return f"not tried again until you decide: {command_line('show', workflow)}"
     return f"not tried again until: {command_line('retry', workflow)}"
+
+
+def _adapt_to(error: BaseException, next_try: str) -> str:
+    """Adds what the marks of a workflow's exception say. A command stays at the end."""
+    if own_caution := take_caution(error):
+        next_try = f"{own_caution}; {next_try}"
+    else:
+        next_try = _why_no_retry(error) or next_try
+    explanation = explain_give_up(error)
+    return f"{explanation}; {next_try}" if explanation else next_try
 
 
 def _why_no_retry(error: BaseException) -> str:
