@@ -1,13 +1,17 @@
-"""What depends on the server: the order under two workers, and deadlines beside transactions."""
+"""What depends on the server: two workers, stalls, and deadlines beside transactions."""
 
 import asyncio
 import itertools
+from contextlib import asynccontextmanager
 from datetime import datetime, timedelta
+from functools import partial
 from uuid import uuid4
 
 import psycopg
 import pytest
 from entity_bench import Agenda, Alarm, Diary
+from stall_stories import QUEUE, STORIES, Shop, stall_everywhere
+from stalls import Stall
 
 import durable_core
 from durable_conformance.servers.fixtures import shared_redis  # noqa: F401
@@ -16,18 +20,19 @@ from durable_flow import current_request, entity, joined
 
 pytestmark = pytest.mark.slow
 LONG = timedelta(minutes=2)
+SHORT_LEASE = timedelta(seconds=0.3)
 
 
 @pytest.fixture(params=["sqlite", "postgres", "redis"])
 def open_store(request, tmp_path):
     """Opens another connection to one empty store."""
     if request.param == "sqlite":
-        return lambda: durable_core.open(f"sqlite:///{tmp_path / 'store.db'}")
+        return partial(durable_core.open, f"sqlite:///{tmp_path / 'store.db'}")
     if request.param == "postgres":
         url = request.getfixturevalue("postgres_database")
-        return lambda: durable_core.open(url)
+        return partial(durable_core.open, url)
     address, namespace = request.getfixturevalue("shared_redis"), f"test{uuid4().hex}"
-    return lambda: durable_core.open(address.url, namespace=namespace)
+    return partial(durable_core.open, address.url, namespace=namespace)
 
 
 async def test_two_workers_run_each_message_once_and_one_at_a_time(open_store):
@@ -71,6 +76,30 @@ async def test_two_workers_run_each_message_once_and_one_at_a_time(open_store):
 async def past(store, moment):
     while await store.scheduler.now() <= moment:  # noqa: ASYNC110
         await asyncio.sleep(0.01)
+
+
+def case(story):
+    """Each point waits for a lease to end, so a long story takes minutes."""
+    return pytest.param(story, id=str(story), marks=[pytest.mark.nightly] if story.is_long else [])
+
+
+@pytest.mark.parametrize("story", [case(story) for story in STORIES])
+async def test_a_worker_that_stalls_at_any_call_changes_nothing(
+    story, open_store, bench, monkeypatch
+):
+    """RUN-ENTITY-STALL"""
+    monkeypatch.setattr("durable_flow.entities._line._PUT_OFF", timedelta(0))
+
+    async def outlast_leases():
+        await past(store, await store.scheduler.now() + 1.5 * SHORT_LEASE)
+
+    @asynccontextmanager
+    async def open_shop(point):
+        async with open_store(queue=QUEUE, lease=SHORT_LEASE) as stalling:
+            yield Shop(store, point, bench, outlast_leases), Stall(stalling, point)
+
+    async with open_store() as store:
+        await stall_everywhere(story, open_shop)
 
 
 async def test_a_backlog_keeps_its_place_around_a_deadline_without_a_worker(open_store):

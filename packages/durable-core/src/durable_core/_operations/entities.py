@@ -24,11 +24,22 @@ async def report_ending(durable: Durable[Never], request: History, ending: objec
 
 
 async def has_turn(durable: Durable[Never], request: History) -> bool:
-    """Returns false for a request whose start has landed after its key was deleted."""
+    """Returns false for a request whose start has landed late, as from a stalled worker.
+
+    Its key was deleted since, or its line has gone on. A request that has a report and is older
+    than that keeps its turn: a failover has lost its ending, which it needs to be a receipt.
+    """
     note = cast("Mapping[str, str]", request[keys.STARTED])  # from `request_note`
-    line = await load_at_least(durable.checkpointer, note["line"], [note["turn"]])
-    turn = cast("Mapping[str, object]", line.get(note["turn"], {}))
-    return turn.get("ticket") == note["ticket"]
+    line_id, report = report_address(request)
+    line = await load_at_least(durable.checkpointer, line_id, [note["turn"], report])
+    turn = cast("Mapping[str, str]", line.get(note["turn"], {}))  # a `Turn` of flow
+    if turn.get("ticket") != note["ticket"]:
+        return False
+    if report not in line:
+        return True
+    reported = (await durable.checkpointer.history(line_id)).get(report)
+    started = (await durable.checkpointer.history(turn["request"])).get(keys.INPUT)
+    return reported is not None and started is not None and started.at <= reported.at
 
 
 async def end_request(durable: Durable[Never], workflow: str, request: History) -> None:

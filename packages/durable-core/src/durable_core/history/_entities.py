@@ -29,6 +29,8 @@ WHOLE_REQUEST = "durable:request"
 """The name that an operator gives up to skip a request, whatever it has done."""
 CALLED = "life:entity:called:"
 """In a request, followed by a name: a failed pass has made this call, which left no record."""
+DELETES = "life:entity:deletes"
+"""In a line or a request: a pass that still had its claim was about to delete a request."""
 LINE_NOTE: Mapping[str, object] = {"entity": "line"}
 
 

@@ -6,6 +6,7 @@ from functools import partial
 from typing import TypeAlias, cast
 
 from durable_core._engine.records.records import Records
+from durable_core._engine.records.stalls import delete_request
 from durable_core._operations.entities import has_turn, report_ending
 from durable_core.contract import Durable, Failed, Wait
 from durable_core.errors import Fenced
@@ -43,7 +44,7 @@ async def decide_without_pass(
     if role == "request":
         if await records.claim.insist(None, partial(has_turn, store, records)):
             return None
-        await store.delete(records.workflow)
+        await delete_request(store, records, records.workflow)
         raise Fenced(records.workflow, records.claim.holder.token)
     match await run_line(store, records):
         case Wait(due=due) as wait:
@@ -67,7 +68,7 @@ async def commit(store: Durable, records: Records, finish: Finish) -> Finish:
         await records.note(ENDING, ending)
     recorded = records[ENDING]
     if not await report_ending(store, records, recorded):
-        await store.delete(records.workflow)  # its key is gone
+        await delete_request(store, records, records.workflow)  # its key is gone
     return _finish_with(recorded)
 
 

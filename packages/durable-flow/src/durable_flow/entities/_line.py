@@ -8,6 +8,9 @@ would remove a report that arrives just then.
 [RUN-ENTITY-ONCE] A repeated `once` runs nothing until retention has deleted its request. A repeat
     that was sent before then runs nothing either, however long it waits. A different message with
     a used `once` is ignored with a warning.
+[RUN-ENTITY-STALL] A worker that wakes after another one has taken its line or its request deletes
+    no request, starts none, and makes no call of `then`. Only the one call that it was about to
+    send can still land, and a request that is started so late does not run.
 [RUN-ENTITY-DEADLINE] A message that the store stamped before a timer's time runs before the timer.
     Any other runs after it, whether or not a worker ran in between. A timer waits for an open
     transaction that has sent in time.
@@ -21,14 +24,19 @@ would remove a report that arrives just then.
     none after `end_entity`, or if no request has changed the new state.
 """
 
-from collections.abc import Awaitable, Callable
 from datetime import datetime, timedelta
 from functools import partial
-from typing import Never, TypeVar, cast
+from typing import Never, cast
 
 from durable_core import Again, keys
 from durable_core._flow import load_at_least
-from durable_core._flow.engine import AgainWithCopy, Records
+from durable_core._flow.engine import (
+    AgainWithCopy,
+    Records,
+    check_claim,
+    delete_request,
+    insist_while_claimed,
+)
 from durable_core._flow.history import (
     ENDING,
     IGNORED_CANCEL,
@@ -66,8 +74,6 @@ from durable_flow._history.entities import (
 from durable_flow.entities._arrivals import Arrivals
 from durable_flow.entities._calls import make_call
 from durable_flow.entities._messages import Messages, digest
-
-T = TypeVar("T")
 
 _MOST_TURNS = 16  # in one iteration, each of whose passes loads the reports so far
 _MANY_MESSAGES = 32  # after a restart, the worker keeps so many in memory [RUN-BACKLOG]
@@ -130,9 +136,6 @@ class LinePass:
             return self._restart(line, saved)  # an idle key keeps only its state
         timers = pending_timers(saved)
         return Wait("message", IDLE, due_at(timers[0]) if timers else None)
-
-    async def _insist(self, call: Callable[[], Awaitable[T]]) -> T:
-        return await self._records.claim.insist(None, call)
 
     # Restarting
 
@@ -205,17 +208,16 @@ class LinePass:
     async def _start(self, turn: Turn, saved: Saved | None) -> bool:
         """Starts the request of a turn. Returns false for a repeat, which has its report then."""
         start = self._describe_start(turn, saved)
+        write = partial(cast("Starter", self._store).start_many, [start])
         with sizes.copying():
-            (written,) = await self._insist(
-                partial(cast("Starter", self._store).start_many, [start])
-            )
+            (written,) = await insist_while_claimed(self._records, write)
         match cast("dict[str, object] | None", written.value):  # or any input: see the last case
             case {"ticket": ticket} if ticket == turn["ticket"]:
                 return True
             case {"ticket": ticket} if "timer" in turn:
                 if ticket != _timer_of(turn, saved).get("skipped"):  # a later pass has started it
                     raise Fenced(self._records.workflow, self._records.claim.holder.token)
-                await self._insist(partial(self._store.delete, start.workflow))
+                await delete_request(self._store, self._records, start.workflow)
                 return await self._start(turn, saved)
             case {"ticket": _, "message": first} if "entry" in turn:
                 if not self._messages.are_equal(cast("Message", first), self._message_of(turn)):
@@ -259,7 +261,7 @@ class LinePass:
         """
         wanted = [keys.STARTED, ENDING, keys.OUTCOME]
         read = partial(load_at_least, self._records.checkpointer, turn["request"], wanted)
-        request = await self._insist(read)
+        request = await self._records.claim.insist(None, read)
         key = REPORT + turn["ticket"]
         if role_of(request) != "request" or report_address(request)[1] != key:
             await self._records.refresh()  # a request that was deleted meanwhile has reported
@@ -285,6 +287,7 @@ class LinePass:
         try:
             with sizes.copying():
                 for call in calls[before:]:
+                    await check_claim(self._records)
                     await make_call(self._store, call, report.get("context", {}))
                     made += 1
         except Exception as error:

@@ -1,0 +1,83 @@
+"""A worker stalls beyond its lease at each call of its store, and another one takes its work."""
+
+from contextlib import AsyncExitStack, asynccontextmanager
+from datetime import timedelta
+from functools import partial
+
+import pytest
+from entity_bench import HOUR, Bench
+from stall_stories import (
+    QUEUE,
+    STORIES,
+    Deposit,
+    Shop,
+    SkippedTimer,
+    stall_everywhere,
+)
+from stalls import Stall
+
+from durable_conformance.memory import MemoryDurable
+
+
+@pytest.fixture(autouse=True)
+def _without_delays(monkeypatch):
+    """A heartbeat could end the stalled pass before it does any harm."""
+    monkeypatch.setattr("durable_core.worker._loop._MOVED_CLOCK", 3600)
+    monkeypatch.setattr("durable_flow.entities._line._PUT_OFF", timedelta(0))
+
+
+def stall_beside(store, point):
+    return Stall(MemoryDurable(memory=store.memory).in_queue(QUEUE), point)
+
+
+@asynccontextmanager
+async def in_memory(client, point):
+    bench = Bench()
+
+    async def outlast_leases():
+        bench.clock.advance(HOUR)
+
+    yield Shop(bench.store, 1, client, outlast_leases), stall_beside(bench.store, point)
+
+
+def case(story):
+    return pytest.param(story, id=str(story), marks=[pytest.mark.slow] if story.is_long else [])
+
+
+@pytest.mark.parametrize("story", [case(story) for story in STORIES])
+async def test_a_worker_that_wakes_after_another_has_finished_changes_nothing(story, bench):
+    """RUN-ENTITY-STALL"""
+    assert await stall_everywhere(story, partial(in_memory, bench)) > 5
+
+
+async def test_a_worker_whose_clock_has_stood_still_deletes_no_request(bench, monkeypatch):
+    """RUN-ENTITY-STALL: on a paused machine, its claim still looks fresh to it."""
+    monkeypatch.setattr("durable_core._engine.records.claim.Claim._is_short", lambda *_: False)
+    story = Deposit()
+    story.unguarded = {"after excerpt"}  # its step comes next, and runs again as in any workflow
+    await stall_everywhere(story, partial(in_memory, bench))
+
+
+async def wake_midway(story, client, point, midway):
+    """Returns whether the first worker has stalled. It wakes at the other's point `midway`."""
+    async with in_memory(client, point) as (shop, stall), AsyncExitStack() as later:
+        await story.prepare(shop)
+        async with stall.working([shop.purse]):
+            await shop.outlast_leases()
+            await later.enter_async_context(stall_beside(shop.store, midway).working([shop.purse]))
+        await later.aclose()
+        await shop.take_over()
+        await story.check(shop)
+        return bool(stall.places)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("midway", range(36))
+@pytest.mark.parametrize("story", [Deposit(), SkippedTimer()], ids=str)
+async def test_a_worker_that_wakes_while_another_is_at_work_books_nothing_twice(
+    story, midway, bench
+):
+    point = 0
+    while await wake_midway(story, bench, point, midway):
+        point += 1
+    assert point > 5
