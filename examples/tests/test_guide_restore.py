@@ -213,3 +213,30 @@ def test_no_example_takes_a_key_from_the_engine_where_a_restore_spoils_it():
                 checked.append(name)
                 assert not re.search(r"\.(idempotency_key|child_id)\b(?!`)", body), (source, name)
     assert {"subscription", "rent", "basket", "deploy", "signup"} <= set(checked)
+
+
+@pytest.mark.parametrize("is_rejected", [False, True])
+async def test_an_account_pays_a_withdrawal_once(shop, is_rejected):
+    page, bank = Page("entities"), Service()
+    account = page["account"]
+
+    async def transfer(_customer: str, cents: int, key: str) -> None:
+        await bank.call(cents, key)
+        if is_rejected:
+            raise page["Rejected"]
+
+    async def book(*messages):
+        async with shop.running([account, page["pay_out"]]) as (store, work):
+            for customer, cents, once in messages:
+                await account.send(store, customer, cents, once=once)
+                await work()
+            return await page["balance"](store, 7)
+
+    page["transfer"] = transfer
+    await book((7, 500, "deposit"), (8, 500, "deposit"))
+    shop.back_up()
+    await book((7, -200, "click"))
+    shop.restore()
+    balance = await book((7, -100, "new click"), (7, -200, "click"), (8, -50, "click"))
+    assert (bank.effects, bank.requests) == ([200, 100, 50], 4)
+    assert balance == (500 if is_rejected else 200)

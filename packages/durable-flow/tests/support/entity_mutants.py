@@ -18,6 +18,7 @@ ASKING = f"{ENTITIES}._asking:Asking"
 LINE = f"{ENTITIES}._line:LinePass"
 MESSAGES = f"{ENTITIES}._messages:Messages"
 REQUEST = f"{ENTITIES}._request:Request"
+STALLS = "durable_core._engine.records.stalls"
 STATES = f"{ENTITIES}._state:States"
 TIMERS = f"{ENTITIES}._timers:Timers"
 
@@ -107,6 +108,11 @@ def _(real, states, records, state):
     return {**state.foreign, **stored} if state.foreign else stored
 
 
+@breaks("RUN-ENTITY-ID", f"{STORED}:once_in", "it ends at a slash")
+def _(real, request):
+    return real(request).partition("/")[0]
+
+
 @breaks("RUN-ENTITY-LINE", "durable_core.backend.sizes:copying", "copies have a size limit")
 def _(*_):
     return nullcontext()
@@ -170,6 +176,17 @@ async def _(real, line_pass, line, turn):
 @breaks("RUN-ENTITY-SPIN", f"{ENTITIES}._timers:_time_of", "later timers count too")
 def _(*_):
     return datetime.min
+
+
+@breaks("RUN-ENTITY-STALL", f"{STALLS}:delete_request", "it is not fenced")
+async def _(_real, store, _records, request):
+    await store.delete(request)
+
+
+@breaks("RUN-ENTITY-STALL", f"{STALLS}:check_claim", "a stale claim goes on")
+@breaks("RUN-ENTITY-STALL", "durable_core._operations.entities:has_turn", "a late start runs")
+async def _(*_):
+    return True
 
 
 @breaks("RUN-ENTITY-STATE", f"{STORED}:Line.saved", "only a restart shows a state")

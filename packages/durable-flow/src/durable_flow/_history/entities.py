@@ -207,6 +207,12 @@ def pending_timers(saved: Saved | None) -> list[Timer]:
     return sorted((timer for timer in timers if not timer.get("has_fired")), key=due_at)
 
 
+def timer_in(given: RequestInput) -> Timer | None:
+    """Returns the timer of a request, or `None` if it has a message."""
+    timers = [] if given["saved"] is None else given["saved"]["timers"]
+    return next((timer for timer in timers if timer["id"] == given.get("timer")), None)
+
+
 def has_begun_work(request: History) -> bool:
     """Returns whether the records of a request show a step or a child."""
     return any(
@@ -236,3 +242,8 @@ def line_of(request: str) -> str:
 def key_in(workflow: str) -> str:
     """Returns the key in the id of a line or a request."""
     return unquote(workflow.split("/")[1])
+
+
+def once_in(request: str) -> str:
+    """Returns the `once` in the id of a message's request."""
+    return request.split("/", 2)[2]

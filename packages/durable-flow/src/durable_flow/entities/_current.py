@@ -1,18 +1,22 @@
-"""`current_request`: what an entity's function knows of its request, and can ask of it."""
+"""`current_request`: what an entity's function knows of its request, and can ask of it.
+
+[RUN-ENTITY-ID] `once` is the text of the sender's `once=`. That of a timer depends only on its time
+    and its message. So neither changes if the request runs again after a restore.
+"""
 
 from __future__ import annotations
 
 from datetime import datetime
 from typing import Never, ParamSpec, TypeVar, cast, overload
 
-from durable_core import Run
+from durable_core import Run, keys
 from durable_core._flow import attempting
 from durable_core._flow.engine import Records
 from durable_core.errors import Misconfigured, shortened
 from durable_flow._bridge.writes import Receiver
-from durable_flow._history.entities import Call, key_in, line_of
+from durable_flow._history.entities import Call, RequestInput, key_in, line_of, once_in, timer_in
 from durable_flow.entities._calls import describe_call
-from durable_flow.entities._messages import digest
+from durable_flow.entities._messages import as_text, digest
 from durable_flow.jobs._job import Job
 from durable_flow.workflows import Key, Workflow
 from durable_flow.workflows._blocking_run import BlockingRun
@@ -45,6 +49,24 @@ class CurrentRequest:
 
     def __repr__(self) -> str:
         return f"<CurrentRequest for {self.key!r}, arrived at {self.arrived_at}>"
+
+    @property
+    def once(self) -> str:
+        """The `once=` of the message, always as a `str`.
+
+        With `key`, it makes an idempotency key that stays the same if the message is repeated after
+        a restore, unlike the id of a job. A timer gets an id from its time and its message. A
+        message from `then` has an id that a restore changes, so put your own id into that message.
+
+        Example:
+            ```python
+            request.then(pay_out, cents, f"payout/{request.key}/{request.once}")
+            ```
+        """
+        timer = timer_in(cast("RequestInput", self._records[keys.INPUT]))  # from the line
+        if timer is None:
+            return once_in(self._records.workflow)
+        return f"timer@{timer['at']}-{digest(as_text(timer['message']))}"
 
     @overload
     def then(self, job: Job[P, R, S], /, *args: P.args, **kwargs: P.kwargs) -> None: ...
@@ -133,8 +155,8 @@ requests: dict[Run[Never], CurrentRequest] = {}  # while the function runs
 def current_request(run: Run[Never] | BlockingRun[Never], /) -> CurrentRequest:
     """Returns a `CurrentRequest` for the message or timer that an entity's function is handling.
 
-    It has the entity's `key` and the message's `arrived_at`. Its `then` enqueues work once the
-    state is saved, and its `end_entity` drops the state.
+    It has the entity's `key`, and the message's `once` and `arrived_at`. Its `then` enqueues work
+    when the state is saved, and its `end_entity` drops the state.
 
     Args:
         run: The first argument of the entity's function.

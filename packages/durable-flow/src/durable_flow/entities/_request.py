@@ -37,6 +37,7 @@ from durable_flow._history.entities import (
     Saved,
     has_begun_work,
     has_failed_before_work,
+    timer_in,
 )
 from durable_flow.entities._current import CurrentRequest, requests
 from durable_flow.entities._declaration import Declaration
@@ -52,10 +53,7 @@ class Request:
         self._declaration = declaration
         self._records: Records = records_of(run)
         self._given = cast("RequestInput", self._records[keys.INPUT])  # from the line
-        saved = self._given["saved"]
-        fired = self._given.get("timer")
-        timers = [] if saved is None else saved["timers"]
-        self._timer = next((timer for timer in timers if timer["id"] == fired), None)
+        self._timer = timer_in(self._given)
 
     async def run(self) -> object:
         """Returns the outcome, and leaves the report for the worker to send."""
