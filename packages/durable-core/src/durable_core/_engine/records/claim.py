@@ -157,7 +157,9 @@ class Claim:
         """
         self.confirm(sent - self._window / 3)
 
-    async def ready(self, checkpointer: Checkpointer, key: str, within: timedelta | None) -> None:
+    async def ready(
+        self, checkpointer: Checkpointer, key: str | None, within: timedelta | None
+    ) -> None:
         """Extends the claim if needed, to cover the step that is about to run."""
         if within is not None and self.shutdown is not None:
             self._leave_to_heartbeat(within)
@@ -201,7 +203,9 @@ class Claim:
         if self._end < needed_end and now + _SPARE_LEASES * self._window <= self._granted:
             self._end = needed_end + self._window
 
-    async def _extend(self, checkpointer: Checkpointer, key: str, within: timedelta | None) -> None:
+    async def _extend(
+        self, checkpointer: Checkpointer, key: str | None, within: timedelta | None
+    ) -> None:
         # One lease duration more than `within`, because the step starts after the reply and is
         # covered from the request.
         granted = self.budget if within is None else max(self.budget, within + self.alive)

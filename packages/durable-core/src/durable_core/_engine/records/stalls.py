@@ -13,7 +13,7 @@ from durable_core.history._entities import DELETES
 
 async def check_claim(records: Records) -> None:
     """Raises `Fenced` if the pass was replaced. As before a step, a fresh claim costs no call."""
-    await records.claim.ready(records.checkpointer, records.workflow, None)
+    await records.claim.ready(records.checkpointer, key=None, within=None)
 
 
 async def insist_while_claimed(records: Records, call: Callable[[], Awaitable[T]]) -> T:
