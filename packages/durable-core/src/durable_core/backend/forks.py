@@ -5,12 +5,23 @@ late, so a hook of its own would come first, and a client could no longer close 
 """
 
 import os
+import sys
 from collections.abc import Callable
 from importlib import import_module
+from types import FrameType
 
-__all__ = ["call_before_fork"]
+__all__ = ["call_before_fork", "unless_exec_follows"]
 
 _hooks: list[Callable[[], None]] = []
+
+# Functions that ask the event loop for a subprocess, and their variable with its options. uvloop is
+# compiled and has no frames, so one of them is the direct caller of a hook. Other callers of
+# `loop.subprocess_exec` do not show whether they pass `preexec_fn`.
+_SUBPROCESS_OPTIONS = {
+    ("asyncio.subprocess", "create_subprocess_exec"): "kwds",
+    ("asyncio.subprocess", "create_subprocess_shell"): "kwds",
+    ("anyio._backends._asyncio", "open_process"): "kwargs",
+}
 
 
 def call_before_fork(hook: Callable[[], None]) -> None:
@@ -19,6 +30,36 @@ def call_before_fork(hook: Callable[[], None]) -> None:
     Use it in place of `os.register_at_fork(before=...)` if the function holds up calls of a store.
     """
     _hooks.append(hook)
+
+
+def unless_exec_follows(hook: Callable[[], None]) -> Callable[[], None]:
+    """Wraps a fork hook, so that it is skipped if the child will only execute another program.
+
+    Unlike asyncio's own event loop, uvloop calls the hooks for every subprocess, so a hook that
+    waits would stop the event loop. This skips it for the subprocesses of asyncio and anyio, unless
+    they have a `preexec_fn`. If another hook undoes this one after the fork, wrap that too.
+
+    Example:
+        call_before_fork(unless_exec_follows(disconnect))
+        os.register_at_fork(after_in_parent=unless_exec_follows(reconnect))
+    """
+
+    def call_hook() -> None:
+        caller = sys._getframe().f_back  # pyright: ignore[reportPrivateUsage]
+        if caller is not None and caller.f_code is _call_hooks.__code__:
+            caller = caller.f_back
+        if caller is None or not _starts_plain_subprocess(caller):
+            hook()
+
+    return call_hook
+
+
+def _starts_plain_subprocess(frame: FrameType) -> bool:
+    function = frame.f_globals.get("__name__", ""), frame.f_code.co_name
+    if (variable := _SUBPROCESS_OPTIONS.get(function)) is None:
+        return False
+    options = frame.f_locals.get(variable)
+    return options is not None and options.get("preexec_fn") is None
 
 
 def _call_hooks() -> None:
