@@ -17,6 +17,7 @@ from durable_core.errors import DurableError
 from durable_sqlite import _access, _lost_log, _schema, _sql
 from durable_sqlite._file import Options, is_busy, open_file, unless_busy
 from durable_sqlite._forks import Gate
+from durable_sqlite._log_hold import LogHolds, may_still_be_held
 from durable_sqlite._open_files import FileLost, OpenFiles, StoreFile
 from durable_sqlite._process_lock import Alive
 from durable_sqlite._transaction import Changes, Clock, Tx
@@ -214,8 +215,13 @@ class Database:
             # After an error they end now, as those of a dead process: nobody can use them any more.
             with suppress(sqlite3.Error):
                 self._leave_claims()
-            self._disconnect()
+            self._disconnect(empties_log=self._is_last_writer and may_still_be_held(self.path))
         self._alive.close()
+
+    @property
+    def _is_last_writer(self) -> bool:
+        """Whether it may write, and no store of this process has another connection to the file."""
+        return self._tx is not None and self._is_writable and self._files.store_connections == 1
 
     def _leave_claims(self) -> None:
         name = self._alive.name
@@ -223,11 +229,15 @@ class Database:
             with self as tx:
                 tx.execute(_sql.LEAVE_CLAIMS, (name,))
 
-    def _disconnect(self) -> None:
+    def _disconnect(self, *, empties_log: bool = False) -> None:
         tx, self._tx = self._tx, None
         if tx is None:
             return
         self._store_file.remove_connection(tx.connection)
+        if empties_log:
+            with suppress(sqlite3.Error):  # the commits stay in the log
+                self._store_file.check()
+                tx.execute(_sql.EMPTY_LOG).fetchall()
         with suppress(sqlite3.Error):  # nothing more can be done with it
             if self._files.lost:
                 _lost_log.close(tx.connection, self.path, self._files)
@@ -241,13 +251,20 @@ class Database:
         connection = None if (tx := self._tx) is None else tx.connection
         return isinstance(connection, GuardedConnection) and connection.guard.effect
 
-    def disconnect_for_fork(self) -> bool:
+    @property
+    def can_pause(self) -> bool:
         if self._tx is None or self._process != os.getpid():
             return False
-        if self._is_writable and not _access.may_write(self.path):
-            return False  # the process has dropped its privileges, and could not connect again
+        # A process that has dropped its privileges could not connect again.
+        return not self._is_writable or _access.may_write(self.path)
+
+    def disconnect_for_fork(self, holds: LogHolds) -> None:
+        held_for: Tx | None = None
+        # If a signal's handler forks meanwhile, there is a new connection, with other descriptors.
+        while self._is_last_writer and self._tx is not held_for:
+            held_for = self._tx
+            holds.add(self.path, self._files)
         self._disconnect()
-        return True
 
     def reconnect(self) -> None:
         # Not only at the next call: a child that has inherited a connection of the application has

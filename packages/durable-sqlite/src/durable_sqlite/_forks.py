@@ -2,7 +2,8 @@
 
 A child inherits SQLite's notes of the locks that the process has, but not the locks. Even its new
 connections then take none, or wait for a write that will never end. So each connection is closed
-before a fork, between two calls, and the parent opens it again afterwards.
+before a fork, between two calls, and the parent opens it again afterwards. In between,
+`_log_hold` keeps the log in place for earlier children.
 """
 
 from __future__ import annotations
@@ -12,11 +13,14 @@ import os
 import signal
 import threading
 import time
-from collections.abc import Generator
+from collections.abc import Callable, Generator
 from contextlib import ExitStack, contextmanager, suppress
+from functools import partial
 from importlib import import_module
 from typing import Protocol
 from weakref import ref
+
+from durable_sqlite._log_hold import LogHolds
 
 # Seconds from the beginning of a call, for which a fork waits for its end. A transactional step
 # gets less, because it may itself be waiting for the fork.
@@ -33,8 +37,13 @@ class Connected(Protocol):
         """Whether the function of a transactional step is running."""
         ...
 
-    def disconnect_for_fork(self) -> bool:
-        """Closes the connection that this process has opened, and returns whether it has."""
+    @property
+    def can_pause(self) -> bool:
+        """Whether this process has opened a connection, and could open it again."""
+        ...
+
+    def disconnect_for_fork(self, holds: LogHolds) -> None:
+        """Closes the connection. The last one to a file first adds its log to `holds`."""
         ...
 
     def reconnect(self) -> None:
@@ -94,9 +103,22 @@ class _Fork:
     def __init__(self) -> None:
         self.thread = _thread.get_ident()
         self.locks = ExitStack()
+        self.holds = LogHolds()
         self.disconnected: list[Connected] = []
         self.in_use: list[ref[Connected]] = []
         self.interruption: BaseException | None = None
+
+    def disconnect(self, owner: Connected) -> None:
+        """Closes a connection until the end of the fork, if it can be opened again."""
+        if owner.can_pause:
+            self.disconnected.append(owner)  # first, in case the next line is interrupted
+            owner.disconnect_for_fork(self.holds)
+
+    def call_despite_signal(self, action: Callable[[], None]) -> None:
+        """Calls a function, and once more if a signal's handler has raised in it."""
+        for _ in range(2):
+            with self.shielded():
+                return action()
 
     @contextmanager
     def shielded(self) -> Generator[None]:
@@ -128,14 +150,24 @@ def _before() -> None:
     fork = _Fork()
     fork.locks.enter_context(_forking)
     _forks.append(fork)
+    # All gates come first, so that no store connects or closes while the last connection to its
+    # file is being chosen.
+    for owner in _shut_gates(fork):
+        fork.call_despite_signal(partial(fork.disconnect, owner))
+
+
+def _shut_gates(fork: _Fork) -> list[Connected]:
+    """Returns the owners that have no call in progress."""
+    idle: list[Connected] = []
     for reference, gate in _gates.copy().items():
         if (owner := reference()) is None:
             continue
         with fork.shielded():
-            if not gate.shut(owner, fork):
+            if gate.shut(owner, fork):
+                idle.append(owner)
+            else:
                 fork.in_use.append(reference)
-            elif owner.disconnect_for_fork():
-                fork.disconnected.append(owner)
+    return idle
 
 
 def _end_fork() -> _Fork:
@@ -148,19 +180,32 @@ def _after_in_parent() -> None:
     fork = _end_fork()
     with fork.locks:
         for owner in fork.disconnected:
-            with fork.shielded():
-                owner.reconnect()
+            fork.call_despite_signal(owner.reconnect)
+        fork.call_despite_signal(fork.holds.release)
+    with fork.shielded():
+        fork.holds.warn_of_failures()  # with the gates open, since a log handler may use a store
     fork.repeat_interruption()
 
 
 def _after_in_child() -> None:
     fork = _end_fork()
+    fork.holds.release()
     fork.locks.close()
     for reference in fork.in_use:  # their calls never end here
         _gates.pop(reference, None)
 
 
+def _register_before() -> None:
+    try:
+        forks = import_module("durable_core.backend.forks")
+    except ImportError:  # durable-core has it since 0.13
+        return
+    if hasattr(forks, "unless_exec_follows"):  # since 0.14
+        forks.call_before_fork(forks.unless_exec_follows(_before))
+    else:
+        forks.call_before_fork(_before)
+
+
 if hasattr(os, "register_at_fork"):
     os.register_at_fork(after_in_parent=_after_in_parent, after_in_child=_after_in_child)
-    with suppress(ImportError):  # durable-core has it since 0.13
-        import_module("durable_core.backend.forks").call_before_fork(_before)
+    _register_before()

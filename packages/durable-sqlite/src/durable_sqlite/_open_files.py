@@ -94,6 +94,20 @@ class StoreFile:
             log.warning("%s", files.lost)
 
 
+class Descriptors(NamedTuple):
+    """What a process has open of a database, for the store and for the application.
+
+    Attributes:
+        database: One for each connection. Those of closed ones stay while another has a lock.
+        log: One for each connection that has used the database.
+        shared_index: One for all of them.
+    """
+
+    database: list[int]
+    log: list[int]
+    shared_index: list[int]
+
+
 class OpenFiles:
     """A database, its log and its index, which all connections of a process share.
 
@@ -173,6 +187,21 @@ class OpenFiles:
             for connection, user in _connections.copy().items()
         )
 
+    @property
+    def store_connections(self) -> int:
+        """How many connections to these files the stores have opened in this process."""
+        own = _User(self, os.getpid())
+        return list(_connections.copy().values()).count(own)
+
+    def find_descriptors(self) -> Descriptors:
+        """Returns those that this process has of the three files. Raises: `OSError`."""
+        scan = _scan_descriptors()
+        return Descriptors(
+            database=_descriptors_of(self.database, scan),
+            log=_descriptors_of(self._log, scan),
+            shared_index=_descriptors_of(self._index, scan),
+        )
+
     def _check_database(self) -> int:
         """Returns when the database was modified. Raises: `FileLost`."""
         try:
@@ -217,25 +246,29 @@ def _identity_of(path: str) -> _Identity | None:
     return found.st_dev, found.st_ino
 
 
-def _find_open(file: _Identity | None) -> os.stat_result | None:
-    """Returns a file of which this process has a descriptor. Raises: `OSError` without /proc."""
-    for number in os.listdir("/proc/self/fd"):
+def _scan_descriptors() -> dict[int, os.stat_result]:
+    """Returns the file of each descriptor of this process. Raises: `OSError` without /proc."""
+    files: dict[int, os.stat_result] = {}
+    for descriptor in map(int, os.listdir("/proc/self/fd")):
         with suppress(OSError):  # it has been closed
-            found = os.fstat(int(number))
-            if (found.st_dev, found.st_ino) == file:
-                return found
-    return None
+            files[descriptor] = os.fstat(descriptor)
+    return files
+
+
+def _descriptors_of(file: _Identity | None, scan: dict[int, os.stat_result]) -> list[int]:
+    return [number for number, found in scan.items() if (found.st_dev, found.st_ino) == file]
 
 
 def _may_be_open(file: _Identity) -> bool:
     with suppress(OSError):
-        return _find_open(file) is not None
+        return bool(_descriptors_of(file, _scan_descriptors()))
     return True
 
 
 def _is_deleted(file: _Identity | None) -> bool:
     with suppress(OSError):
-        return (found := _find_open(file)) is not None and not found.st_nlink
+        scan = _scan_descriptors()
+        return any(not scan[number].st_nlink for number in _descriptors_of(file, scan))
     return False
 
 
