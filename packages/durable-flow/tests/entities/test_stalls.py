@@ -10,6 +10,7 @@ from stall_stories import (
     QUEUE,
     STORIES,
     Deposit,
+    LineGoneBeforeRequest,
     Shop,
     SkippedTimer,
     stall_everywhere,
@@ -17,6 +18,7 @@ from stall_stories import (
 from stalls import Stall
 
 from durable_conformance.memory import MemoryDurable
+from durable_core import Worker
 
 
 @pytest.fixture(autouse=True)
@@ -56,6 +58,27 @@ async def test_a_worker_whose_clock_has_stood_still_deletes_no_request(bench, mo
     story = Deposit()
     story.unguarded = {"after excerpt"}  # its step comes next, and runs again as in any workflow
     await stall_everywhere(story, partial(in_memory, bench))
+
+
+async def test_a_deletion_whose_reply_is_lost_is_not_repeated_on_a_later_request(bench):
+    """RUN-ENTITY-STALL: the deletion itself has ended the claim, which still looks fresh."""
+    story = LineGoneBeforeRequest()
+    async with in_memory(bench, point=None) as (shop, _):
+        await story.prepare(shop)
+        store = shop.store.in_queue(QUEUE)
+        delete = store.delete
+
+        async def delete_without_reply(request):
+            store.delete = delete
+            await delete(request)
+            await shop.send(5)
+            await shop.work()
+            raise ConnectionError
+
+        store.delete = delete_without_reply
+        await Worker(store).settle([shop.purse])
+        assert await shop.requests() == ["purse/1/5"]
+        await story.check(shop)
 
 
 async def wake_midway(story, client, point, midway):

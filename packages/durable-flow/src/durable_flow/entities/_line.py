@@ -9,8 +9,9 @@ would remove a report that arrives just then.
     that was sent before then runs nothing either, however long it waits. A different message with
     a used `once` is ignored with a warning.
 [RUN-ENTITY-STALL] A worker that wakes after another one has taken its line or its request deletes
-    no request, starts none, and makes no call of `then`. Only the one call that it was about to
-    send can still land, and a request that is started so late does not run.
+    no request. Unless its monotonic clock has stood still, it also starts none, and makes no call
+    of `then`. Only the one call that it was about to send can still land. A request that is started
+    so late does not run.
 [RUN-ENTITY-DEADLINE] A message that the store stamped before a timer's time runs before the timer.
     Any other runs after it, whether or not a worker ran in between. A timer waits for an open
     transaction that has sent in time.
@@ -30,13 +31,7 @@ from typing import Never, cast
 
 from durable_core import Again, keys
 from durable_core._flow import load_at_least
-from durable_core._flow.engine import (
-    AgainWithCopy,
-    Records,
-    check_claim,
-    delete_request,
-    insist_while_claimed,
-)
+from durable_core._flow.engine import AgainWithCopy, Records, check_claim, delete_request
 from durable_core._flow.history import (
     ENDING,
     IGNORED_CANCEL,
@@ -48,7 +43,7 @@ from durable_core._flow.history import (
     with_context,
 )
 from durable_core.backend import sizes
-from durable_core.contract import Durable, Start, Starter, Wait
+from durable_core.contract import Durable, Recorded, Start, Starter, Wait
 from durable_core.errors import Fenced, Misconfigured
 from durable_core.events import log
 from durable_core.history.messages import message_in
@@ -208,9 +203,7 @@ class LinePass:
     async def _start(self, turn: Turn, saved: Saved | None) -> bool:
         """Starts the request of a turn. Returns false for a repeat, which has its report then."""
         start = self._describe_start(turn, saved)
-        write = partial(cast("Starter", self._store).start_many, [start])
-        with sizes.copying():
-            (written,) = await insist_while_claimed(self._records, write)
+        written = await self._records.claim.insist(None, partial(self._write_start, start))
         match cast("dict[str, object] | None", written.value):  # or any input: see the last case
             case {"ticket": ticket} if ticket == turn["ticket"]:
                 return True
@@ -231,6 +224,12 @@ class LinePass:
                     f"the entity cannot start its request {start.workflow!r}, because another "
                     "workflow has that id: delete that workflow"
                 )
+
+    async def _write_start(self, start: Start) -> Recorded:
+        await check_claim(self._records)
+        with sizes.copying():
+            (written,) = await cast("Starter", self._store).start_many([start])
+        return written
 
     def _describe_start(self, turn: Turn, saved: Saved | None) -> Start:
         given = RequestInput(ticket=turn["ticket"], at=turn["at"], saved=saved)

@@ -3,11 +3,8 @@
 The claim is checked just before such a call. A stall between the check and the call goes unseen.
 """
 
-from collections.abc import Awaitable, Callable
-from functools import partial
-
 from durable_core._engine.records.records import Records
-from durable_core.contract import Durable, T
+from durable_core.contract import Durable
 from durable_core.history._entities import DELETES
 
 
@@ -16,21 +13,16 @@ async def check_claim(records: Records) -> None:
     await records.claim.ready(records.checkpointer, key=None, within=None)
 
 
-async def insist_while_claimed(records: Records, call: Callable[[], Awaitable[T]]) -> T:
-    """Is `Claim.insist`, with a check of the claim before each try."""
-
-    async def check_and_call() -> T:
-        await check_claim(records)
-        return await call()
-
-    return await records.claim.insist(None, check_and_call)
-
-
 async def delete_request(store: Durable, records: Records, request: str) -> None:
     """Deletes a request of an entity, unless the pass of `records` was replaced.
 
-    Another pass may have made that request the receipt of a message. The marker asks the store,
-    because a deletion ends a claim early, and the clock of a paused machine may stand still.
+    Another pass may have made that request the receipt of a message. Each try asks the store with
+    a marker, because a deletion ends a claim early, and a paused machine's clock may stand still.
     """
-    await records.note(DELETES, None)
-    await insist_while_claimed(records, partial(store.delete, request))
+
+    async def fence_and_delete() -> None:
+        await records.note(DELETES, None)
+        await check_claim(records)  # the marker's reply may have come after a stall
+        await store.delete(request)
+
+    await records.claim.insist(None, fence_and_delete)
