@@ -233,10 +233,10 @@ async def test_an_account_pays_a_withdrawal_once(shop, is_rejected):
             return await page["balance"](store, 7)
 
     page["transfer"] = transfer
-    await book((7, 500, "deposit"), (8, 500, "deposit"))
+    await book((7, 500, "deposit"), ("7/new", 500, "deposit"))
     shop.back_up()
     await book((7, -200, "click"))
     shop.restore()
-    balance = await book((7, -100, "new click"), (7, -200, "click"), (8, -50, "click"))
+    balance = await book((7, -100, "new/click"), (7, -200, "click"), ("7/new", -50, "click"))
     assert (bank.effects, bank.requests) == ([200, 100, 50], 4)
     assert balance == (500 if is_rejected else 200)

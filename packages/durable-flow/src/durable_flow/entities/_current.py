@@ -1,7 +1,7 @@
 """`current_request`: what an entity's function knows of its request, and can ask of it.
 
-[RUN-ENTITY-ID] `once` is the text of the sender's `once=`. That of a timer depends only on its time
-    and its message. So neither changes if the request runs again after a restore.
+[RUN-ENTITY-ID] `once` is the text of the `once=` that the entity's `send` or `ask` has got. That of
+    a timer depends only on its time and its message.
 """
 
 from __future__ import annotations
@@ -54,13 +54,17 @@ class CurrentRequest:
     def once(self) -> str:
         """The `once=` of the message, always as a `str`.
 
-        With `key`, it makes an idempotency key that stays the same if the message is repeated after
-        a restore, unlike the id of a job. A timer gets an id from its time and its message. A
-        message from `then` has an id that a restore changes, so put your own id into that message.
+        Give it and `key` to the entity's `id` for an idempotency key. Unlike the id of a job, that
+        key stays the same if you repeat a `send` or an `ask` after a restore.
+
+        A message from `then` or from the CLI has a generated id, which a restore changes. A timer's
+        id comes from its time and its message, so it changes with a time that counts from
+        `arrived_at`, and repeats if you list the same timer again. If one of these leads to a
+        payment, make the key from your own data.
 
         Example:
             ```python
-            request.then(pay_out, cents, f"payout/{request.key}/{request.once}")
+            request.then(pay_out, cents, account.id(request.key, request.once))
             ```
         """
         timer = timer_in(cast("RequestInput", self._records[keys.INPUT]))  # from the line
