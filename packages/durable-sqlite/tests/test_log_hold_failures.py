@@ -2,6 +2,7 @@
 
 import _socket
 import errno
+import gc
 import itertools
 import os
 import signal
@@ -187,6 +188,7 @@ def fork_in_handler(*_):
 
 
 @pytest.mark.slow
+@pytest.mark.filterwarnings("ignore::ResourceWarning")
 @pytest.mark.parametrize("handler", [time_out, fork_in_handler])
 async def test_a_signal_at_any_line_of_the_hold_loses_no_row(
     path, durable, handler, caplog, monkeypatch
@@ -203,6 +205,7 @@ async def test_a_signal_at_any_line_of_the_hold_loses_no_row(
             child.call("insert", number + 1)
         await durable.aclose()
         assert not is_locked(path)
+    gc.collect()  # closes a socket or a connection that was interrupted before it had an owner
     assert 10 < number < MOST_LINES - 1
     assert rows(path) == list(range(number + 1))
     assert raised.count(TimeoutError) == (number if handler is time_out else 0)
