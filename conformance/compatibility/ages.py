@@ -1,7 +1,7 @@
 """Gives a fixture a chosen age, for what a release can store only for a limited time.
 
-The slot of a daily quota ends after a day, by the clock of the server. So a test cannot set that
-clock, and moves the times in the fixture instead.
+The slot of a daily quota ends after a day, and a skipped timer of an entity fires then, by the
+clock of the server. A test cannot set that clock, so it moves the times in the fixture instead.
 """
 
 from __future__ import annotations
@@ -22,6 +22,9 @@ from conformance.compatibility.releases import Release
 _SECOND = timedelta(seconds=1)
 _MILLISECOND = timedelta(milliseconds=1)
 _MICROSECOND = timedelta(microseconds=1)
+
+# An earlier time may be part of an id, which decides the partition of its workflow.
+_FIRST_MOVED_YEAR = 2000
 
 _AS_TEXT = re.compile(r"\d{4}-\d\d-\d\d(?P<separator>[T ])\d\d:\d\d:\d\d")
 # Since 1970. In a dump of Redis, such a number may follow an escaped zero byte.
@@ -63,7 +66,10 @@ def _written_at(fixture: Fixture) -> datetime:
 
 def _shift_times(text: str, shift: timedelta) -> str:
     def as_text(time: re.Match[str]) -> str:
-        return (datetime.fromisoformat(time[0]) + shift).isoformat(time["separator"])
+        moment = datetime.fromisoformat(time[0])
+        if moment.year < _FIRST_MOVED_YEAR:
+            return time[0]
+        return (moment + shift).isoformat(time["separator"])
 
     def in_microseconds(time: re.Match[str]) -> str:
         return str(int(time[0]) + shift // _MICROSECOND)

@@ -16,6 +16,7 @@ from conformance.compatibility.releases import RELEASES
 from conformance.compatibility.test_stored import check_unchanged
 from conformance.compatibility.write import observe
 from durable_core import Failed, Finished, Worker
+from durable_core._flow.history import role_of
 from durable_flow.jobs._cron import apply_crons
 from durable_flow.schedule import schedules
 
@@ -37,7 +38,8 @@ def cases_of(writer):
 async def restored(fixture, rerun="schedule:"):
     """Gives the open store and its URL. It checks the release's records before and afterwards.
 
-    Workflows whose ids begin with `rerun` continue as new, and so lose their records.
+    Workflows whose ids begin with `rerun` continue as new, and so lose their records. So do the
+    keys of entities.
     """
     seen = json.loads(fixture.seen.read_text())["workflows"]
     with dumps.empty(fixture.layout.store) as url:
@@ -48,9 +50,13 @@ async def restored(fixture, rerun="schedule:"):
                 await check_unchanged(durable, fixture.release, workflow, before)
             yield durable, url
             for workflow, before in seen.items():
-                if not workflow.startswith(rerun):
+                if not workflow.startswith(rerun) and not is_key_of_entity(before):
                     records = (await observe(durable, workflow))["records"]
                     assert records[: len(before["records"])] == before["records"], workflow
+
+
+def is_key_of_entity(seen):
+    return role_of({key: value for key, value, _ in seen["records"]}) == "line"
 
 
 async def ends_of(durable, workflows):

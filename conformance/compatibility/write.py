@@ -94,7 +94,8 @@ async def observe(durable: Durable, workflow: str) -> dict[str, object]:
         "failed": ended.reason if isinstance(ended, durable_core.Failed) else None,
     }
     if (await durable.describe()).lists:
-        (listed,) = await cast("Catalog", durable).workflows(prefix=workflow)
+        found = await cast("Catalog", durable).workflows(prefix=workflow)
+        (listed,) = [one for one in found if one.workflow == workflow]
         seen |= {"state": listed.state, "attempt": listed.attempt, "due": _text(listed.due)}
     return seen
 

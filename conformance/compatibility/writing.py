@@ -17,6 +17,12 @@ from durable_core import Catalog, Durable
 Part: TypeAlias = Callable[[Layout, str], Coroutine[object, object, None]]
 
 
+class Bug(Exception):
+    """Fails a workflow permanently, until an operator retries it."""
+
+    durable_final = True
+
+
 def die() -> None:
     """Ends the process as a crash does."""
     os.kill(os.getpid(), signal.SIGKILL)
