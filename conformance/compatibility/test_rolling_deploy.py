@@ -11,7 +11,7 @@ from subprocess import PIPE
 import pytest
 
 import durable_core
-from conformance.compatibility import dumps
+from conformance.compatibility import dumps, rolling_worker
 from conformance.compatibility.cases import case_in_turn
 from conformance.compatibility.layouts import LAYOUTS
 from conformance.compatibility.one_turn import rounds
@@ -28,8 +28,8 @@ EFFECTS_OF_A_ROUND = 3
 
 
 @asynccontextmanager
-async def worker(store, url, name, folder, environment):
-    command = ["-m", "conformance.compatibility.rolling_worker", store, url, name, folder]
+async def worker(store, url, name, folder, environment, program=rolling_worker):
+    command = ["-m", program.__name__, store, url, name, folder]
     process = await asyncio.create_subprocess_exec(
         sys.executable, *command, cwd=ROOT, env=environment, stdout=PIPE
     )
