@@ -17,6 +17,7 @@ _RELEASED = (
     ("--atexit-in-supervisor",),  # 0.7
     ("--takeover-after",),  # 0.8
     ("--queues",),  # 0.11
+    ("--burst",),  # 0.13
 )
 _ABBREVIATED_IN_GROUPS = (*_RELEASED[0], *_RELEASED[1])
 
