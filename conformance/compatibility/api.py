@@ -14,6 +14,7 @@ from collections.abc import Callable, Iterator
 from contextlib import suppress
 from datetime import timedelta
 from inspect import Parameter
+from pathlib import Path
 from typing import cast
 
 import griffe
@@ -34,10 +35,23 @@ _CALLED_BY_SYNTAX = {
 }
 
 
+class _PublicFinder(griffe.ModuleFinder):
+    """Leaves out the private modules, which have most of the code and none of the names."""
+
+    def submodules(self, module: griffe.Module) -> list[tuple[tuple[str, ...], Path]]:
+        return [
+            (parts, file)
+            for parts, file in super().submodules(module)
+            if not any(part.startswith("_") for part in parts)
+        ]
+
+
 def public_names(package: str) -> Iterator[str]:
     """Yields `module:` for each public module, and `module:name` for its public names."""
     (folder, *_) = importlib.import_module(package).__path__
-    pending = [griffe.load(folder, allow_inspection=False)]
+    loader = griffe.GriffeLoader(allow_inspection=False)
+    loader.finder = _PublicFinder([Path(folder).parent])
+    pending = [loader.load(package, try_relative_path=False)]
     while pending:
         module = pending.pop()
         yield f"{module.path}:"

@@ -6,7 +6,7 @@ from conformance.compatibility.releases import LAST, Release
 
 
 def case(release: Release, name: str, *values: object, slow: bool = True) -> object:
-    """Returns the parameter `(release, *values)`, for a check of data, names or programs.
+    """Returns the parameter `(release, *values)`, for a check of data or programs.
 
     For the last release, it runs in every turn.
     """
@@ -14,6 +14,15 @@ def case(release: Release, name: str, *values: object, slow: bool = True) -> obj
     if release is LAST:
         marks.append(pytest.mark.every_turn)
     return pytest.param(release, *values, id=f"{release.commit}-{name}", marks=marks)
+
+
+def case_in_every_turn(release: Release, name: str) -> object:
+    """Returns the same for a check of names, which runs in every turn for every release.
+
+    A name that only an old release has is missed by no other test.
+    """
+    marks = [pytest.mark.slow, pytest.mark.every_turn]
+    return pytest.param(release, id=f"{release.commit}-{name}", marks=marks)
 
 
 def case_in_turn(release: Release, name: str, *values: object) -> object:

@@ -6,9 +6,8 @@ import os
 
 import pytest
 
-from conformance.compatibility.cases import case
+from conformance.compatibility.cases import case_in_every_turn
 from conformance.compatibility.releases import RELEASES, ROOT
-from conformance.compatibility.test_surface import output_of
 from durable_flow import worker
 from durable_flow.worker._abbreviations import prefer_older_flags
 
@@ -24,19 +23,23 @@ EXAMPLES = {
 }
 
 
-def meanings_in(environment, tree):
-    return json.loads(output_of(environment, "conformance.compatibility.abbreviations", tree))
+def meanings_in(python, environment, tree):
+    return json.loads(
+        python.output_of(environment, "conformance.compatibility.abbreviations", tree)
+    )
 
 
 @pytest.fixture(scope="module")
-def current():
-    return meanings_in(os.environ, ROOT)
+def current(python):
+    return meanings_in(python, os.environ, ROOT)
 
 
-@pytest.mark.parametrize("release", [case(one, "abbreviations") for one in RELEASES.values()])
-def test_the_abbreviations_of_a_release_mean_the_same(release, checkout, current):
+@pytest.mark.parametrize(
+    "release", [case_in_every_turn(one, "abbreviations") for one in RELEASES.values()]
+)
+def test_the_abbreviations_of_a_release_mean_the_same(release, checkout, python, current):
     released = checkout(release)
-    accepted = meanings_in(released.environment(), released.tree)
+    accepted = meanings_in(python, released.source_environment(), released.tree)
     assert accepted.keys() >= {line for line, since in EXAMPLES.items() if since <= release.version}
     assert {line: current.get(line) for line in accepted} == accepted
 
@@ -64,11 +67,12 @@ def test_a_flag_of_the_application_keeps_its_abbreviations():
 
 def test_a_flag_that_is_not_released_takes_no_abbreviation_from_another():
     parser = argparse.ArgumentParser()
-    flags = ["--budget", "--burst"]
+    flags = ["--budget", "--burst", "--bury"]
     for flag in flags:
         parser.add_argument(flag)
     prefer_older_flags(parser, flags)
-    assert vars(parser.parse_args(["--bu", "1", "--bur", "2"])) == {"budget": "1", "burst": "2"}
+    parsed = parser.parse_args(["--bu", "1", "--bur", "2", "--bury", "3"])
+    assert vars(parsed) == {"budget": "1", "burst": "2", "bury": "3"}
 
 
 def test_an_abbreviation_of_two_flags_of_one_age_is_refused(capsys):

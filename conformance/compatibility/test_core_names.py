@@ -7,15 +7,14 @@ distribution of 0.2 imported from another public module.
 
 import ast
 import json
+import os
 import re
-import subprocess
-import sys
-import warnings
 
 import pytest
 
-from conformance.compatibility.cases import case
-from conformance.compatibility.releases import RELEASES, ROOT
+from conformance.compatibility import lookup
+from conformance.compatibility.cases import case_in_every_turn
+from conformance.compatibility.releases import RELEASES
 from durable_core._compat.names import FORMER
 from durable_flow import schedule
 from durable_flow.schedule import _plan
@@ -75,63 +74,59 @@ def public_imports(tree):
         for file in source.rglob("*.py"):
             path = ".".join(file.relative_to(source).with_suffix("").parts)
             module = path.removesuffix(".__init__")
+            if not is_public(module):
+                continue
             for node in ast.parse(file.read_text()).body:
                 if isinstance(node, ast.ImportFrom) and node.module.startswith("durable_"):
                     for alias in node.names:
                         name = alias.asname or alias.name
-                        if is_public(f"{module}.{node.module}.{name}"):
+                        if is_public(f"{node.module}.{name}"):
                             yield module, name
 
 
-def problems_with(places):
-    problems = []
-    for module, name in sorted(places):
-        with warnings.catch_warnings(action="error"):
-            try:
-                exec(f"from {module} import {name}", {})
-            except (ImportError, Warning) as problem:
-                problems.append(f"{module}.{name}: {problem}")
-    return problems
-
-
-@pytest.mark.parametrize("release", [case(release, "defined") for release in RELEASES.values()])
+@pytest.mark.parametrize(
+    "release", [case_in_every_turn(release, "defined") for release in RELEASES.values()]
+)
 def test_what_a_public_module_of_core_defined_is_found_there(release, checkout):
     places = public_definitions(checkout(release).tree) - DEPRECATED - REMOVED
     assert len(places) > 50
-    assert problems_with(places) == []
+    assert lookup.problems_with(sorted(places)) == []
 
 
 @pytest.mark.parametrize(
     "release",
     # The distributions of 0.1 declare `durable-core<0.2`.
-    [case(release, "imported") for release in RELEASES.values() if release.version != "0.1.0"],
+    [
+        case_in_every_turn(release, "imported")
+        for release in RELEASES.values()
+        if release.version != "0.1.0"
+    ],
 )
 def test_what_the_distributions_of_a_release_import_from_core_is_found(release, checkout):
     places = imported_from_core(checkout(release).tree)
     assert len(places) > 100
-    assert problems_with(places) == []
+    assert lookup.problems_with(sorted(places)) == []
 
 
 @pytest.mark.parametrize(
     "release",
-    [case(release, "imports") for release in RELEASES.values() if release.version != "0.1.0"],
+    [
+        case_in_every_turn(release, "imports")
+        for release in RELEASES.values()
+        if release.version != "0.1.0"
+    ],
 )
-def test_what_a_public_module_imported_for_its_own_use_is_found_there(release, checkout):
+def test_what_a_public_module_imported_for_its_own_use_is_found_there(
+    release, checkout, python, tmp_path
+):
     places = set(public_imports(checkout(release).tree))
     # It needs Django 6.
     places = {place for place in places if place[0] != "durable_flow.django.tasks"}
     assert len(places) > 500
     # In a process of its own, as Django's settings cannot be taken back.
-    program = f"""
-import json, sys
-from django.conf import settings
-from {__name__} import problems_with
-
-settings.configure()
-sys.exit("\\n".join(problems_with(json.load(sys.stdin))) or 0)
-"""
-    command = [sys.executable, "-c", program]
-    subprocess.run(command, input=json.dumps(list(places)), text=True, cwd=ROOT, check=True)
+    saved = tmp_path / "places.json"
+    saved.write_text(json.dumps(sorted(places)))
+    assert python.output_of(os.environ, lookup.__name__, saved).splitlines() == []
 
 
 def test_the_times_of_a_plan_are_found_where_late_0_1_had_them():

@@ -15,7 +15,7 @@ import pytest
 
 import durable_core
 import durable_flow
-from conformance.compatibility.cases import case
+from conformance.compatibility.cases import case_in_every_turn
 from conformance.compatibility.releases import RELEASES
 from durable_conformance.memory import MemoryDurable
 from durable_core import Blocked, Completed, Retry, Run, Sleeping, Worker, resume
@@ -127,7 +127,7 @@ def test_the_annotations_of_a_class_still_resolve():
     assert "durable" in typing.get_type_hints(Worker)
 
 
-@pytest.mark.parametrize("release", [case(RELEASES["ed5231d8"], "pickles")])
+@pytest.mark.parametrize("release", [case_in_every_turn(RELEASES["ed5231d8"], "pickles")])
 def test_pickles_go_to_a_process_of_a_release_and_back(release, checkout):
     program = "import pickle, sys; pickle.dump(pickle.load(sys.stdin.buffer), sys.stdout.buffer)"
     echoed = subprocess.check_output(

@@ -22,6 +22,7 @@ def test_the_released_path_is_the_module_itself(package, name):
 
 
 @pytest.mark.slow
+@pytest.mark.every_turn
 def test_the_released_path_is_an_attribute_after_a_bare_import():
     program = "\n".join(
         f"import {package}; assert {package}.{name} is {package}._{name}" for package, name in MOVED

@@ -9,31 +9,21 @@ import sys
 
 import pytest
 
-from conformance.compatibility.cases import case
+from conformance.compatibility.cases import case_in_every_turn
 from conformance.compatibility.releases import RELEASES, ROOT
 from conformance.compatibility.surface import Argument, Surface, breaks
 
-
-def output_of(environment, module, *arguments):
-    done = subprocess.run(
-        [sys.executable, "-m", module, *arguments],
-        cwd=ROOT,
-        env=environment,
-        capture_output=True,
-        text=True,
-    )
-    assert done.returncode == 0, done.stderr
-    return done.stdout
+DESCRIBE = "conformance.compatibility.describe"
 
 
-@pytest.mark.parametrize("release", [case(release, "surface") for release in RELEASES.values()])
-def test_the_surface_of_a_release_is_still_there(release, checkout, tmp_path):
+@pytest.mark.parametrize(
+    "release", [case_in_every_turn(release, "surface") for release in RELEASES.values()]
+)
+def test_the_surface_of_a_release_is_still_there(release, checkout, python, tmp_path):
     released = checkout(release)
     saved = tmp_path / "surface.json"
-    saved.write_text(
-        output_of(released.environment(), "conformance.compatibility.describe", released.tree)
-    )
-    current = output_of(os.environ, "conformance.compatibility.describe", ROOT, saved)
+    saved.write_text(python.output_of(released.source_environment(), DESCRIBE, released.tree))
+    current = python.output_of(os.environ, DESCRIBE, ROOT, saved)
     found = dict(breaks(Surface.loads(saved.read_text()), Surface.loads(current)))
 
     patterns = [pattern for difference in release.accepted for pattern in difference["names"]]
@@ -52,6 +42,7 @@ def test_the_surface_of_a_release_is_still_there(release, checkout, tmp_path):
 
 
 @pytest.mark.slow
+@pytest.mark.every_turn
 @pytest.mark.parametrize(
     "command",
     [
@@ -63,7 +54,8 @@ def test_the_surface_of_a_release_is_still_there(release, checkout, tmp_path):
 )
 def test_the_schema_commands_take_their_arguments(command):
     """They parse `sys.argv` by hand, so they have no flags to compare."""
-    assert "CREATE TABLE" in output_of(os.environ, *command.split())
+    printed = subprocess.check_output([sys.executable, "-m", *command.split()], text=True)
+    assert "CREATE TABLE" in printed
 
 
 KEY = Argument("key", "positional_or_keyword", None)
