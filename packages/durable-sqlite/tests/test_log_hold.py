@@ -215,3 +215,50 @@ async def test_a_lockless_child_keeps_the_log_after_a_second_fork(path, durable,
     assert rows(copy) == ["before the close"]
     assert rows(path) == ["before the close", "after the close"]
     assert not has_log(path)
+
+
+CHILD_FORKS_TOO = """
+import asyncio, os, sys
+
+during_fork = []  # before the store connects again
+os.register_at_fork(after_in_parent=lambda: during_fork and during_fork.pop()())
+
+from durable_sqlite import SqliteDurable, _file_locks
+from forked_children import fork, lockless
+
+def check_hold():
+    child.call("fork")
+    with open(f"{path}-shm", "rb") as index:
+        print(_file_locks.is_locked(index.fileno(), 128))
+
+path = sys.argv[1]
+store = SqliteDurable.at(path)
+asyncio.run(store.arrive("w", "parent", 1))
+with lockless(path) as child:
+    child.call("arrive", "child")
+    during_fork.append(check_hold)
+    fork()
+"""
+
+
+@pytest.mark.slow
+def test_the_fork_of_a_lockless_child_leaves_its_parents_lock_on_the_index(path):
+    """Both have one open file. Without the lock, the parent would empty it under the child."""
+    assert run_program(CHILD_FORKS_TOO, path).stdout == "True\n"
+
+
+async def test_a_child_with_locks_of_its_own_holds_the_log_for_its_children(path, durable):
+    def write_around_a_fork():
+        with lockless(path) as grandchild:
+            grandchild.call("insert", "before")
+            fork()
+            grandchild.call("insert", "after")
+
+    def offer_write(writer):
+        writer.write_around_a_fork = write_around_a_fork
+
+    with forked(path, offer_write) as child:
+        child.call("arrive", "child")
+        await durable.aclose()
+        child.call("write_around_a_fork")
+        assert rows(path) == ["before", "after"]

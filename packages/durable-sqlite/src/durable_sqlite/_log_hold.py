@@ -47,6 +47,8 @@ _FAILED = (
     "connections before each fork"
 )
 
+_FIRST_PROCESS = os.getpid()
+
 _ever_held: set[tuple[int, str]] = set()  # the process, and the path of the database
 _warned: set[str] = set()  # paths
 
@@ -57,7 +59,7 @@ def may_still_be_held(path: str) -> bool:
     The parent cannot unlock an open file whose descriptor SQLite has closed, so the lock lasts as
     long as a child has that file. This happens in two cases:
 
-    - The application closes its connection during a fork, whose child has inherited it.
+    - The application closes its connection during a fork, and any child has inherited it.
     - An earlier child has inherited the index, which SQLite opens only once in a process. Since
       3.51, SQLite leaves the log for that lock too.
     """
@@ -98,8 +100,10 @@ class LogHolds:
             found = files.find_descriptors()
             if not found.database or not found.shared_index:
                 raise OSError(EBADF, "SQLite's descriptors were not found")
-            database = _choose_database_descriptor(path, files, found)
             index = found.shared_index[0]  # all connections of a process share one
+            if _is_inherited(index):
+                return  # there is no lock to replace, and unlocking would end the parent's hold
+            database = _choose_database_descriptor(path, files, found)
             _ever_held.add((self._process, path))
             self._keep_open(database, index)
             self._lock(database, _READING_DATABASE)
@@ -134,6 +138,14 @@ class LogHolds:
             with suppress(OSError):
                 if os.getpid() == self._process and os.path.samestat(os.fstat(descriptor), file):
                     _file_locks.set_lock(descriptor, fcntl.F_UNLCK, *locked)
+
+
+def _is_inherited(index: int) -> bool:
+    """Returns whether this is a child without a lock on the index. Raises: `OSError`."""
+    if os.getpid() == _FIRST_PROCESS:  # so a sandbox that lists no locks does not stop its holds
+        return False
+    with open(f"/proc/self/fdinfo/{index}", encoding="ascii") as description:
+        return "POSIX" not in description.read()  # it lists those that this process has set
 
 
 def _choose_database_descriptor(path: str, files: OpenFiles, found: Descriptors) -> int:

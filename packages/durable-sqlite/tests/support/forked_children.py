@@ -65,6 +65,9 @@ class Writer:
         """Writes through a store."""
         asyncio.run(self.store.arrive("w", name, 1))
 
+    def fork(self):
+        fork()
+
     def insert_until_next_order(self, prefix):
         """Returns the names of the rows that SQLite has acknowledged."""
         self.connection.execute("PRAGMA synchronous = OFF")
