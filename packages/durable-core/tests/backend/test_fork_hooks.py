@@ -67,6 +67,12 @@ def test_a_subprocess_whose_options_are_unknown_calls_both(calls):
     assert calls == ["plain", "wrapped"]
 
 
+def test_an_older_uvloop_calls_both_since_it_runs_hooks_in_the_child(calls, monkeypatch):
+    monkeypatch.setattr(uvloop, "__version__", "0.23.0")
+    uvloop.run(execute())
+    assert calls == ["plain", "wrapped"]
+
+
 def test_a_fork_calls_both(calls):
     if not (child := os.fork()):
         os._exit(0)

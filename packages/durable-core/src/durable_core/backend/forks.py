@@ -5,6 +5,7 @@ late, so a hook of its own would come first, and a client could no longer close 
 """
 
 import os
+import re
 import sys
 from collections.abc import Callable
 from importlib import import_module
@@ -36,8 +37,9 @@ def unless_exec_follows(hook: Callable[[], None]) -> Callable[[], None]:
     """Wraps a fork hook, so that it is skipped if the child will only execute another program.
 
     Unlike asyncio's own event loop, uvloop calls the hooks for every subprocess, so a hook that
-    waits would stop the event loop. This skips it for the subprocesses of asyncio and anyio, unless
-    they have a `preexec_fn`. If another hook undoes this one after the fork, wrap that too.
+    waits would stop the event loop. With uvloop 0.24 or later, this skips it for the subprocesses
+    of asyncio and anyio, unless they have a `preexec_fn`. If another hook undoes this one after the
+    fork, wrap that too.
 
     Example:
         call_before_fork(unless_exec_follows(disconnect))
@@ -59,7 +61,16 @@ def _starts_plain_subprocess(frame: FrameType) -> bool:
     if (variable := _SUBPROCESS_OPTIONS.get(function)) is None:
         return False
     options = frame.f_locals.get(variable)
-    return options is not None and options.get("preexec_fn") is None
+    return options is not None and options.get("preexec_fn") is None and _skips_child_hooks()
+
+
+def _skips_child_hooks() -> bool:
+    """Before 0.24, uvloop also calls the application's hooks in the child.
+
+    One that uses SQLite would wait forever for a mutex that a store's thread had at the fork.
+    """
+    version = getattr(sys.modules.get("uvloop"), "__version__", "")
+    return [int(number) for number in re.findall(r"\d+", version)] >= [0, 24]
 
 
 def _call_hooks() -> None:
