@@ -227,7 +227,7 @@ from durable_sqlite import SqliteDurable, _file_locks
 from forked_children import fork, lockless
 
 def check_hold():
-    child.call("fork")
+    child.call(sys.argv[2])
     with open(f"{path}-shm", "rb") as index:
         print(_file_locks.is_locked(index.fileno(), 128))
 
@@ -242,23 +242,43 @@ with lockless(path) as child:
 
 
 @pytest.mark.slow
-def test_the_fork_of_a_lockless_child_leaves_its_parents_lock_on_the_index(path):
+@pytest.mark.parametrize("method", ["fork", "fork_while_reading"])
+def test_the_fork_of_a_lockless_child_leaves_its_parents_lock_on_the_index(path, method):
     """Both have one open file. Without the lock, the parent would empty it under the child."""
-    assert run_program(CHILD_FORKS_TOO, path).stdout == "True\n"
+    assert run_program(CHILD_FORKS_TOO, path, method).stdout == "True\n"
 
 
-async def test_a_child_with_locks_of_its_own_holds_the_log_for_its_children(path, durable):
-    def write_around_a_fork():
-        with lockless(path) as grandchild:
-            grandchild.call("insert", "before")
-            fork()
-            grandchild.call("insert", "after")
+DAEMON = """
+import asyncio, os, sys
 
-    def offer_write(writer):
-        writer.write_around_a_fork = write_around_a_fork
+from durable_sqlite import SqliteDurable
+from forked_children import connect, fork, lockless
 
-    with forked(path, offer_write) as child:
-        child.call("arrive", "child")
-        await durable.aclose()
-        child.call("write_around_a_fork")
-        assert rows(path) == ["before", "after"]
+path, has_inherited = sys.argv[1], sys.argv[2] == "True"
+own = connect(path)
+own.execute("PRAGMA journal_mode = WAL")
+own.execute("SELECT * FROM uploads").fetchall()
+if not has_inherited:
+    own.close()
+end_of_parent, parent = os.pipe()
+if os.fork():
+    os._exit(0)
+os.close(parent)
+os.read(end_of_parent, 1)
+
+store = SqliteDurable.at(path)
+asyncio.run(store.arrive("w", "daemon", 1))
+own.close()
+with lockless(path) as child:
+    child.call("insert", "before")
+    fork()
+    child.call("insert", "after")
+asyncio.run(store.aclose())
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("has_inherited", [False, True])
+def test_a_daemon_holds_the_log_for_its_own_children(path, has_inherited):
+    run_program(DAEMON, path, str(has_inherited))
+    assert rows(path) == ["before", "after"]

@@ -47,8 +47,6 @@ _FAILED = (
     "connections before each fork"
 )
 
-_FIRST_PROCESS = os.getpid()
-
 _ever_held: set[tuple[int, str]] = set()  # the process, and the path of the database
 _warned: set[str] = set()  # paths
 
@@ -61,7 +59,7 @@ def may_still_be_held(path: str) -> bool:
 
     - The application closes its connection during a fork, and any child has inherited it.
     - An earlier child has inherited the index, which SQLite opens only once in a process. Since
-      3.51, SQLite leaves the log for that lock too.
+      3.51, SQLite leaves the log for that lock too, which such a child also sets when it forks.
     """
     return (os.getpid(), path) in _ever_held
 
@@ -101,13 +99,14 @@ class LogHolds:
             if not found.database or not found.shared_index:
                 raise OSError(EBADF, "SQLite's descriptors were not found")
             index = found.shared_index[0]  # all connections of a process share one
-            if _is_inherited(index):
-                return  # there is no lock to replace, and unlocking would end the parent's hold
             database = _choose_database_descriptor(path, files, found)
             _ever_held.add((self._process, path))
             self._keep_open(database, index)
             self._lock(database, _READING_DATABASE)
-            self._lock(index, _USING_INDEX)
+            if _is_inherited(index):  # unlocking it could end the hold of the parent
+                _file_locks.set_lock(index, fcntl.F_RDLCK, *_USING_INDEX)
+            else:
+                self._lock(index, _USING_INDEX)
 
     # Each release is noted before its action, because a signal's handler may raise between the two.
     if sys.platform == "linux":
@@ -141,11 +140,14 @@ class LogHolds:
 
 
 def _is_inherited(index: int) -> bool:
-    """Returns whether this is a child without a lock on the index. Raises: `OSError`."""
-    if os.getpid() == _FIRST_PROCESS:  # so a sandbox that lists no locks does not stop its holds
-        return False
+    """Returns whether SQLite lacks its lock on the index, as in a child that shares the open file.
+
+    Raises: `OSError`.
+    """
     with open(f"/proc/self/fdinfo/{index}", encoding="ascii") as description:
-        return "POSIX" not in description.read()  # it lists those that this process has set
+        own_locks = [line.split() for line in description if " POSIX " in line]
+    last_bytes = [lock[-1] for lock in own_locks]  # the lock may be merged with those before it
+    return str(_USING_INDEX.start) not in last_bytes
 
 
 def _choose_database_descriptor(path: str, files: OpenFiles, found: Descriptors) -> int:

@@ -68,6 +68,11 @@ class Writer:
     def fork(self):
         fork()
 
+    def fork_while_reading(self):
+        """It then has the lock of a read, even if it is lockless."""
+        with closing(self.connection.execute("SELECT * FROM sqlite_master")):
+            fork()
+
     def insert_until_next_order(self, prefix):
         """Returns the names of the rows that SQLite has acknowledged."""
         self.connection.execute("PRAGMA synchronous = OFF")
