@@ -9,20 +9,12 @@ import re
 import sys
 from collections.abc import Callable
 from importlib import import_module
-from types import FrameType
+
+from durable_core._introspection.subprocesses import is_starting_plain_subprocess
 
 __all__ = ["call_before_fork", "unless_exec_follows"]
 
 _hooks: list[Callable[[], None]] = []
-
-# Functions that ask the event loop for a subprocess, and their variable with its options. uvloop is
-# compiled and has no frames, so one of them is the direct caller of a hook. Other callers of
-# `loop.subprocess_exec` do not show whether they pass `preexec_fn`.
-_SUBPROCESS_OPTIONS = {
-    ("asyncio.subprocess", "create_subprocess_exec"): "kwds",
-    ("asyncio.subprocess", "create_subprocess_shell"): "kwds",
-    ("anyio._backends._asyncio", "open_process"): "kwargs",
-}
 
 
 def call_before_fork(hook: Callable[[], None]) -> None:
@@ -47,24 +39,13 @@ def unless_exec_follows(hook: Callable[[], None]) -> Callable[[], None]:
     """
 
     def call_hook() -> None:
-        caller = sys._getframe().f_back  # pyright: ignore[reportPrivateUsage]
-        if caller is not None and caller.f_code is _call_hooks.__code__:
-            caller = caller.f_back
-        if caller is None or not _starts_plain_subprocess(caller):
+        if not (is_starting_plain_subprocess(__name__) and _uvloop_skips_child_hooks()):
             hook()
 
     return call_hook
 
 
-def _starts_plain_subprocess(frame: FrameType) -> bool:
-    function = frame.f_globals.get("__name__", ""), frame.f_code.co_name
-    if (variable := _SUBPROCESS_OPTIONS.get(function)) is None:
-        return False
-    options = frame.f_locals.get(variable)
-    return options is not None and options.get("preexec_fn") is None and _skips_child_hooks()
-
-
-def _skips_child_hooks() -> bool:
+def _uvloop_skips_child_hooks() -> bool:
     """Before 0.24, uvloop also calls the application's hooks in the child.
 
     One that uses SQLite would wait forever for a mutex that a store's thread had at the fork.
