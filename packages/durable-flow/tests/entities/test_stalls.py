@@ -18,7 +18,8 @@ from stall_stories import (
 from stalls import Stall
 
 from durable_conformance.memory import MemoryDurable
-from durable_core import Worker
+from durable_core import Worker, revive
+from durable_core._flow.history import report_address
 
 
 @pytest.fixture(autouse=True)
@@ -79,6 +80,25 @@ async def test_a_deletion_whose_reply_is_lost_is_not_repeated_on_a_later_request
         await Worker(store).settle([shop.purse])
         assert await shop.requests() == ["purse/1/5"]
         await story.check(shop)
+
+
+async def test_a_request_whose_ending_a_failover_has_lost_still_becomes_a_receipt(bench):
+    """RUN-ENTITY-STALL: as after a late start, the line has a report of an unfinished request."""
+    async with in_memory(bench, point=None) as (shop, _):
+        shop.faults.update((5, 7))  # the second one keeps the line from restarting
+        await shop.send(5, 7)
+        await shop.work()
+        request = f"{shop.line}/5"
+        line, key = report_address(await shop.store.checkpointer.load(request))
+        await shop.outlast_leases()
+        await shop.store.arrive(line, key, {"saved": {"state": {"balance": 5}, "timers": []}})
+        await shop.work()
+        shop.faults.clear()
+        await revive(shop.store, request)
+        await shop.work()
+        assert await shop.requests("finished") == [request]
+        await revive(shop.store, f"{shop.line}/7")
+        assert [await shop.repeat(cents) for cents in (5, 7)] == [5, 12]
 
 
 async def wake_midway(story, client, point, midway):

@@ -4,7 +4,7 @@ from contextlib import nullcontext
 from datetime import datetime, timedelta
 
 from durable_core import GiveUp, Retry
-from durable_core._flow.history import ENDING, REPORT
+from durable_core._flow.history import ENDING, REPORT, report_address
 from durable_core.contract import Wait
 from durable_flow._history.entities import PUT_OFF
 from replacing import Mutants
@@ -187,6 +187,12 @@ async def _(_real, store, _records, request):
 @breaks("RUN-ENTITY-STALL", "durable_core._operations.entities:has_turn", "a late start runs")
 async def _(*_):
     return True
+
+
+@breaks("RUN-ENTITY-STALL", "durable_core._operations.entities:has_turn", "any report ends it")
+async def _(real, store, request):
+    line, report = report_address(request)
+    return report not in await store.checkpointer.load(line) and await real(store, request)
 
 
 @breaks("RUN-ENTITY-STATE", f"{STORED}:Line.saved", "only a restart shows a state")

@@ -26,8 +26,9 @@ async def report_ending(durable: Durable[Never], request: History, ending: objec
 async def has_turn(durable: Durable[Never], request: History) -> bool:
     """Returns false for a request whose start has landed late, as from a stalled worker.
 
-    Its key was deleted since, or its line has gone on. A request that has a report and is older
-    than that keeps its turn: a failover has lost its ending, which it needs to be a receipt.
+    Its key was deleted since, or its line has gone on. If the request was started before its
+    report arrived, a failover has lost its ending. It then runs again, to become a receipt.
+    Test: `test_a_request_whose_ending_a_failover_has_lost_still_becomes_a_receipt`.
     """
     note = cast("Mapping[str, str]", request[keys.STARTED])  # from `request_note`
     line_id, report = report_address(request)
