@@ -55,11 +55,12 @@ def may_still_be_held(path: str) -> bool:
     """Returns whether a child may have kept a lock, so that SQLite leaves the log when it closes.
 
     The parent cannot unlock an open file whose descriptor SQLite has closed, so the lock lasts as
-    long as a child has that file. This happens in two cases:
+    long as a child has that file. This happens in these cases:
 
     - The application closes its connection during a fork, and any child has inherited it.
     - An earlier child has inherited the index, which SQLite opens only once in a process. Since
-      3.51, SQLite leaves the log for that lock too, which such a child also sets when it forks.
+      3.51, SQLite leaves the log for that lock too.
+    - This process has inherited the index, and so has not unlocked it.
     """
     return (os.getpid(), path) in _ever_held
 
