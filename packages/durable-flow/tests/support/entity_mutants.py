@@ -15,6 +15,7 @@ breaks = MUTANTS.breaks
 ENTITIES = "durable_flow.entities"
 STORED = "durable_flow._history.entities"
 ASKING = f"{ENTITIES}._asking:Asking"
+KEYS = "durable_flow._history.entity_keys"
 LINE = f"{ENTITIES}._line:LinePass"
 MESSAGES = f"{ENTITIES}._messages:Messages"
 REQUEST = f"{ENTITIES}._request:Request"
@@ -231,3 +232,13 @@ def _(_real, timers, records, state):
 @breaks("RUN-ENTITY-TIMER", f"{TIMERS}.after_request", "a message renews a timer that has fired")
 def _(real, timers, records, state, given, fired):
     return real(timers, records, state, given if fired else given | {"saved": None}, fired)
+
+
+@breaks("RUN-ENTITY-KEYS", f"{KEYS}:_end_of_requests", "every request is read")
+def _(_real, workflow):
+    return workflow
+
+
+@breaks("RUN-ENTITY-KEYS", f"{KEYS}:_end_of_requests", "it skips 7-x after 7")
+def _(real, workflow):
+    return real(f"{workflow}/")
