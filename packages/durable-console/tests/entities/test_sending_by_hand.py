@@ -1,0 +1,168 @@
+"""`durable send` to a key shares its ids with the application, and names the class."""
+
+from dataclasses import dataclass
+from datetime import timedelta
+
+import pytest
+
+from durable_core import GiveUp, Run, Worker, cancel, keys
+from durable_flow import entity
+
+
+@dataclass
+class Deposit:
+    cents: int
+
+
+@dataclass
+class Withdraw:
+    cents: int
+
+
+class Till:
+    """One key, which has booked 1, and refuses to be overdrawn."""
+
+    def __init__(self, desk):
+        self.desk = desk
+        self.is_down = False
+
+        @entity(name="till")
+        async def till(run: Run, message: int | Deposit | Withdraw, booked: list[int]) -> None:
+            match message:
+                case Deposit(cents) | int(cents):
+                    change = cents
+                case Withdraw(cents):
+                    change = -cents
+            if self.is_down:
+                raise KeyError("the till is down")
+            if sum(booked) + change < 0:
+                raise GiveUp("not covered")
+            booked.append(change)
+
+        self.entity = till
+
+    async def work(self):
+        await Worker(self.desk.store).settle([self.entity])
+
+    async def by_application(self, message, once):
+        await self.entity.send(self.desk.store, 7, message, once=once)
+        await self.work()
+
+    async def by_hand(self, *words):
+        said = await self.desk.cli("send", "till/7", *words)
+        await self.work()
+        return said
+
+    async def skip(self, once):
+        await cancel(self.desk.store, f"till/7/{once}")
+        await self.work()
+
+    async def booked(self):
+        return await self.entity.state(self.desk.store, 7)
+
+
+@pytest.fixture
+async def till(desk):
+    till = Till(desk)
+    await till.by_application(1, "first")
+    return till
+
+
+async def test_an_event_that_was_sent_by_hand_is_not_booked_again_for_the_application(till):
+    assert await till.by_hand("500", "--once", "evt") == "sent\n"
+    await till.by_application(500, "evt")
+    await till.entity.ask(till.desk.store, 7, 500, once="evt")  # which compares the messages
+    assert await till.booked() == [1, 500]
+
+
+async def test_an_event_that_the_application_has_sent_is_not_booked_again_by_hand(till):
+    said = await till.by_hand("1", "--once", "first")
+    assert said == "not sent again: till/7/first has handled a message with this id\n"
+    assert await till.booked() == [1]
+
+
+async def test_an_event_that_still_waits_is_not_booked_again_by_hand(till):
+    await till.entity.send(till.desk.store, 7, 500, once="evt")
+    await till.by_hand("500", "--once", "evt")
+    assert await till.booked() == [1, 500]
+
+
+async def test_a_repeat_of_the_command_is_dropped_after_retention_too(till, desk):
+    await till.by_hand("500", "--once", "evt")
+    desk.clock.advance(timedelta(minutes=10))
+    assert await desk.store.sweep(desk.clock.now())
+    await till.by_hand("500", "--once", "evt")
+    assert await till.booked() == [1, 500]
+
+
+async def test_a_message_without_an_id_counts_each_time(till):
+    for _ in range(2):
+        assert await till.by_hand("5") == "sent\n"
+    assert await till.booked() == [1, 5, 5]
+
+
+async def test_a_refused_event_is_sent_again_until_it_is_booked_once(till):
+    await till.by_application(-200, "evt")
+    assert "sent again as till/7/evt@resent-1" in await till.by_hand("-200", "--once", "evt")
+    await till.by_application(500, "cover")
+    assert "sent again as till/7/evt@resent-2" in await till.by_hand("-200", "--once", "evt")
+    assert "not sent again" in await till.by_hand("-200", "--once", "evt")
+    await till.by_application(-200, "evt")
+    assert await till.booked() == [1, 500, -200]
+
+
+async def test_a_skipped_event_of_the_application_is_sent_again_only_by_hand(till):
+    till.is_down = True
+    await till.by_application(500, "evt")
+    await till.skip("evt")
+    till.is_down = False
+    await till.by_application(500, "evt")
+    assert await till.booked() == [1]
+    await till.by_hand("500", "--once", "evt")
+    assert await till.booked() == [1, 500]
+
+
+async def test_an_open_request_is_not_replaced(till):
+    await till.by_hand('"typo"', "--once", "evt")
+    assert "has this message, and has not ended" in await till.by_hand('"typo"', "--once", "evt")
+    said = await till.by_hand("500", "--once", "evt")
+    assert said.startswith("durable: nothing was sent")
+    assert "skip it first: see `durable show till/7/evt`" in said
+    assert "backlog none" in await till.desk.cli("show", "till/7")
+
+
+@pytest.mark.parametrize("once", [[], ["--once", "evt"]])
+async def test_every_message_is_marked_as_sent_by_hand(till, desk, once):
+    await till.by_hand("5", *once)
+    requests = await desk.store.workflows(prefix="till/7/")
+    (request,) = [one.workflow for one in requests if one.workflow != "till/7/first"]
+    given = (await desk.store.checkpointer.load(request))[keys.INPUT]
+    assert given["message"] == {"value": 5, "by_hand": True}
+
+
+async def test_kind_tells_apart_classes_with_the_same_fields(till):
+    await till.by_hand('{"cents": 5}', "--kind", "Deposit")
+    await till.by_hand('{"cents": 2}', "--kind", "Withdraw", "--once", "evt")
+    await till.by_application(Withdraw(2), "evt")
+    assert await till.booked() == [1, 5, -2]
+
+
+@pytest.mark.parametrize(
+    ("options", "refusal"),
+    [
+        (["--kind", ""], "the name of a class"),
+        (["--kind", "bank.Deposit"], "without its module"),
+        (["--once", ""], "once"),
+        (["--once", "x" * keys.MAX_BYTES], "bytes"),
+    ],
+)
+async def test_a_wrong_option_is_refused_before_anything_is_sent(till, options, refusal):
+    said = await till.by_hand("5", *options)
+    assert said.startswith("durable: ")
+    assert refusal in said
+    assert len(await till.desk.store.workflows()) == 2
+
+
+async def test_kind_is_refused_for_a_workflow(desk):
+    await desk.cli("start", "order/1")
+    assert "--kind does not apply" in await desk.cli("send", "order/1", "5", "--kind", "Deposit")
