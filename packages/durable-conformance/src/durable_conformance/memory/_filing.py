@@ -1,0 +1,91 @@
+"""The calls of `Filer`, as pure transitions like those of the reference."""
+
+# pyright: reportPrivateUsage=false
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
+from datetime import datetime, timedelta
+from typing import TypeAlias
+
+from durable_conformance import reference
+from durable_conformance.reference import FENCED, Claim, Refusal, Said, State
+from durable_core.contract import Pass, Turn, Wait
+
+Histories: TypeAlias = Mapping[str, Mapping[str, object]]
+Filed: TypeAlias = tuple[list[State], bool | Refusal]
+"""The states afterwards, in the order in which they were given, and the answer."""
+
+
+@dataclass(frozen=True, slots=True)
+class Restart:
+    """How a turn ends. `first` has the encodings that the next iteration begins with."""
+
+    first: Mapping[str, object]
+    after: str
+    due: datetime | None
+    waiting: tuple[Wait, ...]
+    queue: str
+
+
+def file(
+    states: Sequence[State],
+    now: datetime,
+    holder: Pass,
+    records: Mapping[str, object],
+    finished: Histories,
+) -> Filed:
+    """Adds records and finished workflows. `states` begins with the holder's workflow.
+
+    Clauses: [FIL-ATOMIC] [FIL-TAKEN] [FIL-REPEAT] [FIL-FENCED]
+    """
+    own, *others = states
+    claim, known = reference._claim_of(own, holder), own.ledger.records
+    if claim is None or not claim.held:
+        return [*states], FENCED
+    last = list(records)[-1]
+    if last in known and known.record(last).token == holder.token:
+        return [*states], True
+    if any(key in known for key in records) or any(other.ledger.records for other in others):
+        return [*states], False
+    own = _with_records(own, now, claim, records)
+    return [own, *(_finished(one, now, claim, finished[one.workflow]) for one in others)], True
+
+
+def file_and_restart(
+    states: Sequence[State], now: datetime, turn: Turn, restart: Restart, finished: Histories
+) -> Filed:
+    """Restarts, files and pauses. [FIL-RESTART] [FIL-RESTART-REPEAT]"""
+    before, *others = states
+    own, refusal = reference.restart(before, now, turn.holder, restart.first, restart.after)
+    if own is before:
+        return [*states], refusal or True
+    if any(other.ledger.records for other in others):
+        return [*states], False
+    claim = own.ledger.claim
+    assert claim is not None
+    own = replace(own, ledger=replace(own.ledger, said=Said(restart.waiting), queue=restart.queue))
+    if restart.due is None:
+        own = reference.done(own, now, turn.delivery)
+    else:
+        own = reference.wake_at(own, now, turn.delivery, restart.due)
+    return [own, *(_finished(one, now, claim, finished[one.workflow]) for one in others)], True
+
+
+def _finished(state: State, now: datetime, writer: Claim, history: Mapping[str, object]) -> State:
+    """Gives a workflow its whole history, and the trace of a pass. [FIL-FINISHED]"""
+    state = _with_records(state, now, writer, history)
+    if state.ledger.claim is not None:
+        return state
+    ended = Claim(writer.token, False, now, timedelta(0), now, writer.worker, now)
+    issued = max(state.ledger.issued, writer.token)
+    return replace(state, ledger=replace(state.ledger, claim=ended, issued=issued))
+
+
+def _with_records(
+    state: State, now: datetime, writer: Claim, records: Mapping[str, object]
+) -> State:
+    for key, encoded in records.items():
+        state = reference._with_record(state, reference._made(writer, key, encoded, now, None))
+    return state
