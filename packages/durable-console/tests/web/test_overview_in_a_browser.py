@@ -232,3 +232,19 @@ def test_a_key_that_is_held_up(operator):
     operator.sees(".workflows", "account/7/booked")
     operator.browser.click(".workflows a[href$=booked]")
     operator.sees("#then", "receipt/", "ledger/main")
+
+
+def test_the_keys_of_an_entity(operator):
+    bank = Bank(operator.office.store, operator.office.clock)
+    for key in "acme/shop", "100%", "a long key " * 12, *(f"user {n:02}" for n in range(50)):
+        operator.do(bank.deposit("first", 5, key=key))
+    operator.do(bank.hold_up("before"))
+    operator.open_overview()
+    operator.click(".names a[href='runs?name=account']")
+    operator.sees("#keys", "acme/shop", "held up", "the bank is down")
+    operator.click("#keys .more a")
+    operator.sees(".keys", "100%", "user 45")
+    operator.browser.click(".more a")
+    operator.browser.wait_for(".keys", "user 49")
+    operator.browser.click(".keys a")
+    operator.sees("#state", "cents")
