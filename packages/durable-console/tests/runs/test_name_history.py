@@ -89,7 +89,7 @@ async def test_the_figures_are_those_of_the_runs(desk):
     assert found["slowest"]["workflow"] == "order/a"
     page, printed = await desk.page("runs?name=order"), await desk.cli("runs", "order")
     for text in text_of(page), printed:
-        for part in "all that have ended: 4 runs", "25%", "9.00 s", "seconds=2", "<b>no</b>":
+        for part in "4 runs have ended", "25%", "9.00 s", "seconds=2", "<b>no</b>":
             assert part in text
     assert "<i>" not in page
     assert "\x1b" not in printed

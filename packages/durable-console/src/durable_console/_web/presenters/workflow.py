@@ -38,7 +38,13 @@ class WorkflowPage:
         self.has_steps = attempts.has_steps(view.timeline)
         self.handlers = view.timeline.handlers[-_MOST_HANDLERS:]
         self.messages = view.timeline.messages[-_MOST_MESSAGES:]
-        self.facts = facts(view.listed, view.timeline, is_job=view.noun == "job", now=view.now)
+        self.facts = facts(
+            view.listed,
+            view.timeline,
+            is_job=view.noun == "job",
+            now=view.now,
+            request=view.request,
+        )
         self.chart = StepChart(view, may_change)
         self.advice = AdviceBox(view, may_write, may_change)
 
