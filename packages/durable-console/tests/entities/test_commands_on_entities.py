@@ -4,13 +4,13 @@ import sys
 from types import SimpleNamespace
 
 import pytest
-from bank import HOUR
+from bank import HOUR, Deposit
 from desk import text_of
 
 from asking import ask
 from durable_console._service.actions.bulk import BulkJob
 from durable_console._service.reading.search import WorkflowFilter
-from durable_core import start
+from durable_core import Worker, start
 
 
 async def ids(desk):
@@ -88,6 +88,18 @@ async def test_deleting_a_request_says_whether_it_is_skipped(desk, bank):
     assert "durable cancel" not in said
     await bank.work()
     assert await bank.cents() == 103
+
+
+async def test_deleting_a_finished_request_says_which_repeat_runs_again(desk, bank):
+    await bank.deposit("first", 100)
+    await bank.work()
+    said = await desk.cli("delete", "account/7/first", "--yes")
+    assert "A repeated ask() will run again. A repeated send() may be ignored" in said
+    await bank.deposit("first", 100)
+    await bank.work()
+    assert await bank.cents() == 100
+    async with Worker(desk.store).running(bank.functions):
+        assert await bank.account.ask(desk.store, 7, Deposit(100), once="first") == 200
 
 
 @pytest.mark.parametrize(
