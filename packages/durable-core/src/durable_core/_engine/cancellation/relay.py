@@ -141,15 +141,16 @@ class Relay:
         names = children.keys() - spared
         self.cancelled |= names  # first: a request that the end of the pass interrupts may count
         try:
-            are_running = await cancel_children_of(
-                durable,
-                self._records.workflow,
-                records,
-                reason,
-                verify=records.has_former_names,
-                spared=spared,
-                is_final=False,
-            )
+            with records.crossing():
+                are_running = await cancel_children_of(
+                    durable,
+                    self._records.workflow,
+                    records,
+                    reason,
+                    verify=records.has_former_names,
+                    spared=spared,
+                    is_final=False,
+                )
         except Exception:
             self.cancelled -= names
             raise

@@ -1,6 +1,6 @@
-"""Store calls that no fencing token guards, for a pass that may have stalled beyond its lease.
+"""Checks for a pass that may have stalled beyond its lease, on a store without RUN-CROSSING.
 
-The claim is checked just before such a call. A stall between the check and the call goes unseen.
+The claim is checked just before a crossing. A stall between the check and the call goes unseen.
 """
 
 from durable_core._engine.records.records import Records
@@ -23,6 +23,7 @@ async def delete_request(store: Durable, records: Records, request: str) -> None
     async def fence_and_delete() -> None:
         await records.note(DELETES, None)
         await check_claim(records)  # the marker's reply may have come after a stall
-        await store.delete(request)
+        with records.crossing():
+            await store.delete(request)
 
     await records.claim.insist(None, fence_and_delete)
