@@ -42,7 +42,7 @@ def test_a_case_of_its_clause_sees_the_mutant(mutant: Mutant) -> None:
         (LabHarness, ""),
         (SplitHarness, ""),
         (KeepingHarness, "AFF"),
-        (FootedHarness, "FOOTING STR"),
+        (FootedHarness, "FOOTING STR FIL"),
         (NeverHarness, "TRANSACT DESCRIBE"),
         (TearingHarness, "TRANSACT DESCRIBE"),
         (FileHarness, "processes KILLED TOGETHER"),

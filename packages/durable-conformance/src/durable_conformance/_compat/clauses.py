@@ -71,4 +71,28 @@
     store's connections, also those on which they wait.
 [QUE-PUT-BACK] `put_back` MUST act as `hand_back` without a delay, except that the wakeup
     keeps its position in the queue. Its priority counts once, however often it is put back.
+[FIL-ABLE] `can_file` MUST do no I/O. While it returns false, as where workflows lie in
+    different shards, the other two methods MUST return false and change nothing. They may
+    also do so for records of more than 10 MB in all.
+[FIL-ATOMIC] All records MUST be added in one commit, in the given order, with the holder as
+    their writer. The pass keeps its claim. CKP-RECORD-DURABLE, CKP-RECORD-LAPSED and
+    CKP-RECORD-REFUSED hold, and the pass has seen its new records as in CKP-FOOTING.
+[FIL-FINISHED] Each of `finished` MUST then be as if a pass of the holder's worker had just
+    finished it: for `result`, a waiting `watch`, the catalog, retention, and later starts.
+    A wakeup or a claim that such an id had before stays as it is.
+[FIL-TAKEN] If one of `finished` has any record, or the holder's workflow has a key of
+    `records`, the call MUST return false and change nothing, in every interleaving.
+[FIL-REPEAT] Despite FIL-TAKEN, if the holder has written the last key of `records`, the
+    call MUST return true and change nothing.
+[FIL-FENCED] By a pass that is superseded or released, or that CKP-FOOTING fences, the call
+    MUST raise `Fenced` and change nothing.
+[FIL-VALID] The call MUST raise `ValueError` if `records` is empty or has a key that a start
+    or an end writes (`input`, `life:`, `life:start`, `parent:`, `cancel:`, `outcome:`), if
+    any key is that of a message, if a history does not end in `outcome:`, or if `finished`
+    names the holder's workflow. `durable_core.backend.filing` checks this.
+[FIL-RESTART] In one commit the call MUST change the records as `restart` does with `value`
+    and `after`, then add `records` and `finished` as `file` does, and end the turn as
+    `pause` does with `due` and `waiting`. `records` may be empty. If it returns false or
+    raises `NotEncodable`, the turn goes on.
+[FIL-RESTART-REPEAT] DUR-RESTART-FENCED and DUR-RESTART-ONCE hold. A repeat returns true.
 """

@@ -30,6 +30,11 @@ class Target:
         return self.turn.holder.workflow
 
     @property
+    def filed(self) -> tuple[str, str]:
+        """The ids of the workflows that an example files."""
+        return f"{self.workflow}/1", f"{self.workflow}/2"
+
+    @property
     def holder(self) -> Pass:
         """The turn's pass."""
         return self.turn.holder
@@ -67,6 +72,7 @@ class Target:
             Own.STARTS: [start],
             Own.SLOTS: [Slot(self.workflow, "step", 1)],
             Own.KEPT_SLOT: KeptSlot(self.workflow, "step", self.holder.token),
+            Own.FINISHED: {one: {"input": 1, "outcome:": 2} for one in self.filed},
         }
         return values[argument]
 
@@ -151,7 +157,12 @@ async def _limit(on: Target) -> object:
     return [(one.taken, one.waiting) for one in limits if one.name == on.workflow]
 
 
+async def _filed(on: Target) -> object:
+    return [await on.records.load(one) for one in on.filed]
+
+
 _INSPECTIONS: Mapping[tuple[str, ...], Action] = {
+    ("FIL-",): _filed,
     ("CKP-TRANSACT",): _applied,
     ("STR-",): _stream,
     ("STA-", "TAG-"): _tags,

@@ -17,6 +17,8 @@ Histories: TypeAlias = Mapping[str, Mapping[str, object]]
 Filed: TypeAlias = tuple[list[State], bool | Refusal]
 """The states afterwards, in the order in which they were given, and the answer."""
 
+_NO_TOKEN = 0  # no pass has it
+
 
 @dataclass(frozen=True, slots=True)
 class Restart:
@@ -78,9 +80,8 @@ def _finished(state: State, now: datetime, writer: Claim, history: Mapping[str, 
     state = _with_records(state, now, writer, history)
     if state.ledger.claim is not None:
         return state
-    ended = Claim(writer.token, False, now, timedelta(0), now, writer.worker, now)
-    issued = max(state.ledger.issued, writer.token)
-    return replace(state, ledger=replace(state.ledger, claim=ended, issued=issued))
+    ended = Claim(_NO_TOKEN, False, now, timedelta(0), now, writer.worker, now)
+    return reference._with_claim(state, ended)
 
 
 def _with_records(

@@ -143,6 +143,20 @@ class FootedDurable(Durable):
         self.checkpointer.check(turn.holder, "restart")
         await super().restart(turn, value, after=after)
 
+    async def file(self, holder, records, finished, /):
+        named = self.checkpointer.check(holder, "file")
+        is_filed = await super().file(holder, records, finished)
+        if is_filed:
+            self.note_filed(holder, list(records)[-1], named)
+        return is_filed
+
+    def note_filed(self, holder, key, named):
+        self.checkpointer.footings.of(holder).wrote(key, named)
+
+    async def file_and_restart(self, turn, /, *arguments, **options):
+        self.checkpointer.check(turn.holder, "file_and_restart")
+        return await super().file_and_restart(turn, *arguments, **options)
+
     async def pause(self, turn, due, /, **report):
         self.checkpointer.check(turn.holder, "pause")
         await super().pause(turn, due, **report)

@@ -22,6 +22,7 @@ DRAWN_IDS = ("a/1", "a/10", "a/A.", "ba/1")
 RIVAL = "rival/1"  # exists only to show the priority of the others
 IDS = (*DRAWN_IDS, RIVAL)
 GRANTS = ("turn", "holder", "delivery")
+_FINISHED_AT = {"file": 2, "file_and_restart": 3}  # among the arguments
 
 
 @dataclass(frozen=True)
@@ -87,6 +88,12 @@ class Call:
         """The turn, pass or delivery under which the call is made."""
         first = self.args[0] if self.args else None
         return first if isinstance(first, Ref) and first.kind in GRANTS else None
+
+    @property
+    def filed(self) -> list[str]:
+        """The other workflows that the call adds as finished."""
+        position = _FINISHED_AT.get(self.method)
+        return [] if position is None else list(self.args[position])
 
     def __str__(self) -> str:
         return f"{self.client}.{self.method}({format_arguments(self.args, self.options)})"

@@ -23,6 +23,7 @@ _AIMED = 0.85  # of the writes
 _EXPLORING = 0.3  # of the writes are the least tried of some candidates
 _CANDIDATES = 12
 _VISITS = 0.03  # the chance that a new process comes by, after a write that leaves work running
+_BEGIN_A_RUN = ("restart", "file_and_restart", "deliver_or_start")
 
 
 class Drawing:
@@ -106,7 +107,7 @@ class Drawing:
         for workflow in changed:
             rows = [row for row in self._watched if row in self._reads]
             yield from self._read(rows, "reader", workflow)
-        begins_a_run = bool(changed) and write.method in ("restart", "deliver_or_start")
+        begins_a_run = bool(changed) and write.method in _BEGIN_A_RUN
         rows = self._sample_reads(write, is_new=is_new or begins_a_run)
         yield from self._read(rows, self._random.choice(self._readers), write.workflow)
         if begins_a_run:

@@ -50,6 +50,7 @@ class Own(Enum):
     SLOTS = auto()
     KEPT_SLOT = auto()
     EFFECT = auto()
+    FINISHED = auto()
 
     def __repr__(self) -> str:
         return self.name.lower()

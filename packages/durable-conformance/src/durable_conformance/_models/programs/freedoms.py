@@ -12,7 +12,7 @@ from durable_conformance._support.marking import REFUSED, UNREADABLE
 from durable_conformance.reference import Claim
 from durable_core.keys import INPUT, LIFE, OUTCOME
 
-_ENDS = ("finish", "restart", "pause", "fail", "hand_back", "put_back")
+_ENDS = ("finish", "restart", "file_and_restart", "pause", "fail", "hand_back", "put_back")
 _RENEWALS = ("renew", "checkpointer.renew", "checkpointer.extend")
 _SLOT_TAKERS = ("checkpointer.enter", "acquire")
 _MARGIN = timedelta(minutes=1)  # more than the ticks of a whole program
@@ -60,6 +60,7 @@ class Freedoms:
             or self._is_open_report(call)
             or self._is_open_for_waiters(call)
             or self._is_open_when_split(call)
+            or any(map(self._is_open_to_file, call.filed))
         )
 
     def _is_open_instant(self, instant: datetime) -> bool:
@@ -140,6 +141,12 @@ class Freedoms:
             return not self.model.is_held(call.workflow)
         return UNREADABLE in call.args
 
+    def _is_open_to_file(self, workflow: str) -> bool:
+        """An id without records keeps its claim, of which a store may have forgotten the times."""
+        state = self.model.state(workflow)
+        has_trace = state.ledger.claim is not None or workflow in self.model.waiters()
+        return has_trace and not state.ledger.records
+
     def _claim_of(self, call: Call) -> Claim | None:
         """Returns the claim under which a call is made, unless that is released or superseded."""
         claim = self.model.state(call.workflow).ledger.claim
@@ -181,6 +188,9 @@ class Freedoms:
             self._note_pass(call, claim)
         if call.method == "finish" and not self.model.has(workflow, OUTCOME):
             self._finished_in[workflow] = CLIENTS[call.client].queue
+        for other in call.filed:
+            if not self.model.has(other, OUTCOME):
+                self._finished_in.pop(other, None)
         if call.method == "checkpointer.publish" and "keep" in call.options:
             self.trimmed.add(workflow)
         if call.method == "prioritize" and not self.model.is_held(workflow):

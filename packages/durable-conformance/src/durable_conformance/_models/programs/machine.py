@@ -199,7 +199,7 @@ class Machine:
 
     def _needs_a_tick(self, write: Call) -> bool:
         """Returns whether a write may have begun something `BRIEF`, or `sweep` needs its time."""
-        if self._bench.manual or write.client == "dying" or self.model.waiters():
+        if self._bench.manual or write.client == "dying" or self.model.waiters() or write.filed:
             return True
         state = self.model.state(write.workflow)
         claim = state.ledger.claim

@@ -9,8 +9,9 @@ from typing import NamedTuple, TypeVar
 
 from durable_conformance import reference
 from durable_conformance._models.programs.calls import IDS, Call, Dynamic
-from durable_conformance._models.programs.table import BRIEF, LEASE, Mix
+from durable_conformance._models.programs.table import BRIEF, FILINGS, LEASE, Mix
 from durable_conformance._support.context import Bench
+from durable_conformance._support.protocols import can_file
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import Memory
 from durable_conformance.reference import State
@@ -84,6 +85,8 @@ def has_method(bench: Bench, method: str) -> bool:
     if method == "advance":
         return bench.manual
     missing = set(bench.harness.absent)
+    if not can_file(bench.durable):
+        missing.update(FILINGS)
     for hook in _HOOKS.keys() - bench.harness.offers:
         missing.update(_HOOKS[hook])
     for protocol, methods in _PROTOCOLS.items():

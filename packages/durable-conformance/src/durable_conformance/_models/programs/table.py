@@ -102,6 +102,18 @@ def _slots(draw: Draw) -> list[Slot]:
     return [Slot(name, draw(NAME), *WAIT_LISTS[name])]
 
 
+def _own_records(draw: Draw) -> dict[str, object]:
+    return {draw(NAME): draw(_value) for _ in range(draw((1, 1, 2)))}
+
+
+def _finished(draw: Draw) -> dict[str, object]:
+    others = tuple(one for one in DRAWN_IDS if one != draw.workflow)
+    return {
+        draw(others): {"input": draw(_value), "outcome:": draw(_value)}
+        for _ in range(draw((0, 1, 1, 2)))
+    }
+
+
 def _some(pool: Pool) -> Pool:
     """Returns a pool of lists, which may have an item twice."""
     return lambda draw: [draw(pool) for _ in range(draw(FEW))]
@@ -244,6 +256,17 @@ _OPTIONAL = (
     Row(1, "LIM-WITHDRAW", "withdraw", _id, ("m", *WAIT_LISTS)).example(
         Own.ID, Own.ID, on=("in a wait list",)
     ),
+    Row(2, "FIL-ATOMIC", "file", _holder, _own_records, _finished).example(
+        Own.HOLDER, {"a": 1, "b": 2}, Own.FINISHED, on=("running", "taken over")
+    ),
+    Row(
+        2,
+        "FIL-RESTART",
+        "file_and_restart",
+        *(_turn, _value, _own_records, _finished, (None, None, *DUE)),
+        after=_message,
+        waiting=_some(WAIT),
+    ).example(Own.TURN, 2, {"a": 1}, Own.FINISHED, None, on=("filled",)),
     Row(2, "QUE-PUT-BACK", "put_back", _turn).example(Own.TURN),
     Row(1, "QUE-PAUSE", "pause_queue", QUEUE).example(Own.ID),
     Row(2, "QUE-RESUME", "resume_queue", QUEUE).example(Own.ID, on=("paused",)),
@@ -256,6 +279,7 @@ _TRANSACT = Row(0, "CKP-TRANSACT-ONCE", "checkpointer.transact").example(
     Own.HOLDER, "k", Own.EFFECT
 )
 WRITE_ROWS = tuple(dict.fromkeys((*_RECORDS, *_CLAIMS, *_WAKEUPS, *_TURNS, *_OPTIONAL, _TRANSACT)))
+FILINGS = ("file", "file_and_restart")
 WRITES = frozenset(row.method for row in WRITE_ROWS)
 
 # -------------------------------------------------------------------------------------------- reads
