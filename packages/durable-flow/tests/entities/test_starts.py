@@ -1,0 +1,84 @@
+"""A request that cannot be started as usual does not hold up its key."""
+
+from contextlib import suppress
+
+import pytest
+from entity_bench import HOUR, Bench, Mortal
+
+from durable_core import Fenced, Run, TooLarge
+from durable_flow import Refused, entity
+
+CAPACITY = 40_000
+
+
+class Notes(Bench):
+    """An entity that keeps a text, on a store with small records."""
+
+    def __init__(self):
+        self.heard = []
+
+        @entity
+        async def note(run: Run, text: str, state: dict[str, str]) -> int:
+            self.heard.append(text[0])
+            state["text"] = text
+            return len(text)
+
+        super().__init__(note)
+        self.note = note
+        self.store.checkpointer.coding.capacity = CAPACITY
+
+    async def send(self, *texts):
+        for text in texts:
+            await self.note.send(self.store, 1, text, once=text[0])
+
+
+async def test_a_message_that_does_not_fit_beside_the_state_is_refused(caplog):
+    """RUN-ENTITY-CAPACITY"""
+    notes = Notes()
+    first, second = "a" * 21_000, "b" * 21_000
+    await notes.send(first, second)
+    with pytest.raises(Refused, match=r"one record with the state.* 40,000 at most"):
+        await notes.ask(notes.note, 1, second, "b")
+    assert await notes.note.state(notes.store, 1) == {"text": first}
+    assert await notes.ask(notes.note, 1, "c", "c") == 1
+    assert notes.heard == ["a", "c"]
+    (logged,) = caplog.records
+    assert logged.levelname == "ERROR"
+    assert logged.getMessage().startswith("note/1/b: does not run")
+
+
+async def test_a_repeat_that_does_not_fit_beside_the_state_is_only_a_repeat(caplog):
+    """RUN-ENTITY-CAPACITY"""
+    notes = Notes()
+    await notes.send("a" * 21_000, "a" * 21_001, "c")
+    await notes.work()
+    assert await notes.ask(notes.note, 1, "a" * 21_000, "a") == 21_000
+    assert caplog.messages == ["note/1/a: ignores a different message with the same once="]
+
+
+@pytest.mark.parametrize("calls", range(22))
+async def test_such_a_message_never_runs_without_the_state_whenever_a_worker_dies(calls):
+    """RUN-ENTITY-CAPACITY"""
+    notes = Notes()
+    await notes.send("a" * 21_000)
+    await notes.work()
+    await notes.send("b" * 21_000, "c")
+    mortal = Mortal(notes.store, calls)
+    mortal.store.checkpointer.coding.capacity = CAPACITY
+    with suppress(Fenced):
+        await notes.worker(mortal.store).settle(notes.functions)
+    await notes.work(after=HOUR)
+    assert "b" not in notes.heard
+    assert await notes.note.state(notes.store, 1) == {"text": "c"}
+
+
+async def test_the_largest_message_that_send_accepts_does_not_hold_up_its_key():
+    """RUN-ENTITY-CAPACITY: it may not even fit into a request without the state."""
+    notes = Notes()
+    for size in range(CAPACITY, 0, -1):
+        with suppress(TooLarge):
+            await notes.send("a" * size)
+            break
+    await notes.send("c")
+    await notes.work()
+    assert await notes.note.state(notes.store, 1) == {"text": "c"}
