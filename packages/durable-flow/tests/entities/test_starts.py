@@ -3,9 +3,9 @@
 from contextlib import suppress
 
 import pytest
-from entity_bench import HOUR, Bench, Mortal
+from entity_bench import HOUR, Bank, Bench, Mortal
 
-from durable_core import Fenced, Run, TooLarge
+from durable_core import Fenced, Run, TooLarge, cancel
 from durable_flow import Refused, entity
 
 CAPACITY = 40_000
@@ -82,3 +82,40 @@ async def test_the_largest_message_that_send_accepts_does_not_hold_up_its_key():
     await notes.send("c")
     await notes.work()
     assert await notes.note.state(notes.store, 1) == {"text": "c"}
+
+
+async def send_by_hand(bank, cents, once):
+    letter = bank.account._address.letter(1, cents, once)
+    letter.message["by_hand"] = True
+    await letter.post(bank.store)
+
+
+@pytest.mark.parametrize("has_waited", [False, True])
+async def test_a_skipped_message_of_an_operator_leaves_its_id_to_the_real_one(has_waited):
+    """RUN-ENTITY-MISTYPED"""
+    bank = Bank({99: "before"})
+    await send_by_hand(bank, 99, once=5)
+    await (bank.handle(5) if has_waited else bank.work())
+    await cancel(bank.store, "account/1/5")
+    await bank.handle(5)
+    assert bank.booked == [5]
+    assert await bank.reply(5) == 5
+
+
+@pytest.mark.parametrize("cents", [99, -99], ids=["handled", "refused"])
+async def test_any_other_message_of_an_operator_uses_up_its_id(cents):
+    """RUN-ENTITY-MISTYPED"""
+    bank = Bank()
+    await send_by_hand(bank, cents, once=5)
+    await bank.handle(5)
+    assert 5 not in bank.booked
+
+
+async def test_a_skipped_message_of_the_application_uses_up_its_id():
+    """RUN-ENTITY-MISTYPED"""
+    bank = Bank({99: "before"})
+    await bank.account.send(bank.store, 1, 99, once=5)
+    await bank.work()
+    await cancel(bank.store, "account/1/5")
+    await bank.handle(5)
+    assert bank.booked == []
