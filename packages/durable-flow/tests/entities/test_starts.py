@@ -3,7 +3,7 @@
 from contextlib import suppress
 
 import pytest
-from entity_bench import HOUR, Bank, Bench, Mortal
+from entity_bench import HOUR, START, Alarm, Bank, Bench, Diary, Mortal
 
 from durable_core import Fenced, Run, TooLarge, cancel
 from durable_flow import Refused, entity
@@ -119,3 +119,32 @@ async def test_a_skipped_message_of_the_application_uses_up_its_id():
     await cancel(bank.store, "account/1/5")
     await bank.handle(5)
     assert bank.booked == []
+
+
+async def diary_with_timer():
+    """Returns a diary, and the `once` that would give a message the id of its timer's request."""
+    diary = Diary()
+    await diary.handle(Alarm("ring", START + HOUR))
+    memory = (await diary.store.checkpointer.load("diary/1"))["input"]
+    (timer,) = memory["saved"]["timers"]
+    return diary, f"timer@{timer['at']}-{timer['id']}"
+
+
+async def test_a_timer_fires_although_a_message_has_taken_the_id_of_its_request():
+    """RUN-ENTITY-TIMER"""
+    diary, once = await diary_with_timer()
+    await diary.diary.send(diary.store, 1, "early", once=once)
+    await diary.work(after=2 * HOUR)
+    await diary.handle("late")
+    assert (await diary.heard())[:2] == [("early", START), ("ring", START + HOUR)]
+    assert await diary.words() == ["early", "ring", "late"]
+
+
+async def test_a_message_with_the_id_of_a_timer_that_has_fired_is_ignored(caplog):
+    """RUN-ENTITY-ONCE"""
+    diary, once = await diary_with_timer()
+    await diary.work(after=2 * HOUR)
+    await diary.diary.send(diary.store, 1, "same id", once=once)
+    await diary.handle("late")
+    assert await diary.words() == ["ring", "late"]
+    assert caplog.messages == [f"diary/1/{once}: ignores a different message with the same once="]
