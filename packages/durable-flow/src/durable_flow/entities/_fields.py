@@ -4,7 +4,7 @@ from collections.abc import Iterator, Sequence
 from copy import deepcopy
 from typing import TypeAlias, cast
 
-_Path: TypeAlias = tuple[str | int, ...]
+Path: TypeAlias = tuple[str | int, ...]
 
 
 def _pairs_in(stored: object, understood: object) -> Iterator[tuple[str | int, object, object]]:
@@ -19,7 +19,7 @@ def _pairs_in(stored: object, understood: object) -> Iterator[tuple[str | int, o
             yield number, part, other
 
 
-def lost_fields(stored: object, understood: object) -> Iterator[_Path]:
+def lost_fields(stored: object, understood: object) -> Iterator[Path]:
     """Yields the path of each field that is lost when a value is read and stored again."""
     shared = _pairs_in(stored, understood)
     if isinstance(stored, dict) and isinstance(understood, dict):
@@ -43,6 +43,13 @@ def without(stored: object, outer: Sequence[str | int], name: str | int) -> obje
     """Returns a copy of a stored value that lacks one field."""
     copied = deepcopy(stored)
     del _part_at(copied, outer)[name]
+    return copied
+
+
+def with_field(stored: object, outer: Path, name: str, value: object) -> object:
+    """Returns a copy of a stored value in which one field has been set."""
+    copied = deepcopy(stored)
+    _part_at(copied, outer)[name] = value
     return copied
 
 

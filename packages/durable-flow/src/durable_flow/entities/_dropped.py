@@ -1,0 +1,86 @@
+"""Finds the fields of a stored message that its classes do not read, and what they were meant as.
+
+Nothing here parses or converts a message, because it runs for each one.
+"""
+
+from collections import deque
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from contextlib import suppress
+from dataclasses import fields, is_dataclass
+from difflib import get_close_matches
+from functools import lru_cache
+from typing import NamedTuple, cast, get_args, get_type_hints
+
+from durable_flow.entities._fields import Path
+
+_STORED_AS_LIST = (list, tuple, set, frozenset, deque)
+
+
+class Unknown(NamedTuple):
+    """The keys of a dict in a message that are no fields of the class which has read the dict.
+
+    The class may still read them, by an alias or in a validator.
+    """
+
+    path: Path
+    kind: type
+    stored: Mapping[str, object]
+    names: Collection[str]
+
+
+def unknown_fields(stored: object, read: object, path: Path = ()) -> Iterator[Unknown]:
+    """Walks a stored value beside what a parser has made of it."""
+    if getattr(type(read), "__pydantic_root_model__", False):
+        read = vars(read)["root"]
+    pairs: Iterable[tuple[tuple[str | int, object], object]] = ()
+    if isinstance(stored, list) and isinstance(read, _STORED_AS_LIST):
+        items = cast("list[object]", stored)
+        pairs = zip(enumerate(items), cast("Iterable[object]", read), strict=False)
+    elif isinstance(stored, dict):
+        members = cast("dict[str, object]", stored)
+        if (attributes := _attributes_by_key(type(read))) is not None:
+            if names := [name for name in members if name not in attributes]:
+                yield Unknown(path, type(read), members, names)
+            known = (member for member in members.items() if member[0] in attributes)
+            pairs = ((member, getattr(read, attributes[member[0]], None)) for member in known)
+        elif isinstance(read, dict):  # whose keys may have become numbers
+            pairs = zip(members.items(), cast("dict[object, object]", read).values(), strict=False)
+    for (place, part), read_part in pairs:
+        if read_part is not part and isinstance(part, (dict, list)):
+            yield from unknown_fields(cast("object", part), read_part, (*path, place))
+
+
+def _find_attributes(kind: type) -> Mapping[object, str] | None:
+    """Returns the fields of a class by the keys under which they are stored."""
+    if hasattr(kind, "__struct_fields__"):
+        stored = getattr(kind, "__struct_encode_fields__", ())
+        return dict(zip(stored, getattr(kind, "__struct_fields__", ()), strict=True))
+    if (of_model := getattr(kind, "model_fields", None)) is not None:
+        return {field.serialization_alias or name: name for name, field in of_model.items()}
+    return {field.name: field.name for field in fields(kind)} if is_dataclass(kind) else None
+
+
+_attributes_by_key: Callable[[type], Mapping[object, str] | None] = lru_cache(_find_attributes)
+
+
+def has_key(kind: type, name: str) -> bool:
+    """Returns whether a class stores a field under this name."""
+    return name in (_attributes_by_key(kind) or ())
+
+
+def corrected(name: str, classes: Iterable[type]) -> str | None:
+    """Returns the field of one of these classes for which a name may be a typo."""
+    known = [str(key) for kind in classes for key in _attributes_by_key(kind) or ()]
+    return next(iter(get_close_matches(name, known, n=1, cutoff=0.8)), None)
+
+
+def annotations_in(declared: object) -> list[object]:
+    """Returns an annotation and all that lie inside it, also those of fields."""
+    found = [declared]
+    for annotation in found:  # which grows
+        inner = [*get_args(annotation), getattr(annotation, "__value__", None)]
+        if isinstance(annotation, type):
+            with suppress(Exception):  # a name that cannot be evaluated is the parser's to report
+                inner += get_type_hints(annotation).values()
+        found += [one for one in inner if one not in found]
+    return found

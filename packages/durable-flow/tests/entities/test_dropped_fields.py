@@ -1,0 +1,180 @@
+"""Fields of a message that its class does not read: from a program, and typed by hand."""
+
+import re
+from dataclasses import dataclass, field
+from typing import Annotated, Literal
+from uuid import UUID, uuid4
+
+import pytest
+from entity_bench import Bench
+from pydantic import BaseModel, ConfigDict, Field, RootModel, model_validator
+
+from durable_core import Run, send
+from durable_flow import entity
+from durable_flow._history.entities import ONCE
+
+
+@dataclass
+class Pause:
+    days: int
+
+
+@dataclass
+class Cancel: ...
+
+
+@dataclass
+class Stamped:
+    token: UUID = field(default_factory=uuid4)
+
+
+@dataclass
+class Deposit:
+    cents: int
+
+
+@dataclass
+class Refund:
+    cents: int
+    reason: str = ""
+
+
+@dataclass
+class Command:
+    action: Pause | Cancel
+
+
+class Paid(BaseModel):
+    type: Literal["paid"]
+
+
+class Failed(BaseModel):
+    type: Literal["failed"]
+
+
+class Aliased(BaseModel):
+    seats: int = Field(1, validation_alias="Seats")
+    model_config = ConfigDict(populate_by_name=True)
+
+
+class Renamed(BaseModel):
+    seats: int = 1
+
+    @model_validator(mode="before")
+    @classmethod
+    def _from_places(cls, stored):
+        return {"seats": stored["places"]} if "places" in stored else stored
+
+
+class Open(BaseModel, extra="allow"): ...
+
+
+class Plan(Bench):
+    def __init__(self, annotation):
+        @entity
+        async def plan(run: Run, message: annotation, handled: list[str]) -> None:
+            handled.append(type(message).__name__)
+
+        super().__init__(plan)
+        self.plan = plan
+
+    async def handle(self, *messages):
+        for number, message in enumerate(messages, 1):
+            await self.plan.send(self.store, 7, message, once=number)
+        return await self._handled()
+
+    async def handle_typed(self, value):
+        """Sends what `durable send` does."""
+        await self.plan._address.letter(7, Pause(1), "first").post(self.store)
+        message = {"value": value, "by_hand": True}
+        await send(self.store, "plan/7", {ONCE: "typed", "message": message})
+        return (await self._handled())[1:]
+
+    async def _handled(self):
+        await self.work()
+        return await self.plan.state(self.store, 7)
+
+
+@pytest.mark.parametrize(
+    ("annotation", "typed", "reason"),
+    [
+        (Cancel, {"day": 7}, "as Cancel, which has no field 'day'.*Did you mean 'days'"),
+        (Cancel, {"type": "ping"}, "as Cancel, which has no field 'type'"),
+        (Stamped, {"day": 7}, "as Stamped, which has no field 'day'"),
+        (Annotated[Cancel, "a note"], {"day": 7}, "as Cancel, which has no field 'day'"),
+        (list[Pause | Cancel], [{"days": 1}, {"day": 7}], "as Cancel, which has no field 'day'"),
+        (Command, {"action": {"day": 7}}, "as Cancel, which has no field 'day'"),
+        (Deposit | Refund, {"cents": 5, "reson": "late"}, "as Deposit.*Did you mean 'reason'"),
+    ],
+)
+async def test_a_mistyped_field_runs_no_other_class(annotation, typed, reason):
+    """RUN-ENTITY-MESSAGE"""
+    bench = Plan(Pause | annotation)
+    assert await bench.handle_typed(typed) == []
+    assert re.search(reason, await bench.failure())
+
+
+@pytest.mark.parametrize(
+    ("annotation", "typed", "handled"),
+    [
+        (Cancel, {}, "Cancel"),
+        (Cancel, {"days": 7, "livemode": True}, "Pause"),
+        (Deposit | Refund, {"cents": 5, "livemode": True}, "Deposit"),
+        (Aliased, {"Seats": 1}, "Aliased"),
+        (Renamed, {"places": 1}, "Renamed"),
+        (Open, {"day": 7}, "Open"),
+        (dict[str, int], {"day": 7}, "dict"),
+        (list[Cancel], [{"day": 7}], "list"),
+    ],
+)
+async def test_twin_a_typed_message_that_names_its_class_is_handled(annotation, typed, handled):
+    assert await Plan(Pause | annotation).handle_typed(typed) == [handled]
+
+
+async def test_twin_a_program_may_sort_its_webhooks_into_a_class_without_fields(caplog):
+    assert await Plan(Pause | Cancel).handle({"type": "ping"}) == ["Cancel"]
+    assert "ignores the field 'type' of a message, which its class Cancel lacks" in caplog.text
+
+
+TIPPED = {"cents": 5, "tip": 1}
+
+
+@pytest.mark.parametrize(
+    ("annotation", "message", "kind"),
+    [
+        (Deposit, TIPPED, "Deposit"),
+        (Annotated[Paid | Failed, Field(discriminator="type")], {"type": "paid", "tip": 1}, "Paid"),
+        (list[Deposit], [{"cents": 1}, TIPPED, TIPPED], "Deposit"),
+        (tuple[int, Deposit], (1, TIPPED), "Deposit"),
+        (dict[str, Deposit], {"ann": TIPPED, "bob": TIPPED}, "Deposit"),
+        (dict[int, list[Deposit]], {1: [TIPPED]}, "Deposit"),
+        (RootModel[list[Paid]], [{"type": "paid", "tip": 1}], "Paid"),
+        (Command, {"action": {"days": 1, "tip": 1}}, "Pause"),
+        (Stamped, {"tip": 1}, "Stamped"),
+    ],
+)
+async def test_a_dropped_field_is_logged_once_for_each_form(annotation, message, kind, caplog):
+    """RUN-ENTITY-MESSAGE"""
+    assert len(await Plan(annotation).handle(message, message)) == 2
+    (warning,) = caplog.messages
+    assert warning.endswith(f": ignores the field 'tip' of a message, which its class {kind} lacks")
+
+
+async def test_each_class_gets_its_own_warning(caplog):
+    await Plan(Deposit | Pause).handle(TIPPED, {"days": 1, "tip": 1})
+    assert caplog.text.count("ignores the field 'tip'") == 2
+
+
+@pytest.mark.parametrize(
+    ("annotation", "message"),
+    [(Aliased, {"Seats": 1}), (Renamed, {"places": 3}), (Open, {"a": 1}), (dict, {"a": {"b": 1}})],
+)
+async def test_twin_a_field_that_is_read_is_not_logged(annotation, message, caplog):
+    assert len(await Plan(annotation).handle(message)) == 1
+    assert caplog.messages == []
+
+
+async def test_a_sender_cannot_fill_the_log_with_names_of_fields(caplog, monkeypatch):
+    monkeypatch.setattr("durable_flow.entities._messages._MOST_EXAMINED", 3)
+    await Plan(Cancel).handle(dict.fromkeys("abcdef"))
+    assert len(caplog.messages) == 3
