@@ -190,6 +190,15 @@ def _(_real, *_arguments):
 
 
 @breaks(
+    "RUN-VALUE-EMPTY",
+    "durable_core._values.declared:_has_no_fields",
+    "an empty dict comes back as a class",
+)
+def _(_real, _kind):
+    return False
+
+
+@breaks(
     "RUN-STEP-WRAPPED",
     "durable_core._introspection.decorators:_runs_loop",
     "a decorator that calls asyncio.run is called in the event loop",

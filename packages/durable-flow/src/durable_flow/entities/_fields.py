@@ -29,6 +29,18 @@ def lost_fields(stored: object, understood: object) -> Iterator[Path]:
             yield from ((name, *path) for path in lost_fields(part, other))
 
 
+def empty_dicts_in(stored: object) -> list[Path]:
+    """Returns the path of each `{}` that is noted as a dict, and so is no class without fields."""
+    if not hasattr(stored, "note"):  # then no part has metadata
+        return []
+    if getattr(stored, "note", {}).get("is_dict"):
+        return [()]
+    parts = _pairs_in(stored, stored)
+    return sorted(
+        ((name, *path) for name, part, _ in parts for path in empty_dicts_in(part)), key=repr
+    )
+
+
 def with_defaults(stored: object, understood: object) -> object:
     """Returns a stored value with the fields that its class has added in reading it."""
     if stored is None:
