@@ -13,7 +13,7 @@ import durable_flow
 from durable_console._cli import main
 from durable_flow.worker._arguments import add_arguments, add_extra_arguments
 
-CLAUSE = r"\b(?:CKP|SCH|DUR|CAT|STR|PLC|STA|TAG|QUE|LIM|GST|AFF|CDC|ANY|RUN)-[A-Z]+"
+CLAUSE = r"\b(?:CKP|SCH|DUR|CAT|STR|PLC|STA|TAG|QUE|LIM|GST|AFF|FIL|CDC|ANY|RUN)-[A-Z]+"
 # The verb "to pass" is fine. The noun follows one of these words, or begins a sentence as a plural.
 _BEFORE_NOUN = (
     r"a|an|the|this|each|every|any|no|one|another|its|first|last|next|same|current|earlier|later"
