@@ -163,7 +163,9 @@ def _(real, sent):
     return None, real(sent)[1]
 
 
-@breaks("RUN-ENTITY-ORDER", f"{LINE}._is_open", "a wakeup ends the wait for a request")
+@breaks(
+    "RUN-ENTITY-ORDER", f"{ENTITIES}._starts:Starts.is_open", "a wakeup ends the wait for a request"
+)
 async def _(_real, line_pass, _line, turn):
     await line_pass._records.note(REPORT + turn["ticket"], {})
     return False
@@ -212,7 +214,7 @@ def _(*_):
     return 0
 
 
-@breaks("RUN-ENTITY-TIME", f"{LINE}._last_time", "it may decrease")
+@breaks("RUN-ENTITY-TIME", f"{ENTITIES}._turns:last_time", "it may decrease")
 def _(*_):
     return None
 
