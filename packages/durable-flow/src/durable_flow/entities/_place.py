@@ -1,0 +1,42 @@
+"""How a line gives its request its own place in the queue. [RUN-ENTITY-PLACE]
+
+The request's report brings the place back: see `commit` in core's `worker/_entities.py`.
+"""
+
+from contextlib import suppress
+from datetime import datetime
+from functools import partial
+from typing import Never, cast
+
+from durable_core import keys
+from durable_core._flow import SLICE, lead_since
+from durable_core._flow.engine import Records
+from durable_core.contract import Durable
+from durable_core.errors import NotAsked
+from durable_flow._history.entities import TURN, Turn
+
+
+async def pass_place_on(store: Durable[Never], records: Records, request: str) -> None:
+    """Moves a request that has just been started to the place that its line has had.
+
+    `Start.ahead` would save this write, but would also favour each retry of the request.
+    """
+    now = records.claim.now()
+    ahead = lead_since(records.hooks.due, now)
+    if not ahead or has_used_slice(records):
+        return
+    # The input is there already, so this only wakes. `make_due` would also wake a deleted request.
+    wake = partial(store.arrive, request, keys.INPUT, None, asked=True, ahead=ahead)
+    with suppress(NotAsked):
+        await records.claim.insist(None, wake)
+
+
+def has_used_slice(records: Records) -> bool:
+    """Returns whether a slice has passed since the line's first turn at its present place."""
+    due, now = records.hooks.due, records.claim.now()
+    for key in records.without_backlog():
+        if key.startswith(TURN):
+            since = datetime.fromisoformat(cast("Turn", records[key])["since"])
+            if due is None or since >= due:
+                return now - since >= SLICE
+    return False
