@@ -14,9 +14,10 @@ from pathlib import Path
 from typing import Final
 
 from conformance.compatibility.releases import LAST
-from conformance.faults.drive import Corrupt, Plan, ran
-from conformance.faults.faults import faults_of
+from conformance.faults.drive import Corrupt, ran
+from conformance.faults.faults import LOSSES, faults_of
 from conformance.faults.places import PLACES
+from conformance.faults.plan import Plan, guards_crossings
 
 MOST: Final = 20
 """So much of what is wrong is printed."""
@@ -46,7 +47,8 @@ def main(arguments: list[str]) -> int:
     options = parser.parse_args(arguments)
     named: list[str] = options.only.split(",") if options.only else []
     known = [name for lane in faults_of(options.store, named) for name in lane]
-    only = named or known
+    beside = LAST if options.mixed else None
+    only = named or [name for name in known if guards_crossings(beside) or name not in LOSSES]
     if unknown := set(only) - set(known):
         parser.error(
             f"{', '.join(sorted(unknown))}: on {options.store} there are {', '.join(known)}"
@@ -55,7 +57,6 @@ def main(arguments: list[str]) -> int:
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     logging.disable()  # drivers say a lot about a server that is away
     room = Path(tempfile.mkdtemp(prefix="durable-faults-"))
-    beside = LAST if options.mixed else None
     plan = Plan(options.store, options.seed, options.minutes * 60, tuple(only), beside=beside)
     try:
         report = asyncio.run(ran(plan, room))

@@ -50,6 +50,7 @@ class Verdict:
     stuck: list[str] = field(default_factory=list[str])
     failed: list[str] = field(default_factory=list[str])
     gaps: list[str] = field(default_factory=list[str])
+    mismatches: list[str] = field(default_factory=list[str])
 
     def __str__(self) -> str:
         return (
@@ -60,7 +61,7 @@ class Verdict:
     @property
     def faults(self) -> list[str]:
         """All of them."""
-        return [*self.gaps, *self.lost, *self.doubled, *self.stuck, *self.failed]
+        return [*self.gaps, *self.mismatches, *self.lost, *self.doubled, *self.stuck, *self.failed]
 
     def compare(self, what: str, expected: Iterable[object], found: Iterable[object]) -> None:
         """Note what is missing as lost, and what is there too often as doubled."""

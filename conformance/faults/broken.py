@@ -29,6 +29,9 @@ TOKENS: Final = 300
 LATE: Final = "late"
 """The key of a late write, and the id under which the workers note that they have made one."""
 
+UNGUARDED: Final = "forgets senders"
+"""The defect that only the audit of `crossings` finds."""
+
 _IMPORTER: Final = os.getpid()  # in a fork, its parent
 
 
@@ -178,6 +181,16 @@ def _forgets_footing(durable: Durable[object]) -> None:
     _replace(footings, begin)
 
 
+def _forgets_senders(durable: Durable[object]) -> None:
+    """A pass's write to another workflow is neither checked nor marked, as if a client made it."""
+    footings = getattr(durable.checkpointer, "footings")  # noqa: B009 - of a `Footed`
+
+    def current() -> None:
+        pass
+
+    _replace(footings.senders, current)
+
+
 def _replace(store: object, method: Callable[..., object]) -> None:
     setattr(store, method.__name__, method)
 
@@ -191,4 +204,5 @@ BROKEN: Final[Mapping[str, Callable[[Durable[object]], None]]] = {
     "reads twice": _ends_differently,
     "forgets orphans": _forgets_orphans,
     "forgets footing": _forgets_footing,
+    UNGUARDED: _forgets_senders,
 }

@@ -8,32 +8,33 @@ import time
 from collections import Counter
 from collections.abc import Generator, Sequence
 from contextlib import ExitStack, closing, contextmanager
-from dataclasses import dataclass, field
 from datetime import timedelta
 from itertools import count
 from pathlib import Path
 from random import Random
 from typing import Final
 
-from conformance.compatibility.releases import Release
 from conformance.faults.books import (
     Seen,
-    Verdict,
     judge_exports,
     judge_payouts,
     judge_purchases,
     judge_writers,
     judged,
 )
-from conformance.faults.faults import DISKS, LOSSES, faults_of
+from conformance.faults.broken import UNGUARDED
+from conformance.faults.crossings.audit import Survey, judge_crossings
+from conformance.faults.crossings.patrons import Patrons
+from conformance.faults.faults import DISKS, faults_of
 from conformance.faults.fleet import Fleet
 from conformance.faults.gaps import judge_assemblies, lost_notes
 from conformance.faults.operators import Operators
 from conformance.faults.places import PLACES, Place
+from conformance.faults.plan import Plan
+from conformance.faults.report import Losses, Report
 from conformance.faults.scene import Door, Scene
 from conformance.faults.worker import Order
 from conformance.faults.workload import FULL_CARD, Ended, planned, stored
-from conformance.faults.writers import Writer
 from durable_conformance.servers import disk
 from durable_core import Failed, Finished, keys, result, start
 from examples.payments.bank import Bank
@@ -54,115 +55,6 @@ RIGHT: Final = 240.0
 
 Customers wait longer.
 """
-
-
-@dataclass(frozen=True, slots=True)
-class Plan:
-    """What to run: store, seed, seconds, faults, and how many customers at once.
-
-    `patience` is how many seconds without one more end make the transfers that are left count as
-    stuck. `broken` names a defect that the workers shall have, see `broken.py`. `beside` is a
-    release that one more worker runs. Each fault comes at least `rounds` times.
-    """
-
-    store: str
-    seed: int
-    seconds: float
-    only: Sequence[str]
-    customers: int = 24
-    patience: float = 60
-    broken: str = ""
-    beside: Release | None = None
-    rounds: int = 1
-
-    @property
-    def loses_writes(self) -> bool:
-        """Whether a fault takes back what the store has acknowledged."""
-        return any(name in LOSSES for name in self.only)
-
-
-@dataclass(frozen=True, slots=True)
-class Losses:
-    """What lost writes have done within the guarantee.
-
-    `setbacks` counts each workflow once for each loss that took records of it.
-    """
-
-    assemblies: int
-    setbacks: int
-    notes: int
-    parted_parents: int
-
-    def __str__(self) -> str:
-        return (
-            f"losses set workflows back {self.setbacks} times, took {self.notes} notes of "
-            f"{self.assemblies} assemblies, and parted {self.parted_parents} parents from a child"
-        )
-
-
-@dataclass(slots=True)
-class Report:
-    """The figures of a run: one line. `said` counts the events of the workers.
-
-    `writers` are those of the fault `fork`. `damage` is what `PRAGMA integrity_check` has found.
-    """
-
-    plan: Plan
-    seconds: float
-    transfers: int
-    revivals: int
-    exports: int
-    sagas: Counter[str]
-    said: Counter[str]
-    struck: Counter[str]
-    verdict: Verdict
-    unasked: list[str] = field(default_factory=list[str])
-    writers: Sequence[Writer] = ()
-    damage: list[str] | None = None
-    losses: Losses | None = None
-
-    @property
-    def faults(self) -> list[str]:
-        """All that is wrong."""
-        damage = [f"integrity_check: {line}" for line in self.damage or ()]
-        return [*damage, *self.verdict.faults, *self.unasked]
-
-    @property
-    def unproved(self) -> list[str]:
-        """What the run was to show and could not."""
-        unproved = [f"{name} never struck" for name in self.plan.only if not self.struck[name]]
-        if self.plan.beside and not self.said["OlderPass"]:
-            unproved.append(f"the worker of {self.plan.beside.version} never ran a pass")
-        return unproved
-
-    def __str__(self) -> str:
-        struck = ", ".join(f"{name} {self.struck[name]}" for name in self.plan.only)
-        head = (
-            f"{self.plan.store}, seed {self.plan.seed}, {self.seconds:.0f} s, {self.transfers} "
-            f"transfers, {self.sagas.total()} sagas ({self.sagas['cancelled']} undone), "
-            f"{self.exports} jobs ({self.said['JobSnoozed']} snoozes) and {self.revivals} revivals"
-        )
-        passes = (
-            f"{self.said['PassBegan']} passes, of which {self.said['ClaimLost']} were taken over"
-        )
-        if self.plan.beside:
-            passes += f" and {self.said['OlderPass']} ran on {self.plan.beside.version}"
-        cached = (
-            f"cached workflows stayed {self.said['Stayed']} and moved {self.said['Moved']} times"
-        )
-        end = ": RED" if self.faults else ": NOT PROVED" if self.unproved else ""
-        parts = [f"{head} in {passes}", cached]
-        if self.writers:
-            starts = sum(len(writer.started) for writer in self.writers)
-            parts.append(f"{len(self.writers)} forks and clients made {starts} starts")
-        parts.append(struck or "no faults")
-        if self.losses is None:
-            parts.append(str(self.verdict))
-        else:
-            parts += [str(self.losses), f"gaps {len(self.verdict.gaps)}, {self.verdict}"]
-        if self.damage is not None:
-            parts.append(f"integrity_check {'failed' if self.damage else 'ok'}")
-        return "; ".join(parts) + end
 
 
 class Corrupt(Exception):
@@ -265,8 +157,8 @@ async def ran(plan: Plan, room: Path) -> Report:
     with ExitStack() as exits:
         drive = exits.enter_context(disk()) if set(plan.only) & set(DISKS) else None
         place = PLACES[plan.store](exits, room, drive)
-        if plan.loses_writes:
-            place.replicas = 0  # a write that waits for the replica cannot be lost
+        if plan.loses_writes and not {"promote", "vanish"} & set(plan.only):
+            place.replicas = 0  # only those two need clients that wait for a replica
         exits.enter_context(_blaming_damage(place))
         async with program(
             "examples.payments.gateway", str(room / "gateway.db"), str(plan.seed)
@@ -276,7 +168,13 @@ async def ran(plan: Plan, room: Path) -> Report:
 
             def order(release: int) -> str:
                 return Order(
-                    place.url, place.replicas, port, release, plan.broken, place.is_distributed
+                    place.url,
+                    place.replicas,
+                    port,
+                    release,
+                    plan.broken,
+                    place.is_distributed,
+                    hesitates=plan.loses_writes,
                 ).words()
 
             scene = Scene(
@@ -285,7 +183,7 @@ async def ran(plan: Plan, room: Path) -> Report:
             customers = Customers(scene.door, plan.seed, LONGEST if plan.only else math.inf)
             operators = Operators(scene.door, plan.seed)
             diary = Diary(room / "faults.log")
-            changed, stored_starts = await _lived(plan, scene, customers, operators, diary)
+            changed, stored_starts, survey = await _lived(plan, scene, customers, operators, diary)
         with closing(Ledger(room / "gateway.db")) as ledger:
             charges = ledger.statement().charges
         damage = place.damage()
@@ -296,6 +194,7 @@ async def ran(plan: Plan, room: Path) -> Report:
     judge_assemblies(verdict, operators.assemblies, lines)
     judge_exports(verdict, operators.exports, charges)
     judge_writers(verdict, scene.writers, stored_starts)
+    judge_crossings(verdict, survey)
     verdict.lost += changed
     fleet, assemblies = scene.fleet, operators.assemblies
     losses = Losses(
@@ -315,6 +214,7 @@ async def ran(plan: Plan, room: Path) -> Report:
         scene.writers,
         damage,
         losses if plan.loses_writes else None,
+        len(survey.ends),
     )
 
 
@@ -331,8 +231,12 @@ def _blaming_damage(place: Place) -> Generator[None]:
 
 async def _lived(
     plan: Plan, scene: Scene, customers: Customers, operators: Operators, diary: Diary
-) -> tuple[list[str], set[str]]:
-    """Let everything happen. Say which ends did not last, and which writers' starts are stored."""
+) -> tuple[list[str], set[str], Survey]:
+    """Let everything happen.
+
+    Say which ends did not last, which writers' starts are stored, and what the patrons have left.
+    """
+    patrons = Patrons(scene.door, scene.place.url)
     until = time.monotonic() + plan.seconds
     await right(scene.place)
     await scene.door.open()
@@ -345,19 +249,22 @@ async def _lived(
             buying += [group.create_task(operators.export()) for _ in range(2 * OPERATORS)]
         if plan.loses_writes:
             buying += [group.create_task(operators.assemble()) for _ in range(3 * OPERATORS)]
-            group.create_task(operators.watch_parents(while_running=[*buying, *reviving]))
+            group.create_task(operators.watch_parents(scene.place.losses, [*buying, *reviving]))
+        if plan.has_crossings and plan.broken in ("", UNGUARDED):
+            buying += map(group.create_task, patrons.visits())
         async with asyncio.TaskGroup() as lanes:
             lanes.create_task(_broken(scene, plan, 0, until, diary))
             lanes.create_task(_broken(scene, plan, 1, until, diary))
-        customers.closed = operators.closed = True
+        customers.closed = operators.closed = patrons.closed = True
         await _seen_through([*buying, *reviving], plan.patience)
         changed = await customers.look_again()
+        survey = await patrons.survey(plan.patience)
         keeping.cancel()
     stored_starts = await _stored_starts(scene)
     for assembly in operators.assemblies:
         assembly.history = await _history(scene.door, assembly.workflow)
     await scene.door.close()
-    return changed, stored_starts
+    return changed, stored_starts, survey
 
 
 async def _history(door: Door, workflow: str) -> dict[str, object]:

@@ -375,7 +375,7 @@ NODES: Final[Mapping[str, Fault]] = {"node-crash": node_crash, "node-hang": node
 SHARDS: Final[Mapping[str, Fault]] = {"move": move, "move-online": partial(move, blocking=False)}
 DISKS: Final[Mapping[str, Fault]] = {"disk": disk, "power": power}
 LOSSES: Final[Mapping[str, Fault]] = {"promote-lagging": promote_lagging, "snapshot": snapshot}
-ON_REQUEST: Final = frozenset({"takeover", "vanish", *LOSSES})
+ON_REQUEST: Final = frozenset({"takeover", "vanish"})
 
 
 def faults_of(
@@ -384,11 +384,8 @@ def faults_of(
     """Give what can break where a store is: the workers, and all the rest.
 
     One of each breaks at a time. Those `ON_REQUEST` have to be `named`. The command of `takeover`
-    does not start beside a store that is unavailable, the server of `vanish` would keep a failing
-    disk in use, and the `LOSSES` excuse some repeated steps.
-
-    Beside the `LOSSES`, clients of Redis do not wait for the replica. So `promote` and `vanish`
-    would lose writes too, and are left out.
+    does not start beside a store that is unavailable, and the server of `vanish` would keep a
+    failing disk in use.
 
     `fork` is among the rest, so that its children never meet an outage, and have to succeed.
     """
@@ -403,8 +400,6 @@ def faults_of(
         "redis": {"promote": promote, "memory": memory, "vanish": vanish, **LOSSES},
     }
     left_out = ON_REQUEST.difference(named)
-    if store == "redis" and any(name in LOSSES for name in named):
-        left_out |= {"promote", "vanish"}
     workers = {**WORKERS, "clock": clock, "takeover": takeover}
     rest = {**SERVERS, **DISKS, **own[store], "fork": fork}
     return _without(workers, left_out), _without(rest, left_out)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from contextlib import suppress
 from datetime import timedelta
 from functools import partial
@@ -12,6 +12,7 @@ from random import Random
 from typing import Final, cast
 
 from conformance.faults.assemblies import LAST_NOTE, PARTS, WORK, Assembly
+from conformance.faults.crossings.raffles import RAFFLE
 from conformance.faults.exports import QUEUES, Export
 from conformance.faults.payouts import Payout
 from conformance.faults.sagas import Purchase
@@ -152,23 +153,36 @@ class Operators:
                 lambda store: result(store, workflow, list[str], wait=_LOOK)
             )
 
-    async def watch_parents(self, while_running: Sequence[asyncio.Task[None]]) -> None:
+    async def watch_parents(
+        self, set_back: Collection[str], while_running: Sequence[asyncio.Task[None]]
+    ) -> None:
         """Frees the parents whose child's start or report was lost."""
         while not all(task.done() for task in while_running):
             await asyncio.sleep(_LOOK.total_seconds())
-            self.freed.update(await self._door.call(free_parted_parents))
+            self.freed.update(await self._door.call(partial(free_parted_parents, set_back)))
 
 
-async def free_parted_parents(durable: Durable[object]) -> list[str]:
-    """Does what `durable wake --start-children` does, for each that `durable doctor` names."""
+async def free_parted_parents(set_back: Collection[str], durable: Durable[object]) -> list[str]:
+    """Does what `durable wake --start-children` does, for those that `durable doctor` names.
+
+    It leaves a parent stuck that has no excuse.
+    """
     store = cast("Store", durable)  # each of the places has a catalog
     search = await search_store(store)
-    parted = [one for one in search.found if isinstance(one, PartedParent)]
+    parted = [
+        one for one in search.found if isinstance(one, PartedParent) and _is_excused(one, set_back)
+    ]
     for parent, children in parted:
         if listed := await status(store, parent):
             await reunite(store, listed, children, starts_unknown=True)
             await make_due(store, listed)
     return [one.parent for one in parted]
+
+
+def _is_excused(parted: PartedParent, set_back: Collection[str]) -> bool:
+    """A loss must have set back the parent or the child. Not even that may part a raffle."""
+    family = [parted.parent, *(one.child for one in parted.children)]
+    return not parted.parent.startswith(f"{RAFFLE}/") and any(one in set_back for one in family)
 
 
 async def _send(workflow: str, note: str, store: Durable[object]) -> None:

@@ -331,11 +331,12 @@ class RedisPlace(ReplicatedPlace):
     def _first(self) -> Server:
         self.server = self._made()
         self.replica: RedisServer | None = None
+        self._second_replica: RedisServer | None = None
         return self.server
 
     @property
     def servers(self) -> list[Server]:
-        return [self.server] if self.replica is None else [self.server, self.replica]
+        return [one for one in (self.server, self.replica, self._second_replica) if one]
 
     def _made(self) -> RedisServer:
         config = {"repl-diskless-sync-delay": "0"}
@@ -370,12 +371,23 @@ class RedisPlace(ReplicatedPlace):
     def fall_behind(self) -> None:
         replica = self.replica
         assert replica is not None
+        if self.replicas:
+            self._have_second_replica()
         wanted = int(self.server.info("replication")["master_repl_offset"])
         wait_until(
             lambda: int(replica.info("replication")["slave_repl_offset"]) >= wanted,
             "the replica has everything",
         )
         replica.call("REPLICAOF", "NO", "ONE")
+
+    def _have_second_replica(self) -> None:
+        """It acknowledges the writes while the first is behind, and then takes its place."""
+        second = self._second_replica = self._second_replica or self._made()
+        second.call("REPLICAOF", "127.0.0.1", self.server.port)
+        wait_until(
+            lambda: second.info("replication")["master_link_status"] == "up",
+            "the second replica follows",
+        )
 
     def take_snapshot(self) -> Path:
         """Save the data, and give the file."""
@@ -393,7 +405,8 @@ class RedisPlace(ReplicatedPlace):
 
     def _put_replica_first(self) -> Server:
         assert self.replica is not None
-        old, self.server, self.replica = self.server, self.replica, None
+        old, self.server = self.server, self.replica
+        self.replica, self._second_replica = self._second_replica, None
         return old
 
     def _take_over(self) -> None:

@@ -18,11 +18,12 @@ from conformance.faults.books import (
     judge_writers,
     judged,
 )
-from conformance.faults.drive import Corrupt, Plan, ran, right
+from conformance.faults.drive import Corrupt, ran, right
 from conformance.faults.exports import Export
 from conformance.faults.faults import faults_of
 from conformance.faults.payouts import Payout
 from conformance.faults.places import PLACES, RedisPlace, SqlitePlace
+from conformance.faults.plan import Plan
 from conformance.faults.sagas import Purchase
 from conformance.faults.workload import FULL_CARD, Ended, Transfer
 from conformance.faults.writers import Writer
@@ -56,6 +57,7 @@ async def test_transfers_outlive_their_workers(tmp_path: Path) -> None:
     assert report.transfers
     assert report.sagas
     assert report.exports
+    assert report.compared
     assert report.said["Stayed"]
     assert report.damage == []
 

@@ -1,6 +1,6 @@
 """The audit allows what lost writes may do and nothing more, and the real stores pass it."""
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from pathlib import Path
 
@@ -9,12 +9,14 @@ import pytest
 import durable_core
 from conformance.faults.assemblies import LAST_NOTE, STAGES, Assembly, step_for
 from conformance.faults.books import Line, Verdict, judge_payouts, judge_purchases, judged
-from conformance.faults.drive import Plan, ran
+from conformance.faults.broken import UNGUARDED
+from conformance.faults.drive import ran
 from conformance.faults.faults import LOSSES, faults_of
 from conformance.faults.gaps import judge_assemblies, lost_notes
 from conformance.faults.operators import free_parted_parents
 from conformance.faults.payouts import Payout
 from conformance.faults.places import PLACES
+from conformance.faults.plan import Plan
 from conformance.faults.sagas import Purchase
 from conformance.faults.test_faults import CHARGES, MOVES, PAID, SECOND
 from durable_core import Failed, Finished, Run, Worker, keys, result, start
@@ -154,13 +156,23 @@ def test_a_purchase_that_was_set_back_still_owes_its_refund() -> None:
     assert verdict.faults == ["purchase/1: the refund is missing"]
 
 
-@pytest.mark.parametrize("store", PLACES)
-def test_a_run_loses_writes_only_on_request(store: str) -> None:
-    assert not any(name in LOSSES for lane in faults_of(store) for name in lane)
+def test_a_run_loses_writes_by_default_but_only_on_a_single_server() -> None:
+    """The audit demands after each loss what only a single server promises."""
+    every = [(store, name) for store in PLACES for lane in faults_of(store) for name in lane]
+    assert [(store, name) for store, name in every if name in LOSSES] == LOSSY
 
 
-async def test_the_operators_free_a_parent_whose_childs_report_was_lost(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+@pytest.mark.parametrize(
+    ("workflow", "set_back", "is_freed"),
+    [
+        ("parent/1", "parent/1", True),
+        ("parent/1", "child/1", True),
+        ("parent/1", "parent/2", False),
+        ("raffle/1", "raffle/1", False),
+    ],
+)
+async def test_the_operators_free_a_parted_parent_only_if_a_loss_excuses_it(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, workflow: str, set_back: str, is_freed: bool
 ) -> None:
     async def parent(run: Run[object]) -> str:
         return await run.child("child", "child/1", returns=str)
@@ -171,29 +183,42 @@ async def test_the_operators_free_a_parent_whose_childs_report_was_lost(
     async def lose(*arguments: object) -> None:
         pass
 
-    functions = {"parent": parent, "child": child}
+    functions = {"parent": parent, "raffle": parent, "child": child}
     async with durable_core.open(f"sqlite:///{tmp_path}/store.db") as store:
-        await start(store, "parent/1")
+        await start(store, workflow)
         with monkeypatch.context() as patch:
             patch.setattr("durable_core.worker._parent.report_end", lose)
             await Worker(store).settle(functions)
-        assert await free_parted_parents(store) == ["parent/1"]
+        assert await free_parted_parents([set_back], store) == ([workflow] if is_freed else [])
         await Worker(store).settle(functions)
-        assert await result(store, "parent/1") == Finished("done")
+        assert await result(store, workflow) == (Finished("done") if is_freed else None)
 
 
 def three_losses(store: str, fault: str) -> Plan:
     return Plan(store, seed=1, seconds=0, only=(fault,), customers=4, rounds=3)
 
 
+async def run_until(has_found: Callable[[Verdict], object], plan: Plan, folder: Path) -> None:
+    for seed in range(1, 6):
+        room = folder / str(seed)
+        room.mkdir()
+        report = await ran(replace(plan, seed=seed), room)
+        if has_found(report.verdict):
+            return
+    pytest.fail(f"no run has found the defect, and the last was: {report}")
+
+
 @pytest.mark.slow
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize(("store", "fault"), LOSSY)
-async def test_lost_writes_leave_no_gap(tmp_path: Path, store: str, fault: str) -> None:
+async def test_lost_writes_leave_no_gap_and_no_mismatch(
+    tmp_path: Path, store: str, fault: str
+) -> None:
     report = await ran(three_losses(store, fault), tmp_path)
     assert not report.faults, report
     assert report.losses is not None
     assert report.losses.setbacks, report
+    assert report.compared, report
 
 
 @pytest.mark.slow
@@ -204,19 +229,15 @@ async def test_a_store_that_writes_on_after_a_loss_is_found(
 ) -> None:
     """A gap needs a pass whose lease outlasts the outage, so a busy machine may need more runs."""
     plan = replace(three_losses(store, fault), patience=5, broken="forgets footing")
-    for seed in range(1, 6):
-        room = tmp_path / str(seed)
-        room.mkdir()
-        report = await ran(replace(plan, seed=seed), room)
-        if report.verdict.gaps:
-            return
-    pytest.fail(f"no run found a gap, and the last was: {report}")
+    await run_until(lambda verdict: verdict.gaps, plan, tmp_path)
 
 
-@pytest.mark.nightly  # a soak
+@pytest.mark.slow
 @pytest.mark.timeout(900)
-@pytest.mark.parametrize("store", ["postgres", "redis"])
-async def test_lost_writes_leave_no_gap_whatever_else_breaks(tmp_path: Path, store: str) -> None:
-    every = tuple(name for lane in faults_of(store, LOSSES) for name in lane)
-    report = await ran(Plan(store, seed=1, seconds=120, only=every), tmp_path)
-    assert not report.faults, report
+@pytest.mark.parametrize(("store", "fault"), LOSSY)
+async def test_a_store_that_does_not_guard_writes_to_other_workflows_is_found(
+    tmp_path: Path, store: str, fault: str
+) -> None:
+    """A mismatch needs a loss that meets such a write, so a busy machine may need more runs."""
+    plan = replace(three_losses(store, fault), patience=5, broken=UNGUARDED)
+    await run_until(lambda verdict: verdict.mismatches, plan, tmp_path)

@@ -24,6 +24,11 @@ from typing import TYPE_CHECKING, Final, TypeAlias, cast
 import durable_core
 from conformance.faults.assemblies import assemble
 from conformance.faults.broken import BROKEN
+from conformance.faults.crossings.bulletins import BULLETIN, bulletin
+from conformance.faults.crossings.couriers import COURIER, courier_job
+from conformance.faults.crossings.gifts import JAR, THANKS, WALLET, Gifts
+from conformance.faults.crossings.hesitation import hesitate_in
+from conformance.faults.crossings.raffles import RAFFLE, ROUND, one_round, raffle
 from conformance.faults.exports import QUEUES, export_job
 from conformance.faults.forking import Start, fork_on_order, start_in
 from conformance.faults.payouts import PayoutWorkflows
@@ -68,7 +73,8 @@ LUA: Final = "redis.call('RPUSH', KEYS[1], ARGV[1]) redis.call('RPUSH', KEYS[1],
 class Order:
     """What a worker is told.
 
-    `broken` is the name of a defect that it shall have, for tests of the count.
+    `broken` is the name of a defect that it shall have, for tests of the count. `hesitates` is
+    explained in `crossings/hesitation.py`.
     """
 
     store: str
@@ -77,6 +83,7 @@ class Order:
     release: int
     broken: str = ""
     is_distributed: bool = False
+    hesitates: bool = False
 
     def words(self) -> str:
         """Say it to the process."""
@@ -202,6 +209,21 @@ def functions_of(order: Order, durable: Durable[object]) -> Functions:
         **sagas.named(),
         "assembly": partial(assemble, move),
         "export": export_job(order.store, bank),
+        **crossing_functions(order.store),
+    }
+
+
+def crossing_functions(url: str) -> Functions:
+    """Give the workflow functions of `crossings`, by name."""
+    gifts = Gifts(url)
+    return {
+        WALLET: gifts.wallet,
+        JAR: gifts.jar,
+        THANKS: gifts.thanks.workflow,
+        RAFFLE: raffle,
+        ROUND: one_round,
+        COURIER: courier_job(url),
+        BULLETIN: bulletin,
     }
 
 
@@ -215,6 +237,8 @@ async def work(order: Order) -> None:
         )
         if offers(durable, Affinity):
             report_hints(durable)
+        if order.hesitates:
+            hesitate_in(durable)
         if order.broken in BROKEN:
             BROKEN[order.broken](durable)
         retry = Retry(*RETRY, attempts=1) if order.broken == "impatient" else Retry(*RETRY)

@@ -1,0 +1,48 @@
+"""What a run is to do."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from conformance.compatibility.releases import Release
+from conformance.faults.faults import LOSSES
+
+
+@dataclass(frozen=True, slots=True)
+class Plan:
+    """What to run: store, seed, seconds, faults, and how many customers at once.
+
+    `patience` is how many seconds without one more end make the transfers that are left count as
+    stuck. `broken` names a defect that the workers shall have, see `broken.py`. `beside` is a
+    release that one more worker runs. Each fault comes at least `rounds` times.
+    """
+
+    store: str
+    seed: int
+    seconds: float
+    only: Sequence[str]
+    customers: int = 24
+    patience: float = 60
+    broken: str = ""
+    beside: Release | None = None
+    rounds: int = 1
+
+    @property
+    def loses_writes(self) -> bool:
+        """Whether a fault takes back what the store has acknowledged."""
+        return any(name in LOSSES for name in self.only)
+
+    @property
+    def has_crossings(self) -> bool:
+        """Whether the run has the workload of `crossings`, and so demands that its audit holds.
+
+        It holds wherever no write is lost. Only a single server loses any here, and there it needs
+        workers that guard their writes to other workflows.
+        """
+        return not self.loses_writes or guards_crossings(self.beside)
+
+
+def guards_crossings(release: Release | None) -> bool:
+    """Returns whether the workers of a release, or else of this code, guard those writes."""
+    return release is None or tuple(map(int, release.version.split("."))) >= (0, 14)
