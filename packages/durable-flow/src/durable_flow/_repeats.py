@@ -10,6 +10,7 @@ import logging
 import sys
 from collections import Counter
 from collections.abc import Callable
+from contextvars import ContextVar
 from dataclasses import dataclass
 from typing import cast
 
@@ -28,6 +29,9 @@ _FULL = (
 )
 
 log = logging.getLogger("durable_flow")
+
+inline_request: ContextVar[str | None] = ContextVar("durable_inline_request", default=None)
+"""The id of the request that an entity's line is running itself, and so without a `Run`."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -36,6 +36,8 @@ class RunParameter:
     annotations. [RUN-TYPED]
     """
 
+    _accepted: tuple[type[object], ...] = _RUNS
+
     def __init__(self, layers: Sequence[object], *, is_async: bool) -> None:
         self._function = layers[-1]
         self._is_async = is_async
@@ -88,7 +90,7 @@ class RunParameter:
             return True
         if self._is_wrapped and origin.__module__ not in _OF_PLAIN_VALUES:
             return True
-        return any(run in origin.__mro__ or origin in run.__mro__ for run in _RUNS)
+        return any(run in origin.__mro__ or origin in run.__mro__ for run in self._accepted)
 
     def _explain(self, annotation: object) -> str:
         name = getattr(self._function, "__name__", "function")
