@@ -27,6 +27,15 @@ async def test_keys_come_back_as_they_were_sent():
     assert paged == listed
 
 
+async def test_a_page_may_end_between_a_key_and_one_that_it_begins():
+    """RUN-ENTITY-KEYS"""
+    bank = Bank()
+    keys = ["7" + "-" * length for length in range(40)]
+    for key in keys:
+        await bank.account.send(bank.store, key, 1, once=1)
+    assert await bank.account.keys(bank.store) == keys
+
+
 async def test_a_key_is_listed_while_it_has_a_state_or_a_message():
     """RUN-ENTITY-KEYS"""
     diary = Diary()

@@ -1,7 +1,10 @@
 """The wrong entities of `test_flow_mutants.py`."""
 
+import asyncio
 from contextlib import nullcontext
 from datetime import datetime, timedelta
+from unittest.mock import patch
+from uuid import uuid4
 
 from durable_core import GiveUp, Retry
 from durable_core._flow.history import ENDING, REPORT, report_address
@@ -18,14 +21,16 @@ ASKING = f"{ENTITIES}._asking:Asking"
 KEYS = "durable_flow._history.entity_keys"
 LINE = f"{ENTITIES}._line:LinePass"
 MESSAGES = f"{ENTITIES}._messages:Messages"
+QUESTION = f"{ENTITIES}._questions:OpenQuestion"
 REQUEST = f"{ENTITIES}._request:Request"
 STALLS = "durable_core._engine.records.stalls"
 STATES = f"{ENTITIES}._state:States"
 TIMERS = f"{ENTITIES}._timers:Timers"
+TIMER_INDEX = f"{ENTITIES}._timer_index"
+WORKFLOW_ASK = f"{ENTITIES}._workflow_asks:WorkflowAsk"
 
 
 @breaks("RUN-ENTITY-ASK", f"{MESSAGES}.are_equal", "compare=False does not count")
-@breaks("RUN-ENTITY-DEPLOY", f"{MESSAGES}.are_equal", "stored forms are compared")
 def _(_real, _messages, first, second):
     return first == second
 
@@ -244,3 +249,77 @@ def _(_real, workflow):
 @breaks("RUN-ENTITY-KEYS", f"{KEYS}:_end_of_requests", "it skips 7-x after 7")
 def _(real, workflow):
     return real(f"{workflow}/")
+
+
+@breaks("RUN-ENTITY-DEPLOY", f"{TIMER_INDEX}:_are_equal", "stored forms are compared")
+@breaks("RUN-ENTITY-DEPLOY", f"{ENTITIES}._timers:left_to_other_code", "an old worker drops it")
+@breaks("RUN-ENTITY-RUN-ASK-ANSWERED", f"{WORKFLOW_ASK}._spare_from_sagas", "a saga stops it")
+@breaks("RUN-ENTITY-RUN-ASK-ANSWERED", f"{WORKFLOW_ASK}._warn_if_abandoned", "it is silent")
+def _(*_):
+    return None
+
+
+@breaks("RUN-ENTITY-DEPLOY", f"{ENTITIES}._timers:left_to_other_code", "it is offered forever")
+def _(real, timer, ticket, now):
+    return real({**timer, "listed_at": now.isoformat()}, ticket, now)
+
+
+@breaks("RUN-ENTITY-DEPLOY", f"{TIMER_INDEX}:_compared_parts", "uncompared fields count")
+def _(real, value):
+    return vars(value).values() if hasattr(value, "__dict__") else real(value)
+
+
+@breaks("RUN-ENTITY-TIMER", f"{TIMER_INDEX}:_outline", "each is compared with each")
+def _(*_):
+    return 0
+
+
+@breaks("RUN-ENTITY-RUN-ASK", f"{ENTITIES}._calls:with_answer", "the request sends no answer")
+def _(_real, report, *_):
+    return report
+
+
+@breaks("RUN-ENTITY-RUN-ASK", f"{ENTITIES}._calls:with_answer", "the answer replaces then")
+def _(real, report, *others):
+    return real({**report, "then": []}, *others)
+
+
+@breaks("RUN-ENTITY-RUN-ASK", "durable_flow._history.answers:_has_mark", "a reply passes for none")
+def _(*_):
+    return False
+
+
+@breaks("RUN-ENTITY-RUN-ASK", f"{ENTITIES}._address:Address.letter", "a restore changes the once")
+def _(real, address, key, message, _once):
+    return real(address, key, message, uuid4())
+
+
+@breaks("RUN-ENTITY-RUN-ASK", f"{QUESTION}.attempt", "it sends although it has the answer")
+async def _(real, question):
+    if question._notice in question._records:
+        await question._letter.post(question._store, is_new=True)
+    return await real(question)
+
+
+@breaks("RUN-ENTITY-RUN-ASK", f"{QUESTION}._check_ancestors", "a child of a request asks")
+@breaks("RUN-ENTITY-RUN-ASK-LOOK", f"{QUESTION}._owes_calls", "a late answer counts as deleted")
+@breaks("RUN-ENTITY-RUN-ASK-LOOK", f"{QUESTION}._warn_if_held_up", "a held-up key is not logged")
+async def _(*_):
+    return None
+
+
+@breaks("RUN-ENTITY-RUN-ASK-LOOK", f"{QUESTION}.snooze_wait", "it never looks by itself")
+async def _(real, question, records):
+    question._has_looked = True
+    return await real(question, records)
+
+
+@breaks("RUN-ENTITY-RUN-ASK-ANSWERED", f"{WORKFLOW_ASK}.reply", "a cancellation ends the wait")
+async def _(real, ask):
+    with patch.object(asyncio, "shield", lambda task: task):
+        return await real(ask)
+
+
+@breaks("RUN-ENTITY-RUN-ASK-ANSWERED", f"{WORKFLOW_ASK}.reply", "a cancelled workflow still asks")
+async def _(real, ask):
+    return await asyncio.shield(real(ask))

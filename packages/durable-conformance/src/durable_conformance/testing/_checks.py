@@ -10,6 +10,7 @@ from typing import Generic, TypeVar, cast
 from durable_conformance._frozen import add_note
 from durable_conformance.passes import Completed
 from durable_conformance.testing._driver import Ending, Stuck
+from durable_conformance.testing._entities import replies_in
 from durable_conformance.testing._history import finished_children
 from durable_core import keys
 from durable_core.contract import Failed, Finished, HasDetails
@@ -25,7 +26,8 @@ class Ended(Generic[T_co]):
 
     Attributes:
         steps: The names of the steps that took effect, in order: those whose function returned,
-            before or after the crash. A child counts once it has finished.
+            before or after the crash. A child counts once it has finished, and a `run.ask` once it
+            has a reply.
         result: How the workflow ended, as `result` returns it: `Finished(value)`, or `Failed`,
             whose `cancelled` is true for a cancelled workflow.
         arrived_during: With `during_steps`, the step that was running when an answer arrived, by
@@ -64,7 +66,7 @@ class Runs(Generic[T]):
         self._steps.update(returned)
         if not isinstance(ending, Completed) and isinstance(ending.error, Stuck):
             return
-        names = {key: key for key in self._steps} | finished_children(records)
+        names = {key: key for key in self._steps} | finished_children(records) | replies_in(records)
         recorded = [names[key] for key in records if key in names]
         self._runs.append(
             (what, tuple(dict.fromkeys([*recorded, *returned])), ending, arrived_during)

@@ -8,11 +8,13 @@ from collections.abc import Mapping
 
 from durable_conformance.memory import MemoryDurable
 from durable_core import keys
-from durable_core.contract import Listed
+from durable_core.contract import Failed, Listed
 from durable_core.errors import Misconfigured
 from durable_core.history import parent_of
+from durable_core.history.waiters import read_end
 
 _IDLE = "durable:entity"
+_ASK_BEGUN = ": begun"  # ends the name of the clock that precedes the step of a `run.ask`
 
 
 def refuse_entity(function: object, tool: str) -> None:
@@ -22,6 +24,15 @@ def refuse_entity(function: object, tool: str) -> None:
             f"{tool}() follows one workflow, and {function!r} runs one for each message: use "
             "simulate()"
         )
+
+
+def replies_in(records: Mapping[str, object]) -> dict[str, str]:
+    """Returns the names of the calls of `run.ask` that have a reply, by their records."""
+    return {
+        key: key
+        for key, answer in records.items()
+        if f"{keys.CLOCK}{key}{_ASK_BEGUN}" in records and not isinstance(read_end(answer), Failed)
+    }
 
 
 def is_line(store: MemoryDurable, workflow: str) -> bool:

@@ -1,0 +1,189 @@
+"""A `run.ask` that has begun gets its answer, so that a saga keeps the money."""
+
+import asyncio
+import itertools
+from contextlib import suppress
+
+import pytest
+from asking_bench import Shop, Transfers
+from entity_bench import DAY, HOUR, MINUTE
+
+from durable_core import Finished, GiveUp, NotAsked, Run, cancel
+from durable_flow import Saga, Undone, entity, workflow
+
+
+async def test_a_refusal_undoes_a_saga():
+    """RUN-ENTITY-RUN-ASK"""
+    bank = Transfers("closed")
+    await bank.start()
+    await bank.work()
+    assert await bank.check_money() == Finished("Refused")
+
+
+@pytest.mark.parametrize("replies", [0, 1])
+async def test_a_deadline_while_the_entity_has_no_worker_keeps_the_money(replies):
+    """RUN-ENTITY-RUN-ASK-ANSWERED"""
+    bank = Transfers(queue="purses")
+    await bank.start(deadline=5 * MINUTE)
+    await bank.work()
+    for _ in range(replies):
+        await bank.work(queue="purses")
+        await bank.work()
+    await bank.work(6 * MINUTE)
+    await bank.recover()
+    assert (await bank.check_money() == Finished("moved")) == bool(replies)
+
+
+async def cancel_transfer(bank):
+    with suppress(NotAsked):
+        await cancel(bank.store, "transfer/1")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("target", ["bob", "closed"])
+@pytest.mark.parametrize(
+    ("cancels", "kills"),
+    [(True, False), (False, True), (True, True)],
+    ids=["cancel", "kill", "both"],
+)
+async def test_the_money_is_kept_whatever_happens_at_any_call_of_the_store(target, cancels, kills):
+    for number in itertools.count():
+        bank, calls = Transfers(target), itertools.count(1)
+
+        async def before_call(bank=bank, calls=calls, number=number):
+            if next(calls) == number and cancels:
+                await cancel_transfer(bank)
+
+        await bank.start()
+        await bank.work_until_killed(number if kills else 10_000, before_call)
+        await bank.recover()
+        await bank.check_money()
+        if next(calls) <= number:
+            return
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("target", ["bob", "closed"])
+async def test_the_money_is_kept_if_any_call_of_the_store_fails(target):
+    for number in itertools.count(1):
+        bank, calls = Transfers(target), itertools.count(1)
+
+        async def before_call(calls=calls, number=number):
+            if next(calls) == number:
+                raise ConnectionError("the store is down")
+
+        await bank.start()
+        with suppress(ConnectionError):
+            await bank.work_until_killed(10_000, before_call)
+        await bank.recover()
+        assert isinstance(await bank.check_money(), Finished)
+        if next(calls) <= number:
+            return
+
+
+async def test_a_cancel_before_the_call_sends_nothing():
+    """RUN-ENTITY-RUN-ASK-ANSWERED"""
+    shop = Shop()
+
+    @shop.serve
+    async def order(run: Run, cents: int) -> None:
+        await run.awaiting("approved", bool)
+        await run.ask("pay", shop.account, 1, cents)
+
+    await shop.run(order, 5)
+    await order.signal(shop.store, 1, "approved", True)
+    await cancel(shop.store, "order/1")
+    await shop.work()
+    assert (await shop.result(order)).cancelled
+    assert await shop.ids("account/") == []
+
+
+async def test_a_cleanup_can_ask():
+    shop, replies = Shop(), []
+
+    @shop.serve
+    async def order(run: Run, cents: int) -> None:
+        try:
+            await run.sleep("wait", DAY)
+        finally:
+            replies.append(await run.ask("pay", shop.account, 1, cents))
+
+    await shop.run(order, 5)
+    assert await shop.balance() == 0
+    await cancel(shop.store, "order/1")
+    await shop.work()
+    assert (await shop.result(order)).cancelled
+    assert replies == [5]
+
+
+async def test_skipping_a_failed_request_ends_a_cancelled_transfer():
+    bank = Transfers()
+    bank.bugs.add("bob")
+    await bank.start()
+    await bank.work()
+    await cancel_transfer(bank)
+    await bank.recover()
+    assert await bank.transfer.result(bank.store, 1) is None
+    await cancel(bank.store, *await bank.ids("purse/bob/"))
+    await bank.recover()
+    await bank.check_money()
+
+
+async def test_an_operator_can_give_up_the_call():
+    shop = Shop(queue="accounts")
+    await shop.run(shop.pay, 5)
+    await cancel(shop.store, "pay/1", give_up="pay")
+    await shop.work()
+    assert (await shop.result(shop.pay)).cancelled
+
+
+async def test_a_refusal_in_one_branch_waits_for_the_reply_of_another():
+    """RUN-ENTITY-RUN-ASK-ANSWERED"""
+    bank = Transfers(queue="purses")
+
+    @entity
+    async def card(run: Run, cents: int) -> None:
+        raise GiveUp("declined")
+
+    async def take(run, saga):
+        await run.ask("take", bank.purse, "ada", -30)
+        saga.undo("take", bank.give_back, "ada", run.idempotency_key("take"))
+
+    @workflow
+    async def order(run: Run) -> None:
+        with suppress(Undone):
+            async with Saga(run) as saga:
+                await asyncio.gather(take(run, saga), run.ask("pay", card, 1, 30))
+
+    bank.functions += [card, order]
+    await order.start(bank.store, 1)
+    await bank.work()
+    await bank.recover()
+    assert (await order.result(bank.store, 1), await bank.cents_of("ada")) == (Finished(None), 100)
+
+
+@pytest.mark.parametrize("is_in_saga", [False, True])
+async def test_a_timeout_ends_the_wait_and_a_saga_says_so(is_in_saga, caplog):
+    """RUN-ENTITY-RUN-ASK-ANSWERED"""
+    shop = Shop(queue="accounts")
+
+    async def is_paid(run, cents):
+        with suppress(TimeoutError):
+            async with asyncio.timeout(300):
+                return bool(await run.ask("pay", shop.account, 1, cents))
+        return False
+
+    @shop.serve
+    async def order(run: Run, cents: int) -> bool:
+        if not is_in_saga:
+            return await is_paid(run, cents)
+        async with Saga(run):
+            return await is_paid(run, cents)
+
+    await shop.run(order, 5)
+    assert "abandoned" not in caplog.text
+    await shop.work(6 * MINUTE)
+    await shop.work(queue="accounts")
+    await shop.work(HOUR)
+    assert (await shop.result(order), await shop.balance()) == (Finished(False), 5)
+    assert ("has abandoned 'pay'" in caplog.text) == is_in_saga
