@@ -323,3 +323,19 @@ async def _(real, ask):
 @breaks("RUN-ENTITY-RUN-ASK-ANSWERED", f"{WORKFLOW_ASK}.reply", "a cancelled workflow still asks")
 async def _(real, ask):
     return await asyncio.shield(real(ask))
+
+
+@breaks("RUN-ENTITY-ERASE", f"{ENTITIES}._receipts:erase_requests", "the requests stay")
+async def _(*_):
+    pass
+
+
+@breaks("RUN-ENTITY-ERASE", f"{ENTITIES}._receipts:_has_turn", "a stalled worker erases later ones")
+async def _(*_):
+    return True
+
+
+@breaks("RUN-ENTITY-ERASE", f"{STORED}:erases", "the line keeps its copies")
+@breaks("RUN-ENTITY-ERASE", f"{ENTITIES}._current:CurrentRequest._check_erasure", "a message may")
+def _(*_):
+    return False
