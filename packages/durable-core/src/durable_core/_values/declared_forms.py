@@ -20,7 +20,7 @@ import sys
 from collections.abc import Callable, Mapping, MutableMapping, MutableSet, Set
 from typing import cast, get_args
 
-from durable_core._values import classes, hints
+from durable_core._values import hints
 
 BASE64 = "base64"
 SETS: Mapping[object, Callable[[list[object]], object]] = {
@@ -38,11 +38,6 @@ _INTEGER = re.compile("0|-?[1-9][0-9]*")
 def is_path_class(kind: type[object]) -> bool:
     """Returns whether it is a class of `pathlib`, without importing that."""
     return issubclass(kind, getattr(sys.modules.get("pathlib"), "PurePath", ()))
-
-
-def is_dict_class(kind: type[object]) -> bool:
-    """Returns whether a class of an annotation is read as a dict."""
-    return kind in DICTS or classes.is_typed_dict(kind)
 
 
 def key_class_of(kind: type[object]) -> type[object] | None:
