@@ -4,6 +4,7 @@ import importlib.metadata
 import os
 import weakref
 from contextvars import Context
+from datetime import timedelta
 from unittest import mock
 
 import pytest
@@ -58,6 +59,33 @@ async def test_it_remembers_a_limited_number_of_workflows_without_a_function(mon
     worker = Worker(store)
     await worker.settle([order])
     assert (len(worker.put_off), len(worker.unknown)) == (1, 1)
+
+
+@pytest.mark.slow
+async def test_the_delay_grows_beside_many_workflows_without_a_function():
+    clock = ManualClock()
+    store = MemoryDurable(clock=clock)
+    for number in range(10_001):
+        await start(store, f"unknown/{number}")
+    worker = Worker(store)
+    for _ in range(2):
+        await worker.settle([order])
+        clock.advance(timedelta(seconds=60))
+    assert len(worker.put_off) == 10_001
+    assert min(one.until - one.since for one in worker.put_off.values()) >= 90
+
+
+async def test_it_forgets_a_workflow_without_a_function_that_has_not_come_back():
+    clock = ManualClock()
+    store = MemoryDurable(clock=clock)
+    worker = Worker(store)
+    await start(store, "unknown/1")
+    await worker.settle([order])
+    await store.delete("unknown/1")  # as if another worker had run it
+    clock.advance(timedelta(minutes=5))
+    await start(store, "unknown/2")
+    await worker.settle([order])
+    assert list(worker.put_off) == ["unknown/2"]
 
 
 def test_a_pass_keeps_a_limited_number_of_exceptions_alive(monkeypatch):
