@@ -18,6 +18,11 @@ async def _(_real, burst, loop, queues):
     await burst._start_due(loop, queues)
 
 
+@breaks("RUN-WORK-BURST-PURGE", "durable_flow.worker._burst:_purge", "expired workflows stay")
+async def _(_real, *_arguments):
+    return None
+
+
 @breaks(
     "RUN-WORK-BURST",
     "durable_core.worker._crash_loops:CrashLoopDetector.inherit_uptime",

@@ -119,3 +119,18 @@ async def test_a_workflow_that_has_crashed_its_process_gets_its_next_attempt():
 
 def crashed(turn):
     return CrashCount(turn.delivery.lapses, 0).as_record()
+
+
+async def test_it_deletes_all_that_has_expired_before_it_ends():
+    """RUN-WORK-BURST-PURGE"""
+    clock = ManualClock()
+    store = MemoryDurable(clock=clock)
+    await start(store, "parcel/old")
+    await burst(store, [parcel])
+    clock.advance(2 * HOUR)
+    await start(store, "parcel/new")
+    worker = Worker(store)
+    work_in_burst(worker, Burst(may_end=True, retention=HOUR))
+    await worker.run([parcel])
+    assert await status(store, "parcel/old") is None
+    assert await result(store, "parcel/new") == Finished("parcel/new")

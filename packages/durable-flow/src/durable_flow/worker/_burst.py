@@ -4,6 +4,8 @@
     queues has anything due. While a pass runs, free slots take whatever becomes due. If the store
     does not answer while no pass is running, the worker ends with an error. A workflow that has
     crashed its process does not wait until the worker has been up for a while.
+[RUN-WORK-BURST-PURGE] A burst that is given a retention deletes all expired workflows before it
+    ends. A store alone would delete only some in so short a time.
 
 Reason for RUN-WORK-BURST: A burst may never last long enough for RUN-WORK-SUSPECT, so such a
 workflow would neither run nor fail.
@@ -16,7 +18,8 @@ from contextlib import suppress
 from datetime import timedelta
 
 from durable_core._flow.worker import Loop, ServedQueue
-from durable_core.contract import E
+from durable_core.contract import Catalog, Durable, E, offers
+from durable_core.events import log
 
 _PAUSE = 0.2  # seconds between two searches that find nothing
 
@@ -29,9 +32,10 @@ class Burst:
         is_idle: The latest search has found nothing, and no pass was running.
     """
 
-    def __init__(self, *, may_end: bool) -> None:
+    def __init__(self, *, may_end: bool, retention: timedelta | None = None) -> None:
         self.may_end: bool = may_end
         self.is_idle: bool = False
+        self._retention = retention  # until the burst has purged
         self._served_at: dict[str | None, float] = {}  # by queue
 
     async def take_turns(self, loop: Loop[E], queues: Sequence[ServedQueue[E]]) -> None:
@@ -43,6 +47,10 @@ class Burst:
             was_idle = loop.turn_count == 0 and loop.room > 0
             may_end = self.may_end
             has_started = await self._start_due(loop, queues)
+            if was_idle and not has_started and self._retention is not None:
+                await _purge(queues[0].settings.durable, self._retention)
+                self._retention = None
+                continue  # work may have become due meanwhile
             self.is_idle = was_idle and not has_started
             if self.is_idle and may_end:
                 return
@@ -69,3 +77,12 @@ class Burst:
     def _rank(self, queue: ServedQueue[E]) -> tuple[int, float]:
         """Clauses: [RUN-QUEUES-FAIR]"""
         return queue.held, self._served_at.get(queue.name, -math.inf)
+
+
+async def _purge(store: Durable[E], retention: timedelta) -> None:
+    if not offers(store, Catalog):
+        return
+    try:
+        await store.sweep(await store.scheduler.now() - retention)
+    except Exception as error:  # the next search finds out whether the store is unavailable
+        log.warning("expired workflows could not be deleted: %r", error)
