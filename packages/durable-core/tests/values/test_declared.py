@@ -1,6 +1,7 @@
 """Sets, bytes, paths and keys. The tests of durable-flow try them at each entry point."""
 
 from dataclasses import dataclass
+from typing import Annotated
 
 import pytest
 
@@ -53,3 +54,9 @@ def test_a_sender_converts_what_a_custom_codec_refuses():
         pass
 
     assert as_sent(MemoryDurable(codec=Wrapping()), {2, 1}) == [1, 2]
+
+
+def test_a_union_may_list_one_class_twice():
+    """Pydantic AI does, with different tags."""
+    declared = Annotated[Point, "one"] | Annotated[Point, "other"] | int
+    assert parsed("w", "k", declared, {"x": 1}) == Point(1)
