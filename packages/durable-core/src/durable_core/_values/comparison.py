@@ -210,6 +210,8 @@ class Comparison:
             name = type(given).__name__
             is_subclass = is_declared and isinstance(given, type(read))
             remedy = f": declare the subclass {name}" if is_subclass else ""
+            if isinstance(given, Enum) and _uses_enum_values(path):
+                remedy = ": its model has use_enum_values, so assign the member's `.value`"
             raise Changed(
                 f"{path} is of type {name}, and would come back as {type(read).__name__}{remedy}"
             )
@@ -274,6 +276,14 @@ def _origin(kind: type[object]) -> type[object]:
     """Returns `Page` for pydantic's `Page[int]`, which is a separate class, or `real_class`."""
     origin: type[object] | None = getattr(kind, "__pydantic_generic_metadata__", {}).get("origin")
     return origin or real_class(kind)
+
+
+def _uses_enum_values(path: Path | None) -> bool:
+    """Returns whether the innermost class around a part is a model that replaces enums."""
+    while path is not None and path.owner is None:
+        path = path.outer
+    config: Mapping[str, object] = getattr(path and path.owner, "model_config", {})
+    return bool(config.get("use_enum_values"))
 
 
 def _has_rules(moment: datetime | time) -> bool:
