@@ -10,7 +10,7 @@ from psycopg import AsyncConnection, IsolationLevel
 from psycopg.rows import TupleRow
 from psycopg_pool import AsyncConnectionPool
 
-from durable_core import joined
+from durable_core import joined, send
 from durable_core.contract import Recorded
 from durable_core.errors import Misconfigured, NotEncodable, ReservedKey
 from durable_core.keys import inbox_key
@@ -116,6 +116,14 @@ async def test_joined_thousands_of_workflows_take_no_lock_each(
     while turns := await durable.begin(NOW, LONG, limit=200):
         begun += len(turns)
     assert begun == 300
+
+
+async def test_the_error_for_too_many_sends_speaks_of_sending(durable, connection) -> None:
+    client = durable.joined(connection)
+    for number in range(50):
+        await send(client, f"w{number}", "hello", start=None)
+    with pytest.raises(Misconfigured, match=r"sends to.*at most 50.*'w50'.*commit in batches"):
+        await send(client, "w50", "hello", start=None)
 
 
 async def test_joined_deletes_are_bounded(durable: PostgresDurable, connection: Connection) -> None:
