@@ -87,6 +87,8 @@ def _(real, request, state):
 
 
 @breaks("RUN-ENTITY-END", f"{ENTITIES}._current:CurrentRequest.end_entity", "the state stays")
+@breaks("RUN-ENTITY-MESSAGE", f"{MESSAGES}._refuse_mistyped", "a typo runs another class")
+@breaks("RUN-ENTITY-WARN", f"{ENTITIES}._state:_warn_of_state", "nothing is logged")
 @breaks("RUN-ENTITY-SPIN", f"{TIMERS}._describe_new", "timers in a row are not counted")
 def _(*_):
     pass
