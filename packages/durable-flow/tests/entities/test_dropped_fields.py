@@ -83,10 +83,10 @@ class Plan(Bench):
             await self.plan.send(self.store, 7, message, once=number)
         return await self._handled()
 
-    async def handle_typed(self, value):
+    async def handle_typed(self, value, **kind):
         """Sends what `durable send` does."""
         await self.plan._address.letter(7, Pause(1), "first").post(self.store)
-        message = {"value": value, "by_hand": True}
+        message = {"value": value, "by_hand": True, **kind}
         await send(self.store, "plan/7", {ONCE: "typed", "message": message})
         return (await self._handled())[1:]
 
@@ -129,6 +129,10 @@ async def test_a_mistyped_field_runs_no_other_class(annotation, typed, reason):
 )
 async def test_twin_a_typed_message_that_names_its_class_is_handled(annotation, typed, handled):
     assert await Plan(Pause | annotation).handle_typed(typed) == [handled]
+
+
+async def test_twin_an_operator_may_name_a_class_that_reads_no_field():
+    assert await Plan(Pause | Cancel).handle_typed({"type": "ping"}, kind="Cancel") == ["Cancel"]
 
 
 async def test_twin_a_program_may_sort_its_webhooks_into_a_class_without_fields(caplog):
