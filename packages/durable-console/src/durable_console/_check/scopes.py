@@ -143,6 +143,12 @@ class Scope:
         written = [] if isinstance(self.node, ast.Module) else self.node.decorator_list
         return [one.func if isinstance(one, ast.Call) else one for one in written]
 
+    @property
+    def decorator_calls(self) -> list[ast.Call]:
+        """Those of its decorators that have arguments."""
+        written = [] if isinstance(self.node, ast.Module) else self.node.decorator_list
+        return [one for one in written if isinstance(one, ast.Call)]
+
     def functions(self) -> Iterator[Scope]:
         """Yields the functions inside it, at any depth."""
         for scope in self.inner.values():

@@ -7,7 +7,7 @@ from durable_console._check.program import Mistake, Program
 from durable_console._check.scopes import Scope
 from durable_console._check.syntax import FUNCTIONS, field_of
 
-_STATE = 2  # after the run and the message
+_STATE = 2  # after the run or the request, and the message
 
 
 def rebound_state(program: Program, scope: Scope) -> Iterator[Mistake]:
