@@ -166,3 +166,39 @@ async def test_a_wrong_option_is_refused_before_anything_is_sent(till, options, 
 async def test_kind_is_refused_for_a_workflow(desk):
     await desk.cli("start", "order/1")
     assert "--kind does not apply" in await desk.cli("send", "order/1", "5", "--kind", "Deposit")
+
+
+@pytest.mark.parametrize("is_corrected_by_hand", [False, True])
+async def test_a_skipped_typo_frees_its_id(till, is_corrected_by_hand):
+    await till.by_hand('"typo"', "--once", "evt")
+    await till.skip("evt")
+    if is_corrected_by_hand:
+        assert await till.by_hand("500", "--once", "evt") == "sent\n"
+        assert await till.booked() == [1, 500]
+    await till.by_application(500, "evt")
+    assert await till.booked() == [1, 500]
+
+
+async def test_the_same_message_is_sent_again_after_it_was_skipped(till):
+    till.is_down = True
+    await till.by_hand("500", "--once", "evt")
+    await till.skip("evt")
+    till.is_down = False
+    await till.by_hand("500", "--once", "evt")
+    assert await till.booked() == [1, 500]
+
+
+async def test_a_mistyped_field_holds_up_the_key_and_runs_no_other_class(desk):
+    @dataclass
+    class Close: ...
+
+    @entity
+    async def shop(run: Run, message: Deposit | Close, handled: list[str]) -> None:
+        handled.append(type(message).__name__)
+
+    await shop.send(desk.store, 7, Deposit(1), once="first")
+    await Worker(desk.store).settle([shop])
+    await desk.cli("send", "shop/7", '{"cent": 5}')
+    await Worker(desk.store).settle([shop])
+    assert await shop.state(desk.store, 7) == ["Deposit"]
+    assert "held up" in await desk.cli("show", "shop/7")
