@@ -61,3 +61,25 @@ async def calls_behind(backlog):
 @pytest.mark.slow
 async def test_a_message_makes_as_many_calls_behind_any_backlog():
     assert await calls_behind(900) < 1.03 * await calls_behind(250)
+
+
+async def test_a_key_falls_idle_without_another_pass():
+    """Its line is taken to start the request, and once more for the report."""
+
+    @entity
+    async def counter(run: Run, number: int, state: dict[str, int]) -> None:
+        state["last"] = number
+
+    bench = Bench(counter)
+    taken, begin = [], bench.store.begin
+
+    async def begin_counted(*arguments, **options):
+        turns = await begin(*arguments, **options)
+        taken.extend(turn.holder.workflow for turn in turns)
+        return turns
+
+    bench.store.begin = begin_counted
+    await counter.send(bench.store, 1, 7, once=7)
+    await bench.worker().settle([counter])
+    assert taken == ["counter/1", "counter/1/7", "counter/1"]
+    assert set(await bench.store.checkpointer.load("counter/1")) == {"life:start", "input", "life:"}

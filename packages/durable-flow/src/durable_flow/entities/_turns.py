@@ -4,9 +4,11 @@ from datetime import datetime
 
 from durable_core import keys
 from durable_core._flow.engine import Records
+from durable_core.contract import Wait
 from durable_core.history.messages import message_in
 from durable_flow._history.entities import (
     DUE,
+    IDLE,
     Line,
     Memory,
     Message,
@@ -86,6 +88,12 @@ class Turns:
             at=moment.isoformat(),
             since=self._records.claim.now().isoformat(),
         )
+
+
+def idle_wait(saved: Saved) -> Wait:
+    """Returns the wait of a line that has no message."""
+    timers = pending_timers(saved)
+    return Wait("message", IDLE, due_at(timers[0]) if timers else None)
 
 
 def last_time(line: Line) -> str | None:
