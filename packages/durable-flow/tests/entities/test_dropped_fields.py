@@ -161,7 +161,9 @@ async def test_a_dropped_field_is_logged_once_for_each_form(annotation, message,
     """RUN-ENTITY-MESSAGE"""
     assert len(await Plan(annotation).handle(message, message)) == 2
     (warning,) = caplog.messages
-    assert warning.endswith(f": ignores the field 'tip' of a message, which its class {kind} lacks")
+    assert (
+        warning == f"plan/7/1: ignores the field 'tip' of a message, which its class {kind} lacks"
+    )
 
 
 async def test_each_class_gets_its_own_warning(caplog):
