@@ -1,10 +1,12 @@
 """An optional migration never keeps a store from opening."""
 
+from datetime import timedelta
 from uuid import uuid4
 
 import pytest
 
 from durable_core import start_many
+from durable_core.contract import Start
 from durable_postgres import PostgresDurable, _schema
 from durable_postgres._migrations import expected_version, latest_version, made
 
@@ -80,9 +82,20 @@ async def test_the_store_opens_if_it_would_have_to_wait(pool, operator):
 
 
 @pytest.mark.parametrize(("create", "verdicts"), [(False, ["warning"]), (True, [])])
-@pytest.mark.parametrize("number", [14, 15])
+@pytest.mark.parametrize("number", [14, 15, 17])
 async def test_the_diagnosis_says_if_it_is_missing(pool, create, verdicts, number):
     async with PostgresDurable.on(pool, create=create) as store:
         findings = await store.diagnose()
     missing = f"migration {number} is missing"
     assert [verdict for verdict, text in findings if missing in text] == verdicts
+
+
+async def test_without_it_messages_arrive_and_nothing_is_filed(pool):
+    """FIL-ABLE"""
+    async with PostgresDurable.on(pool, create=False) as store:
+        await store.deliver_or_start(Start("line"), "message")
+        (turn,) = await store.begin(timedelta(0), timedelta(hours=1))
+        assert not store.can_file()
+        assert not await store.file(turn.holder, {"k": 1}, {"request": {"outcome:": 1}})
+        assert not await store.file_and_restart(turn, 2, {}, {}, None)
+        assert list((await store.checkpointer.load("line")).values()) == [None, "message"]

@@ -42,6 +42,8 @@ async def diagnose(connections: Connections) -> list[Finding]:
         findings.append(_warn_of_older_starts(layout))
     if 0 < connections.version < _marks.ADDED_IN:
         findings.append(_warn_of_unchecked_losses(layout))
+    if 0 < connections.version < _sql.FILING_ADDED_IN:
+        findings.append(_warn_of_slow_messages(layout))
     if idle_timeout != "0":
         findings.append(_warn_of_idle_timeout(str(idle_timeout)))
     return findings
@@ -127,6 +129,19 @@ def _warn_of_unchecked_losses(layout: Layout) -> Finding:
         "failover to a standby that was behind, a running workflow may skip steps or miss "
         "messages and cancellations, and a subscriber may miss entries of a stream: have the "
         f"owner run {command}, and restart the workers"
+    )
+
+
+def _warn_of_slow_messages(layout: Layout) -> Finding:
+    missing = f"migration {_sql.FILING_ADDED_IN} is missing"
+    slower = "a workflow or an entity that gets many messages becomes slower with their number"
+    if layout.is_distributed:
+        return "warning", (
+            f"{missing}, so {slower}: have the owner run {layout.command('--layout=citus')}"
+        )
+    return "warning", (
+        f"{missing}, so an entity with steps=False is as slow as one with steps, and {slower}: "
+        f"have the owner run {layout.command()}, and restart the workers and the senders"
     )
 
 

@@ -1,0 +1,151 @@
+"""A message costs the same whatever came before it, and its quick path changes no result."""
+
+import asyncio
+import re
+from datetime import timedelta
+
+import pytest
+
+from durable_core.contract import Start
+from durable_core.errors import NotAsked
+from durable_postgres import _sql
+
+NOW, HOUR = timedelta(0), timedelta(hours=1)
+MANY = 1_000
+ENDING = re.compile(r"life:ending:\d+")
+ROWS_READ = """
+SELECT sum(pg_stat_get_xact_tuples_returned(oid) + pg_stat_get_xact_tuples_fetched(oid))
+FROM pg_class WHERE relname LIKE 'workflow%'
+"""
+OTHER_WORKFLOWS = """
+ALTER TABLE workflow_checkpoint SET (autovacuum_enabled = off);
+INSERT INTO workflow_checkpoint (workflow, key, value, position, at)
+SELECT 'order/' || n, 'input', '1', 1, now() FROM generate_series(1, 5000) AS n;
+ANALYZE workflow_checkpoint
+"""
+BACKLOG = f"""
+INSERT INTO workflow_checkpoint (workflow, key, value, position, at, once)
+SELECT 'w', 'inbox:' || lpad(n::text, 20, '0'), '1', n + 1, now(), 'early ' || n
+FROM generate_series(1, {MANY}) AS n
+"""
+IDS = f"""
+INSERT INTO workflow_sent (workflow, once, key, at)
+SELECT 'w', 'early ' || n, 'inbox:' || lpad(n::text, 20, '0'), now() - %s
+FROM generate_series(1, {MANY}) AS n
+"""
+STORED = """
+SELECT (SELECT array_agg((position, key, CASE WHEN key <> 'life:' THEN value END, once)
+            ORDER BY position)::text FROM workflow_checkpoint WHERE workflow = w),
+    (SELECT array_agg((queue, round(extract(epoch FROM due - now()) / 3600), newer, attempt,
+        receipt IS NULL, reason))::text FROM workflow_queue WHERE workflow = w),
+    (SELECT (held, queue)::text FROM workflow_claim WHERE workflow = w)
+FROM (VALUES (%s)) AS given (w)
+"""
+
+
+def rows_read_by(operator, statement):
+    """Runs a statement, and takes it back."""
+    with operator.transaction(force_rollback=True):
+        (before,) = operator.execute(ROWS_READ).fetchone()
+        operator.execute(statement)
+        return operator.execute(ROWS_READ).fetchone()[0] - before
+
+
+@pytest.mark.parametrize(
+    "call",
+    [
+        "workflow_add_v1('w', 'default', NULL, '1', 'late', true, '0', true)",
+        "workflow_deliver_or_start_v2("
+        "'w', 'default', '1', NULL, '0', '0', NULL, true, '1', 'late', NULL, NULL)",
+    ],
+)
+async def test_a_message_does_not_read_a_backlog_that_the_statistics_lack(durable, operator, call):
+    operator.execute(OTHER_WORKFLOWS)
+    await durable.arrive("w", "input", 1)
+    operator.execute(BACKLOG)
+    assert 0 < rows_read_by(operator, f"SELECT {call}") < MANY / 10
+
+
+async def restart(store):
+    await store.checkpointer.restart(await store.checkpointer.claim("w", HOUR, HOUR), 1)
+
+
+async def test_a_restart_does_not_read_the_ids_of_the_last_day(durable, operator):
+    await restart(durable)
+    operator.execute(IDS, (HOUR,))
+    operator.execute("UPDATE workflow_checkpoint SET at = at + '1 minute'")  # an hour may begin
+    assert 0 < rows_read_by(operator, "SELECT workflow_clear_v1('w', '', true)") < MANY / 10
+
+
+@pytest.mark.parametrize(("hours", "kept"), [(23, MANY), (25, 0)])
+async def test_the_first_restart_of_an_hour_forgets_older_ids(durable, operator, hours, kept):
+    """DUR-RESTART-ONCE"""
+    await restart(durable)
+    operator.execute(IDS, (hours * HOUR,))
+    operator.execute("UPDATE workflow_checkpoint SET at = at - interval '1 hour'")
+    await restart(durable)
+    assert operator.execute("SELECT count(*) FROM workflow_sent").fetchone() == (kept,)
+
+
+async def end_with(store, turn):
+    await store.checkpointer.record(turn.holder, f"life:ending:{turn.holder.token}", True)
+
+
+async def pause_and_cancel(store, turn):
+    await store.pause(turn, turn.holder.at + HOUR)
+    await store.scheduler.cancel(turn.holder.workflow)
+
+
+async def prioritize(store, turn):
+    await store.pause(turn, None)
+    await store.prioritize(turn.holder.workflow, 5 * HOUR)
+
+
+SCENES = {
+    "running": lambda store, turn: store.renew(turn),
+    "due": lambda store, turn: store.hand_back(turn, NOW),
+    "waiting": lambda store, turn: store.pause(turn, None),
+    "sleeping": lambda store, turn: store.pause(turn, turn.holder.at + 2 * HOUR),
+    "retrying": lambda store, turn: store.fail(turn, "why", 2 * HOUR),
+    "failed": lambda store, turn: store.fail(turn, "why", None),
+    "finished": lambda store, turn: store.finish(turn, 1),
+    "restarted": lambda store, turn: store.restart(turn, 1, after="inbox:" + "1".zfill(20)),
+    "deleted": lambda store, turn: store.delete(turn.holder.workflow),
+    "ending": end_with,
+    "without its wakeup": pause_and_cancel,
+    "with a priority": prioritize,
+}
+
+
+@pytest.mark.parametrize("scene", SCENES)
+async def test_the_quick_path_stores_what_the_first_version_does(
+    durable, operator, monkeypatch, scene
+):
+    """STA-DELIVER: a repeat, a new message, and one without an id, from another queue."""
+    home = durable.in_queue("home")
+    for workflow in ("quick", "first"):
+        await home.deliver_or_start(Start(workflow), "read", once="old")
+    for turn in await home.begin(NOW, HOUR, limit=2):
+        await SCENES[scene](home, turn)
+
+    async def send_all(workflow):
+        seen = []
+        for once in ("old", "new", "new", None):
+            try:
+                seen.append(await durable.deliver_or_start(Start(workflow), once, once=once))
+            except NotAsked as refused:
+                seen.append(refused.state)
+            stored = operator.execute(STORED, (workflow,)).fetchone()
+            seen.append([ENDING.sub("", part or "") for part in stored])
+        return seen
+
+    quick = await send_all("quick")
+    monkeypatch.setattr(_sql, "SHARED_DELIVER_OR_START", _sql.DELIVER_OR_START)
+    assert quick == await send_all("first")
+
+
+async def test_concurrent_messages_share_a_commit(durable, operator):
+    await asyncio.gather(*(durable.deliver_or_start(Start(f"w/{n % 3}"), n) for n in range(30)))
+    commits = "SELECT count(DISTINCT xmin::text) FROM workflow_checkpoint"
+    assert operator.execute(commits).fetchone() == (1,)
+    assert list((await durable.checkpointer.load("w/1")).values())[1:] == [*range(1, 30, 3)]
