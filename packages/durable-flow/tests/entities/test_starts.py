@@ -102,6 +102,16 @@ async def test_a_skipped_message_of_an_operator_leaves_its_id_to_the_real_one(ha
     assert await bank.reply(5) == 5
 
 
+async def test_an_ask_gets_past_a_skipped_message_of_an_operator():
+    """RUN-ENTITY-MISTYPED"""
+    bank = Bank({99: "before"})
+    await send_by_hand(bank, 99, once=5)
+    await bank.work()
+    await cancel(bank.store, "account/1/5")
+    await bank.work()
+    assert await bank.reply(5) == 5
+
+
 @pytest.mark.parametrize("cents", [99, -99], ids=["handled", "refused"])
 async def test_any_other_message_of_an_operator_uses_up_its_id(cents):
     """RUN-ENTITY-MISTYPED"""
