@@ -27,7 +27,9 @@ async def test_a_key_that_has_finished_is_no_run(desk, bank):
     await book(desk, bank, range(5))
     found = await figures(desk, "ledger")
     assert (found["finished"], found["total"]) == (5, 5)
-    assert "5 runs have ended" in text_of(await desk.page("runs?name=ledger"))
+    page = text_of(await desk.page("runs?name=ledger"))
+    assert "5 runs have ended" in page
+    assert "ArgumentsRequestEnqueued" in page
 
 
 async def test_a_key_is_no_run_among_very_many(desk, bank, monkeypatch):
