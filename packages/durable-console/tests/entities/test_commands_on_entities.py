@@ -38,6 +38,8 @@ async def test_a_command_for_a_waiting_message_says_that_it_has_no_request_yet(d
     await bank.deposit("first", 5)
     said = await desk.cli("cancel", "account/7/first", "--yes")
     assert "A message for the entity account/7 has no request until its turn" in said
+    page = await ask(desk.site, "/workflow?id=account/7/first")
+    assert (page.status, "has no request until its turn" in page.text) == (404, True)
 
 
 async def test_a_filter_with_the_name_deletes_keys_with_their_requests(desk, bank):

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 import uvicorn
-from bank import Bank
+from bank import Bank, Deposit
 from troubles import MINUTE, Office
 
 from browser import MISSING, chromium
@@ -248,3 +248,18 @@ def test_the_keys_of_an_entity(operator):
     operator.browser.wait_for(".keys", "user 49")
     operator.browser.click(".keys a")
     operator.sees("#state", "cents")
+
+
+def test_a_workflow_that_waits_for_a_held_up_key(operator):
+    bank = Bank(operator.office.store, operator.office.clock)
+
+    async def order(run):
+        await run.ask("pay", bank.account, 7, Deposit(5, "before"))
+
+    bank.functions["order"] = order
+    operator.do(start(bank.store, "order/1"))
+    operator.do(bank.work())
+    operator.open_overview()
+    operator.click("nav a[href=list]")
+    operator.click(".workflows a[href$='order/1']")
+    operator.sees("main", "for the reply of account/7/", "no reply while account/7 is held up")

@@ -9,7 +9,7 @@ from types import MappingProxyType
 from markupsafe import Markup, escape
 
 from durable_console._service.reading import queries
-from durable_console._service.reading.awaited_ends import is_for_end, own_due
+from durable_console._service.reading.awaited_ends import ending_of, is_for_end, own_due
 from durable_console._service.status import activity
 from durable_console._service.status.obstacles import Obstacle
 from durable_console._service.status.remarks import Remarks
@@ -85,7 +85,11 @@ def _awaited(one: Listed, wait: Wait, children: Mapping[str, str]) -> Markup:
         return call
     first = link(children[wait.key]) if wait.key in children else call
     others = sum(map(is_for_end, one.waiting)) - 1
-    return escape("the end of ") + first + (f" and {others} more" if others else "")
+    return (
+        escape(f"{ending_of(wait, is_named=wait.key in children)} ")
+        + first
+        + (f" and {others} more" if others else "")
+    )
 
 
 def doing(
