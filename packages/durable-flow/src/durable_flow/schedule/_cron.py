@@ -166,7 +166,7 @@ def multiples_after(every: timedelta, zone: str, after: datetime) -> Iterator[da
 def _clocks_of(zone: str) -> ZoneInfo:
     try:
         return ZoneInfo(zone)
-    except (LookupError, ValueError, OSError):
+    except (LookupError, ValueError, OSError, RecursionError):
         if not available_timezones():
             raise ValueError(
                 "unknown time zone: this machine has none, so install tzdata"
