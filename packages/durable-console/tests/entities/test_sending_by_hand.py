@@ -202,3 +202,9 @@ async def test_a_mistyped_field_holds_up_the_key_and_runs_no_other_class(desk):
     await Worker(desk.store).settle([shop])
     assert await shop.state(desk.store, 7) == ["Deposit"]
     assert "held up" in await desk.cli("show", "shop/7")
+
+
+async def test_a_message_that_is_too_deep_is_refused_before_anything_is_sent(till):
+    assert "deeper than 180 levels" in await till.by_hand("[" * 181 + "]" * 181)
+    await till.by_application(2, "next")
+    assert await till.booked() == [1, 2]

@@ -1,4 +1,4 @@
-"""What a sender is told of a message of no declared class."""
+"""What a sender is told of a message that is too deep, or of no declared class."""
 
 from dataclasses import dataclass
 from typing import Literal
@@ -8,7 +8,47 @@ from entity_bench import Bench
 
 from durable_core import Run
 from durable_core.errors import Misconfigured
-from durable_flow import entity
+from durable_flow import BlockingClient, current_request, entity
+
+
+def nested(levels):
+    value = 1
+    for level in range(levels):
+        value = [0, value] if level % 2 else {"reply": value}
+    return value
+
+
+@entity
+async def archive(run: Run, payload: object, kept: list[object]) -> None:
+    kept.append(payload)
+
+
+@entity
+async def customer(run: Run, payload: object) -> None:
+    current_request(run).then(archive, "all", {"body": payload})
+
+
+@pytest.mark.parametrize("call", ["send", "ask"])
+async def test_a_message_that_is_too_deep_is_refused_before_anything_is_written(call):
+    """RUN-ENTITY-MESSAGE"""
+    bench = Bench()
+    with pytest.raises(Misconfigured, match=r"'customer/7'.*deeper than 180 levels"):
+        await getattr(customer, call)(bench.store, 7, nested(181), once="e")
+    assert await bench.ids() == []
+
+
+@pytest.mark.parametrize("call", ["send", "ask"])
+def test_a_blocking_client_refuses_it_too(call, tmp_path):
+    with BlockingClient(f"sqlite:///{tmp_path}/shop.db") as client:
+        with pytest.raises(Misconfigured, match="deeper than 180 levels"):
+            getattr(client, call)(customer, 7, nested(181), once="e")
+
+
+async def test_twin_the_deepest_message_can_be_wrapped_passed_on_and_kept():
+    bench = Bench(customer, archive)
+    await customer.send(bench.store, 7, nested(180), once="e")
+    await bench.work()
+    assert await archive.state(bench.store, "all") == [{"body": nested(180)}]
 
 
 @dataclass

@@ -134,8 +134,10 @@ async def _(real, line):
 
 
 @breaks("RUN-ENTITY-MESSAGE", f"{MESSAGES}.wrap", "a wrong message is stored")
-def _(real, messages, workflow, message):
-    return {"value": message} if isinstance(message, str) else real(messages, workflow, message)
+def _(real, messages, workflow, message, **options):
+    if isinstance(message, str):
+        return {"value": message}
+    return real(messages, workflow, message, **options)
 
 
 @breaks("RUN-ENTITY-MESSAGE", f"{MESSAGES}.unwrap", "the first class that fits is taken")
