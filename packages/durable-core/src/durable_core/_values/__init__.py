@@ -10,6 +10,7 @@
 | `notes` | metadata that JSON cannot hold (time zones, unset fields), kept beside the value |
 | `zones` | stores and restores the zone of a datetime |
 | `hints` | evaluates and unwraps type annotations |
+| `given` | keeps type checkers from widening a literal argument |
 | `classes` | one view of pydantic models, dataclasses and msgspec structs |
 | `subclasses` | turns a subclass of a supported type into that type |
 | `dumps` | the plain form of what pydantic and msgspec write |
