@@ -3,11 +3,11 @@
 from dataclasses import dataclass
 
 import pytest
-from asking_bench import Transfers
-from entity_bench import DAY
+from asking_bench import Shop, Transfers
+from entity_bench import DAY, START
 
-from durable_conformance.testing import crash_everywhere, simulate
-from durable_core import Failed, Finished, Retry, Run
+from durable_conformance.testing import crash_everywhere, simulate, skip_time
+from durable_core import Failed, Finished, Retry, Run, cancel
 from durable_flow import BlockingRun, Saga, Undone, entity, workflow
 
 
@@ -90,3 +90,53 @@ async def test_a_simulated_transfer_keeps_the_money(target):
 
     await simulate(scenario, bank.functions)
     assert Finished("moved" if target == "bob" else "Refused") in ends
+
+
+async def test_a_simulation_cancels_while_a_reply_is_awaited():
+    bank = Transfers()
+
+    @workflow(retry=Retry.forever())
+    async def careless(run: Run) -> None:
+        await run.ask("debit", bank.purse, "ada", -30)
+        await run.ask("credit", bank.purse, "bob", 30)
+
+    async def scenario(sim):
+        bank.store = sim.store
+        await careless.start(sim.store, 1)
+        await sim.run(until=careless.id(1))
+        assert await bank.cents_of("ada") + await bank.cents_of("bob") == 200
+
+    with pytest.raises(AssertionError, match="careless/1 is cancelled"):
+        await simulate(scenario, [bank.purse, careless])
+
+
+async def test_a_simulation_names_the_request_that_holds_up_a_reply():
+    bank = Transfers()
+    bank.bugs.add("bob")
+
+    async def scenario(sim):
+        await bank.transfer.start(sim.store, 1, "bob")
+        await sim.run(until="transfer/1")
+
+    with pytest.raises((AssertionError, TimeoutError), match=r"purse/bob/.* holds up its key"):
+        await simulate(scenario, bank.functions)
+
+
+async def test_a_simulation_names_an_entity_that_it_lacks():
+    bank = Transfers()
+
+    async def scenario(sim):
+        await bank.transfer.start(sim.store, 1, "bob")
+        await sim.run(until="transfer/1")
+
+    with pytest.raises(Exception, match="add the workflow or job of purse/ada"):
+        await simulate(scenario, [bank.transfer])
+
+
+async def test_skip_time_stops_at_a_held_up_key_and_goes_on_after_a_skip():
+    shop = Shop({5: "before"})
+    await shop.run(shop.pay, 5)
+    assert await skip_time(shop.store, shop.functions, until="pay/1") is None
+    assert shop.clock.now() < START + DAY
+    await cancel(shop.store, await shop.request())
+    assert await skip_time(shop.store, shop.functions, until="pay/1") == Finished("skipped")

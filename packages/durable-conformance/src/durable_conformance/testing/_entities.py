@@ -4,16 +4,17 @@ The *line* of a key, such as `account/7`, starts a *request* for each message an
 as `account/7/evt_1`. The note of the start says which of the two a workflow is.
 """
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 
 from durable_conformance.memory import MemoryDurable
 from durable_core import keys
-from durable_core.contract import Failed, Listed
+from durable_core.contract import Failed, Listed, Wait
 from durable_core.errors import Misconfigured
 from durable_core.history import parent_of
 from durable_core.history.waiters import read_end
 
 _IDLE = "durable:entity"
+_ASKED = "life:entity:asked:"  # followed by the name of a `run.ask` that has sent its message
 _ASK_BEGUN = ": begun"  # ends the name of the clock that precedes the step of a `run.ask`
 
 
@@ -33,6 +34,22 @@ def replies_in(records: Mapping[str, object]) -> dict[str, str]:
         for key, answer in records.items()
         if f"{keys.CLOCK}{key}{_ASK_BEGUN}" in records and not isinstance(read_end(answer), Failed)
     }
+
+
+def asked_line(store: MemoryDurable, workflow: str, wait: Wait) -> str | None:
+    """Returns the line for whose reply a `run.ask` waits, or `None` for another wait."""
+    records = _records_of(store, workflow)
+    match records.get(_ASKED + wait.key):
+        case {"request": str(request)}:
+            return "/".join(request.split("/")[:2])
+        case _:
+            return None
+
+
+def failed_request_of(line: Listed, listed: Iterable[Listed]) -> Listed | None:
+    """Returns the request that holds up a line by its failure, if any."""
+    awaited = {wait.key for wait in line.waiting if wait.key.startswith(f"{line.workflow}/")}
+    return next((one for one in listed if one.workflow in awaited and one.state == "failed"), None)
 
 
 def is_line(store: MemoryDurable, workflow: str) -> bool:
