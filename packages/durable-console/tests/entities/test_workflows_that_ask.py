@@ -51,6 +51,7 @@ async def test_a_finished_call_names_its_request(desk, order):
     request = await order(Deposit(5))
     assert re.search(f"\npay .* {request} 5\n", await desk.cli("show", "order/1", "--values"))
     assert json.loads(await desk.cli("show", "order/1", "--json"))["waits_for"] == {}
+    assert "then    answer order/1 5\n" in await desk.cli("show", request)
 
 
 async def test_the_advice_leads_to_the_key_that_is_held_up(desk, bank, order):

@@ -186,5 +186,9 @@ def _waiting(entry: Written) -> TimedMessage:
 
 
 def _then_call(call: Call) -> ThenCall:
-    value = open_letter(call["value"])[1]["value"] if call["kind"] == "send" else call["value"]
+    value = call["value"]
+    if call["kind"] == "send":
+        value = open_letter(value)[1]["value"]
+    elif call["kind"] == "answer":
+        _, value = cast("tuple[str, object]", value)  # behind the key that it is recorded under
     return ThenCall(call["kind"], call["id"], value)
