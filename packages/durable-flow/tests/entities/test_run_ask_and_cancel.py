@@ -8,8 +8,8 @@ import pytest
 from asking_bench import Shop, Transfers
 from entity_bench import DAY, HOUR, MINUTE
 
-from durable_core import Finished, GiveUp, NotAsked, Run, cancel
-from durable_flow import Saga, Undone, entity, workflow
+from durable_core import Finished, GiveUp, NotAsked, Retry, Run, cancel
+from durable_flow import BlockingRun, Limit, Saga, Undone, current_store, entity, workflow
 
 
 async def test_a_refusal_undoes_a_saga():
@@ -187,3 +187,86 @@ async def test_a_timeout_ends_the_wait_and_a_saga_says_so(is_in_saga, caplog):
     await shop.work(HOUR)
     assert (await shop.result(order), await shop.balance()) == (Finished(False), 5)
     assert ("has abandoned 'pay'" in caplog.text) == is_in_saga
+
+
+def in_plain_function(bank):
+    def transfer(run: BlockingRun, target: str) -> str:
+        with Saga(run) as saga:
+            run.ask("debit", bank.purse, "ada", -30)
+            saga.undo("debit", bank.give_back, "ada", run.idempotency_key("debit"))
+            run.ask("credit", bank.purse, target, 30)
+        return "moved"
+
+    return transfer
+
+
+def in_a_child(bank):
+    moving = workflow(name="moving", retry=Retry.forever())(in_plain_function(bank))
+    bank.functions.append(moving)
+
+    async def transfer(run: Run, target: str) -> str:
+        return await run.child("move", moving, 1, target)
+
+    return transfer
+
+
+def in_branches_beside_a_sleep(bank):
+    async def take_back(key: str, once: str) -> None:
+        await bank.purse.send(current_store(), key, -30, once=once)
+
+    async def book(run, saga, key, cents, undo):
+        await run.ask(key, bank.purse, key, cents)
+        saga.undo(key, undo, key, run.idempotency_key(key))
+
+    async def transfer(run: Run, target: str) -> str:
+        async with Saga(run) as saga:
+            await asyncio.gather(
+                book(run, saga, "ada", -30, bank.give_back),
+                book(run, saga, target, 30, take_back),
+                run.sleep("cooling off", MINUTE),
+            )
+        return "moved"
+
+    return transfer
+
+
+def under_a_hold_and_before_a_finish(bank):
+    async def credit(key: str, once: str) -> None:
+        await bank.purse.send(current_store(), key, 30, once=once)
+
+    async def transfer(run: Run, target: str) -> str:
+        async with run.hold("turn", Limit("transfers", at_once=1)), Saga(run) as saga:
+            await run.ask("debit", bank.purse, "ada", -30)
+            saga.undo("debit", bank.give_back, "ada", run.idempotency_key("debit"))
+            await saga.finish("credit", credit, target, run.idempotency_key("credit"))
+            await run.ask("look", bank.purse, target, 0)
+        return "moved"
+
+    return transfer
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("kills", [False, True])
+@pytest.mark.parametrize("queue", [None, "purses"])
+@pytest.mark.parametrize(
+    "form",
+    [in_plain_function, in_a_child, in_branches_beside_a_sleep, under_a_hold_and_before_a_finish],
+)
+async def test_other_forms_of_a_transfer_keep_the_money_after_any_cancel(form, queue, kills):
+    for number in itertools.count(1):
+        bank, calls = Transfers(queue=queue), itertools.count(1)
+        bank.functions.remove(bank.transfer)
+        bank.transfer = workflow(retry=Retry.forever())(form(bank))
+        bank.functions.append(bank.transfer)
+
+        async def before_call(bank=bank, calls=calls, number=number):
+            if next(calls) == number:
+                await cancel_transfer(bank)
+
+        await bank.start()
+        await bank.work_until_killed(number if kills else 10_000, before_call)
+        await bank.recover()
+        assert await bank.transfer.result(bank.store, 1) is not None, number
+        assert await bank.cents_of("ada") + await bank.cents_of("bob") == 200, number
+        if next(calls) <= number:
+            return
