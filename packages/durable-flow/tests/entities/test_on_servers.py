@@ -87,7 +87,7 @@ def case(story):
 async def test_a_worker_that_stalls_at_any_call_changes_nothing(
     story, open_store, bench, monkeypatch
 ):
-    """RUN-ENTITY-STALL"""
+    """RUN-ENTITY-STALL, RUN-CROSSING"""
     monkeypatch.setattr("durable_flow.entities._line._PUT_OFF", timedelta(0))
 
     async def outlast_leases():
@@ -99,7 +99,7 @@ async def test_a_worker_that_stalls_at_any_call_changes_nothing(
             yield Shop(store, point, bench, outlast_leases), Stall(stalling, point)
 
     async with open_store() as store:
-        await stall_everywhere(story, open_shop)
+        await stall_everywhere(story, open_shop, is_guarded=True)
 
 
 async def test_a_backlog_keeps_its_place_around_a_deadline_without_a_worker(open_store):

@@ -126,7 +126,8 @@ class Story:
     """A key gets a deposit, another worker takes over, and the deposit is repeated.
 
     Attributes:
-        unguarded: The places between the last check of a claim and a call that then does harm.
+        unguarded: On a store that guards no crossing, the places between the last check of a claim
+            and a call that then does harm.
         is_long: Whether the worker makes many calls.
     """
 
@@ -276,7 +277,7 @@ STORIES = [
 ]
 
 
-async def stall_everywhere(story, open_shop):
+async def stall_everywhere(story, open_shop, *, is_guarded=False):
     """Checks that a worker changes nothing by waking, and returns the number of points.
 
     `open_shop(point)` gives a `Shop`, and a `Stall` of another connection to its store.
@@ -290,6 +291,6 @@ async def stall_everywhere(story, open_shop):
                 await story.meanwhile(shop)
                 before = await shop.view()
             await shop.work()
-            if stall.places.isdisjoint(story.unguarded):
+            if is_guarded or stall.places.isdisjoint(story.unguarded):
                 assert await shop.view() == before, stall.places
                 await story.check(shop)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from durable_postgres import _marks, _schema, _sql
+from durable_postgres import _crossings, _marks, _schema, _sql
 from durable_postgres._citus_diagnosis import Finding, diagnose_citus
 from durable_postgres._connection import ANSWER, Connections
 from durable_postgres._driver import fetched
@@ -42,6 +42,8 @@ async def diagnose(connections: Connections) -> list[Finding]:
         findings.append(_warn_of_older_starts(layout))
     if 0 < connections.version < _marks.ADDED_IN:
         findings.append(_warn_of_unchecked_losses(layout))
+    if 0 < connections.version < _crossings.ADDED_IN and not layout.is_distributed:
+        findings.append(_warn_of_unchecked_crossings(layout))
     if 0 < connections.version < _sql.FILING_ADDED_IN:
         findings.append(_warn_of_slow_messages(layout))
     if idle_timeout != "0":
@@ -129,6 +131,15 @@ def _warn_of_unchecked_losses(layout: Layout) -> Finding:
         "failover to a standby that was behind, a running workflow may skip steps or miss "
         "messages and cancellations, and a subscriber may miss entries of a stream: have the "
         f"owner run {command}, and restart the workers"
+    )
+
+
+def _warn_of_unchecked_crossings(layout: Layout) -> Finding:
+    return "warning", (
+        f"migration {_crossings.ADDED_IN} is missing, so nothing checks what one workflow writes "
+        "to another. After a failover or a crash that loses commits, a child's result, an entity's "
+        "state, a call of then, an on_failure or a scheduled run may be missing, repeated or "
+        f"wrong: have the owner run {layout.command()}, and restart the workers"
     )
 
 
