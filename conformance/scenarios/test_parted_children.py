@@ -21,7 +21,6 @@ from durable_console.doctor import examined
 from durable_core import (
     Again,
     Cancelled,
-    Failed,
     Finished,
     GiveUp,
     JsonCodec,
@@ -548,10 +547,12 @@ async def behind_a_replica(monkeypatch):
 
 @pytest.mark.slow
 async def test_a_replica_that_lacks_only_the_report_is_promoted(monkeypatch):
+    """The child's finish depends on its report, so the child reports again. [RUN-CROSSING]"""
     async with behind_a_replica(monkeypatch) as (shop, fall_behind, fail_over):
         report_end = _parent.report_end
 
         async def report_to_the_old_primary(*arguments):
+            monkeypatch.setattr(_parent, "report_end", report_end)
             await asyncio.to_thread(fall_behind)
             reply = await report_end(*arguments)
             await asyncio.to_thread(fail_over)
@@ -559,7 +560,7 @@ async def test_a_replica_that_lacks_only_the_report_is_promoted(monkeypatch):
 
         await shop.begin()
         monkeypatch.setattr(_parent, "report_end", report_to_the_old_primary)
-        assert await shop.go() is None
-        assert not isinstance(await result(shop.store, SHIPMENT), Failed | None)
-        assert await shop.free() == Finished("piano")
+        await shop.go()
+        async with Worker(shop.store).running(shop.functions):
+            assert await result(shop.store, ORDER, wait=timedelta(minutes=1)) == Finished("piano")
         assert shop.done == ["piano"]
