@@ -82,6 +82,20 @@ def test_a_message_commits_and_rolls_back_with_the_transaction(settle):
 
 
 @on_real_store
+def test_a_workflow_asks_and_the_client_lists_the_keys(settle):
+    @workflow
+    def note(run, key: str) -> int:
+        return run.ask("note", diary, key, "asked")
+
+    client.start(note, 1, "a/b")
+    settle(note, diary)
+    assert client.result(note, 1).value == 1
+    assert "a/b" in client.keys(diary)
+    client.delete(diary, "a/b")
+    assert "a/b" not in client.keys(diary)
+
+
+@on_real_store
 def test_a_request_commits_an_atomic_step_and_its_job(settle):
     client.send(diary, 1, "row", once=1)
     settle(diary, archive)
