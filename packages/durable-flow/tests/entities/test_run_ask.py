@@ -266,6 +266,20 @@ async def test_a_skipped_request_is_a_refusal_within_ten_minutes():
     assert await shop.result(shop.pay) == Finished("skipped")
 
 
+async def test_a_skip_without_a_reason_still_explains_the_failure_of_the_workflow():
+    shop = Shop({5: "before"})
+
+    @shop.serve
+    async def order(run: Run, cents: int) -> int:
+        return await run.ask("pay", shop.account, 1, cents)
+
+    await shop.run(order, 5)
+    await cancel(shop.store, await shop.request())
+    await shop.work()
+    await shop.work(LONGEST_LOOK)
+    assert "the request of 'pay' was skipped" in (await shop.result(order)).reason
+
+
 @pytest.mark.parametrize("is_whole_key", [False, True])
 async def test_a_deletion_fails_the_workflow_and_sends_nothing_again(is_whole_key):
     """RUN-ENTITY-RUN-ASK-LOOK"""

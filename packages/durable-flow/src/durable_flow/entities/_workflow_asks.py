@@ -70,7 +70,9 @@ class WorkflowAsk:
             return answer.value
         if answer.why == "deleted":
             raise NoReply(answer.request, "was deleted")
-        raise Refused(answer.request, answer.reason, cancelled=answer.why == "skipped")
+        # The reason of a `GiveUp` is all that a failed workflow shows.
+        reason = answer.reason or f"the request of {self._name!r} was {answer.why}"
+        raise Refused(answer.request, reason, cancelled=answer.why == "skipped")
 
     async def _record_answer(self) -> None:
         run, name = self._run, self._name
