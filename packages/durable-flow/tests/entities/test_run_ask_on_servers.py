@@ -44,6 +44,28 @@ async def test_two_workers_with_one_slot_each_serve_many_transfers(open_store):
         assert [await bank.cents_of(key) for key in ("ada", "bob")] == [-350, 550]
 
 
+async def test_a_reply_is_heard_while_another_branch_runs_a_step(open_store, monkeypatch):
+    monkeypatch.setattr("durable_flow.entities._questions._FIRST_LOOK", 10 * LONG)
+    bank, paid = Transfers(), asyncio.Event()
+
+    async def pack() -> None:
+        await paid.wait()
+
+    async def note_payment() -> None:
+        paid.set()
+
+    @workflow
+    async def order(run: Run) -> None:
+        packing = asyncio.create_task(run.step("pack", pack))
+        await run.ask("pay", bank.purse, "ada", -30)
+        await run.step("note", note_payment)
+        await packing
+
+    async with open_store() as store, Worker(store).running([bank.purse, order]):
+        await order.start(store, 1)
+        assert await order.result(store, 1, wait=LONG) == Finished(None)
+
+
 async def test_a_reply_that_is_almost_too_large_reaches_the_workflow(open_store):
     @entity
     async def printer(run: Run, length: int) -> str:

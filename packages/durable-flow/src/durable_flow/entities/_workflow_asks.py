@@ -8,7 +8,7 @@ that follows has the name of the call. It sends the message, and snoozes until i
     depends on nothing else but the workflow's id, and holds no slot while it waits. It records the
     reply, after the calls of `then`, and neither retention nor an erasure takes that away. A
     request that is refused or skipped raises `Refused`, which is also a `GiveUp` here. A request
-    and its children cannot ask.
+    and its children cannot ask. The reply is also heard while another branch runs a step.
 [RUN-ENTITY-RUN-ASK-ANSWERED] A `run.ask` that has begun gets its answer, although the workflow is
     cancelled, has passed its deadline, or undoes the saga around the call. One that has not begun
     by then sends nothing. If a timeout or a `TaskGroup` abandons it in a saga, that is logged.
