@@ -11,7 +11,7 @@ import signal
 import sqlite3
 import time
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
-from contextlib import closing
+from contextlib import closing, suppress
 from datetime import timedelta
 from functools import partial
 from random import Random
@@ -19,6 +19,7 @@ from typing import Final, TypeAlias, cast
 
 from conformance.faults import supervised
 from conformance.faults.clock import environment, library
+from conformance.faults.crossings.hesitation import HESITATES
 from conformance.faults.fleet import LONGEST
 from conformance.faults.forks import fork
 from conformance.faults.places import (
@@ -203,10 +204,11 @@ async def promote_lagging(scene: Scene, chance: Random) -> bool:
     place = scene.place
     assert isinstance(place, ReplicatedPlace)
     await asyncio.to_thread(place.prepare_replica)
-    await scene.fleet.busy(chance)
+    await _under_way(scene, chance)
     with scene.door.losing():
         await asyncio.to_thread(place.fall_behind)
         struck = await _ledger_grows(place, chance.uniform(0.1, 0.5))
+        await _hesitations(scene, 1, within=1)
         await asyncio.to_thread(place.promote_lagging)
     return struck
 
@@ -215,12 +217,28 @@ async def snapshot(scene: Scene, chance: Random) -> bool:
     """Kill the server, and have it start from a snapshot that lacks its latest writes."""
     place = scene.place
     assert isinstance(place, RedisPlace)
-    await scene.fleet.busy(chance)
+    await _under_way(scene, chance)
     with scene.door.losing():
         saved = await asyncio.to_thread(place.take_snapshot)
         struck = await _ledger_grows(place, chance.uniform(0.3, 1.5))
+        await _hesitations(scene, 1, within=1)
         await asyncio.to_thread(place.restore, saved)
     return struck
+
+
+async def _under_way(scene: Scene, chance: Random) -> None:
+    """Wait until workers are busy, and their workflows have begun to write to each other."""
+    await _hesitations(scene, 30, within=5)
+    await scene.fleet.busy(chance)
+
+
+async def _hesitations(scene: Scene, count: int, *, within: float) -> None:
+    """Wait for so many more writes between workflows to begin, but at most for some seconds."""
+    said = scene.fleet.said
+    wanted = said[HESITATES] + count
+    with suppress(TimeoutError):
+        async with asyncio.timeout(within):
+            await scene.fleet.until(lambda: said[HESITATES] >= wanted)
 
 
 async def _ledger_grows(place: ReplicatedPlace, seconds: float) -> bool:

@@ -5,9 +5,14 @@ machine that is a millisecond, which hardly any failover meets.
 """
 
 import asyncio
+import os
 import random
+import sys
 from collections.abc import Awaitable, Callable
 from typing import Final
+
+HESITATES: Final = "Hesitates"
+"""What a worker tells the driver each time, so that a loss can be aimed at such a moment."""
 
 _WRITES: Final = "arrive", "deliver", "deliver_or_start", "start_if_new", "start_many"
 _LONGEST: Final = 0.3  # seconds
@@ -21,6 +26,8 @@ def hesitate_in(store: object) -> None:
 
 def _hesitant(write: Callable[..., Awaitable[object]]) -> Callable[..., Awaitable[object]]:
     async def hesitating(*args: object, **kwargs: object) -> object:
+        # not `print`, whose lock a forked child may have inherited
+        os.write(sys.stdout.fileno(), f"{HESITATES}\n".encode())
         pause = random.uniform(0, _LONGEST)
         before, after = random.choice([(pause, 0.0), (0.0, pause)])
         await asyncio.sleep(before)
