@@ -171,15 +171,13 @@ async def test_a_deposit_comes_back_whenever_its_rental_is_cancelled(page, refus
         ledger = Ledger(page, refused)
         await rental.start(sim.store, 1, 1)
         await sim.run(until=24 * HOUR)
-        if await sim.run(until=rental.id(1)) != Finished("shipped"):
+        if await rental.result(sim.store, 1) is not None and "ship" not in ledger.standing:
             assert ledger.standing == []
             assert refused or sim.cancelled
             return
         assert ledger.standing == ["charge", "ship"]
-        if sim.cancelled and await deposit.result(sim.store, 1) is not None:
-            return  # the simulation also tries to cancel the deposit itself
         await deposit.signal(sim.store, 1, "returned", True)
-        await sim.run(until=deposit.id(1))
+        assert await sim.run(until=rental.id(1)) == Finished("shipped")
         assert ledger.standing == ["ship"]
         refunds_after_cancel.append(sim.cancelled)
 

@@ -31,10 +31,14 @@ if TYPE_CHECKING:
 def current_store() -> _StoreOrClient:
     """Returns the worker's store in a step or a job, to signal, send to or start other workflows.
 
-    A step may run again, so give each signal and message `once=`, and each start a fixed key. Every
-    call is a separate commit, also in a transactional step. A start goes to the worker's queue
-    unless the start has `queue=`, and inherits `current_step().context`. If that dict is empty, the
-    start gets one from the `carry=` of the job's client, or from Django's setting `CARRY`.
+    Every call is a separate commit, even in a transactional step, so a failover can lose the call
+    while the step stays recorded. To commit both together, join the step's transaction, as below.
+    Without that, a step that runs again repeats its calls, so give each signal and message `once=`,
+    and each start a fixed key.
+
+    A start goes to the worker's queue unless the start has `queue=`, and inherits
+    `current_step().context`. If that dict is empty, the start gets one from the `carry=` of the
+    job's client, or from Django's setting `CARRY`.
 
     In a test with `eager` there is no worker, and the result is the store of the job's client.
 
@@ -48,12 +52,14 @@ def current_store() -> _StoreOrClient:
 
     Example:
         ```python
-        async def confirm(key: int) -> None:
-            await order.signal(current_store(), key, "paid", True)
+        @transactional(async_sessions)
+        async def confirm(session: AsyncSession, key: int) -> None:
+            await order.signal(joined(current_store(), session), key, "paid", True)
 
 
-        def confirm_blocking(key: int) -> None:
-            current_store().signal(order, key, "paid", True)
+        @transactional(sessions)
+        def confirm_blocking(session: Session, key: int) -> None:
+            current_store().joined(session).signal(order, key, "paid", True)
         ```
     """
     return cast("_StoreOrClient", _store_for_caller())

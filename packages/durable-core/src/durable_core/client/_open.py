@@ -132,7 +132,7 @@ def joined(durable: Durable[E], connection: object, /) -> Client:
         ```python
         async with connection.transaction():
             await connection.execute("INSERT INTO orders (id) VALUES (42)")
-            await start(joined(store, connection), "order/42")
+            await order.start(joined(store, connection), 42)
         ```
     """
     refuse_real_store(durable)
