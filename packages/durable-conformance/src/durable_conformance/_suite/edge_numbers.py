@@ -46,6 +46,7 @@ from durable_conformance._support.expect import (
     holds,
     same,
 )
+from durable_conformance._support.protocols import can_file
 from durable_core import contract
 from durable_core.contract import (
     Slot,
@@ -147,7 +148,12 @@ async def _put_to_sleep(bench: Bench, until: datetime) -> list[str]:
         (listed,) = await bench.catalog.workflows(prefix=turn.holder.workflow)
         errors = [abs(wait.due - until) for wait in listed.waiting if wait.due]
         holds(all(error < SECOND for error in errors), f"a wait until {until}", listed.waiting)
-    return [taken.workflow, turn.holder.workflow]
+    workflows = [taken.workflow, turn.holder.workflow]
+    if can_file(bench.durable):
+        workflows.append(await started(bench, "file_and_restart"))
+        filer, turn = bench.as_a(contract.Filer), await bench.turn(workflows[-1])
+        await answers(filer.file_and_restart(turn, 2, {}, {}, until), f"a restart until {until}")
+    return workflows
 
 
 @probes(TIMERS)

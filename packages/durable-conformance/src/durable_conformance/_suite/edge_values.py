@@ -32,6 +32,7 @@ from durable_conformance._support.expect import (
     same,
     sequence,
 )
+from durable_conformance._support.protocols import can_file
 from durable_core import contract
 from durable_core.contract import (
     Finished,
@@ -108,6 +109,10 @@ async def _write(bench: Bench, method: str, turn: Turn, value: object) -> _Writt
             await durable.restart(turn, value)
         case "restart of the checkpointer":
             await store.restart(turn.holder, value)
+        case "file":
+            return await _file(bench, turn, value)
+        case "file_and_restart":
+            await bench.as_a(contract.Filer).file_and_restart(turn, value, {}, {}, turn.holder.at)
         case _:
             return await _start(bench, method, workflow, value)
     return _Written(INPUT, (await store.load(workflow)).get(INPUT, "no input"))
@@ -125,11 +130,23 @@ async def _start(bench: Bench, method: str, workflow: str, value: object) -> _Wr
     return _Written(INPUT, recorded.value)
 
 
+async def _file(bench: Bench, turn: Turn, value: object) -> _Written:
+    other = bench.workflow("filed")
+    await bench.as_a(contract.Filer).file(turn.holder, {"k": value}, {other: {OUTCOME: value}})
+    own = (await bench.checkpointer.load(turn.holder.workflow)).get("k", "no record")
+    outcome = (await bench.checkpointer.load(other)).get(OUTCOME, "no outcome")
+    same(_sorted_keys(outcome), _sorted_keys(own), "the outcome of a filed workflow")
+    await bench.durable.delete(other)
+    return _Written("k", own)
+
+
 def _methods(bench: Bench) -> list[str]:
     methods = ["record", "supply", "arrive", "finish", "append", "deliver"]
     methods += ["restart", "restart of the checkpointer"]
     if offers(bench.durable, contract.Starter):
         methods += ["start_many", "deliver_or_start"]
+    if can_file(bench.durable):
+        methods += ["file", "file_and_restart"]
     return methods
 
 

@@ -230,3 +230,13 @@ ends_twice(
     _filing,
     file_and_restart=own_state(lambda own, _: ledger(own, sent=())),
 )
+
+# --------------------------------------------------------------------------- ANY-NAMES and ANY-MANY
+
+
+def folding_keys(old, state, now, writer, records):
+    return old(state, now, writer, {key.lower(): value for key, value in records.items()})
+
+
+mutant("ANY-NAMES", "filed keys lose their case", _filing, _with_records=folding_keys)
+mutant("ANY-MANY", "it files a hundred workflows", _filing, file_and_restart=first_hundred)
