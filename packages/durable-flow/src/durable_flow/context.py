@@ -13,6 +13,7 @@ import copy
 from collections.abc import Callable, Mapping
 from contextlib import AbstractContextManager
 from dataclasses import dataclass, field
+from typing import Any  # noqa: TID251 # see `current_job`
 
 from durable_core._flow import attempting
 from durable_flow._carry import Calling, check_carry, starts_carry
@@ -39,7 +40,7 @@ class CurrentStep:
     context: Mapping[str, object] = field(hash=False, repr=False)
 
 
-def current_step() -> CurrentStep | None:
+def current_step() -> CurrentStep | Any:  # for `None`, as in `current_job`
     """Returns the running step's workflow, name, attempt and context, as a `CurrentStep`.
 
     You can call it in a step function, in its `asyncio.to_thread` calls, and in a context manager
@@ -48,7 +49,8 @@ def current_step() -> CurrentStep | None:
     workflow's starter has sent along with `carry=` or `carrying`.
 
     Returns:
-        The step, or `None` outside a step, which includes the workflow function.
+        The step, or `None` outside a step, which includes the workflow function. Type checkers do
+        not make you test for `None`, so remember it in code that also runs there.
 
     Example:
         ```python

@@ -205,7 +205,10 @@ def test_calling_a_workflow_like_a_function_says_what_to_write():
 @pytest.mark.parametrize("checker", [["mypy", "--strict"], ["pyright"]], ids=["mypy", "pyright"])
 @pytest.mark.parametrize(
     "name",
-    [f"typed_{topic}.txt" for topic in ("program", "jobs", "sagas", "imports", "entities")],
+    [
+        f"typed_{topic}.txt"
+        for topic in ("program", "jobs", "sagas", "imports", "entities", "guides")
+    ],
 )
 def test_type_checkers_refuse_exactly_the_wrong_lines(checker, name, tmp_path):
     source = (Path(__file__).parents[1] / "support" / name).read_text()
