@@ -104,6 +104,10 @@ class Filler:
     def once(self):
         return self.pick(None, "a", "b")
 
+    def finished(self):
+        request = f"request/{self.random.getrandbits(64)}"  # a taken id would leave the turn open
+        return {request: {"input": self.value(), "outcome:": self.value()}}
+
     async def call(self, method, *args, **options):
         with suppress(DurableError, Fenced):  # such as a record of a workflow that was deleted
             result = await method(*args, **options)
@@ -172,6 +176,7 @@ class Filler:
                 partial(checkpointer.leave, holder, limit, step),
                 partial(store.acquire, holder, slots, HOUR),
                 partial(store.vacate, holder, slots, HOUR),
+                partial(store.file, holder, {self.key(): self.value()}, self.finished()),
                 partial(store.tag, holder, {"shop": self.pick("2", None)}),
             )
 
@@ -182,9 +187,11 @@ class Filler:
             renewed = await self.call(store.renew, turn, waiting=self.pick(None, waiting))
             due = self.pick(None, turn.holder.at + HOUR)
             read = await last_message(store, turn.holder.workflow)
+            waits = {"after": read, "waiting": waiting}
             await self.call_one(
                 partial(store.finish, renewed, self.value()),
                 partial(store.restart, renewed, self.value(), after=self.pick(None, read)),
+                partial(store.file_and_restart, renewed, 1, {}, self.finished(), due, **waits),
                 partial(store.pause, renewed, due, waiting=waiting),
                 partial(store.fail, renewed, "declined", None, trace="line 1"),
                 partial(store.fail, renewed, "busy", HOUR),
@@ -242,7 +249,7 @@ def comparable(answers, unreported):
             if one["status"].state in ("retrying", "sleeping"):
                 one["status"] = replace(one["status"], state="sleeping", reason=None)
         if one["status"].state == "finished":
-            one["status"] = replace(one["status"], attempt=None, lapses=0)
+            one["status"] = replace(one["status"], attempt=None, lapses=0, reason=None)
     return {**answers, "workflows": started}
 
 
