@@ -76,7 +76,9 @@ async def test_a_reply_comes_back_as_it_was(reply, is_notified, monkeypatch):
     """RUN-ENTITY-RUN-ASK"""
     shop, got = Shop(), []
     if not is_notified:
-        monkeypatch.setattr("durable_flow.entities._request.with_answer", lambda report, *_: report)
+        monkeypatch.setattr(
+            "durable_flow.entities._handling.with_answer", lambda report, *_: report
+        )
 
     @entity
     async def oracle(run: Run, _: int) -> str | Path | dict[str, list[str] | None] | None:

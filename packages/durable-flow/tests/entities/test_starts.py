@@ -12,14 +12,17 @@ CAPACITY = 40_000
 
 
 class Notes(Bench):
-    """An entity that keeps a text, on a store with small records."""
+    """An entity that keeps a text, on a store with small records.
+
+    `heard` has the first letter of each message, and that of the state which it has met.
+    """
 
     def __init__(self):
         self.heard = []
 
         @entity
         async def note(run: Run, text: str, state: dict[str, str]) -> int:
-            self.heard.append(text[0])
+            self.heard.append((text[0], state.get("text", "-")[0]))
             state["text"] = text
             return len(text)
 
@@ -41,7 +44,7 @@ async def test_a_message_that_does_not_fit_beside_the_state_is_refused(caplog):
         await notes.ask(notes.note, 1, second, "b")
     assert await notes.note.state(notes.store, 1) == {"text": first}
     assert await notes.ask(notes.note, 1, "c", "c") == 1
-    assert notes.heard == ["a", "c"]
+    assert notes.heard[-1] == ("c", "a")
     (logged,) = caplog.records
     assert logged.levelname == "ERROR"
     assert logged.getMessage().startswith("note/1/b: does not run")
@@ -68,7 +71,8 @@ async def test_such_a_message_never_runs_without_the_state_whenever_a_worker_die
     with suppress(Fenced):
         await notes.worker(mortal.store).settle(notes.functions)
     await notes.work(after=HOUR)
-    assert "b" not in notes.heard
+    assert ("b", "-") not in notes.heard
+    assert notes.heard[-1] == ("c", "a")
     assert await notes.note.state(notes.store, 1) == {"text": "c"}
 
 

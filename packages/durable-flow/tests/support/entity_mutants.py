@@ -19,6 +19,7 @@ ENTITIES = "durable_flow.entities"
 STORED = "durable_flow._history.entities"
 ASKING = f"{ENTITIES}._asking:Asking"
 KEYS = "durable_flow._history.entity_keys"
+HANDLING = f"{ENTITIES}._handling:Handling"
 LINE = f"{ENTITIES}._line:LinePass"
 MESSAGES = f"{ENTITIES}._messages:Messages"
 QUESTION = f"{ENTITIES}._questions:OpenQuestion"
@@ -81,7 +82,7 @@ async def _(_real, arrivals, *_):
     return arrivals._records.claim.now()
 
 
-@breaks("RUN-ENTITY-END", f"{REQUEST}._saved", "an unchanged new state is kept")
+@breaks("RUN-ENTITY-END", f"{HANDLING}._saved", "an unchanged new state is kept")
 def _(real, request, state):
     return real(request, state) or {"state": state.default, "timers": []}
 
@@ -99,8 +100,8 @@ def _(real, run, _retry):
     real(run, Retry(attempts=3))
 
 
-@breaks("RUN-ENTITY-FAILURE", f"{REQUEST}._refusal_in", "a bug refuses the message")
-@breaks("RUN-ENTITY-REFUSE", f"{REQUEST}._refusal_in", "a timer can be refused")
+@breaks("RUN-ENTITY-FAILURE", f"{HANDLING}._refusal_in", "a bug refuses the message")
+@breaks("RUN-ENTITY-REFUSE", f"{HANDLING}._refusal_in", "a timer can be refused")
 def _(_real, _request, error):
     return error.reason if isinstance(error, GiveUp) else str(error)
 

@@ -1,4 +1,4 @@
-"""What `replay` checks of a line, which runs no code of the application and has no history."""
+"""What `replay` checks of a line, which has no history to replay."""
 
 from durable_core._flow.engine import Records
 from durable_core.history.messages import message_in

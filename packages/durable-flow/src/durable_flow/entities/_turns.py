@@ -23,6 +23,8 @@ from durable_flow._history.entities import (
 from durable_flow.entities._arrivals import Arrivals
 from durable_flow.entities._messages import digest
 
+MOST_TURNS = 16  # in one iteration, each of whose passes loads the reports so far
+
 
 class Turns:
     """Makes the turns of one pass."""
@@ -50,6 +52,23 @@ class Turns:
         assert timer is not None
         return self._of_timer(last_time(line), timer)
 
+    def starting_with(self, line: Line, first: Turn, most: int) -> list[Turn]:
+        """Returns the next turns, if no timer comes between. That of a timer stays alone."""
+        turns = [first]
+        waiting = self._records.entries(line.handled)[:most]
+        if "entry" in first and len(waiting) > 1:
+            arrivals = self._arrivals.known(line, waiting)
+            for entry, arrival in zip(waiting[1:], arrivals[1:], strict=False):
+                turns.append(self._of_message(turns[-1]["at"], entry, arrival))
+        return turns
+
+    async def take(self, line: Line, turn: Turn) -> None:
+        """Records a turn whose request is going to run as a workflow."""
+        if "entry" in turn:
+            await self._arrivals.keep(line, turn["entry"])
+        for key, value in self.records_of(turn).items():
+            await self._records.note(key, value)
+
     def records_of(self, turn: Turn) -> dict[str, object]:
         """Returns the records with which a line takes a turn."""
         taken: dict[str, object] = {}
@@ -61,8 +80,7 @@ class Turns:
     def memory(self, line: Line, saved: Saved | None) -> Memory:
         """Returns what the next iteration has to know."""
         memory = Memory(saved=saved, at=last_time(line) or "")
-        waiting = self._records.entries(line.handled)
-        if waiting and (arrivals := self._arrivals.from_entry(line, waiting[0])):
+        if arrivals := self._arrivals.as_text(line):
             memory["arrivals"] = arrivals
         return memory
 
