@@ -336,7 +336,7 @@ class RedisPlace(ReplicatedPlace):
 
     @property
     def servers(self) -> list[Server]:
-        return [one for one in (self.server, self.replica, self._second_replica) if one]
+        return [self.server] if self.replica is None else [self.server, self.replica]
 
     def _made(self) -> RedisServer:
         config = {"repl-diskless-sync-delay": "0"}
@@ -382,7 +382,7 @@ class RedisPlace(ReplicatedPlace):
 
     def _have_second_replica(self) -> None:
         """It acknowledges the writes while the first is behind, and then takes its place."""
-        second = self._second_replica = self._second_replica or self._made()
+        second = self._second_replica = self._made()
         second.call("REPLICAOF", "127.0.0.1", self.server.port)
         wait_until(
             lambda: second.info("replication")["master_link_status"] == "up",
@@ -413,6 +413,10 @@ class RedisPlace(ReplicatedPlace):
         self.server.call("REPLICAOF", "NO", "ONE")
 
     def put_right(self) -> None:
+        if self._second_replica is not None:
+            # Its fault broke off. It would acknowledge writes that the first lacks in a `promote`.
+            self._second_replica.remove()
+            self._second_replica = None
         super().put_right()
         self.server.call("CONFIG", "SET", "maxmemory", "0")
         self._have_replica()

@@ -1,6 +1,7 @@
 """The audit allows what lost writes may do and nothing more, and the real stores pass it."""
 
 from collections.abc import Callable, Sequence
+from contextlib import ExitStack
 from dataclasses import replace
 from pathlib import Path
 
@@ -10,12 +11,12 @@ import durable_core
 from conformance.faults.assemblies import LAST_NOTE, STAGES, Assembly, step_for
 from conformance.faults.books import Line, Verdict, judge_payouts, judge_purchases, judged
 from conformance.faults.broken import UNGUARDED
-from conformance.faults.drive import ran
+from conformance.faults.drive import ran, right
 from conformance.faults.faults import LOSSES, faults_of
 from conformance.faults.gaps import judge_assemblies, lost_notes
 from conformance.faults.operators import free_parted_parents
 from conformance.faults.payouts import Payout
-from conformance.faults.places import PLACES
+from conformance.faults.places import PLACES, RedisPlace
 from conformance.faults.plan import Plan
 from conformance.faults.sagas import Purchase
 from conformance.faults.test_faults import CHARGES, MOVES, PAID, SECOND
@@ -241,3 +242,15 @@ async def test_a_store_that_does_not_guard_writes_to_other_workflows_is_found(
     """A mismatch needs a loss that meets such a write, so a busy machine may need more runs."""
     plan = replace(three_losses(store, fault), patience=5, broken=UNGUARDED)
     await run_until(lambda verdict: verdict.mismatches, plan, tmp_path)
+
+
+@pytest.mark.slow
+async def test_a_loss_that_breaks_off_leaves_only_the_replica_that_can_take_over(
+    tmp_path: Path,
+) -> None:
+    with ExitStack() as exits:
+        place = RedisPlace(exits, tmp_path, None)
+        await right(place)
+        place.fall_behind()
+        await right(place)
+        assert place.server.info("replication")["connected_slaves"] == "1"
