@@ -72,10 +72,15 @@ def carrying(carry: Callable[[], Mapping[str, object] | None], /) -> AbstractCon
     Steps read it as `current_step().context`. This is what async code uses in place of a
     `BlockingClient`'s `carry=`.
 
-    The context applies to `start`, `start_many`, `delay`, `adelay`, and to `send` and `ask` with
-    `start=`, on any store or client. The context replaces a client's own `carry` and, inside a
-    step, the context that would be inherited. The calls raise `NotEncodable` for a context that is
-    not JSON, and `TooLarge` for a context above 4,096 bytes, before writing anything.
+    The context applies to these calls, on any store or client:
+
+    - a workflow's `start` and `start_many`, and its `send` and `ask` with `start=`
+    - a job's `delay` and `adelay`
+    - an entity's `send` and `ask`
+
+    It replaces a client's own `carry` and, inside a step, the context that would be inherited. The
+    calls raise `NotEncodable` for a context that is not JSON, and `TooLarge` for a context above
+    4,096 bytes, before writing anything.
 
     Args:
         carry: A function that returns a dict or `None`. It is called at each of these calls.
