@@ -14,6 +14,9 @@ MENTION = re.compile(r"\s*\[([A-Z]{3}-[A-Z-]+)\]")
 CODE = r"(?:\n(?: {4}.*\n)+)"
 EXAMPLE = re.compile(rf"^Example of ([A-Z-]+): ((?:.+\n)+)({CODE}*)", re.MULTILINE)
 TERM = re.compile(r"(?<![*\w])\*([a-z][a-z ]+)\*")
+# These tell an editor's user what to skip. The contract's page says that once, at its top.
+FOR_AUTHORS = re.compile(r"\AFor authors of stores: (\w)")
+REST_FOR_AUTHORS = "The rest is for authors of stores.\n"
 ENTRY = re.compile(r"^::: (\S+)", re.MULTILINE)
 
 REFERENCE = Path(__file__).parents[1] / "docs/reference"
@@ -59,8 +62,9 @@ def only_clauses(text: str) -> str:
 def in_order(text: str, *, is_contract: bool, is_unfolded: bool) -> str:
     """Return the docstring as Markdown, with its clauses as a list at its end."""
     clauses = [f"- {clause}" for clause in clauses_of(text).values()]
-    rest = CLAUSE.sub("", REASON.sub("", text)).rstrip()
+    rest = CLAUSE.sub("", REASON.sub("", text)).replace(REST_FOR_AUTHORS, "").rstrip()
     if is_contract:  # who reads the contract wants nothing else
+        rest = FOR_AUTHORS.sub(lambda opening: opening[1].upper(), rest)
         return MENTION.sub(r" (\1)", "\n".join([rest, "", *clauses]))
     rest = MENTION.sub("", rest)
     if not clauses:
