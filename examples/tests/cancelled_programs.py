@@ -6,7 +6,7 @@ from datetime import timedelta
 from durable_flow import GiveUp, Retry, Run, Saga, StepFailed, Undone, workflow
 
 
-class Refused(Exception): ...
+class Declined(Exception): ...
 
 
 async def notify(text: str) -> None: ...
@@ -43,7 +43,7 @@ async def screened_order(run: Run) -> str:
     async def pay() -> None:
         async with Saga(run) as saga:
             saga.undo("refund", refund, key)
-            await run.step("charge", charge, key, failures=(Refused,), retry=Retry.forever())
+            await run.step("charge", charge, key, failures=(Declined,), retry=Retry.forever())
             await cleared.wait()  # a block that has completed would stay done
 
     async def check() -> None:

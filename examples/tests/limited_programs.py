@@ -18,7 +18,7 @@ from durable_flow import (
 )
 
 
-class Refused(Exception):
+class Declined(Exception):
     """The provider has said no, and has done nothing."""
 
 
@@ -35,9 +35,9 @@ async def checkout(run: Run) -> str:
         async with Saga(run) as saga:
             saga.undo("refund", refund, key("charge"))
             await run.step(
-                "charge", charge, key("charge"), failures=(Refused,), retry=Retry.forever()
+                "charge", charge, key("charge"), failures=(Declined,), retry=Retry.forever()
             )
-            await saga.finish("ship", ship, key("ship"), failures=(Refused,))
+            await saga.finish("ship", ship, key("ship"), failures=(Declined,))
     except Undone as undone:
         return undone.reason
     return "shipped"
@@ -198,9 +198,9 @@ async def screen() -> None: ...
 async def hides_its_undo(run: Run) -> None:
     key = run.idempotency_key("charge")
     async with Saga(run) as saga:
-        await run.step("screen", screen, failures=(Refused,), retry=Retry())  # wrong: no patch
+        await run.step("screen", screen, failures=(Declined,), retry=Retry())  # wrong: no patch
         saga.undo("refund", refund, key)
-        await run.step("charge", charge, key, failures=(Refused,), retry=Retry.forever())
+        await run.step("charge", charge, key, failures=(Declined,), retry=Retry.forever())
         await run.awaiting("approved", bool)
 
 

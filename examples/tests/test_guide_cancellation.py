@@ -114,7 +114,7 @@ async def test_a_bug_beside_a_saga_undoes_nothing(shop, is_caught):
 
 async def test_a_refusal_leaves_a_group_as_undone(shop, durable):
     async def refuse(key: str) -> None:
-        raise shop.page["Refused"]
+        raise shop.page["Declined"]
 
     shop.page["charge"] = refuse
     await shop.start("screened_order")

@@ -42,7 +42,7 @@ class Order:
     """
 
     def __init__(self, page, name, refused, pace, loss, lost_at):
-        self._flow, self._refusal = page[name], page["Refused"]
+        self._flow, self._refusal = page[name], page["Declined"]
         self._refused, self._pace, self._loss, self._lost_at = refused, pace, loss, lost_at
         self._is_dead = False
         self.places, self.ledger = [], {}

@@ -75,7 +75,7 @@ async def test_a_tour_is_undone_once_however_it_ends(durable, clock, end):
     async def reserve(key: str) -> None:
         reserved.add(key)
         if end == "sold out":
-            raise page["Refused"]
+            raise page["Declined"]
         if callable(end):
             raise ConnectionError("the agency is down")
 
@@ -106,7 +106,7 @@ async def test_runs_in_flight_keep_their_own_refund(durable, clock):
         raise ConnectionError("the service is down")
 
     async def refuse(key: str) -> None:
-        raise page["Refused"]
+        raise page["Declined"]
 
     page.update(ship=refuse, refund=hang_up)
     await purchase.start(durable, 1)

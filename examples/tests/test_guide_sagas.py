@@ -56,7 +56,7 @@ class Ledger:
     """
 
     def __init__(self, page, refused=""):
-        self._refusal = page["Refused"]
+        self._refusal = page["Declined"]
         self._refused = refused
         self._by_key = {}
         self.down, self.lost = set(), set()
@@ -187,14 +187,14 @@ async def test_a_deposit_comes_back_whenever_its_rental_is_cancelled(page, refus
 
 NEXT_LINE = "\n" + " " * 12
 REFUND = 'saga.undo("refund", refund, key("charge"))'
-FINISH = 'saga.finish("ship", ship, key("ship"), failures=(Refused,))'
-PLAIN = 'run.step("ship", ship, key("ship"), failures=(Refused,), retry=Retry.forever())'
+FINISH = 'saga.finish("ship", ship, key("ship"), failures=(Declined,))'
+PLAIN = 'run.step("ship", ship, key("ship"), failures=(Declined,), retry=Retry.forever())'
 MISTAKES = {
     "a late undo": {REFUND: "", "if not await": f"{REFUND}{NEXT_LINE}if not await"},
     "one key": {'key("ship")': 'key("reserve")'},
     "few attempts": {"Retry.forever()": "Retry(attempts=3)"},
     "no finish": {FINISH: PLAIN},
-    "a lost reply as a refusal": {FINISH: FINISH.replace("Refused", "Exception")},
+    "a lost reply as a refusal": {FINISH: FINISH.replace("Declined", "Exception")},
     "a call after the block": {'return "shipped"': 'await run.now("mail"); return "shipped"'},
 }
 

@@ -93,7 +93,7 @@ async def test_an_order_is_paid_exactly_if_it_ships(events):
 
         async def ship(item: str, key: str) -> None:
             if "refuse" in events:
-                raise page["Refused"]
+                raise page["Declined"]
             books.add("shipped")
 
         async def call_off_payment(order_id: str) -> None:

@@ -37,7 +37,7 @@ async def test_a_step_without_a_policy_runs_again_after_its_cleanup(failing):
 async def test_a_cancelled_saga_runs_its_failed_shielded_step_again(durable, down, state, last):
     shop = ReferenceShop("limited_programs.py", durable)
     shop.deploy(
-        'saga.finish("ship", ship, key("ship"), failures=(Refused,))',
+        'saga.finish("ship", ship, key("ship"), failures=(Declined,))',
         'asyncio.shield(run.step("ship", ship, key("ship")))',
     )
     await shop.start("checkout", down={"ship"})

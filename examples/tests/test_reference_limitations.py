@@ -134,7 +134,7 @@ async def test_a_subclass_loses_its_fields(shop):
 )
 async def test_an_added_call_hides_an_undo(shop, condition, state):
     async def refuse() -> None:
-        raise shop.page["Refused"]("suspicious")
+        raise shop.page["Declined"]("suspicious")
 
     added = 'await run.step("screen"'
     shop.deploy(added, f"# {added}")

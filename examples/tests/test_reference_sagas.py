@@ -102,7 +102,7 @@ async def test_one_carrier_ships_or_the_order_is_refunded(page, refusals):
 
         async def ship(key: str) -> None:
             if key in refused_keys:
-                raise page["Refused"]
+                raise page["Declined"]
             ledger[key] = "ship"
 
         page["ship"] = ship
