@@ -131,6 +131,24 @@ async def test_a_repeated_signup_gets_no_second_bonus(load):
         await asyncio.to_thread(shop.client.close)
 
 
+async def test_fastapi_closes_an_order_that_the_carrier_declines(load):
+    workflow, endpoints = blocks_of(GUIDE / "fastapi.md")
+    shop, main = await load("shop", workflow), await load("main", endpoints)
+
+    async def decline(item: str, idempotency_key: str) -> str:
+        raise shop.Declined
+
+    async def scenario(sim):
+        async with main.lifespan(main.app):
+            await main.place("piano", "a")
+            await main.confirm(1)
+            await sim.run(until="checkout/1")
+            assert await main.show(1) == {"state": "not shipped"}
+
+    shop.ship = decline
+    await simulate(scenario, [shop.checkout], skip=NO_FAULTS)
+
+
 async def test_a_repeated_order_ships_once(load):
     workflow, endpoints = blocks_of(GUIDE / "fastapi.md")
     shop, main = await load("shop", workflow), await load("main", endpoints)
