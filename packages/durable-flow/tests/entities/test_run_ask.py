@@ -355,6 +355,33 @@ async def test_a_wrong_call_fails_before_it_records_or_sends(call, advice):
     assert not any("pay" in key for key in await shop.store.checkpointer.load("order/1"))
 
 
+async def test_a_step_cannot_ask_and_sends_nothing():
+    """RUN-ENTITY-RUN-ASK"""
+    shop = Shop()
+
+    @shop.serve
+    async def order(run: Run, cents: int) -> int:
+        async def charge() -> int:
+            return await run.ask("pay", shop.account, 1, cents)
+
+        return await run.step("charge", charge)
+
+    assert "only the workflow function can do" in (await shop.run(order, 5)).reason
+    assert await shop.ids() == ["order/1"]
+
+
+async def test_a_repeated_name_is_reported_as_it_was_written():
+    shop = Shop()
+
+    @shop.serve
+    async def order(run: Run, cents: int) -> None:
+        for _ in range(2):
+            await run.ask("pay", shop.account, 1, cents)
+
+    assert "uses the name 'pay' for two calls" in (await shop.run(order, 5)).reason
+    assert shop.booked == [5]
+
+
 async def test_a_call_that_is_not_awaited_fails_the_workflow():
     shop = Shop()
 

@@ -83,6 +83,23 @@ async def test_a_reply_that_is_almost_too_large_reaches_the_workflow(open_store)
         assert await order.result(store, 1, wait=LONG / 4) == Finished(9_900)
 
 
+async def test_a_message_that_is_too_large_is_refused_before_it_is_sent(open_store):
+    @entity
+    async def reader(run: Run, text: str) -> None: ...
+
+    @workflow
+    async def order(run: Run, length: int) -> None:
+        await run.ask("text", reader, 1, "x" * length)
+
+    async with open_store(limits=SizeLimits(value=10_000)) as store:
+        for length in 9_000, 20_000:
+            await order.start(store, length, length)
+        await Worker(store).settle([reader, order])
+        assert await order.result(store, 9_000) == Finished(None)
+        assert "the limit is 10,000" in (await order.result(store, 20_000)).reason
+        assert len(await workflows(store, prefix="reader/1/")) == 1
+
+
 @dataclass
 class Chat:
     lines: list[str] = field(default_factory=list)

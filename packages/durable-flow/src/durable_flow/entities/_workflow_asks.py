@@ -7,8 +7,8 @@ that follows has the name of the call. It sends the message, and snoozes until i
 [RUN-ENTITY-RUN-ASK] `run.ask` sends one message for each name and iteration, under a `once` that
     depends on nothing else but the workflow's id, and holds no slot while it waits. It records the
     reply, after the calls of `then`, and neither retention nor an erasure takes that away. A
-    request that is refused or skipped raises `Refused`, which is also a `GiveUp` here. A request
-    and its children cannot ask. The reply is also heard while another branch runs a step.
+    request that is refused or skipped raises `Refused`, which is also a `GiveUp` here. A step, a
+    request and its children cannot ask. The reply is also heard while another branch runs a step.
 [RUN-ENTITY-RUN-ASK-ANSWERED] A `run.ask` that has begun gets its answer, although the workflow is
     cancelled, has passed its deadline, or undoes the saga around the call. One that has not begun
     by then sends nothing. If a timeout or a `TaskGroup` abandons it in a saga, that is logged.
@@ -18,14 +18,15 @@ import asyncio
 from typing import Never
 
 from durable_core import GiveUp, Retry, Run, keys
+from durable_core._flow import as_stored, attempting
 from durable_core._flow.engine import SagaPass, internal_step, policies_of, records_of
 from durable_core._flow.history import role_of
 from durable_core._flow.introspection import retrieve_error
 from durable_core.backend import sizes
 from durable_core.contract import Finished
-from durable_core.errors import NoReply
+from durable_core.errors import DuplicateStep, Misconfigured, NoReply
 from durable_core.events import log
-from durable_flow._history.answers import read_answer
+from durable_flow._history.answers import question_of, read_answer
 from durable_flow._saga.block import entered
 from durable_flow.entities import _errors
 from durable_flow.entities._address import Address
@@ -50,13 +51,33 @@ class WorkflowAsk:
         keys.check_own_key(run.workflow, name)
         if role_of(self._records) == "request":
             raise asked_in_request(run.workflow, name, run.workflow)
+        self._refuse_in_step()
         # The undo of a saga may send under the idempotency key of the call itself.
         self._letter = address.letter(key, message, run.idempotency_key(f"{name}: asks"))
         self._messages = address.messages
+        self._check_size()
+
+    def _refuse_in_step(self) -> None:
+        workflow = self._run.workflow
+        if (step := attempting.get()) is not None and step.workflow == workflow:
+            raise Misconfigured(
+                f"step {step.step!r} of workflow {workflow!r} calls run.ask({self._name!r}, ...), "
+                "which only the workflow function can do: ask there, and pass the reply to the "
+                "step. An undo can call the entity's send()"
+            )
+
+    def _check_size(self) -> None:
+        """The step that sends is exempt from the limit for a value, since it copies the reply."""
+        records, letter = self._records, self._letter
+        if self._name not in records and question_of(records, self._name) is None:
+            as_stored(records.checkpointer, letter.line, keys.INBOX, letter.message)
 
     async def reply(self) -> object:
         """Returns the stored form of the reply. Raises: `Refused`, `NoReply`."""
-        await self._run.now(f"{self._name}: begins")
+        try:
+            await self._run.now(f"{self._name}: begins")
+        except DuplicateStep:
+            raise DuplicateStep(self._run.workflow, self._name) from None
         answering = asyncio.create_task(self._record_answer())
         answering.add_done_callback(retrieve_error)
         try:
