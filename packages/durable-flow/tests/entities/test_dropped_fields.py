@@ -105,6 +105,9 @@ class Plan(Bench):
         (list[Pause | Cancel], [{"days": 1}, {"day": 7}], "as Cancel, which has no field 'day'"),
         (Command, {"action": {"day": 7}}, "as Cancel, which has no field 'day'"),
         (Deposit | Refund, {"cents": 5, "reson": "late"}, "as Deposit.*Did you mean 'reason'"),
+        (Deposit | Refund, {"cents": 5, "REASON": "late"}, "as Deposit.*Did you mean 'reason'"),
+        (Literal["end"], {"day": 7}, "takes Pause or 'end', and none has .*'day': write 'days'"),
+        (Literal["end"], 7, "takes Pause or 'end', and not this int"),
     ],
 )
 async def test_a_mistyped_field_runs_no_other_class(annotation, typed, reason):
@@ -184,3 +187,9 @@ async def test_a_sender_cannot_fill_the_log_with_names_of_fields(caplog, monkeyp
     monkeypatch.setattr("durable_flow.entities._messages._MOST_EXAMINED", 3)
     await Plan(Cancel).handle(dict.fromkeys("abcdef"))
     assert len(caplog.messages) == 3
+
+
+async def test_a_mistyped_kind_is_told_the_classes():
+    bench = Plan(Pause | Cancel)
+    assert await bench.handle_typed({"days": 7}, kind="pause") == []
+    assert "The classes for --kind: Pause, Cancel" in await bench.failure()

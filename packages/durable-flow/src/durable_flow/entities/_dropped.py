@@ -71,7 +71,17 @@ def has_key(kind: type, name: str) -> bool:
 def corrected(name: str, classes: Iterable[type]) -> str | None:
     """Returns the field of one of these classes for which a name may be a typo."""
     known = [str(key) for kind in classes for key in _attributes_by_key(kind) or ()]
-    return next(iter(get_close_matches(name, known, n=1, cutoff=0.8)), None)
+    by_folded = {key.casefold(): key for key in known}
+    close = get_close_matches(name.casefold(), by_folded, n=1, cutoff=0.8)
+    return by_folded[close[0]] if close else None
+
+
+def find_typo(names: Iterable[str], classes: Collection[type]) -> tuple[str, str] | None:
+    """Returns a name that is no field of these classes but close to one, and that field."""
+    for name in names:
+        if (meant := corrected(name, classes)) is not None and meant != name:
+            return name, meant
+    return None
 
 
 def annotations_in(declared: object) -> list[object]:
