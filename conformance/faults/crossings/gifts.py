@@ -5,6 +5,7 @@ Several wallets send to one jar, so a gift's place in it can differ after a loss
 
 from __future__ import annotations
 
+from inspect import signature
 from typing import Final
 
 from conformance.faults.crossings.draws import draw
@@ -35,9 +36,13 @@ class Gifts:
             request.then(thanks, receipt)
             return receipt
 
-        @entity(name=JAR)
-        async def jar(run: Run, gift: str, gifts: list[str]) -> str:
+        async def collect_in_a_run(run: Run, gift: str, gifts: list[str]) -> str:
             return collect(current_request(run), gift, gifts)
+
+        if "steps" in signature(entity).parameters:
+            jar = entity(name=JAR, steps=False)(collect)
+        else:  # a worker of 0.13, which serves the same keys
+            jar = entity(name=JAR)(collect_in_a_run)
 
         @entity(name=WALLET)
         async def wallet(run: Run, jar_key: str, gifts: list[str]) -> str:
