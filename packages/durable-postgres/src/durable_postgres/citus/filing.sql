@@ -1,4 +1,4 @@
--- The functions of migration 0017. In this layout no commit writes for two workflows.
+-- The functions of migrations 0016 and 0017. In this layout no commit writes for two workflows.
 
 CREATE OR REPLACE FUNCTION @schema@.workflow_any_taken_v1(finished jsonb) RETURNS boolean LANGUAGE plpgsql AS $durable$
 BEGIN
@@ -6,8 +6,8 @@ BEGIN
 END $durable$;
 
 DECLARE
-    on_coordinator text[] := '{workflow_any_taken_v1, workflow_write_filed_v1, workflow_file_v1, workflow_file_and_restart_v1,
-        workflow_deliver_or_start_v2}';
+    on_coordinator text[] := '{workflow_guard_v1, workflow_any_taken_v1, workflow_write_filed_v1, workflow_file_v1,
+        workflow_file_and_restart_v1, workflow_deliver_or_start_v2}';
     name_ text;
 BEGIN
     FOREACH name_ IN ARRAY on_coordinator LOOP
