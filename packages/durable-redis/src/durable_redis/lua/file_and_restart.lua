@@ -1,4 +1,4 @@
-#!lua
+#!lua flags=allow-oom
 -- file_and_restart: begins the workflow again as restart.lua does, adds records as file.lua does, and ends the turn as pause.lua does.
 -- KEYS: all
 -- ARGV: workflow, token, receipt, number of the last message that was read, due time or '', what the pass leaves, retention in milliseconds or '',
