@@ -358,7 +358,7 @@ async def test_the_event_loop_runs_between_two_requests():
     assert rounds == [1, 2, 3, 4, 5]
 
 
-@pytest.mark.parametrize(("step", "seconds", "most"), [(1000, 0, 16), (1, 0.03, 35)])
+@pytest.mark.parametrize(("step", "seconds", "most"), [(1000, 0, 16), (1, 0.2, 5)])
 async def test_a_busy_key_gives_the_only_slot_to_a_job(step, seconds, most):
     """RUN-ENTITY-BATCH-FAIR: after 16 commits, or after a second."""
     bench, waited = Tally(), []

@@ -4,6 +4,7 @@ import pytest
 from entity_bench import DAY, Bank
 
 from durable_core import cancel, delete, revive
+from durable_core._flow.history import report_address
 
 BACKLOG = range(1_000, 1_250)
 
@@ -53,6 +54,13 @@ async def test_state_does_not_load_the_backlog(bank):
     assert await bank.balance() == 7
     (count,) = bank.loads
     assert count < 10
+
+
+async def test_state_shows_a_report_that_the_line_has_yet_to_read(bank):
+    """RUN-ENTITY-HELD-UP, RUN-ENTITY-STATE"""
+    line, key = report_address(await bank.store.checkpointer.load("account/1/5"))
+    await bank.store.arrive(line, key, {"saved": {"state": {"balance": 12}, "timers": []}})
+    assert await bank.balance() == 12
 
 
 @pytest.mark.parametrize("free", [cancel, delete])

@@ -2,8 +2,10 @@
 
 import asyncio
 from contextlib import nullcontext
+from dataclasses import replace
 from datetime import datetime, timedelta
-from unittest.mock import patch
+from functools import partial
+from unittest.mock import AsyncMock, patch
 from uuid import uuid4
 
 from durable_core import GiveUp, Retry
@@ -18,6 +20,8 @@ breaks = MUTANTS.breaks
 ENTITIES = "durable_flow.entities"
 STORED = "durable_flow._history.entities"
 ASKING = f"{ENTITIES}._asking:Asking"
+BATCHES = f"{ENTITIES}._batches:Batches"
+HELD_UP = f"{ENTITIES}._held_up:HeldUp"
 KEYS = "durable_flow._history.entity_keys"
 HANDLING = f"{ENTITIES}._handling:Handling"
 LINE = f"{ENTITIES}._line:LinePass"
@@ -25,9 +29,11 @@ MESSAGES = f"{ENTITIES}._messages:Messages"
 QUESTION = f"{ENTITIES}._questions:OpenQuestion"
 REQUEST = f"{ENTITIES}._request:Request"
 STALLS = "durable_core._engine.records.stalls"
+STARTS = f"{ENTITIES}._starts:Starts"
 STATES = f"{ENTITIES}._state:States"
 TIMERS = f"{ENTITIES}._timers:Timers"
 TIMER_INDEX = f"{ENTITIES}._timer_index"
+WORKERS_TURN = "durable_core.worker._entities:WorkersTurn"
 WORKFLOW_ASK = f"{ENTITIES}._workflow_asks:WorkflowAsk"
 
 
@@ -127,11 +133,10 @@ def _(*_):
     return nullcontext()
 
 
-@breaks("RUN-ENTITY-LINE", f"{LINE}.run", "an idle line looks every hour")
-async def _(real, line):
-    wait = await real(line)
-    until = line._records.claim.now() + timedelta(hours=1)
-    return Wait(wait.kind, wait.key, until) if isinstance(wait, Wait) else wait
+@breaks("RUN-ENTITY-LINE", f"{ENTITIES}._turns:idle_wait", "an idle line has a wakeup")
+def _(real, saved):
+    wait = real(saved)
+    return Wait(wait.kind, wait.key, wait.due or datetime.fromisoformat("2030-01-01T01:00Z"))
 
 
 @breaks("RUN-ENTITY-MESSAGE", f"{MESSAGES}.wrap", "a wrong message is stored")
@@ -173,9 +178,7 @@ def _(real, sent):
     return None, real(sent)[1]
 
 
-@breaks(
-    "RUN-ENTITY-ORDER", f"{ENTITIES}._starts:Starts.is_open", "a wakeup ends the wait for a request"
-)
+@breaks("RUN-ENTITY-ORDER", f"{STARTS}.is_open", "a wakeup ends the wait for a request")
 async def _(_real, line_pass, _line, turn):
     await line_pass._records.note(REPORT + turn["ticket"], {})
     return False
@@ -344,3 +347,109 @@ async def _(*_):
 @breaks("RUN-ENTITY-ERASE", f"{ENTITIES}._current:CurrentRequest._check_erasure", "a message may")
 def _(*_):
     return False
+
+
+@breaks("RUN-ENTITY-CAPACITY", f"{STARTS}._start_ended", "the line retries the start")
+async def _(_real, starts, start, _cause):
+    return await starts._write_start(start)
+
+
+@breaks("RUN-ENTITY-CAPACITY", f"{STARTS}._start_ended", "it runs without the state")
+async def _(_real, starts, start, _cause):
+    return await starts._write_start(replace(start, value={**start.value, "saved": None}))
+
+
+@breaks("RUN-ENTITY-MISTYPED", f"{STARTS}._was_mistyped", "a typo uses up the id")
+@breaks("RUN-ENTITY-PLACE", f"{ENTITIES}._place:pass_place_on", "a request goes to the end")
+@breaks("RUN-ENTITY-HELD-UP", f"{HELD_UP}._read_if_open", "the backlog is always loaded")
+async def _(*_):
+    return None
+
+
+@breaks("RUN-ENTITY-MISTYPED", f"{STARTS}._was_mistyped", "any skipped message frees its id")
+async def _(real, starts, request, _message):
+    return await real(starts, request, {"by_hand": True})
+
+
+@breaks("RUN-ENTITY-MISTYPED", f"{STARTS}._was_mistyped", "a handled message frees its id")
+async def _(_real, _starts, _request, message):
+    return message.get("by_hand", False)
+
+
+@breaks("RUN-ENTITY-PLACE", f"{ENTITIES}._address:Letter.post", "a message moves its key ahead")
+async def _(real, letter, store, **options):
+    entry = await real(letter, store, **options)
+    await store.scheduler.make_due(letter.line, ahead=timedelta(hours=1))
+    return entry
+
+
+@breaks("RUN-ENTITY-PLACE", "durable_core._operations.entities:report_ending", "no way back")
+async def _(real, store, request, ending, *_):
+    return await real(store, request, ending)
+
+
+@breaks("RUN-ENTITY-PLACE", f"{ENTITIES}._place:has_used_slice", "a key keeps its place forever")
+@breaks("RUN-ENTITY-BATCH", f"{ENTITIES}._batches:_may_follow_timer", "messages overtake a timer")
+@breaks("RUN-ENTITY-BATCH-FAILURE", f"{ENTITIES}._batches:count_alone", "a crash is forgotten")
+@breaks("RUN-ENTITY-BATCH-FAIR", f"{BATCHES}.has_used_slice", "only commits count")
+@breaks("RUN-ENTITY-BATCH-SEEN", f"{WORKERS_TURN}.announce", "observers hear nothing")
+@breaks("RUN-ENTITY-NO-STEPS", f"{ENTITIES}._declaration:_check_form", "any function is taken")
+def _(*_, **_options):
+    return False
+
+
+@breaks("RUN-ENTITY-HELD-UP", f"{HELD_UP}._read_if_open", "a report goes unnoticed")
+async def _(_real, _held_up, checkpointer, line, _turn, wanted):
+    return await checkpointer.excerpt(line, wanted)
+
+
+@breaks("RUN-ENTITY-BATCH", f"{BATCHES}._until_repeat", "the function runs for a repeat")
+async def _(_real, _batches, turns):
+    return turns
+
+
+@breaks("RUN-ENTITY-BATCH", f"{ENTITIES}._turns:Turns.starting_with", "each has its own commit")
+def _(real, turns, line, first, _most):
+    return real(turns, line, first, 1)
+
+
+@breaks("RUN-ENTITY-BATCH", f"{BATCHES}._commit", "a refusal drops the changes before it")
+async def _(real, batches, line, batch):
+    saved = batch.drafts[-1].report.get("saved", line.saved())
+    return await real(batches, line, replace(batch, saved=saved))
+
+
+@breaks("RUN-ENTITY-BATCH", f"{BATCHES}.run", "a deletion waits for the backlog")
+async def _(real, batches, *arguments):
+    with patch.object(batches._records, "refresh", partial(asyncio.sleep, 0)):
+        return await real(batches, *arguments)
+
+
+@breaks("RUN-ENTITY-BATCH-FAILURE", f"{ENTITIES}._inline:run_inline", "a bug fails the line")
+async def _(real, declaration, draft):
+    if not await real(declaration, draft):
+        raise KeyError
+    return True
+
+
+@breaks("RUN-ENTITY-BATCH-FAIR", f"{BATCHES}._draft", "a batch holds the event loop")
+async def _(real, *arguments):
+    with patch(f"{ENTITIES}._batches.sleep", AsyncMock()):
+        return await real(*arguments)
+
+
+@breaks("RUN-ENTITY-BATCH-SEEN", f"{ENTITIES}._inline:run_inline", "one scope of Sentry for all")
+async def _(real, *arguments):
+    with patch(f"{ENTITIES}._inline.scope_of_turn", nullcontext):
+        return await real(*arguments)
+
+
+@breaks("RUN-ENTITY-BATCH-SEEN", f"{ENTITIES}._line:Lines.run", "a wrapper is passed over")
+async def _(real, lines, store, records, worker):
+    worker.served = lines.entity
+    return await real(lines, store, records, worker)
+
+
+@breaks("RUN-ENTITY-NO-STEPS", f"{ENTITIES}._current:CurrentRequest.now", "it is the arrival")
+def _(_real, request):
+    return request.arrived_at
