@@ -52,6 +52,17 @@ async def test_a_refusal_that_nobody_awaits_is_logged_with_its_reason(caplog):
     assert "account/1/-5: is refused, and leaves the state as it was: not covered" in caplog.text
 
 
+@pytest.mark.parametrize("name", ["read", "cancel", "start", "child"])
+async def test_a_name_may_be_a_word_that_is_reserved_before_a_colon(name):
+    shop = Shop()
+
+    @shop.serve
+    async def order(run: Run, cents: int) -> int:
+        return await run.ask(name, shop.account, 1, cents)
+
+    assert await shop.run(order, 5) == Finished(5)
+
+
 async def test_a_def_workflow_asks_a_def_entity():
     shop = Shop()
 

@@ -15,7 +15,7 @@ from durable_core.history.waiters import read_end
 
 _IDLE = "durable:entity"
 _ASKED = "life:entity:asked:"  # followed by the name of a `run.ask` that has sent its message
-_ASK_BEGUN = ": begun"  # ends the name of the clock that precedes the step of a `run.ask`
+_ASK_BEGUN = " (begun)"  # ends the name of the clock that precedes the step of a `run.ask`
 
 
 def refuse_entity(function: object, tool: str) -> None:

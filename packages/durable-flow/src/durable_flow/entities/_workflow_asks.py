@@ -53,7 +53,7 @@ class WorkflowAsk:
             raise asked_in_request(run.workflow, name, run.workflow)
         self._refuse_in_step()
         # The undo of a saga may send under the idempotency key of the call itself.
-        self._letter = address.letter(key, message, run.idempotency_key(f"{name}: asks"))
+        self._letter = address.letter(key, message, run.idempotency_key(f"{name} (asks)"))
         self._messages = address.messages
         self._check_size()
 
@@ -75,7 +75,7 @@ class WorkflowAsk:
     async def reply(self) -> object:
         """Returns the stored form of the reply. Raises: `Refused`, `NoReply`."""
         try:
-            await self._run.now(f"{self._name}: begins")
+            await self._run.now(f"{self._name} (begins)")
         except DuplicateStep:
             raise DuplicateStep(self._run.workflow, self._name) from None
         answering = asyncio.create_task(self._record_answer())
@@ -97,7 +97,7 @@ class WorkflowAsk:
 
     async def _record_answer(self) -> None:
         run, name = self._run, self._name
-        since = await run.now(f"{name}: begun")
+        since = await run.now(f"{name} (begun)")
         self._spare_from_sagas()
         question = OpenQuestion(SagaPass(run), name, self._letter, self._messages, since)
         policies_of(run)[name] = question
