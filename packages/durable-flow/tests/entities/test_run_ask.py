@@ -9,8 +9,9 @@ import pytest
 from asking_bench import LONGEST_LOOK, Shop
 from entity_bench import DAY, HOUR, MINUTE, ONE_ATTEMPT
 
+import durable_core
 from durable_core import Again, Finished, GiveUp, Run, Worker, cancel, delete, revive
-from durable_flow import BlockingRun, Refused, current_store, entity
+from durable_flow import BlockingRun, JsonCodec, Refused, current_store, entity
 
 
 async def test_a_worker_with_one_slot_serves_many_askers():
@@ -50,6 +51,32 @@ async def test_a_refusal_that_nobody_awaits_is_logged_with_its_reason(caplog):
     shop = Shop()
     await shop.handle(-5)
     assert "account/1/-5: is refused, and leaves the state as it was: not covered" in caplog.text
+
+
+class Backwards:
+    """Hides values, as a codec that encrypts does."""
+
+    def encode(self, value):
+        return JsonCodec().encode(value)[::-1]
+
+    def decode(self, encoded):
+        return JsonCodec().decode(encoded[::-1])
+
+
+@pytest.mark.parametrize("is_encrypted", [False, True])
+async def test_a_log_without_messages_leaves_out_the_reason(is_encrypted, caplog, tmp_path):
+    """RUN-ENTITY-REFUSE"""
+
+    @entity
+    async def card(run: Run, number: str) -> None:
+        raise GiveUp(f"{number} is blocked")
+
+    codec = Backwards() if is_encrypted else JsonCodec()
+    async with durable_core.open(f"sqlite:///{tmp_path}/store.db", codec=codec) as store:
+        await card.send(store, 1, "secret", once=1)
+        await Worker(store, log_messages=is_encrypted).settle([card])
+    assert "leaves the state as it was: see `durable show card/1/1`" in caplog.text
+    assert "secret" not in caplog.text
 
 
 @pytest.mark.parametrize("name", ["read", "cancel", "start", "child"])
