@@ -129,6 +129,14 @@ async def test_skipping_a_failed_request_ends_a_cancelled_transfer():
     await bank.check_money()
 
 
+async def test_the_log_of_a_cancellation_does_not_advise_to_give_up_the_call(caplog):
+    shop = Shop(queue="accounts")
+    await shop.run(shop.pay, 5)
+    await cancel(shop.store, "pay/1")
+    await shop.work()
+    assert caplog.messages == ["pay/1: its cancellation waits for the reply to 'pay'"]
+
+
 async def test_an_operator_can_give_up_the_call():
     shop = Shop(queue="accounts")
     await shop.run(shop.pay, 5)
