@@ -87,3 +87,8 @@ def test_a_blocking_client_lists_keys(tmp_path):
         assert client.keys(basket, after=1, limit=1) == ["2"]
         with pytest.raises(Misconfigured, match="takes an @entity"):
             client.keys("basket")
+
+
+async def test_the_advice_for_a_missing_store_has_no_key():
+    with pytest.raises(Misconfigured, match=r"write account\.keys\(store\)"):
+        await Bank().account.keys("7")
