@@ -179,6 +179,15 @@ async def test_a_repeat_does_not_run(is_in_batch, caplog):
     assert caplog.messages == ["tally/1/1: ignores a different message with the same once="]
 
 
+async def test_a_repeat_does_not_run_in_a_later_batch_of_the_same_pass():
+    """RUN-ENTITY-BATCH, RUN-ENTITY-ONCE"""
+    bench = Tally()
+    await bench.send(1, 2, 1000)
+    await bench.tally.send(bench.store, 1, 99, once=2)
+    await bench.work()
+    assert bench.ran == [1, 2, 1000]
+
+
 async def test_a_timer_that_a_batch_sets_divides_it():
     """RUN-ENTITY-BATCH, RUN-ENTITY-DEADLINE"""
     bench = Tally(timers=lambda numbers: [(START + HOUR, 99)] if numbers else [])

@@ -24,7 +24,6 @@ from asyncio.tasks import sleep
 from dataclasses import dataclass
 from datetime import datetime
 from functools import partial
-from itertools import takewhile
 from typing import TYPE_CHECKING, cast
 
 from durable_core import keys
@@ -81,6 +80,7 @@ class Batches:
         self._turns = turns
         self._size = _MOST
         self._failed = ""  # the request that has raised
+        self._unused: set[str] = set()  # ids that were looked up, and have not had their turn
         self._until = records.claim.monotonic() + SLICE.total_seconds()
 
     @property
@@ -93,6 +93,7 @@ class Batches:
         if first["request"] == self._failed:
             return False
         planned = await self._until_repeat(self._turns.starting_with(line, first, self._size))
+        self._unused.discard(first["request"])  # which may be started as a workflow
         if (batch := await self._draft(planned, saved)) is None:
             return False
         count = len(batch.drafts)
@@ -102,6 +103,7 @@ class Batches:
         self._size = min(2 * (count if count < len(planned) else self._size), _MOST)
         self.has_filed = True
         for draft in batch.drafts:
+            self._unused.discard(draft.workflow)
             self._worker.announce(draft.workflow)
         if self.wait is None and self._records.entries(batch.turn.get("entry", line.handled)):
             await self._records.refresh()  # a deletion must not wait for the backlog
@@ -110,14 +112,15 @@ class Batches:
     async def _until_repeat(self, turns: list[Turn]) -> list[Turn]:
         """Returns the turns before the first one whose request exists, or is an earlier turn's."""
         requests = [turn["request"] for turn in turns]
-        taken = await self._records.claim.insist(None, partial(self._started, requests))
-
-        def is_new(turn: Turn) -> bool:
-            was_taken = turn["request"] in taken
-            taken.add(turn["request"])
-            return not was_taken
-
-        return list(takewhile(is_new, turns))
+        if unknown := [request for request in requests if request not in self._unused]:
+            taken = await self._records.claim.insist(None, partial(self._started, unknown))
+            self._unused.update(request for request in unknown if request not in taken)
+        new: dict[str, Turn] = {}
+        for request, turn in zip(requests, turns, strict=True):
+            if request in new or request not in self._unused:
+                break
+            new[request] = turn
+        return list(new.values())
 
     async def _started(self, requests: list[str]) -> set[str]:
         checkpointer = self._records.checkpointer
