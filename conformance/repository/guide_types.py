@@ -53,9 +53,7 @@ class Error:
 
 def all_pages() -> list[Path]:
     """Returns the pages whose code is checked."""
-    pages = sorted(page for pattern in _PATTERNS for page in ROOT.glob(pattern))
-    pages.remove(ROOT / "docs/how-to/entities.md")
-    return pages
+    return sorted(page for pattern in _PATTERNS for page in ROOT.glob(pattern))
 
 
 def check(pages: Iterable[Path], cache: Path) -> list[Error]:

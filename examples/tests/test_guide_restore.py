@@ -230,7 +230,7 @@ async def test_an_account_pays_a_withdrawal_once(shop, is_rejected):
             for customer, cents, once in messages:
                 await account.send(store, customer, cents, once=once)
                 await work()
-            return await page["balance"](store, 7)
+            return (await account.state(store, 7)).balance
 
     page["transfer"] = transfer
     await book((7, 500, "deposit"), ("7/new", 500, "deposit"))

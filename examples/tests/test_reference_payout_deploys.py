@@ -6,16 +6,16 @@ import pytest
 
 from durable_conformance.testing import skip_time
 from durable_core import Worker, cancel, workflows
-from durable_flow import current_job
 from examples.tests.pages import GUIDE, blocks_of
 
+IMPORTS = "from durable_flow import CurrentRequest, current_job, entity\n"
 PARAMETER = ", payout: str) -> None:"
 ARGUMENT = "request.key, -cents, payout)"
 
 
 def account_after(deploys):
-    """Returns what the guide's first block defines, as it was in 0.13 or after some deploys."""
-    source = blocks_of(GUIDE / "entities.md")[0]
+    """Returns what the guide's account defines, with the key of 0.13 or after some deploys."""
+    (source,) = [block for block in blocks_of(GUIDE / "entities.md") if "def pay_out(" in block]
     assert (source.count(PARAMETER), source.count(ARGUMENT)) == (2, 1)
     if deploys == 0:
         head = ") -> None:\n    payout = current_job().id"
@@ -24,8 +24,8 @@ def account_after(deploys):
     source = source.replace(PARAMETER, head)
     if deploys < 2:
         source = source.replace(ARGUMENT, "request.key, -cents)")
-    defined = {"__name__": "entities", "current_job": current_job}
-    exec(compile(source, "entities.md", "exec", dont_inherit=True), defined)
+    defined = {"__name__": "entities"}
+    exec(compile(IMPORTS + source, "entities.md", "exec", dont_inherit=True), defined)
     return defined
 
 
@@ -71,5 +71,5 @@ async def test_a_payout_is_paid_or_refunded_once_whichever_worker_goes_on(
     if is_cancelled:
         await cancel(durable, job.workflow)
     await skip_time(durable, bank.serve(after), until=timedelta(hours=1))
-    books = await after["balance"](durable, 7), list(bank.paid.values())
+    books = (await after["account"].state(durable, 7)).balance, list(bank.paid.values())
     assert books == ((500, []) if rejects else (300, [200]))

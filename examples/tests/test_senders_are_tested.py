@@ -29,7 +29,10 @@ TESTED = {
         "synchronous.md": "register",
     },
     "test_guide_handing_over.py": {"steps.md": "hand_over"},
-    "test_guide_entities.py": {"entities.md": "pay_out take_back on_deposit withdraw send_offer"},
+    "test_guide_entities.py": {
+        "entities.md": "pay_out take_back withdraw pay_invoice send_offer gift give_back",
+        "versioning.md": "migrate",
+    },
     "test_guide_applications.py": {
         "agents.md": "approve",
         "fastapi.md": "place confirm",
