@@ -1,6 +1,7 @@
 """The line of an entity with `steps=False` runs its requests itself, many to a commit."""
 
 import asyncio
+import json
 import logging
 from contextvars import ContextVar
 from datetime import timedelta
@@ -129,6 +130,27 @@ async def test_a_request_leaves_what_it_would_leave_as_a_workflow():
     assert wrapped == ids
     assert await bench.inline() == {"1", "-1", "1000", "2"}
     assert bench.mailed == 2 * [(1000, {"tenant": "acme"})]
+
+
+class Boxed:
+    """A codec whose output the default one would read as another value."""
+
+    def encode(self, value):
+        return json.dumps({"box": value})
+
+    def decode(self, encoded):
+        return json.loads(encoded)["box"]
+
+
+async def test_a_request_and_its_idle_line_have_the_note_of_a_custom_codec():
+    """RUN-ENTITY-BATCH"""
+    bench = Tally()
+    bench.store = MemoryDurable(clock=bench.clock, codec=Boxed())
+    await bench.send(1)
+    await bench.work()
+    assert await bench.inline() == {"1"}
+    for one in "tally/1", "tally/1/1":
+        assert "life:codec" in await bench.store.checkpointer.load(one)
 
 
 async def test_a_refusal_inside_a_batch_leaves_the_state_to_the_next_request(commits):

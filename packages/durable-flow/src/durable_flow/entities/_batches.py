@@ -20,6 +20,7 @@ reads what that leaves. A request that does not fit this path runs as a workflow
 
 from __future__ import annotations
 
+import math
 from asyncio.tasks import sleep
 from dataclasses import dataclass
 from datetime import datetime
@@ -81,7 +82,7 @@ class Batches:
         self._size = _MOST
         self._failed = ""  # the request that has raised
         self._unused: set[str] = set()  # ids that were looked up, and have not had their turn
-        self._until = records.claim.monotonic() + SLICE.total_seconds()
+        self._until = math.inf  # when the slice ends, which begins after the reads of a backlog
 
     @property
     def has_used_slice(self) -> bool:
@@ -92,6 +93,7 @@ class Batches:
         """Commits a batch. Returns false if `first` has to run as a workflow instead."""
         if first["request"] == self._failed:
             return False
+        self._until = min(self._until, self._records.claim.monotonic() + SLICE.total_seconds())
         planned = await self._until_repeat(self._turns.starting_with(line, first, self._size))
         self._unused.discard(first["request"])  # which may be started as a workflow
         if (batch := await self._draft(planned, saved)) is None:
