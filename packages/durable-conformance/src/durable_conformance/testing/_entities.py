@@ -23,7 +23,7 @@ def refuse_entity(function: object, tool: str) -> None:
     if hasattr(function, "workflow_name") and hasattr(type(function), "state"):
         raise Misconfigured(
             f"{tool}() follows one workflow, and {function!r} runs one for each message: use "
-            "simulate()"
+            "simulate(..., fail_on_io=True)"
         )
 
 

@@ -17,7 +17,7 @@ from weakref import WeakKeyDictionary
 
 from durable_conformance._frozen import contextmanager
 from durable_conformance.testing._io import kinds
-from durable_conformance.testing._io.origins import Origin, Watch, module_of
+from durable_conformance.testing._io.origins import Found, Origin, Watch, module_of
 from durable_conformance.testing._patches import shared
 
 Function: TypeAlias = Callable[..., object]
@@ -67,6 +67,20 @@ def enter_workflow() -> None:
         _of_task.set(Origin(origin.watch, ()))
 
 
+def enter_worker(watch: Watch) -> None:
+    """Tells a watch with `find_workflow` that this task runs a worker."""
+    _of_task.set(Origin(watch, ()))
+
+
+def note_store_call() -> None:
+    """Tells the watch, if there is one, of a call of a store that stands in for a real one."""
+    if _current_origin():
+        frame = inspect.currentframe()
+        while frame is not None and module_of(frame).startswith("durable_conformance."):
+            frame = frame.f_back  # the memory store is exempt
+        _note(frame, kinds.Kind.DATABASE, None)
+
+
 def enter_call(key: str) -> None:
     """Tells the watch, if there is one, that the workflow makes a call."""
     if (origin := _of_task.get()) and key not in origin.watch.skipped:
@@ -80,7 +94,12 @@ def _begin(watch: Watch) -> None:
 
 
 def _current_origin() -> Origin | None:
-    return _of_thread.get(threading.current_thread()) or _of_task.get()
+    return _of_thread.get(threading.current_thread()) or _origin_of_task()
+
+
+def _origin_of_task() -> Origin | None:
+    origin = _of_task.get()
+    return None if origin is None else origin.of_caller()
 
 
 @contextmanager
@@ -206,7 +225,7 @@ def _on_function(frame: FrameType) -> None:
 
 def _on_new_task(frame: FrameType) -> None:
     """Changes the context for as long as it takes the new task to copy it."""
-    if origin := _of_task.get():
+    if origin := _origin_of_task():
         _creating_task[frame] = _of_task.set(origin.through(frame.f_back))
 
 
@@ -220,4 +239,4 @@ def _on_new_thread(thread: threading.Thread, caller: FrameType | None) -> None:
 def _note(frame: FrameType | None, kind: kinds.Kind, owner: object) -> None:
     origin = _current_origin()
     if origin and not origin.watch.ignores(owner) and (lines := origin.through(frame).lines):
-        origin.watch.found.setdefault(lines, kind)
+        origin.watch.found.setdefault(lines, Found(kind, origin.workflow))

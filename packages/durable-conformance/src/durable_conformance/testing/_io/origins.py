@@ -2,7 +2,7 @@
 
 import asyncio
 import re
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import dataclass, field
 from types import FrameType
 from typing import NamedTuple, TypeAlias
@@ -14,6 +14,7 @@ from durable_conformance.testing._io.kinds import Kind
 _RUNNERS = (
     "durable_core._engine.lane.lane",
     "durable_core._engine.lane.timers",
+    "durable_flow.entities._inline",
     "durable_conformance.testing._interceptor",
     "durable_conformance.testing._io.hook",
 )
@@ -38,23 +39,33 @@ class Line(NamedTuple):
 Lines: TypeAlias = tuple[Line, ...]  # the workflow's own line comes first
 
 
+class Found(NamedTuple):
+    """The first I/O of some lines. A crash test has only one workflow, and leaves out its id."""
+
+    kind: Kind
+    workflow: str
+
+
 @dataclass
 class Watch:
     """What one run has done.
 
     Attributes:
-        package: That of the workflow. It is the application's, even if it is installed.
+        packages: Those of the workflows. They are the application's, even if they are installed.
         ignore: The clients that may do I/O.
         skipped: The workflow's first calls, which another run has watched.
+        find_workflow: Returns the id of the workflow whose function calls it, or `None` in a step.
+            It is for a run in which steps or several workflows run.
         begin: Hooks the event loop's thread, if that is still to do.
         is_complete: Whether the hook has stayed in place.
     """
 
-    package: str
+    packages: Collection[str]
     ignore: Sequence[object]
     skipped: Sequence[str] = ()
+    find_workflow: Callable[[], str | None] | None = None
     begin: Callable[[], None] | None = None
-    found: dict[Lines, Kind] = field(default_factory=dict[Lines, Kind])
+    found: dict[Lines, Found] = field(default_factory=dict[Lines, Found])
     is_complete: bool = True
 
     def ignores(self, client: object) -> bool:
@@ -65,7 +76,7 @@ class Watch:
         """Returns whether a frame runs the application's code."""
         module = module_of(frame)
         package = module.partition(".")[0]
-        return package not in _OUR_PACKAGES and (package == self.package or is_application(module))
+        return package not in _OUR_PACKAGES and (package in self.packages or is_application(module))
 
     def exempts(self, frame: FrameType) -> bool:
         """Returns whether all that a frame calls is allowed."""
@@ -85,6 +96,14 @@ class Origin:
 
     watch: Watch
     lines: Lines | None
+    workflow: str = ""
+
+    def of_caller(self) -> "Origin | None":
+        """Returns it with the id of the calling workflow, or `None` if the caller is no such."""
+        if self.watch.find_workflow is None:
+            return self
+        workflow = self.watch.find_workflow()
+        return None if workflow is None else Origin(self.watch, self.lines, workflow)
 
     def through(self, innermost: FrameType | None) -> "Origin":
         """Returns the origin of what a frame of this task or thread calls."""
@@ -96,7 +115,7 @@ class Origin:
                 return Origin(self.watch, None)
             if self.watch.is_own(frame):
                 lines.append(Line(frame.f_code.co_filename, frame.f_lineno))
-        return Origin(self.watch, (*self.lines, *reversed(lines)))
+        return Origin(self.watch, (*self.lines, *reversed(lines)), self.workflow)
 
 
 def module_of(frame: FrameType) -> str:

@@ -30,7 +30,7 @@ class IoSearch:
         self._suspected: dict[Lines, Kind] = {}
         self._repeated: dict[Lines, Kind] = {}
         if hook.is_taken():
-            raise self._cannot_watch()
+            raise cannot_watch(repr(self._workflow))
 
     def wants(self, path: Hashable) -> bool:
         """Returns whether to watch the next run. `path` is all that tells its path from others."""
@@ -43,15 +43,16 @@ class IoSearch:
         Raises: `Misconfigured` if a profiler is in the way.
         """
         if hook.is_taken():
-            raise self._cannot_watch()
+            raise cannot_watch(repr(self._workflow))
         # To confirm I/O takes the whole run: the line that has started its task may excuse it.
-        watch = Watch(self._package, self._ignore, () if self._suspected else skipped)
+        watch = Watch([self._package], self._ignore, () if self._suspected else skipped)
         with hook.watching(watch):
             yield
         if not watch.is_complete:
-            raise self._cannot_watch()
+            raise cannot_watch(repr(self._workflow))
         self._covered.add(path)
-        found = watch.found.copy()  # a thread may still add to it
+        noted = watch.found.copy()  # a thread may still add to it
+        found = {lines: one.kind for lines, one in noted.items()}
         if self._suspected:
             self._repeated |= {lines: found[lines] for lines in self._suspected if lines in found}
             self._suspected = {}
@@ -60,21 +61,24 @@ class IoSearch:
 
     def faults(self) -> list[str]:
         """Returns a message for each place."""
-        return [
-            f"it {kind.value} outside a step, so every replay repeats it: {_shown(lines)}. Move "
-            "that into a step, or mark the line with `# durable: ignore[DUR102]`"
-            for lines, kind in self._repeated.items()
-        ]
+        return [describe_io("it", kind, lines) for lines, kind in self._repeated.items()]
 
     def _is_news(self, lines: Lines) -> bool:
         return lines not in self._repeated and not any(map(is_excused, lines))
 
-    def _cannot_watch(self) -> Misconfigured:
-        return Misconfigured(
-            f"fail_on_io cannot watch {self._workflow!r}, because a profiler or another tool uses "
-            "`sys.setprofile`: run the test without that tool, or pass fail_on_io=False"
-        )
+
+def describe_io(subject: str, kind: Kind, lines: Lines) -> str:
+    """Returns the message for one place."""
+    shown = " > ".join(f"{line.path}:{line.number}" for line in dict.fromkeys(lines))
+    return (
+        f"{subject} {kind.value} outside a step, so every replay repeats it: {shown}. Move that "
+        "into a step, or mark the line with `# durable: ignore[DUR102]`"
+    )
 
 
-def _shown(lines: Lines) -> str:
-    return " > ".join(f"{line.path}:{line.number}" for line in dict.fromkeys(lines))
+def cannot_watch(subject: str) -> Misconfigured:
+    """Returns the error for a hook that is taken or lost."""
+    return Misconfigured(
+        f"fail_on_io cannot watch {subject}, because a profiler or another tool uses "
+        "`sys.setprofile`: run the test without that tool, or pass fail_on_io=False"
+    )
