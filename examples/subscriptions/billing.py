@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import Literal, TypeAlias
 
-from durable_flow import BlockingClient, Retry, Run, current_job, current_request, entity
+from durable_flow import BlockingClient, CurrentRequest, Retry, current_job, entity
 from examples.subscriptions.provider import Provider
 
 URL = os.environ.get("DURABLE_URL", "sqlite:///subscriptions.db")
@@ -59,17 +59,14 @@ def charge(customer: str, invoice: int) -> None:
 @client.job(name="mail", retry=Retry.forever())
 def mail(customer: str, text: str) -> None:
     """Sends a mail."""
-    job = current_job()
-    assert job is not None  # only a worker calls this
-    provider.mail(customer, text, key=job.id)
+    provider.mail(customer, text, key=current_job().id)
 
 
-@entity(timers=Subscription.timers)
-async def subscription(run: Run, message: Message, state: Subscription) -> Status:
+@entity(steps=False, timers=Subscription.timers)
+def subscription(request: CurrentRequest, message: Message, state: Subscription) -> Status:
     """Handles one click, webhook or timer of a customer, and returns the status after it."""
-    request = current_request(run)
     customer = request.key
-    now = await run.now("handled")  # unlike `arrived_at`, an outage does not shorten what follows
+    now = request.now  # unlike `arrived_at`, an outage does not shorten what follows
 
     def bill() -> None:
         state.invoices += 1
