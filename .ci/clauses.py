@@ -19,6 +19,13 @@ FOR_AUTHORS = re.compile(r"\AFor authors of stores: (\w)")
 REST_FOR_AUTHORS = "The rest is for authors of stores.\n"
 ENTRY = re.compile(r"^::: (\S+)", re.MULTILINE)
 
+# Defaults and types with private names, which a reader could not look up.
+SHOWN_AS = {
+    "_FOREVER": "Retry.forever()",
+    "TimersOf | None": "Callable | None",
+    "EntityDecorator | _WithoutSteps | AnyEntity": "Entity",
+}
+
 REFERENCE = Path(__file__).parents[1] / "docs/reference"
 ENTRIES = {page.stem: ENTRY.findall(page.read_text("utf-8")) for page in REFERENCE.glob("*.md")}
 GUARANTEES = set(ENTRIES.pop("guarantees"))
@@ -97,6 +104,14 @@ def result_of_overloads(function: griffe.Function) -> str:
     return " | ".join(results)
 
 
+def spell_out_private_names(function: griffe.Function) -> None:
+    """Replace those parts of a signature that `SHOWN_AS` has."""
+    function.returns = SHOWN_AS.get(str(function.returns), function.returns)
+    for parameter in function.parameters:
+        parameter.annotation = SHOWN_AS.get(str(parameter.annotation), parameter.annotation)
+        parameter.default = SHOWN_AS.get(str(parameter.default), parameter.default)
+
+
 class Clauses(griffe.Extension):  # type: ignore[misc, unused-ignore]
     """Reads every docstring when its module has been read."""
 
@@ -106,6 +121,8 @@ class Clauses(griffe.Extension):  # type: ignore[misc, unused-ignore]
             return
         if isinstance(obj, griffe.Function) and obj.overloads and "object" in str(obj.returns):
             obj.returns = result_of_overloads(obj)
+        if isinstance(obj, griffe.Function):
+            spell_out_private_names(obj)
         text = obj.docstring.value
         is_guarantee = obj.path in GUARANTEES
         is_exported = not obj.is_module and f"durable_core.{obj.name}" in API

@@ -45,6 +45,7 @@ _LAYOUT_OPTIONS = {
 }
 _NO_DUNDERS = 'filters: ["!^_"]'  # hides no public name
 _ONLY_CLAUSES = '--8<-- ".ci/clauses.yml"'  # includes options that hide the heading
+_DECORATOR = re.compile(r'heading: "@(\w+)"')
 # An entry of `Args:` or `Attributes:`
 _DESCRIBED = re.compile(r"^    (\w+): ", re.MULTILINE)
 
@@ -218,6 +219,16 @@ def _documented(source: Source, pages: Path) -> Iterator[Definition]:
             for end in range(len(parts)):
                 yield Definition(".".join(parts[: end + 1]), "")  # the modules on its path
             yield from _rendered(root, options)
+            if decorator := _DECORATOR.search(block):
+                yield from _decorator_and_its_class(source, path, decorator[1])
+
+
+def _decorator_and_its_class(source: Source, call: str, name: str) -> Iterator[Definition]:
+    """Yields what a `__call__` describes if its heading is `@name`."""
+    module, kind, _ = call.rsplit(".", 2)
+    for path in f"{module}.{name}", f"{module}.{kind}":
+        if (found := source.find(path)) is not None:
+            yield _definition(found)
 
 
 def _rendered(member: Member, options: dict[str, str]) -> Iterator[Definition]:
