@@ -409,6 +409,24 @@ async def test_a_busy_key_gives_the_only_slot_to_a_job(step, seconds, most):
     assert await bench.numbers() == numbers
 
 
+async def test_a_key_with_many_overdue_timers_gives_the_only_slot_to_a_job():
+    """RUN-ENTITY-BATCH-FAIR: their times are earlier than the job's."""
+    bench, waited = Tally(timers=lambda _: [(START + HOUR, one) for one in range(2, 50)]), []
+
+    @workflow
+    async def job(run: Run) -> None:
+        waited.append(len(bench.ran))
+
+    await bench.send(1)
+    await bench.work()
+    bench.clock.advance(2 * HOUR)
+    await job.start(bench.store, 1)
+    bench.clock.advance(MOMENT)
+    await Worker(bench.store, limit=1).settle([*bench.functions, job])
+    assert waited == [1 + 16]
+    assert await bench.numbers() == [*range(1, 50)]
+
+
 async def test_slow_requests_make_small_batches(commits):
     """RUN-ENTITY-BATCH-FAIR: so a large state does not make a huge commit."""
     bench = Tally()

@@ -160,7 +160,9 @@ class Batches:
         finished = {draft.workflow: draft.history() for draft in batch.drafts}
         report = batch.drafts[-1].report
         handled = turn.get("entry", line.handled)
-        has_more = "then" in report or bool(self._records.entries(handled))
+        # A wait for a timer that is due would put the key ahead of the whole queue again.
+        has_due_timer = _is_timer_due(saved, self._records.claim.now())
+        has_more = "then" in report or has_due_timer or bool(self._records.entries(handled))
         try:
             with sizes.copying():
                 if saved is None or has_more:
@@ -195,5 +197,9 @@ def count_alone(records: Records, worker: WorkersTurn) -> int:
 
 def _may_follow_timer(turn: Turn, saved: Saved | None) -> bool:
     """If so, `Turns.next` decides which is first. [RUN-ENTITY-DEADLINE]"""
+    return _is_timer_due(saved, datetime.fromisoformat(turn["at"]))
+
+
+def _is_timer_due(saved: Saved | None, moment: datetime) -> bool:
     timers = pending_timers(saved)
-    return bool(timers) and due_at(timers[0]) <= datetime.fromisoformat(turn["at"])
+    return bool(timers) and due_at(timers[0]) <= moment
