@@ -74,6 +74,16 @@ async def test_eight_messages_wait_for_one_round_of_the_queue():
 
 
 @in_virtual_time
+async def test_a_long_backlog_has_a_whole_iteration_in_one_round():
+    """RUN-ENTITY-PLACE: its line would rather restart, to let the worker keep the messages."""
+    queue = Queue()
+    async with queue.working(chores=20):
+        await queue.send(keys=1, messages=50, duration=0.01)
+        await asyncio.sleep(13)
+    assert len(queue.handled) == 16
+
+
+@in_virtual_time
 async def test_a_key_does_not_overtake_what_was_due_before_it():
     """RUN-ENTITY-PLACE"""
     queue = Queue()

@@ -4,7 +4,7 @@ The request's report brings the place back: see `commit` in core's `worker/_enti
 """
 
 from contextlib import suppress
-from datetime import datetime
+from datetime import datetime, timedelta
 from functools import partial
 from typing import Never, cast
 
@@ -21,14 +21,18 @@ async def pass_place_on(store: Durable[Never], records: Records, request: str) -
 
     `Start.ahead` would save this write, but would also favour each retry of the request.
     """
-    now = records.claim.now()
-    ahead = lead_since(records.hooks.due, now)
-    if not ahead or has_used_slice(records):
+    if not (ahead := lead_of(records)):
         return
     # The input is there already, so this only wakes. `make_due` would also wake a deleted request.
     wake = partial(store.arrive, request, keys.INPUT, None, asked=True, ahead=ahead)
     with suppress(NotAsked):
         await records.claim.insist(None, wake)
+
+
+def lead_of(records: Records) -> timedelta:
+    """Returns how far a line is ahead of the queue's end, or zero if it gives that up."""
+    ahead = lead_since(records.hooks.due, records.claim.now())
+    return timedelta(0) if not ahead or has_used_slice(records) else ahead
 
 
 def has_used_slice(records: Records) -> bool:
