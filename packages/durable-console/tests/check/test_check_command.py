@@ -55,6 +55,7 @@ def test_without_a_finding_it_names_the_crash_test(tmp_path):
     write_shop(tmp_path, "await run.step('ship', ship)")
     note, _summary = check().output.splitlines()
     assert "crash_everywhere(..., fail_on_io=True)" in note
+    assert "for an entity `simulate(..., fail_on_io=True)`" in note
 
 
 @pytest.mark.skipif(sys.platform == "win32", reason="a link needs a privilege there")

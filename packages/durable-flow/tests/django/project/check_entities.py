@@ -170,7 +170,21 @@ def test_simulate_runs_a_view_that_asks(db):
         await sim.run(until=HOUR)
         assert await sync_to_async(rows)() == ["archived row", "row"] or sim.cancelled
 
-    simulate(scenario, [diary, archive])
+    simulate(scenario, [diary, archive], fail_on_io=True)
+
+
+@on_real_store
+def test_simulate_names_a_query_outside_a_step():
+    @entity
+    def careless(run, text: str) -> None:
+        Entry.objects.count()
+
+    async def scenario(sim):
+        await careless.send(sim.store, 1, "row", once="a")
+        await sim.run(until=HOUR)
+
+    with pytest.raises(AssertionError, match=r"careless/1/a queries a database outside a step"):
+        simulate(scenario, [careless], fail_on_io=True)
 
 
 def test_crash_everywhere_refuses_an_entity(db):
