@@ -201,8 +201,8 @@ async def test_a_name_links_to_its_page_wherever_it_stands(desk):
 async def test_a_name_costs_one_read_however_many_workflows_it_has(desk):
     ids = [f"{name}/{key}" for name in ("a", "a.b", "c") for key in range(25)]
     await durable_core.start_many(desk.store, dict.fromkeys([*ids, "b"]))
-    assert await known_names(desk.store, 4) == (["a.b", "a", "c"], True)
-    assert await known_names(desk.store, 1) == (["a.b"], False)
+    assert await known_names(desk.store, 4) == (["a.b", "a", "c"], True, [])
+    assert await known_names(desk.store, 1) == (["a.b"], False, [])
 
 
 @pytest.mark.slow

@@ -164,7 +164,7 @@ def test_an_open_page_shows_that_a_worker_died_and_another_one_went_on(
             browser.wait_for(".lead", "on second")
             flag.unlink()
             browser.wait_for(".lead", "finished")
-        browser.wait_for(".lead", "1 pass was interrupted")
+        browser.wait_for(".lead", "interrupted at least once")
         assert "second" in browser.text(".ruler")
         assert browser.text("details[open] .value") == "all", "what a person has opened stays open"
         assert browser.complaints() == []

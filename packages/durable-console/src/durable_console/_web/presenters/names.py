@@ -30,6 +30,5 @@ class NamesTable:
 
 
 def other_names(names: NameTable, known: KnownNames) -> list[str]:
-    """Returns the names that have no row."""
-    counted = {row.seen.name for row in names.rows}
-    return [name for name in known.names if name not in counted]
+    """Returns the names that have no row, and are not listed as entities."""
+    return known.others({row.seen.name for row in names.rows})

@@ -9,7 +9,7 @@ from markupsafe import Markup, escape
 from durable_console._service.reading import queries
 from durable_console._service.run_view import EntityView, RunView
 from durable_console._service.status import activity, attempts
-from durable_console._service.text.formatting import as_text, count
+from durable_console._service.text.formatting import as_text
 from durable_console._web.pages import breakable, facts, page_of_name
 from durable_console._web.presenters.advice import AdviceBox
 from durable_console._web.presenters.family import Family
@@ -108,8 +108,8 @@ class WorkflowPage:
         elif self.timeline.crashes:
             yield f"earlier, its worker crashed or stalled {self.timeline.crashes} times in a row"
         if interrupted := sum(seen.was_cut for seen in self.timeline.passes):
-            causes = span("dim", Markup("(by an error, a worker's crash or shutdown, or a limit)"))
-            yield f"{count(interrupted, 'pass was', 'passes were')} interrupted " + causes
+            causes = span("dim", f"({activity.INTERRUPTED_BY})")
+            yield f"{activity.interruption_note(interrupted)} " + causes
         if since := self.timeline.snoozing_since:
             yield "first snoozed " + ago(since, self.view.now)
         if self.timeline.parent:

@@ -1,0 +1,45 @@
+"""Entities and their requests are described in the words of the manual."""
+
+import pytest
+from bank import HOUR
+from desk import text_of
+
+from durable_core import Retry, Run, Worker
+from durable_flow import entity
+
+
+async def test_an_entity_whose_keys_are_idle_is_listed_as_an_entity(desk, bank):
+    @entity(name="counter")
+    async def counter(run: Run, step: int, seen: list[int]) -> None:
+        seen.append(step)
+
+    bank.functions["counter"] = counter
+    await counter.send(desk.store, "acme", 1, once="first")
+    await bank.functions["receipt"].start(desk.store, 1, 100)
+    await bank.deposit("first", 1)  # whose key sleeps until its timer, and so has a row too
+    await bank.work()
+    said = (await desk.cli("names")).splitlines()
+    assert said[-2:] == ["entities: account, counter", "other names: receipt"]
+    overview = text_of(await desk.page("overview"))
+    names = text_of(await desk.page("names"))
+    assert "Entities: account, counter Other names: receipt" in overview
+    assert "Entitiesaccount, counter Other namesreceipt" in names
+
+
+async def test_a_key_without_a_state_has_nothing_saved(desk, bank):
+    await bank.deposit("bad", 20, "before")
+    await bank.work()
+    assert "state   nothing is saved yet" in await desk.cli("show", "account/7")
+    assert "Nothing is saved yet." in await desk.page("workflow?id=account/7")
+
+
+@pytest.mark.parametrize(("attempts", "times"), [(2, "once"), (4, "3 times")])
+async def test_interruptions_are_counted_as_a_lower_bound(desk, bank, attempts, times):
+    await bank.deposit("bad", 20, "before")
+    for _ in range(attempts):
+        await Worker(desk.store, retry=Retry(HOUR, HOUR), budget=HOUR).settle(bank.functions)
+        desk.clock.advance(2 * HOUR)
+    page = text_of(await desk.page("workflow?id=account/7/bad"))
+    assert f"Executions{attempts}" in page
+    for said in page, await desk.cli("show", "account/7/bad"):
+        assert f"earlier, it was interrupted at least {times}" in said
