@@ -6,12 +6,19 @@ from datetime import timedelta
 import pytest
 from polling import until
 from wallets import Expire, Forward, Pay, wallet
+from without_steps import declare_without_steps
 
 from conformance.settings.citus.shop import working
 from durable_core import Worker, joined
 from durable_flow import Refused
 
 pytestmark = pytest.mark.nightly
+
+
+@pytest.fixture(autouse=True, params=["as written", "without steps"])
+def _form(request, monkeypatch):
+    if request.param == "without steps":
+        declare_without_steps(monkeypatch)
 
 
 async def test_keys_on_both_nodes_keep_their_order_and_reach_each_other(shop):

@@ -4,12 +4,19 @@ from datetime import timedelta
 
 import pytest
 from wallets import Expire, Forward, Pay, wallet
+from without_steps import declare_without_steps
 
 from durable_core import Worker
 from durable_flow import Refused
 from durable_redis import open
 
 pytestmark = pytest.mark.slow
+
+
+@pytest.fixture(autouse=True, params=["as written", "without steps"])
+def _form(request, monkeypatch):
+    if request.param == "without steps":
+        declare_without_steps(monkeypatch)
 
 
 async def test_keys_keep_their_order_and_reach_each_other(shared_redis_cluster, namespace):

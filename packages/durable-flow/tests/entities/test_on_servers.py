@@ -96,7 +96,8 @@ async def test_a_worker_that_stalls_at_any_call_changes_nothing(
     @asynccontextmanager
     async def open_shop(point):
         async with open_store(queue=QUEUE, lease=SHORT_LEASE) as stalling:
-            yield Shop(store, point, bench, outlast_leases), Stall(stalling, point)
+            shop = Shop(store, point, bench, outlast_leases, steps=story.steps)
+            yield shop, Stall(stalling, point)
 
     async with open_store() as store:
         await stall_everywhere(story, open_shop, is_guarded=True)

@@ -34,23 +34,25 @@ def stall_beside(store, point):
 
 
 @asynccontextmanager
-async def in_memory(client, point):
+async def in_memory(client, point, *, steps=True):
     bench = Bench()
 
     async def outlast_leases():
         bench.clock.advance(HOUR)
 
-    yield Shop(bench.store, 1, client, outlast_leases), stall_beside(bench.store, point)
+    shop = Shop(bench.store, 1, client, outlast_leases, steps=steps)
+    yield shop, stall_beside(bench.store, point)
 
 
 def case(story):
-    return pytest.param(story, id=str(story), marks=[pytest.mark.slow] if story.is_long else [])
+    is_slow = story.is_long or (not story.steps and type(story) is not Deposit)
+    return pytest.param(story, id=str(story), marks=[pytest.mark.slow] if is_slow else [])
 
 
 @pytest.mark.parametrize("story", [case(story) for story in STORIES])
 async def test_a_worker_that_wakes_after_another_has_finished_changes_nothing(story, bench):
     """RUN-ENTITY-STALL"""
-    assert await stall_everywhere(story, partial(in_memory, bench)) > 5
+    assert await stall_everywhere(story, partial(in_memory, bench, steps=story.steps)) > 5
 
 
 async def test_a_worker_whose_clock_has_stood_still_deletes_no_request(bench, monkeypatch):
@@ -103,7 +105,8 @@ async def test_a_request_whose_ending_a_failover_has_lost_still_becomes_a_receip
 
 async def wake_midway(story, client, point, midway):
     """Returns whether the first worker has stalled. It wakes at the other's point `midway`."""
-    async with in_memory(client, point) as (shop, stall), AsyncExitStack() as later:
+    opened = in_memory(client, point, steps=story.steps)
+    async with opened as (shop, stall), AsyncExitStack() as later:
         await story.prepare(shop)
         async with stall.working([shop.purse]):
             await shop.outlast_leases()
@@ -116,7 +119,7 @@ async def wake_midway(story, client, point, midway):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("midway", range(36))
-@pytest.mark.parametrize("story", [Deposit(), SkippedTimer()], ids=str)
+@pytest.mark.parametrize("story", [Deposit(), Deposit(steps=False), SkippedTimer()], ids=str)
 async def test_a_worker_that_wakes_while_another_is_at_work_books_nothing_twice(
     story, midway, bench
 ):

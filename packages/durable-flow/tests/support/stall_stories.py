@@ -7,6 +7,7 @@ from datetime import UTC, datetime, timedelta
 
 from durable_core import GiveUp, Retry, Run, Worker, cancel, delete, revive, workflows
 from durable_flow import Refused, current_request, entity, workflow
+from durable_flow.entities import CurrentRequest
 
 QUEUE = "purses"  # so the worker that stalls runs nothing but lines and requests
 LONG_AGO = datetime(2000, 1, 1, tzinfo=UTC)
@@ -30,7 +31,8 @@ class Purse:
 class Shop:
     """One key of the entity `purse`, whose requests have a step and make each kind of call.
 
-    `outlast_leases` waits until another worker can take what a stalled one holds.
+    `outlast_leases` waits until another worker can take what a stalled one holds. Without
+    `steps`, the entity has `steps=False`, and makes the same calls.
 
     Attributes:
         effects: What the steps of all its functions have done.
@@ -38,7 +40,7 @@ class Shop:
         during_step: Is awaited in the step of the next request.
     """
 
-    def __init__(self, store, key, client, outlast_leases):
+    def __init__(self, store, key, client, outlast_leases, *, steps=True):
         self.store, self.key = store, key
         self.outlast_leases = outlast_leases
         self.effects, self.faults, self.during_step = [], set(), None
@@ -61,27 +63,46 @@ class Shop:
         async def ledger(run: Run, cents: int, amounts: list[int]) -> None:
             amounts.append(cents)
 
-        @entity(timers=Purse.timers, queue=QUEUE)
-        async def purse(run: Run, cents: int | Due, state: Purse) -> int:
-            if isinstance(cents, Due):
-                state.due = cents
-                return state.balance
+        purse = self._declare_purse(act, pay, receipt, ledger, steps=steps)
+        self.purse, self.ledger = purse, ledger
+        self.functions = [purse, ledger, pay, receipt]
+        self.line = purse.id(key)
+
+    def _declare_purse(self, act, pay, receipt, ledger, *, steps):
+        key = self.key
+
+        def check(cents, state):
             if cents in self.faults:
                 raise KeyError("a bug")
             if state.balance + cents < 0:
                 raise GiveUp("not covered")
-            await run.step("book", act, "book", cents)
+
+        def book(request, cents, state):
             state.balance += cents
-            request = current_request(run)
             request.then(pay, cents)
             request.then(pay.options(waiting_key=f"fee of {key} for {cents}"), -cents)
             request.then(receipt, cents)
             request.then(ledger, key, cents)
+
+        async def with_step(run: Run, cents: int | Due, state: Purse) -> int:
+            if isinstance(cents, Due):
+                state.due = cents
+            else:
+                check(cents, state)
+                await run.step("book", act, "book", cents)
+                book(current_request(run), cents, state)
             return state.balance
 
-        self.purse, self.ledger = purse, ledger
-        self.functions = [purse, ledger, pay, receipt]
-        self.line = purse.id(key)
+        def without_step(request: CurrentRequest, cents: int | Due, state: Purse) -> int:
+            if isinstance(cents, Due):
+                state.due = cents
+            else:
+                check(cents, state)
+                book(request, cents, state)
+            return state.balance
+
+        declare = entity(name="purse", timers=Purse.timers, queue=QUEUE, steps=steps)
+        return declare(with_step if steps else without_step)
 
     async def send(self, *amounts):
         """Sends each amount with itself as its `once`."""
@@ -134,8 +155,11 @@ class Story:
     unguarded = frozenset()
     is_long = False
 
+    def __init__(self, *, steps=True):
+        self.steps = steps
+
     def __str__(self):
-        return type(self).__name__
+        return type(self).__name__ + ("" if self.steps else " without steps")
 
     async def prepare(self, shop):
         await shop.send(5)
@@ -275,6 +299,7 @@ STORIES = [
     RequestDeleted(),
     Retention(),
 ]
+STORIES += [type(one)(steps=False) for one in STORIES if type(one) is not LineGoneDuringRequest]
 
 
 async def stall_everywhere(story, open_shop, *, is_guarded=False):
