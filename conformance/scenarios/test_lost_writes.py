@@ -71,7 +71,9 @@ class Shop:
         async with asyncio.timeout(PATIENCE.total_seconds()):
             while True:
                 found = await status(self.store, ORDER)
-                if found.state == "waiting" and found.waiting[0].key == f"after {key}":
+                if found.state == "waiting" and f"after {key}" in (
+                    one.key for one in found.waiting
+                ):
                     return
                 await asyncio.sleep(0.01)
 
@@ -150,3 +152,61 @@ async def test_a_cached_workflow_counts_the_message_that_replaced_a_lost_one(sho
         await send(shop.store, ORDER, 0)
         assert await result(shop.store, ORDER, wait=PATIENCE) == Finished(10)
     assert shop.losses == [ORDER]
+
+
+class Tab:
+    """Is cached, and too long to come with its turn. The second message drops its child."""
+
+    replays = 0
+
+    async def order(self, run: Run) -> int:
+        self.replays += 1
+        search = asyncio.create_task(
+            run.child("search", "search/1", returns=int, cancellable=True, queue="unserved")
+        )
+        total, last = 0, None
+        for number in range(3):
+            (message,) = await run.receive(f"after {last}", int, after=last, limit=1)
+            total, last = total + message.value, message.key
+            if number == 1:
+                search.cancel()
+        return total
+
+
+async def test_a_cached_workflow_whose_turn_ends_with_a_crossing_is_not_replayed(shop):
+    tab = Tab()
+    await start(shop.store, ORDER, "x" * 100_000)
+    async with shop.working(tab.order, cache=WorkflowCache(min_records=0)):
+        await shop.add(1)
+        await shop.add(2)
+        await send(shop.store, ORDER, 4)
+        assert await result(shop.store, ORDER, wait=PATIENCE) == Finished(7)
+    assert (tab.replays, shop.losses) == (1, [])
+
+
+async def test_a_cached_workflow_notices_a_loss_although_a_later_pass_has_crossed(shop, place):
+    """The stamp of the later pass is higher, and says nothing of the lost message."""
+    tab, is_full, may_go_on = Tab(), asyncio.Event(), asyncio.Event()
+
+    async def fill_the_worker() -> None:
+        is_full.set()
+        await may_go_on.wait()
+
+    async def export(run: Run):
+        await run.step("export", fill_the_worker)
+
+    functions = {"order": tab.order, "export": export}
+    caching = Worker(shop.store, limit=1, cache=WorkflowCache(min_records=0))
+    await start(shop.store, ORDER, "x" * 100_000)
+    async with caching.running(functions), place.open() as other:
+        await shop.add(1)
+        before = await shop.length()
+        await shop.add(100)
+        await start(shop.store, "export/1")
+        await asyncio.wait_for(is_full.wait(), PATIENCE.total_seconds())
+        await shop.lose(await shop.length() - before)
+        async with Worker(other, cache=None).running(functions):
+            await shop.add(2)
+        may_go_on.set()
+        await send(other, ORDER, 4)
+        assert await result(shop.store, ORDER, wait=PATIENCE) == Finished(7)

@@ -62,7 +62,7 @@ class Continuity:
 
     async def _has_same_id_on(self, footing: Footing, earlier: Footing) -> bool:
         """Reads the id with the marks of the earlier turn. Raises: `Fenced` if one is gone."""
-        footing.marks |= earlier.marks
+        footing.marks |= earlier._marks_of_records()
         footing._is_on_trial = True
         is_same = False
         try:
