@@ -178,7 +178,7 @@ def _(real, sent):
     return None, real(sent)[1]
 
 
-@breaks("RUN-ENTITY-ORDER", f"{STARTS}.is_open", "a wakeup ends the wait for a request")
+@breaks("RUN-ENTITY-ORDER", f"{LINE}._is_open", "a wakeup ends the wait for a request")
 async def _(_real, line_pass, _line, turn):
     await line_pass._records.note(REPORT + turn["ticket"], {})
     return False
