@@ -161,6 +161,8 @@ class Tab:
 
     async def order(self, run: Run) -> int:
         self.replays += 1
+        for number in range(70):
+            await run.now(f"padding {number}")
         search = asyncio.create_task(
             run.child("search", "search/1", returns=int, cancellable=True, queue="unserved")
         )
@@ -205,8 +207,8 @@ async def test_a_cached_workflow_notices_a_loss_although_a_later_pass_has_crosse
         await start(shop.store, "export/1")
         await asyncio.wait_for(is_full.wait(), PATIENCE.total_seconds())
         await shop.lose(await shop.length() - before)
-        async with Worker(other, cache=None).running(functions):
-            await shop.add(2)
+        await send(other, ORDER, 2)
+        await Worker(other, cache=None).settle(functions)
         may_go_on.set()
         await send(other, ORDER, 4)
         assert await result(shop.store, ORDER, wait=PATIENCE) == Finished(7)
