@@ -149,6 +149,26 @@ async def test_the_numbers_of_start_next_go_on_although_all_runs_were_purged(old
 
 
 @from_each_store
+async def test_a_parent_that_has_started_a_child_gets_its_result(old, new):
+    """The parent's claim has the stamp of that start."""
+
+    async def order(run):
+        return await run.child("ship", "shipment/1", returns=str)
+
+    async def shipment(run):
+        return await run.awaiting("carrier", str)
+
+    async with durable_core.open(old) as store:
+        await durable_core.start(store, "order/1")
+        await Worker(store).settle([order, shipment])
+    await copy(old, new)
+    async with durable_core.open(new) as store:
+        await durable_core.signal(store, "shipment/1", "carrier", "by sea")
+        await Worker(store).settle([order, shipment])
+        assert await durable_core.result(store, "order/1") == Finished("by sea")
+
+
+@from_each_store
 async def test_a_lost_attempt_still_counts(old, new):
     began = asyncio.Event()
 
