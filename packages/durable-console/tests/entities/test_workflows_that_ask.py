@@ -41,7 +41,7 @@ async def test_a_waiting_workflow_names_its_request(desk, bank, order):
     assert shown.startswith(f"order/1 sleeping for the reply of {request}\n")
     assert f'for the reply of <a href="workflow?id={request}"' in page
     for said in shown, text_of(page):
-        assert not re.search("snooze|interrupted|Run now|pay: beg", said)
+        assert not re.search(r"snooze|interrupted|Run now|pay \(beg", said)
     assert "for an entity's reply to pay\n" in await desk.cli("list", "order/")
     assert "for an entity's reply to pay" in text_of(await desk.page("list?name=order"))
     assert json.loads(await desk.cli("show", "order/1", "--json"))["waits_for"] == {"pay": request}
@@ -107,6 +107,15 @@ async def test_a_cancellation_says_that_it_waits_and_advises_no_giving_up(desk, 
     warning = "Its message is still handled, and an undo below 'pay' does not run"
     assert warning in await desk.cli("cancel", "order/1", "--give-up", "pay", "--dry-run")
     assert "is still handled" in await desk.cli("delete", "order/1", "--dry-run")
+
+
+async def test_the_prompt_to_give_up_names_no_request_that_has_yet_to_begin(desk, bank, order):
+    await bank.deposit("bad", 20, "before")
+    await order(Deposit(5))
+    said = await desk.cli("cancel", "order/1", "--give-up", "pay", "--dry-run")
+    assert "account/7/" not in said
+    advised = re.search("A plain cancel waits for the reply.*`durable (.*)`", said)[1]
+    assert "durable cancel account/7/bad" in await desk.cli(*shlex.split(advised))
 
 
 async def test_after_a_refusal_a_retry_is_futile_and_a_fork_asks_again(desk, bank, order):
