@@ -295,6 +295,29 @@ async def test_a_slow_request_is_logged_only_once_a_cancellation_waits_for_it(ca
     assert "or skip it" in caplog.text
 
 
+async def test_a_healthy_request_is_logged_only_after_long_and_without_advice_to_skip(caplog):
+    """RUN-ENTITY-RUN-ASK-LOOK"""
+    shop = Shop()
+
+    @entity
+    async def audit(run: Run, _: int) -> None:
+        await run.sleep("audit", DAY)
+
+    @shop.serve
+    async def order(run: Run, cents: int) -> None:
+        await run.ask("audit", audit, 1, cents)
+
+    shop.functions.append(audit)
+    await shop.run(order, 5)
+    await cancel(shop.store, "order/1")
+    await shop.work(2 * MINUTE)
+    assert "holds up that key" not in caplog.text
+    for _ in range(3):
+        await shop.work(LONGEST_LOOK)
+    assert caplog.text.count("holds up that key. It has been open for long") == 1
+    assert "skip" not in caplog.text
+
+
 async def test_a_skipped_request_is_a_refusal_within_ten_minutes():
     """RUN-ENTITY-RUN-ASK-LOOK"""
     shop = Shop({5: "before"})

@@ -15,7 +15,7 @@ from durable_flow._history.entities import Report
 ASKED = "life:entity:asked:"
 """Followed by the name of the call: a `Question`. A fork leaves it out, and so sends again."""
 HELD_UP = "life:entity:held-up:"
-"""Followed by a digest of a request's id: the log has said that a call waits for that request."""
+"""Followed by a digest of a request's id and of the advice that the log has given on it."""
 
 _NO_REPLY = "durable:no-reply"
 
