@@ -8,7 +8,7 @@ import pytest
 from asking_bench import Shop, Transfers
 from entity_bench import DAY, HOUR, MINUTE
 
-from durable_core import Finished, GiveUp, NotAsked, Retry, Run, cancel
+from durable_core import Finished, GiveUp, NotAsked, Retry, Run, cancel, delete
 from durable_flow import BlockingRun, Limit, Saga, Undone, current_store, entity, workflow
 
 
@@ -278,3 +278,20 @@ async def test_other_forms_of_a_transfer_keep_the_money_after_any_cancel(form, q
         assert await bank.cents_of("ada") + await bank.cents_of("bob") == 200, number
         if next(calls) <= number:
             return
+
+
+@pytest.mark.parametrize("is_whole_key", [False, True])
+async def test_after_a_deletion_the_advised_cancel_gives_the_money_back(is_whole_key):
+    """RUN-ENTITY-RUN-ASK-LOOK"""
+    bank = Transfers()
+    bank.bugs.add("bob")
+    await bank.start()
+    await bank.work()
+    (request,) = await bank.ids("purse/bob/")
+    await delete(bank.store, "purse/bob" if is_whole_key else request)
+    await bank.recover()
+    assert "`durable cancel transfer/1` runs the undos" in (await bank.status("transfer/1")).reason
+    assert await bank.cents_of("ada") == 70
+    await cancel_transfer(bank)
+    await bank.recover()
+    assert (await bank.check_money()).cancelled

@@ -17,14 +17,14 @@ that follows has the name of the call. It sends the message, and snoozes until i
 import asyncio
 from typing import Never
 
-from durable_core import GiveUp, Retry, Run, keys
+from durable_core import GiveUp, Retry, Run, errors, keys
 from durable_core._flow import as_stored, attempting
 from durable_core._flow.engine import SagaPass, internal_step, policies_of, records_of
-from durable_core._flow.history import role_of
+from durable_core._flow.history import command_line, role_of
 from durable_core._flow.introspection import retrieve_error
 from durable_core.backend import sizes
 from durable_core.contract import Finished
-from durable_core.errors import DuplicateStep, Misconfigured, NoReply
+from durable_core.errors import DuplicateStep, Misconfigured
 from durable_core.events import log
 from durable_flow._history.answers import question_of, read_answer
 from durable_flow._saga.block import entered
@@ -36,6 +36,18 @@ from durable_flow.workflows import Key
 
 class Refused(_errors.Refused, GiveUp):
     """As a `GiveUp`, this undoes a saga. It has the name of its base, for `Undone.kind`."""
+
+
+class NoReply(errors.NoReply):
+    """This undoes no saga, because the refund of a transfer that has arrived would create money."""
+
+    asker: str
+
+    def __str__(self) -> str:
+        return (
+            f"{super().__str__()}, and a retry does not ask again. Check whether the message took "
+            f"effect: if not, `{command_line('cancel', self.asker)}` runs the undos"
+        )
 
 
 class WorkflowAsk:
@@ -90,7 +102,7 @@ class WorkflowAsk:
         if isinstance(answer, Finished):
             return answer.value
         if answer.why == "deleted":
-            raise NoReply(answer.request, "was deleted")
+            raise NoReply(answer.request, "was deleted", self._run.workflow)
         # The reason of a `GiveUp` is all that a failed workflow shows.
         reason = answer.reason or f"the request of {self._name!r} was {answer.why}"
         raise Refused(answer.request, reason, cancelled=answer.why == "skipped")
