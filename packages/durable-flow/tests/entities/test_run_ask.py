@@ -11,7 +11,7 @@ from entity_bench import DAY, HOUR, MINUTE, ONE_ATTEMPT
 
 import durable_core
 from durable_core import Again, Finished, GiveUp, Run, Worker, cancel, delete, revive
-from durable_flow import BlockingRun, JsonCodec, Refused, current_store, entity
+from durable_flow import BlockingRun, JsonCodec, Refused, current_store, entity, workflow
 
 
 async def test_a_worker_with_one_slot_serves_many_askers():
@@ -429,6 +429,29 @@ async def test_a_step_cannot_ask_and_sends_nothing():
 
     assert "only the workflow function can do" in (await shop.run(order, 5)).reason
     assert await shop.ids() == ["order/1"]
+
+
+@pytest.mark.parametrize("end", [delete, cancel])
+async def test_a_workflow_that_has_the_id_of_the_key_gets_no_message(end):
+    shop = Shop()
+
+    @workflow(name="account")
+    async def older(run: Run) -> None:
+        await run.sleep("wait", DAY)
+
+    old_queue = shop.store.in_queue("old")
+    await older.start(old_queue, 1)
+    await Worker(old_queue).settle([older])
+    assert (
+        "'account/1' belongs to a workflow that is no entity"
+        in (await shop.run(shop.pay, 5)).reason
+    )
+    assert "asker" not in str(await shop.store.checkpointer.load("account/1"))
+    await end(old_queue, "account/1")
+    await Worker(old_queue).settle([older])
+    await revive(shop.store, "pay/1")
+    await shop.work()
+    assert await shop.result(shop.pay) == Finished(5)
 
 
 async def test_a_repeated_name_is_reported_as_it_was_written():
