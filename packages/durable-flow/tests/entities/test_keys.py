@@ -3,7 +3,7 @@
 import pytest
 from entity_bench import Bank, Diary
 
-from durable_core import Run
+from durable_core import Run, start
 from durable_core.errors import Misconfigured
 from durable_flow import BlockingClient, entity
 
@@ -74,6 +74,21 @@ async def test_a_page_has_at_least_one_key():
     bank = Bank()
     with pytest.raises(ValueError, match="limit must be at least 1"):
         await bank.account.keys(bank.store, limit=0)
+
+
+@pytest.mark.parametrize("limit", ["2", 1.5, True])
+async def test_the_size_of_a_page_is_an_int(limit):
+    bank = Bank()
+    with pytest.raises(TypeError, match=r"account\.keys\(\) takes an int as limit="):
+        await bank.account.keys(bank.store, limit=limit)
+
+
+async def test_a_workflow_with_the_name_of_the_entity_is_no_key():
+    """RUN-ENTITY-KEYS"""
+    bank = Bank()
+    await start(bank.store, "account/0", None)
+    await bank.send(5)
+    assert await bank.account.keys(bank.store, limit=1) == ["1"]
 
 
 def test_a_blocking_client_lists_keys(tmp_path):

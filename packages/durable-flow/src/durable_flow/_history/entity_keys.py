@@ -4,9 +4,13 @@
     Its cost does not grow with the number of requests that a key has had.
 """
 
-from durable_core import client
-from durable_core.contract import Catalog
-from durable_flow._history.entities import key_in, line_id, line_of
+from typing import Never, cast
+
+from durable_core import client, keys
+from durable_core._flow import load_at_least
+from durable_core._flow.history import role_of
+from durable_core.contract import Catalog, Durable, Listed
+from durable_flow._history.entities import IDLE, key_in, line_id, line_of
 
 _IDS_PER_LINE = 8  # so many are read for each line of the last page
 _LARGEST_PAGE = 500
@@ -29,10 +33,20 @@ async def list_keys(
         if not page:
             break
         lines = [listed for listed in page if listed.workflow == line_of(listed.workflow)]
-        found += [key_in(line.workflow) for line in lines if line.state != "finished"]
+        found += [key_in(line.workflow) for line in lines if await _is_open_line(store, line)]
         last = _end_of_requests(page[-1].workflow)
         size = min(_IDS_PER_LINE * (len(lines) + 1), _LARGEST_PAGE)
     return found[:limit]
+
+
+async def _is_open_line(store: Catalog, listed: Listed) -> bool:
+    """An ordinary workflow may have had the entity's name. The status shows only an idle line."""
+    if listed.state == "finished":
+        return False
+    if any(wait.key == IDLE for wait in listed.waiting):
+        return True
+    checkpointer = cast("Durable[Never]", store).checkpointer  # it holds entities
+    return role_of(await load_at_least(checkpointer, listed.workflow, [keys.STARTED])) == "line"
 
 
 def _end_of_requests(workflow: str) -> str:
