@@ -49,6 +49,18 @@ async def test_the_advised_option_leads_through_all_keys(desk, bank):
     assert sorted(found) == sorted(ODD_KEYS)
 
 
+async def test_an_id_in_place_of_a_key_is_refused(desk, bank):
+    await fill(bank, ["a/1", "a/2"])
+    said = await desk.cli("keys", "account", "--after", "account/a%2F1")
+    assert said.startswith("durable: --after takes a key")
+    assert "a/2" in await desk.cli("keys", "account", *shlex.split(said.partition("pass ")[2]))
+
+
+async def test_twin_a_key_may_look_like_the_id_of_another(desk, bank):
+    await fill(bank, ["1", "account/1", "b"])
+    assert "account/b" in await desk.cli("keys", "account", "--after", "account/1")
+
+
 async def test_the_pages_lead_through_all_keys(desk, bank, monkeypatch):
     monkeypatch.setattr("durable_console._web.manage._MOST_KEYS", 1)
     await fill(bank, ODD_KEYS)
