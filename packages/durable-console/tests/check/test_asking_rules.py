@@ -81,6 +81,20 @@ WRONG = {
     "no step": (order("await stock.ask(store, 7, 1, once='a')"), "DUR205", ADVICE),
     "step of entity": (order("await run.step('a', reserve, 1)", head=IN_ENTITY), "DUR205", "then"),
     "in an entity": (order("await run.ask('a', stock, 7, 1)", head=IN_ENTITY), "DUR205", "then"),
+    "run.ask in a step": (
+        order(
+            "async def take() -> bool: return await run.ask('a', stock, 7, 1)",
+            "await run.step('take', take, limit=Limit('asks', at_once=5))",
+        ),
+        "DUR205",
+        "pass the reply to the step",
+    ),
+    "run.ask in a step that gets the run": (
+        "async def take(run: Run) -> bool: return await run.ask('a', stock, 7, 1)\n"
+        + order("await run.step('take', take, run)"),
+        "DUR205",
+        "pass the reply to the step",
+    ),
     "no await": (order("if run.ask('a', stock, 7, 1): pass"), "DUR203", "add `await`"),
     "one name": (order("for n in 1, 2: await run.ask('a', stock, n, 1)"), "DUR202", "own name"),
     "random name": (order("await run.ask(str(uuid.uuid4()), stock, 7, 1)"), "DUR101", "replay"),

@@ -10,11 +10,12 @@ from durable_console._check.syntax import lacks, receiver
 
 _PARTIAL = "functools.partial"
 _IN_WORKFLOW = "write `run.ask(name, entity, key, message)` in the workflow"
+_BEFORE_STEP = "ask in the workflow function, and pass the reply to the step"
 _IN_ENTITY = "send with `then`, or use `run.ask` in a workflow that `then` starts"
 
 
 def blocking_ask(program: Program, scope: Scope) -> Iterator[Mistake]:
-    """An entity's `ask` in a workflow or its step, and any question from an entity."""
+    """An entity's `ask` in a workflow, and any question from a step or an entity."""
     is_plain = program.is_plain_entity(scope)
     if scope not in program.holders and not is_plain:
         return
@@ -27,6 +28,9 @@ def blocking_ask(program: Program, scope: Scope) -> Iterator[Mistake]:
             if cause := _find_ask(program, _asks_any_entity, scope, call):
                 harm = "holds up the key, and may never get its reply"
                 yield Mistake(scope, call, f"{_describe(cause, call)} {harm}: {_IN_ENTITY}")
+        elif cause := _find_run_ask_in_step(program, scope, call):
+            harm = "is in a step, where `run.ask` fails"
+            yield Mistake(scope, call, f"{_describe(cause, call)} {harm}: {_BEFORE_STEP}")
         elif not _leaves_slots_free(program, scope, call) and (
             cause := _find_ask(program, _asks_in_default_queue, scope, call)
         ):
@@ -36,6 +40,16 @@ def blocking_ask(program: Program, scope: Scope) -> Iterator[Mistake]:
 
 def _describe(cause: Site, blamed: ast.Call) -> str:
     return f"this `ask`{cause.place_from(blamed)}"
+
+
+def _find_run_ask_in_step(program: Program, scope: Scope, call: ast.Call) -> Site | None:
+    is_step = program.kind(scope, call) in ("step", "each")
+    step = program.step_function(scope, call) if is_step else None
+    return None if step is None else program.find_in_plain_function(_is_run_ask, step)
+
+
+def _is_run_ask(program: Program, scope: Scope, call: ast.Call) -> bool:
+    return program.kind(scope, call) == "ask"
 
 
 def _leaves_slots_free(program: Program, scope: Scope, call: ast.Call) -> bool:
