@@ -87,6 +87,28 @@ async def test_an_event_that_still_waits_is_not_booked_again_by_hand(till):
     assert await till.booked() == [1, 500]
 
 
+@pytest.mark.parametrize("is_handled", [False, True])
+@pytest.mark.parametrize(
+    "typed",
+    [['{"cents": 7}'], ['{"cents": 5}', "--kind", "Withdraw"], ['{"cents": 5, "tip": 1}'], ["5"]],
+)
+async def test_a_different_message_with_a_used_id_is_an_error(till, typed, is_handled):
+    await till.entity.send(till.desk.store, 7, Deposit(5), once="evt")
+    if is_handled:
+        await till.work()
+    said = await till.by_hand(*typed, "--once", "evt")
+    assert said.startswith("durable: nothing was sent")
+    assert "a different message with this id" in said
+    assert await till.booked() == [1, 5]
+
+
+async def test_twin_a_repeat_may_leave_out_the_class_and_a_default(desk, bank):
+    await bank.deposit("evt", 5)
+    await bank.work()
+    said = await desk.cli("send", "account/7", '{"cents": 5}', "--once", "evt")
+    assert said.startswith("not sent again")
+
+
 async def test_a_repeat_of_the_command_is_dropped_after_retention_too(till, desk):
     await till.by_hand("500", "--once", "evt")
     desk.clock.advance(timedelta(minutes=10))

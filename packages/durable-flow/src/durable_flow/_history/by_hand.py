@@ -12,7 +12,16 @@ from typing import NamedTuple, cast
 from durable_core import keys
 from durable_core._flow.history import ENDING, role_of
 from durable_core.history import History
-from durable_flow._history.entities import ONCE, Ending, Message, Report, RequestInput
+from durable_core.history.messages import message_in
+from durable_flow._history.entities import (
+    ONCE,
+    TURN,
+    Ending,
+    Message,
+    Report,
+    RequestInput,
+    open_letter,
+)
 
 RECEIPT_KEYS = (keys.STARTED, keys.INPUT, ENDING)
 """The records that `read_receipt` needs."""
@@ -44,6 +53,32 @@ def read_receipt(records: History) -> Receipt | None:
     given = cast("RequestInput", records[keys.INPUT])  # from the line
     report = cast("Ending", records[ENDING])["report"] if ENDING in records else None
     return Receipt(given["ticket"], given.get("message"), report)
+
+
+def waiting_message(records: History, once: str) -> Message | None:
+    """Returns the first message with a `once` that has yet to get its turn in a line."""
+    waiting = (key for key in records if key.startswith(keys.INBOX) and TURN + key not in records)
+    letters = (open_letter(message_in(records[key])) for key in waiting)
+    return next((message for own_once, message in letters if own_once == once), None)
+
+
+def may_repeat(typed: Message, first: Message | None) -> bool:
+    """Compares without the classes. An operator may leave out the class, and default values."""
+    if first is None:
+        return False
+    kinds = {one["kind"] for one in (typed, first) if "kind" in one}
+    return len(kinds) <= 1 and _is_part_of(typed["value"], first["value"])
+
+
+def _is_part_of(typed: object, stored: object) -> bool:
+    if isinstance(typed, dict) and isinstance(stored, dict):
+        fields = cast("dict[str, object]", stored)
+        given = cast("dict[str, object]", typed).items()
+        return all(name in fields and _is_part_of(value, fields[name]) for name, value in given)
+    if isinstance(typed, list) and isinstance(stored, list):
+        own, items = cast("list[object]", typed), cast("list[object]", stored)
+        return len(own) == len(items) and all(map(_is_part_of, own, items))
+    return typed == stored
 
 
 def message_by_hand(value: object, kind: str | None) -> Message:
