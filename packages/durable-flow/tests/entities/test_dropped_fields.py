@@ -193,3 +193,38 @@ async def test_a_mistyped_kind_is_told_the_classes():
     bench = Plan(Pause | Cancel)
     assert await bench.handle_typed({"days": 7}, kind="pause") == []
     assert "The classes for --kind: Pause, Cancel" in await bench.failure()
+
+
+@dataclass
+class Withdraw:
+    cents: int
+
+
+@dataclass
+class Fee:
+    cents: int
+    rule: str = ""
+
+
+@pytest.mark.parametrize(
+    ("annotation", "fitting"),
+    [
+        (Deposit | Withdraw | Pause, "Deposit and Withdraw"),
+        (Deposit | Withdraw | Pause | Literal["end"], "Deposit and Withdraw"),
+        (Refund | Fee | Pause, "Refund and Fee"),
+    ],
+)
+async def test_a_message_that_fits_several_classes_is_told_them(annotation, fitting):
+    """RUN-ENTITY-MESSAGE"""
+    bench = Plan(annotation)
+    assert await bench.handle_typed({"cents": 5}) == []
+    advice = "skip this request, and send it again with --kind"
+    assert f"fits {fitting}: {advice}" in await bench.failure()
+
+
+@pytest.mark.parametrize(
+    ("annotation", "meant"),
+    [(Deposit | Refund, "Deposit"), (Refund | Deposit, "Deposit"), (Refund, "Refund")],
+)
+async def test_twin_the_fields_of_a_message_may_decide_its_class(annotation, meant):
+    assert await Plan(Pause | annotation).handle_typed({"cents": 5}) == [meant]
