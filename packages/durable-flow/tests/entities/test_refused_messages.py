@@ -6,9 +6,9 @@ from typing import Literal
 import pytest
 from entity_bench import Bench
 
-from durable_core import Run
+from durable_core import Finished, Run
 from durable_core.errors import Misconfigured
-from durable_flow import BlockingClient, current_request, entity
+from durable_flow import BlockingClient, current_request, entity, workflow
 
 
 def nested(levels):
@@ -42,6 +42,23 @@ def test_a_blocking_client_refuses_it_too(call, tmp_path):
     with BlockingClient(f"sqlite:///{tmp_path}/shop.db") as client:
         with pytest.raises(Misconfigured, match="deeper than 180 levels"):
             getattr(client, call)(customer, 7, nested(181), once="e")
+
+
+async def test_a_workflow_refuses_it_before_it_records_the_call():
+    """RUN-ENTITY-MESSAGE"""
+
+    @workflow
+    async def order(run: Run, levels: int) -> None:
+        await run.ask("tell", customer, levels, nested(levels))
+
+    bench = Bench(customer, archive, order)
+    for levels in 180, 181:
+        await order.start(bench.store, levels, levels)
+    await bench.work()
+    assert await order.result(bench.store, 180) == Finished(None)
+    assert "deeper than 180 levels" in (await order.result(bench.store, 181)).reason
+    assert await bench.ids("customer/181") == []
+    assert not any("tell" in key for key in await bench.store.checkpointer.load("order/181"))
 
 
 async def test_twin_the_deepest_message_can_be_wrapped_passed_on_and_kept():
