@@ -127,6 +127,19 @@ async def test_an_erasure_forgets_the_once_of_an_ask():
     assert await chats.lines() == ["secret"]
 
 
+@pytest.mark.parametrize(("is_swept", "lines"), [(False, []), (True, ["secret"])])
+async def test_an_erased_key_drops_a_repeated_send_until_retention(is_swept, lines):
+    """RUN-ENTITY-ERASE"""
+    chats = Chats()
+    await chats.say("secret", "forget me")
+    await chats.work()
+    if is_swept:
+        await chats.purge()
+    await chats.say("secret")
+    await chats.work()
+    assert await chats.lines() == lines
+
+
 async def test_a_message_cannot_erase():
     """RUN-ENTITY-ERASE"""
     chats = Chats()
