@@ -151,16 +151,18 @@ async def test_the_numbers_of_start_next_go_on_although_all_runs_were_purged(old
 @from_each_store
 async def test_a_parent_that_has_started_a_child_gets_its_result(old, new):
     """The parent's claim has the stamp of that start."""
+    began = asyncio.Event()
 
     async def order(run):
         return await run.child("ship", "shipment/1", returns=str)
 
     async def shipment(run):
+        began.set()
         return await run.awaiting("carrier", str)
 
-    async with durable_core.open(old) as store:
+    async with durable_core.open(old) as store, Worker(store).running([order, shipment]):
         await durable_core.start(store, "order/1")
-        await Worker(store).settle([order, shipment])
+        await began.wait()
     await copy(old, new)
     async with durable_core.open(new) as store:
         await durable_core.signal(store, "shipment/1", "carrier", "by sea")
