@@ -47,7 +47,6 @@ FORMS = {
         [["a", "c"], ["c", "a"]],
     ),
     "cruise": ("reserve b", [CONFIRMED], [WITHOUT_B]),
-    "stay": ("confirm b", [None], [None]),
 }
 FAILING = ("chapter", "trip", "tour")  # the others go on after a failure
 SAGAS = ("package", "large_package")  # which finish after a cancellation
@@ -220,8 +219,6 @@ class Trial:
             assert len(self.done("buy")) <= 1, self
         elif self.form == "itinerary" and isinstance(ended, Finished):
             assert self.done("notify") == set(ITEMS), self
-        elif self.form == "stay":
-            assert self.done("confirm") == set("ac" if self.is_down else "abc"), self
 
     def check_saga(self, ended):
         if ended == Finished(True):

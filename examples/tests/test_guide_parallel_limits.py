@@ -6,7 +6,7 @@ from contextlib import suppress
 import pytest
 
 from durable_conformance.testing import crash_everywhere
-from durable_core import Cancelled, Failed, Finished, Retry, Run, StepFailed, Suspended, revive
+from durable_core import Cancelled, Failed, Finished, Retry, Run, StepFailed, revive
 from durable_flow import GiveUp, Saga, workflow
 from examples.tests.pages import Page, settled
 
@@ -256,9 +256,7 @@ async def test_cancel_ends_a_loop_over_batches(agency):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(
-    "form", ["excursions", "package", "first_offer", "itinerary", "cruise", "stay"]
-)
+@pytest.mark.parametrize("form", ["excursions", "package", "first_offer", "itinerary", "cruise"])
 async def test_a_form_runs_and_passes_a_crash_test_without_a_warning(agency, form, caplog, recwarn):
     await agency.start(agency.page[form], ["car", "boat"])
     assert not caplog.messages
@@ -266,40 +264,10 @@ async def test_a_form_runs_and_passes_a_crash_test_without_a_warning(agency, for
     assert not recwarn.list
 
 
-# The loop over the outcomes of `gather`
+# A `gather` that returns exceptions
 
 
-@pytest.fixture
-async def approved_trip(agency):
-    page = Page("../reference/known-limitations")
-
-    @workflow
-    async def trip(run: Run) -> None:
-        outcomes = await asyncio.gather(
-            agency.step(run, "flight"), run.awaiting("approved", bool), return_exceptions=True
-        )
-        page["raise_exceptions"](outcomes)
-
-    assert await agency.start(trip) is None
-    return page
-
-
-async def test_the_loop_raises_a_failure_after_the_signal(agency, approved_trip):
-    await agency.trip.signal(agency.store, 1, "approved", True)
-    assert "flight" in (await agency.settle()).reason
-
-
-async def test_the_loop_raises_a_cancellation_before_a_failure(agency, approved_trip):
-    assert await agency.cancel() == CANCELLED
-
-
-async def test_the_loop_tolerates_a_failure_without_its_last_class(agency, approved_trip):
-    approved_trip["BaseException"] = Suspended
-    await agency.trip.signal(agency.store, 1, "approved", True)
-    assert await agency.settle() == Finished(None)
-
-
-async def test_without_the_loop_a_cancelled_workflow_finishes(agency):
+async def test_a_workflow_that_gathers_its_cancellation_finishes(agency):
     @workflow
     async def trip(run: Run) -> None:
         await asyncio.gather(run.awaiting("approved", bool), return_exceptions=True)

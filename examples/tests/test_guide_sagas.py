@@ -30,7 +30,6 @@ SAGAS = {
     "membership": ("admitted", ["charge"], APPROVED),
     "lease": ("signed", ["charge"], {"tenant's signature": "Ada", "owner's signature": "Bob"}),
     "invoiced_order": ("shipped", ["charge", "ship", "send_invoice"], {}),
-    "blocking_order": ("shipped", ["charge", "ship", "send_invoice"], {}),
     "purchase": (True, ["charge", "ship"], {}),
     "converted_order": ("shipped", ["charge", "ship"], {}),
     "postage": ("shipped", ["charge", "print_label", "ship"], {}),
