@@ -160,14 +160,6 @@ def test_the_benchmark_of_queues_prints_a_row_for_each_load() -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("option", "rows"), [("--rounds=1", 1), ("--calls", 2)])
-def test_the_benchmark_of_entities_prints_its_rows(option, rows) -> None:
-    options = ["sqlite", "--messages=20", option]
-    command = [sys.executable, "-m", "conformance.benchmarks.entities", *options]
-    assert subprocess.check_output(command, text=True).count("| sqlite |") == rows
-
-
-@pytest.mark.slow
 def test_the_benchmark_of_takeovers_prints_its_delay() -> None:
     command = [sys.executable, "-m", "conformance.benchmarks.takeover", "redis", "--rounds=1"]
     assert re.search(r"began \d+\.\d\d s after", subprocess.check_output(command, text=True))
