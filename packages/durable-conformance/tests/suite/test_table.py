@@ -3,7 +3,7 @@
 from typing import Protocol, get_args
 
 from durable_conformance._models.programs import table
-from durable_conformance._models.programs.examples import Scene
+from durable_conformance._models.programs.examples import WITH_A_VALUE, Own, Scene
 from durable_conformance._suite._scenes import SCENES
 from durable_conformance.clauses import clauses
 from durable_core import contract
@@ -11,6 +11,11 @@ from durable_core import contract
 ROWS = {*table.WRITE_ROWS}.union(*((*mix.reads, *mix.lists) for mix in table.MIXES.values()))
 OF_THE_CHECKPOINTER = "Checkpointer Excerpts Streams StreamEnd Places RecordSearch ValueSearch"
 HALVES = dict.fromkeys(OF_THE_CHECKPOINTER.split(), "checkpointer.") | {"Scheduler": "scheduler."}
+NOT_OF_THE_STORE = {"advance", "lose"}  # the clock and the server make them
+FREE_AFTER_A_LOSS = {  # they write nothing that a replay reads
+    *("tag", "checkpointer.publish"),
+    *("checkpointer.enter", "checkpointer.leave", "acquire", "vacate"),
+}
 EXCLUDED = {
     "it is a codec's, and programs run with two codecs": """
         CheckpointCodec.encode CheckpointCodec.decode HidingCodec.hides_values
@@ -50,12 +55,43 @@ def test_every_method_of_every_protocol_has_a_row_or_a_reason():
 
 
 def test_every_write_has_an_example():
-    """`advance` is the clock's. `sweep` names no workflow, so `Purge` judges it."""
-    assert table.WRITES - {row.method for row in ROWS if row.examples} == {"advance", "sweep"}
+    """`sweep` names no workflow, so `Purge` judges it."""
+    without = table.WRITES - {row.method for row in ROWS if row.examples}
+    assert without == {*NOT_OF_THE_STORE, "sweep"}
+
+
+def test_every_call_is_interrupted():
+    """An example or a variant is all that it takes to meet rivals, losses and drops."""
+    assert {*table.WRITE_ROWS, *table.READ_ROWS} == ROWS
+    interrupted = {row.method for row in ROWS if row.examples or row.variants}
+    assert {row.method for row in ROWS} - interrupted == NOT_OF_THE_STORE
+
+
+def test_every_write_of_a_value_can_be_large():
+    def has_value(row):
+        return any(one in WITH_A_VALUE for call in row.examples for one in call.args)
+
+    with_a_value = {row.method for row in ROWS if table._value in row.args}
+    assert with_a_value <= {row.method for row in ROWS if has_value(row)}
+
+
+def test_every_call_of_a_pass_says_what_a_loss_does_to_it():
+    of_a_pass = {
+        row.method
+        for row in ROWS
+        for call in row.examples
+        if {Own.TURN, Own.HOLDER} & {*call.args[:1]}
+    }
+    assert of_a_pass == {*table.AFTER_A_LOSS, *table.RELEASES, *FREE_AFTER_A_LOSS}
 
 
 def test_every_scene_is_prepared_and_used():
-    used = {scene for row in ROWS for example in row.examples for scene in example.scenes}
+    used = {
+        scene
+        for row in ROWS
+        for example in (*row.examples, *row.variants)
+        for scene in example.scenes
+    }
     assert used == set(SCENES) == set(get_args(Scene))
 
 

@@ -37,6 +37,11 @@ class Line:
         self._lose_reply: Callable[..., None] = wire.lose_reply
         self._counts_requests = "nth" in signature_of(wire.lose_reply).parameters
 
+    @property
+    def lost(self) -> int:
+        """How many replies were lost."""
+        return self._wire.lost
+
     def positions(self) -> Iterator[int]:
         """Yields the positions for `lossy`, until a call has lost nothing."""
         for position in range(MOST_WAITS):
@@ -100,6 +105,24 @@ class Line:
         if isinstance(answer, Exception):
             raise Unanswered from answer
         return answer
+
+    async def cut(self, make: Callable[[Callable[[], None]], Awaitable[object]]) -> None:
+        """Runs calls that may raise once they have used the given function to lose a reply."""
+        lost = self._wire.lost
+        is_armed = False
+
+        def arm() -> None:
+            nonlocal is_armed
+            is_armed = True
+            self._lose_reply()
+
+        try:
+            await make(arm)
+        except Exception as error:
+            if isinstance(error, Broken) or self._wire.lost == lost:
+                raise
+        if is_armed and self._wire.lost == lost:
+            await self._disarm(lost, 1)
 
     async def _disarm(self, lost: int, requests: int) -> None:
         """Spends a loss that the call has not met, so that it does not hit the next call."""

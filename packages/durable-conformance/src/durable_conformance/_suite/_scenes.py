@@ -9,20 +9,26 @@ from functools import partial
 from typing import TypeAlias, TypeVar, cast
 
 from durable_conformance._models.programs.examples import AT_ONCE, Own, Scene
+from durable_conformance._suite._common import together
 from durable_conformance._support.context import LONG, NOW, Bench
+from durable_conformance._support.progress import note_milestone
 from durable_core import contract
-from durable_core.contract import Delivery, Durable, KeptSlot, Pass, Slot, Start, Turn, offers
+from durable_core.contract import Delivery, Durable, KeptSlot, Pass, Slot, Start, Turn, Wait, offers
 
 T = TypeVar("T")
+
+FILLER = "filler "  # begins the keys of a long history
+_LONG_HISTORY = 1_100  # records: more than a page of most databases
 
 
 @dataclass(frozen=True)
 class Target:
-    """A workflow in a turn, and the instance through which it is written or read."""
+    """A workflow in a turn, the instance through which it is used, and the value to write."""
 
     bench: Bench
     durable: Durable[object]
     turn: Turn
+    value: object = 2
 
     @property
     def workflow(self) -> str:
@@ -31,7 +37,7 @@ class Target:
 
     @property
     def filed(self) -> tuple[str, str]:
-        """The ids of the workflows that an example files."""
+        """The ids of the workflows that an example files, or starts beside this one."""
         return f"{self.workflow}/1", f"{self.workflow}/2"
 
     @property
@@ -59,8 +65,9 @@ class Target:
         if not isinstance(argument, Own):
             return argument
         if argument is Own.EFFECT:
-            return self.bench.effects.add(self.workflow, 1)
-        start = Start(self.workflow, 2, tags={"a": "1"}, note="note")
+            return self.bench.effects.add(self.workflow, self.value)
+        start = Start(self.workflow, self.value, tags={"a": "1"}, note="note")
+        before, after = (Start(one, 1, delay=LONG) for one in self.filed)
         values: dict[Own, object] = {
             Own.ID: self.workflow,
             Own.TURN: self.turn,
@@ -72,7 +79,13 @@ class Target:
             Own.STARTS: [start],
             Own.SLOTS: [Slot(self.workflow, "step", 1)],
             Own.KEPT_SLOT: KeptSlot(self.workflow, "step", self.holder.token),
-            Own.FINISHED: {one: {"input": 1, "outcome:": 2} for one in self.filed},
+            Own.FINISHED: {one: {"input": 1, "outcome:": self.value} for one in self.filed},
+            Own.IDS: [self.workflow],
+            Own.LATER: self.holder.at + LONG,
+            Own.VALUE: self.value,
+            Own.VALUES: [1, self.value, 3],
+            Own.RECORDS: {"a": 1, "b": self.value},
+            Own.BATCH: [before, start, after],
         }
         return values[argument]
 
@@ -97,6 +110,23 @@ async def _acquire(on: Target, step: str = "step") -> None:
     await on.as_a(contract.WaitList).acquire(on.holder, [Slot(on.workflow, step, 1)], LONG)
 
 
+async def _furnish(on: Target) -> None:
+    """Gives every read of one workflow something to find."""
+    await on.records.record(on.holder, "text", ["text", on.value])
+    await on.records.append(on.workflow, "unread")
+    if "streams" in on.bench.harness.offers:
+        await on.as_a(contract.Streams).publish(on.holder, "step", [on.value])
+    if offers(store := on.durable, contract.Tags):
+        await store.tag(on.holder, {"a": "0"})
+
+
+async def _lengthen(on: Target) -> None:
+    for first in range(0, _LONG_HISTORY, 100):
+        numbers = range(first, first + 100)
+        await together(*(on.records.record(on.holder, f"{FILLER}{one}", 0) for one in numbers))
+        note_milestone()
+
+
 SCENES: Mapping[Scene, Sequence[Action]] = {
     "running": [],
     "filled": [_fill],
@@ -106,7 +136,7 @@ SCENES: Mapping[Scene, Sequence[Action]] = {
     "due": [lambda on: on.durable.hand_back(on.turn, NOW), lambda on: on.bench.elapse(AT_ONCE)],
     "waiting": [lambda on: on.durable.pause(on.turn, None)],
     "failed": [lambda on: on.durable.fail(on.turn, "reason", None)],
-    "finished": [lambda on: on.durable.finish(on.turn, 2)],
+    "finished": [lambda on: on.durable.finish(on.turn, on.value)],
     "deleted": [lambda on: on.durable.delete(on.workflow)],
     "tagged": [lambda on: on.as_a(contract.Tags).tag(on.holder, {"a": "0", "b": "0"})],
     "paused": [lambda on: on.as_a(contract.Queues).pause_queue(on.workflow)],
@@ -116,6 +146,10 @@ SCENES: Mapping[Scene, Sequence[Action]] = {
     "at a full limit": [partial(_enter, step="other")],
     "admitted": [_acquire],
     "in a wait list": [_acquire, partial(_acquire, step="other")],
+    "behind another step": [partial(_acquire, step="other")],
+    "asking": [lambda on: on.durable.pause(on.turn, None, waiting=[Wait("value", "k", None)])],
+    "furnished": [_furnish],
+    "long": [_lengthen],
 }
 
 

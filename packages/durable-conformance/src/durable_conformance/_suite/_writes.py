@@ -18,7 +18,7 @@ TAKES = ("begin", "scheduler.next_delivery")
 RENEWALS = ("renew", "scheduler.renew")
 
 _REMOVALS = ("delete", "checkpointer.discard", "drop", "withdraw")
-_ANSWER_VARIES = (*_REMOVALS, "checkpointer.publish", "start_if_new", "revive", "prioritize")
+ANSWER_VARIES = (*_REMOVALS, "checkpointer.publish", "start_if_new", "revive", "prioritize")
 
 
 @dataclass(frozen=True)
@@ -83,7 +83,7 @@ def _of_row(row: Row) -> Iterator[Write]:
                 scene,
                 inspection_for(row.clause),
                 _commits(row),
-                _is_repeatable(row, example),
+                is_repeatable(row, example),
                 has_once="once" in example.options,
             )
 
@@ -95,7 +95,7 @@ def _commits(row: Row) -> Literal["one", "shared", "apart"]:
     return "shared" if changes_both_halves else "one"
 
 
-def _is_repeatable(row: Row, example: Example) -> bool:
+def is_repeatable(row: Row, example: Example) -> bool:
     """As ANY-REPEAT says."""
     if "once" in row.options:
         return "once" in example.options
@@ -113,4 +113,4 @@ async def _make(method: str, example: Example, on: Target) -> object:
         return answer is None
     if method == "start_many":
         return list(answer)
-    return None if method in _ANSWER_VARIES else answer
+    return None if method in ANSWER_VARIES else answer

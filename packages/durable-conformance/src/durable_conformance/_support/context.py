@@ -14,6 +14,7 @@ from typing import TypeVar, cast
 from durable_conformance._support.expect import Broken, NotShown, answers, holds
 from durable_conformance._support.processes import Process
 from durable_conformance._support.progress import allowing, note_milestone, note_progress
+from durable_conformance._support.suspensions import Waits
 from durable_conformance.harness import AnyHarness, Effects, Opening, durable_of
 from durable_core.contract import (
     Catalog,
@@ -37,7 +38,10 @@ EVENTUALLY = timedelta(seconds=20)
 
 
 class Bench:
-    """One case's datastore, opened. `window` is a short lease duration."""
+    """One case's datastore, opened. `window` is a short lease duration.
+
+    `waits` has how each call of the table waits, as far as the cases of the run have found out.
+    """
 
     def __init__(
         self,
@@ -49,9 +53,11 @@ class Bench:
         *,
         long: bool,
         quick: bool = False,
+        waits: dict[str, Waits | None] | None = None,
     ) -> None:
         self.harness, self.at, self.window, self.long = harness, at, window, long
         self.seed = seed
+        self.waits = {} if waits is None else waits
         self.random = random.Random(seed)
         self._durable: Durable[object]
         self.description: Description

@@ -5,12 +5,14 @@ from __future__ import annotations
 import asyncio
 import types
 from collections.abc import Awaitable, Callable, Generator
+from contextvars import copy_context
 from typing import Generic, TypeVar
 
 T = TypeVar("T")
 
 MOST_WAITS = 48  # of one call: a call that polls has any number
 _HOLD = 0.02  # seconds after which a held call resumes, since the other may need its lock
+_MOST_HOLDS = 5  # while the other makes progress, which may also be a poll for that lock
 
 
 class _Stepper(Generic[T]):
@@ -49,6 +51,92 @@ class _Stepper(Generic[T]):
                     yield from after().__await__()
             except BaseException as raised:
                 thrown = raised
+
+
+class Waits:
+    """Follows one call from wait to wait.
+
+    Attributes:
+        count: How many of its waits are over.
+        has_only_yielded: Whether the last of them was for nothing, as in `asyncio.sleep(0)`.
+    """
+
+    def __init__(self) -> None:
+        self.count = 0
+        self.has_only_yielded = False
+
+    @types.coroutine
+    def follow(
+        self, call: Awaitable[T], after_each: Callable[[], Awaitable[object]] | None = None
+    ) -> Generator[object, None, T]:
+        """Awaits a call, and a function after each wait. What that raises is raised in the call."""
+        steps = call.__await__()
+        thrown: BaseException | None = None
+        while True:
+            try:
+                awaited = steps.send(None) if thrown is None else steps.throw(thrown)
+            except StopIteration as returned:
+                result: T = returned.value
+                return result
+            thrown = None
+            try:
+                yield awaited
+                self.count += 1
+                self.has_only_yielded = awaited is None
+                if after_each:
+                    yield from after_each().__await__()
+            except BaseException as raised:
+                thrown = raised
+
+
+class Intruder:
+    """Work in a task of its own, for which a call is held at one of its waits.
+
+    Attributes:
+        was_alone: Whether the work has ended before the call went on.
+    """
+
+    def __init__(self, work: Callable[[], Awaitable[object]]) -> None:
+        self.was_alone = True
+        self._work = work
+        self._waits = Waits()
+        self._context = copy_context()  # and not that of the call, which belongs to the store
+        self._task: asyncio.Task[None] | None = None
+
+    @property
+    def has_begun(self) -> bool:
+        """Whether the work was let in."""
+        return self._task is not None
+
+    async def let_in(self) -> None:
+        """Begins the work, and returns when it ends or seems to wait for a lock of the call."""
+        task = self._begin()
+        for _ in range(_MOST_HOLDS):
+            before = self._waits.count
+            await asyncio.wait([task], timeout=_HOLD)
+            if task.done() or self._waits.count == before:
+                break
+        self.was_alone = task.done()
+
+    async def finish(self) -> None:
+        """Awaits the end of the work, and begins it if the call has not."""
+        await self._begin()
+
+    async def stop(self) -> None:
+        """Cancels what is left of the work."""
+        if self._task is not None:
+            self._task.cancel()
+            await asyncio.wait([self._task])
+            if not self._task.cancelled():
+                self._task.exception()  # the caller has it, or has an error of its own
+
+    def _begin(self) -> asyncio.Task[None]:
+        async def run() -> None:
+            await self._waits.follow(self._work())
+
+        if self._task is None:
+            self._task = asyncio.create_task(run(), context=self._context)
+        return self._task
 
 
 async def act_at(wait: int, call: Awaitable[T], act: Callable[[], object]) -> T:

@@ -2,7 +2,9 @@
 # mypy: ignore-errors
 
 import asyncio
+from functools import partial
 
+from durable_conformance._support.suspensions import Waits
 from durable_core.backend.footing import Footings
 from durable_core.errors import Fenced
 from mutants.harness import LabHarness
@@ -22,9 +24,8 @@ class FootedCheckpointer(Checkpointer):
         return listed(self.memory.see(workflow))
 
     def has(self, workflow, key, stamp):
-        return any(
-            one.key == key and stamp in (str(one.token), one.value) for one in self.stored(workflow)
-        )
+        one = self.record_of(workflow, key)
+        return one is not None and stamp in (str(one.token), one.value)
 
     def is_current(self, holder):
         claim = self.memory.see(holder.workflow).ledger.claim
@@ -38,6 +39,18 @@ class FootedCheckpointer(Checkpointer):
         if not is_intact and self.is_current(holder):
             raise footing.lost()
         return named
+
+    async def guarded(self, holder, call, write):
+        """Returns what a write has named, and its reply. The server checks when it executes it."""
+
+        async def check_again():
+            self.check_on_server(holder, call)
+
+        named = self.check(holder, call)
+        return named, await Waits().follow(write(), check_again)
+
+    def check_on_server(self, holder, call):
+        self.check(holder, call)
 
     def holds(self, holder, call):
         try:
@@ -65,7 +78,8 @@ class FootedCheckpointer(Checkpointer):
         footing.loaded(record.key, record.value)
 
     def record_of(self, workflow, key):
-        return next(one for one in self.stored(workflow) if one.key == key)
+        records = self.memory.see(workflow).ledger.records
+        return records.record(key) if key in records else None
 
     async def claim(self, workflow, budget, alive, /, *, worker=""):
         holder = await super().claim(workflow, budget, alive, worker=worker)
@@ -81,16 +95,20 @@ class FootedCheckpointer(Checkpointer):
         return loaded
 
     async def record(self, holder, key, value, /, *, took=None):
-        named = self.check(holder, "record")
-        recorded = await super().record(holder, key, value, took=took)
+        is_repeat = self.is_repeat(holder, key)
+        write = partial(super().record, holder, key, value, took=took)
+        named, recorded = await self.guarded(holder, "record", write)
         record = self.record_of(holder.workflow, key)
         await asyncio.sleep(0)  # the reply is on its way
-        self.note(holder, record, named)
+        self.note(holder, record, () if is_repeat else named)
         return recorded
 
+    def is_repeat(self, holder, key):
+        return self.record_of(holder.workflow, key) is not None
+
     async def transact(self, holder, key, effect, /):
-        named = self.check(holder, "transact")
-        value = await super().transact(holder, key, effect)
+        write = partial(super().transact, holder, key, effect)
+        named, value = await self.guarded(holder, "transact", write)
         self.note(holder, self.record_of(holder.workflow, key), named)
         return value
 
@@ -101,8 +119,7 @@ class FootedCheckpointer(Checkpointer):
         return await super().extend(holder, budget, alive) and self.holds(holder, "extend")
 
     async def restart(self, holder, value, /, *, after=None):
-        self.check(holder, "restart")
-        await super().restart(holder, value, after=after)
+        await self.guarded(holder, "restart", partial(super().restart, holder, value, after=after))
 
 
 class FootedGuest(LabGuest):
@@ -126,9 +143,12 @@ class FootedDurable(Durable):
 
     async def begin(self, wait, budget, /, *, limit=1, worker=""):
         turns = await super().begin(wait, budget, limit=limit, worker=worker)
+        self.note_turns(turns)
+        return turns
+
+    def note_turns(self, turns):
         for turn in turns:
             self.checkpointer.begin(turn.holder)
-        return turns
 
     async def renew(self, turn, /, *, waiting=None):
         if not self.checkpointer.holds(turn.holder, "keep"):
@@ -136,17 +156,21 @@ class FootedDurable(Durable):
         return await super().renew(turn, waiting=waiting)
 
     async def finish(self, turn, value, /, *, seen=None):
-        self.checkpointer.check(turn.holder, "finish")
-        return await super().finish(turn, value, seen=seen)
+        return await self.ending("finish", turn, value, seen=seen)
+
+    async def ending(self, call, turn, /, *arguments, **options):
+        write = partial(getattr(super(), call), turn, *arguments, **options)
+        _, reply = await self.checkpointer.guarded(turn.holder, call, write)
+        return reply
 
     async def restart(self, turn, value, /, *, after=None):
-        self.checkpointer.check(turn.holder, "restart")
-        await super().restart(turn, value, after=after)
+        await self.ending("restart", turn, value, after=after)
 
     async def file(self, holder, records, finished, /):
-        named = self.checkpointer.check(holder, "file")
-        is_filed = await super().file(holder, records, finished)
-        if is_filed:
+        is_repeat = any(one.key in records for one in self.checkpointer.stored(holder.workflow))
+        write = partial(super().file, holder, records, finished)
+        named, is_filed = await self.checkpointer.guarded(holder, "file", write)
+        if is_filed and not is_repeat:
             self.note_filed(holder, list(records)[-1], named)
         return is_filed
 
@@ -154,16 +178,13 @@ class FootedDurable(Durable):
         self.checkpointer.footings.of(holder).wrote(key, named)
 
     async def file_and_restart(self, turn, /, *arguments, **options):
-        self.checkpointer.check(turn.holder, "file_and_restart")
-        return await super().file_and_restart(turn, *arguments, **options)
+        return await self.ending("file_and_restart", turn, *arguments, **options)
 
     async def pause(self, turn, due, /, **report):
-        self.checkpointer.check(turn.holder, "pause")
-        await super().pause(turn, due, **report)
+        await self.ending("pause", turn, due, **report)
 
     async def fail(self, turn, reason, again_in, /, **report):
-        self.checkpointer.check(turn.holder, "fail")
-        await super().fail(turn, reason, again_in, **report)
+        await self.ending("fail", turn, reason, again_in, **report)
 
 
 class FootedHarness(LabHarness):

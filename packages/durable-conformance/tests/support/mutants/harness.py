@@ -97,6 +97,7 @@ class Transaction:
 
     def __init__(self, durable: Durable) -> None:
         self.durable, self.store, self.staged = durable, durable.memory, dict[str, State]()
+        self.read = {}
 
     @property
     def client(self) -> Transaction:
@@ -105,7 +106,14 @@ class Transaction:
     def state(self, workflow: str) -> State:
         """Give a workflow as this transaction sees it, and hold it from now on."""
         self.store.store.staged.add(workflow)
-        return self.staged.get(workflow) or self.store.see(workflow, self.durable._queue)
+        return self.staged.get(workflow) or self.read.setdefault(workflow, self.stored(workflow))
+
+    def stored(self, workflow):
+        return self.store.see(workflow, self.durable._queue)
+
+    def has_conflict(self):
+        """Say whether another client has changed a workflow that this transaction has read."""
+        return any(self.stored(workflow) != state for workflow, state in self.read.items())
 
     async def arrive(self, workflow: str, key: str, value: object, /, **_: object) -> Recorded:
         check_open_key(workflow, key, allow_input=True)
@@ -147,6 +155,8 @@ class Transaction:
         return count
 
     async def commit(self) -> None:
+        if self.has_conflict():
+            raise InterruptedError("the transaction conflicts with another")
         for state in self.staged.values():
             self.store.put(state, self.durable._queue)
         await Transaction.rollback(self)
@@ -154,6 +164,7 @@ class Transaction:
     async def rollback(self) -> None:
         self.store.store.staged -= self.staged.keys()
         self.staged.clear()
+        self.read.clear()
 
 
 class Counts:

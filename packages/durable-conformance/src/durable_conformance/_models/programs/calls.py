@@ -96,7 +96,8 @@ class Call:
         return [] if position is None else list(self.args[position])
 
     def __str__(self) -> str:
-        return f"{self.client}.{self.method}({format_arguments(self.args, self.options)})"
+        client = "server" if self.method == "lose" else self.client
+        return f"{client}.{self.method}({format_arguments(self.args, self.options)})"
 
 
 class Row:
@@ -113,6 +114,7 @@ class Row:
         self.required: Mapping[str, Pool] = {}
         self.sources: tuple[str, ...] = ()
         self.examples: list[Example] = []
+        self.variants: list[Example] = []
 
     def always(self, **required: Pool) -> Row:
         """Adds keyword arguments that every call has."""
@@ -129,6 +131,13 @@ class Row:
     ) -> Row:
         """Adds a fixed call of a write, for the tests that disturb it."""
         self.examples.append(Example(args, options, on))
+        return self
+
+    def variant(
+        self, *args: object, on: tuple[Scene, ...] = ("furnished",), **options: object
+    ) -> Row:
+        """Adds a fixed call only for the tests that interrupt it at each wait. Reads have these."""
+        self.variants.append(Example(args, options, on))
         return self
 
     def call(self, client: str, draw: Draw) -> Call:

@@ -21,6 +21,7 @@ _SAMPLE = 0.03  # the chance of a watched read after a write, for each unit of i
 _WATCHED = 1 / 3  # the chance that a program watches a read, for each unit of its weight
 _AIMED = 0.85  # of the writes
 _EXPLORING = 0.3  # of the writes are the least tried of some candidates
+_LOSING = 0.15  # the chance of a loss, while a pass has seen the last record
 _CANDIDATES = 12
 _VISITS = 0.03  # the chance that a new process comes by, after a write that leaves work running
 _BEGIN_A_RUN = ("restart", "file_and_restart", "deliver_or_start")
@@ -205,7 +206,9 @@ class Drawing:
             if random.random() < 0.5:
                 must_ask = waiter in self._machine.freedoms.must_ask
                 return self._draw(table.ACQUIRE if must_ask else table.SLEEP, client, waiter)
-        if random.random() < 0.3 and self._may_compete_for_slots():
+        if table.LOSE in self._writes and self._targets(table.LOSE) and random.random() < _LOSING:
+            row = table.LOSE
+        elif random.random() < 0.3 and self._may_compete_for_slots():
             row = random.choice((table.ENTER, table.ENTER, table.LEAVE))
         elif random.random() < 0.15 and self._may_start_again():
             row = table.DELIVER_OR_START
@@ -240,6 +243,8 @@ class Drawing:
             return [one for one in self._ids if reference.result(model.state(one))]
         if row is table.DELIVER_OR_START:  # mostly for STA-AGAIN
             return self._ids + [one for one in self._ids if model.has(one, OUTCOME)] * 4
+        if row is table.LOSE:
+            return list(filter(self._machine.losses.can_lose, DRAWN_IDS))
         if row.method == "withdraw":
             return list(model.waiters())
         return self._ids

@@ -29,6 +29,10 @@ Scene: TypeAlias = Literal[
     "at a full limit",
     "admitted",
     "in a wait list",
+    "behind another step",
+    "asking",
+    "furnished",
+    "long",
 ]
 """The state of the workflow before the call."""
 
@@ -51,9 +55,19 @@ class Own(Enum):
     KEPT_SLOT = auto()
     EFFECT = auto()
     FINISHED = auto()
+    IDS = auto()
+    LATER = auto()
+    VALUE = auto()
+    VALUES = auto()
+    RECORDS = auto()
+    BATCH = auto()
 
     def __repr__(self) -> str:
         return self.name.lower()
+
+
+WITH_A_VALUE = (Own.VALUE, Own.VALUES, Own.RECORDS, Own.START, Own.STARTS, Own.BATCH, Own.EFFECT)
+"""The arguments that a test can make large."""
 
 
 @dataclass(frozen=True)

@@ -27,6 +27,7 @@ class Freedoms:
         trimmed: Those whose stream may have more entries than `keep`.
         waited: Those whose timer a wait list may have moved.
         must_ask: The waiters that were taken, and have not asked for their slot again.
+        rewound: Those that have lost a record, of which a catalog may still know.
         expiries: The earliest and the latest expiry of each claim that may have had a heartbeat.
     """
 
@@ -38,6 +39,7 @@ class Freedoms:
         self.trimmed = set[str]()
         self.waited = set[str]()
         self.must_ask = set[str]()
+        self.rewound = set[str]()
         self.expiries: dict[str, tuple[datetime, datetime]] = {}
         self._has_slots = set[str]()
         self._finished_in: dict[str, str] = {}  # the queue, which the model forgets then

@@ -14,9 +14,10 @@ from durable_conformance import reference
 from durable_conformance._models.programs.asking import REFUSALS, ask
 from durable_conformance._models.programs.calls import IDS, Call, Dynamic, FromNow, Ref
 from durable_conformance._models.programs.freedoms import Freedoms
+from durable_conformance._models.programs.losses import Losses
 from durable_conformance._models.programs.model import CLIENTS, Abilities, Model, find
 from durable_conformance._models.programs.order import check_order, ranks_of
-from durable_conformance._models.programs.table import BRIEF, WRITES, ZERO, Mix
+from durable_conformance._models.programs.table import AFTER_A_LOSS, BRIEF, LOSE, WRITES, ZERO, Mix
 from durable_conformance._models.programs.views import ROUNDING, agree, in_order, view
 from durable_conformance._support.context import Bench
 from durable_conformance._support.expect import answers, holds
@@ -56,6 +57,7 @@ class Machine:
         self.abilities = Abilities.of(bench, mix)
         self.model = Model(now)
         self.freedoms = Freedoms(self.model, self.abilities)
+        self.losses = Losses(self.model)
         self.codec = Marking() if is_marked and "codec" in bench.harness.offers else None
         self.has_processes = has_processes
         self._bench = bench
@@ -122,13 +124,25 @@ class Machine:
             call = replace(call, client="clock")
         elif (call.client, call.method) == ("dying", "begin"):  # a batch would outlast its leases
             call = replace(call, options={**call.options, "limit": 1})
-        return None if self.freedoms.is_open(call) else call
+        if self.losses.is_open(call, self._token_of(call)):
+            return None
+        return call if call.row is LOSE or not self.freedoms.is_open(call) else None
+
+    def _token_of(self, call: Call) -> int | None:
+        """Returns the token of the pass that makes a call, if one does."""
+        grant = self._find(call.grant).of_model if call.grant else None
+        return getattr(getattr(grant, "holder", grant), "token", None)
 
     async def make(self, call: Call) -> None:
         """Makes a placed call on both sides. Raises: `Broken`."""
         note_milestone()
         if call.method == "advance":
             await self._bench.elapse(call.args[0])
+        elif call.row is LOSE:
+            await self._bench.harness.lose_records(self._bench.at, call.workflow, 1)
+            self.losses.lose(call.workflow)
+            self.freedoms.rewound.add(call.workflow)
+            return
         elif call.client == "newcomer":
             await self._visit(call)
         else:
@@ -150,7 +164,13 @@ class Machine:
             self._answered = time.monotonic()
             self._written = await store.scheduler.now()
             self._longest_write = max(self._longest_write, self._written - self.model.now)
+        self.losses.note(call, self._token_of(call), seen)
         match call.method:
+            case method if method in AFTER_A_LOSS and self.losses.is_lost(
+                call, self._token_of(call)
+            ):
+                if seen is not NotEncodable:  # either of two refusals
+                    self._agree(seen, AFTER_A_LOSS[method], f"{method} after a loss")
             case "begin":
                 self._longest_begin = max(self._longest_begin, self._answered - asked)
                 holds(seen not in REFUSALS, "begin is not refused", seen)
@@ -333,6 +353,7 @@ class Machine:
             self._known[Ref("holder", workflow)].append(Known(seen, seen, call.client))
             self._remember(Ref("ending", workflow), f"{ENDING}{token}")
             self.freedoms.after_take(workflow)
+            self.losses.after_take(seen, call.client)
 
     def _follow_delivery(self, call: Call, seen: Delivery) -> Delivery:
         queue, lease = CLIENTS[call.client]

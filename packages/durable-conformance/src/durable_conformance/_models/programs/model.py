@@ -84,6 +84,8 @@ def has_method(bench: Bench, method: str) -> bool:
         return "effects" in bench.harness.offers and bench.description.transacts
     if method == "advance":
         return bench.manual
+    if method == "lose":
+        return "rewind" in bench.harness.offers and hasattr(bench.checkpointer, "footings")
     missing = set(bench.harness.absent)
     if not can_file(bench.durable):
         missing.update(FILINGS)

@@ -1,12 +1,13 @@
 """The table of a store's calls.
 
 Random programs draw a row's arguments from its pools, which are small and shared so that they
-collide. The tests of lost replies, races, cancellations and outages make its examples.
+collide. The tests of lost replies, races, cancellations and outages make its examples. Those
+that interrupt a call at each of its waits also make its variants.
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from datetime import timedelta
 
@@ -15,6 +16,7 @@ from durable_conformance._models.programs.examples import AT_ONCE, Own
 from durable_conformance._support.marking import REFUSED, UNREADABLE, UNUSUAL
 from durable_conformance.reference import STATES
 from durable_core.contract import Slot, Start, Wait
+from durable_core.errors import Fenced
 
 # A duration is over before the next call, or lasts until the program moves the clock. So no answer
 # depends on the speed of the machine.
@@ -125,10 +127,12 @@ GRANTED = (_turn, _holder, _delivery)
 # ------------------------------------------------------------------------------------------- writes
 
 ADVANCE = Row(3, "ANY-CLOCK", "advance", (SOON / 10, SOON * 1.1, *[LEASE * 0.6] * 2, LEASE + LATE))
+LOSE = Row(4, "CKP-FOOTING", "lose", _id)  # the server loses the last record
 BEGIN = (
     Row(9, "DUR-BEGIN", "begin", (ZERO,), BUDGET, limit=FEW)
     .always(worker=("", "k", *NAME))
     .example(ZERO, LATE, on=("due",))
+    .variant(ZERO, LATE, limit=3, on=("due",))
 )
 START = Row(2, "DUR-ARRIVE", "arrive", _id, ("input",), _value, ahead=AHEAD)
 SLEEP = Row(1, "DUR-PAUSE", "pause", _turn, (FromNow(300),))
@@ -141,13 +145,15 @@ ENTER = (
 LEAVE = Row(3, "PLC-END", "checkpointer.leave", _holder, NAME, NAME + KEPT_STEP).example(
     Own.HOLDER, Own.ID, "step", on=("in a slot",)
 )
-ACQUIRE = Row(6, "LIM-ORDER", "acquire", _holder, _slots, (DAY,)).example(
-    Own.HOLDER, Own.SLOTS, LATE
+ACQUIRE = (
+    Row(6, "LIM-ORDER", "acquire", _holder, _slots, (DAY,))
+    .example(Own.HOLDER, Own.SLOTS, LATE)
+    .variant(Own.HOLDER, Own.SLOTS, LATE, on=("behind another step",))
 )
 DELIVER_OR_START = (
     Row(4, "STA-DELIVER", "deliver_or_start", _start, _value, once=NAME)
-    .example(Own.START, 3, once="once", on=("deleted", "finished"))
-    .example(Own.START, 3, on=("waiting", "deleted"))
+    .example(Own.START, Own.VALUE, once="once", on=("deleted", "finished"))
+    .example(Own.START, Own.VALUE, on=("waiting", "deleted"))
 )
 _MAKE_DUE = (
     Row(2, "SCH-READY-EVENTUALLY", "scheduler.make_due", _id, revive=YES, ahead=AHEAD)
@@ -158,13 +164,16 @@ _MAKE_DUE = (
 _RECORDS = (
     Row(
         3, "CKP-RECORD-ONCE", "checkpointer.record", _holder, NAME, _value, took=(ZERO, SOON)
-    ).example(Own.HOLDER, "k", 2, on=("running", "filled", "taken over")),
+    ).example(Own.HOLDER, "k", Own.VALUE, on=("running", "filled", "taken over")),
     Row(1, "CKP-RECORD-ONCE", "checkpointer.record", _holder, ("cancelled:",), YES),
-    Row(1, "CKP-SUPPLY-ONCE", "checkpointer.supply", _id, KEPT_KEY, _value).example(Own.ID, "k", 2),
+    Row(1, "CKP-SUPPLY-ONCE", "checkpointer.supply", _id, KEPT_KEY, _value).example(
+        Own.ID, "k", Own.VALUE
+    ),
     Row(1, "CKP-APPEND-ONCE", "checkpointer.append", _id, _value, once=NAME)
-    .example(Own.ID, 2)
-    .example(Own.ID, 2, once="once"),
+    .example(Own.ID, Own.VALUE)
+    .example(Own.ID, Own.VALUE, once="once"),
     ADVANCE,
+    LOSE,
 )
 _CLAIMS = (
     Row(4, "CKP-CLAIM-ONE", "checkpointer.claim", _id, WINDOW, WINDOW, worker=NAME).example(
@@ -178,7 +187,7 @@ _CLAIMS = (
     ),
     Row(2, "CKP-RELEASE-FREE", "checkpointer.release", _holder).example(Own.HOLDER),
     Row(1, "CKP-RESTART", "checkpointer.restart", _holder, _value, after=_message).example(
-        Own.HOLDER, 2, on=("filled",)
+        Own.HOLDER, Own.VALUE, on=("filled",)
     ),
     Row(1, "CKP-DISCARD-ALL", "checkpointer.discard", _id).example(Own.ID, on=("filled",)),
 )
@@ -199,22 +208,28 @@ _WAKEUPS = (
 _TURNS = (
     BEGIN,
     START,
-    Row(3, "DUR-ARRIVE", "arrive", _id, KEY, _value, asked=YES, ahead=AHEAD).example(
-        Own.ID, "k", 2, on=("waiting",)
-    ),
+    Row(3, "DUR-ARRIVE", "arrive", _id, KEY, _value, asked=YES, ahead=AHEAD)
+    .example(Own.ID, "k", Own.VALUE, on=("waiting",))
+    .variant(Own.ID, "k", Own.VALUE, asked=True, on=("asking",))
+    .variant(Own.ID, "input", Own.VALUE, on=("deleted",)),
     Row(3, "DUR-DELIVER", "deliver", _id, _value, once=NAME, asked=YES)
-    .example(Own.ID, 2, once="once", on=("waiting",))
-    .example(Own.ID, 2, on=("waiting",)),
+    .example(Own.ID, Own.VALUE, once="once", on=("waiting",))
+    .example(Own.ID, Own.VALUE, on=("waiting",))
+    .variant(Own.ID, Own.VALUE, asked=True, on=("running",)),
     DELETE,
-    Row(3, "DUR-KEEP", "renew", _turn, waiting=_some(WAIT)).example(Own.TURN),
+    Row(3, "DUR-KEEP", "renew", _turn, waiting=_some(WAIT))
+    .example(Own.TURN)
+    .variant(Own.TURN, waiting=WAIT[:1], on=("running",)),
     Row(1, "CKP-EXTEND-GRANT", "checkpointer.extend", _holder, BUDGET, (LEASE,)),
-    Row(4, "DUR-FINISH", "finish", _turn, _value, seen=_message).example(Own.TURN, 2),
-    Row(3, "DUR-RESTART", "restart", _turn, _value, after=_message).example(
-        Own.TURN, 2, on=("filled",)
-    ),
-    Row(3, "DUR-PAUSE", "pause", _turn, (None, None, *DUE), waiting=_some(WAIT)).example(
-        Own.TURN, Own.CLAIMED_AT
-    ),
+    Row(4, "DUR-FINISH", "finish", _turn, _value, seen=_message)
+    .example(Own.TURN, Own.VALUE)
+    .variant(Own.TURN, Own.VALUE, seen="", on=("running",)),
+    Row(3, "DUR-RESTART", "restart", _turn, _value, after=_message)
+    .example(Own.TURN, Own.VALUE, on=("filled",))
+    .variant(Own.TURN, 2, on=("long",)),
+    Row(3, "DUR-PAUSE", "pause", _turn, (None, None, *DUE), waiting=_some(WAIT))
+    .example(Own.TURN, Own.CLAIMED_AT)
+    .variant(Own.TURN, None, waiting=WAIT[:1], on=("running",)),
     Row(1, "DUR-PAUSE-SAID", "pause", _turn, DUE, waiting=_some(WAIT), reason=NAME, trace=NAME),
     Row(3, "DUR-FAIL", "fail", _turn, NAME, (None, None, BRIEF, SOON), trace=NAME, attempt=(1, 5))
     .example(Own.TURN, "reason", AT_ONCE)
@@ -226,21 +241,21 @@ _TURNS = (
 )
 _OPTIONAL = (
     Row(1, "CKP-LOAD-ISOLATED", "checkpointer.supply", _id, (UNREADABLE,), (UNREADABLE,)),
-    Row(4, "STA-ATOMIC", "start_many", _some(lambda draw: _start(draw, draw(DRAWN_IDS)))).example(
-        Own.STARTS, on=("deleted",)
-    ),
+    Row(4, "STA-ATOMIC", "start_many", _some(lambda draw: _start(draw, draw(DRAWN_IDS))))
+    .example(Own.STARTS, on=("deleted",))
+    .variant(Own.BATCH, on=("deleted",)),
     Row(1, "STA-NEW", "start_if_new", _start).example(Own.START, on=("deleted",)),
     DELIVER_OR_START,
     Row(1, "STA-ENDING", "checkpointer.record", _holder, _ending, YES),
     Row(1, "STA-PRIORITIZE", "prioritize", _id, AHEAD).example(Own.ID, LATE),
     Row(2, "DUR-REVIVE", "revive", _id).example(Own.ID, on=("failed",)),
-    Row(2, "CAT-SWEEP", "sweep", PAST),
+    Row(2, "CAT-SWEEP", "sweep", PAST).variant(Own.LATER, on=("finished",)),
     Row(3, "TAG-SET", "tag", _holder, TAGS + UNTAG).example(
         Own.HOLDER, {"a": "1", "b": None}, on=("tagged",)
     ),
     Row(
         3, "STR-PUBLISH-RISING", "checkpointer.publish", _holder, NAME, _some(_value), keep=FEW
-    ).example(Own.HOLDER, "step", [1, 2, 3]),
+    ).example(Own.HOLDER, "step", Own.VALUES),
     ENTER,
     Row(3, "PLC-END", "checkpointer.enter", _holder, NAME, KEPT_STEP).always(
         most=FEW, keep=(BRIEF, SOON, LATE)
@@ -257,7 +272,7 @@ _OPTIONAL = (
         Own.ID, Own.ID, on=("in a wait list",)
     ),
     Row(2, "FIL-ATOMIC", "file", _holder, _own_records, _finished).example(
-        Own.HOLDER, {"a": 1, "b": 2}, Own.FINISHED, on=("running", "taken over")
+        Own.HOLDER, Own.RECORDS, Own.FINISHED, on=("running", "taken over")
     ),
     Row(
         2,
@@ -266,7 +281,7 @@ _OPTIONAL = (
         *(_turn, _value, _own_records, _finished, (None, None, *DUE)),
         after=_message,
         waiting=_some(WAIT),
-    ).example(Own.TURN, 2, {"a": 1}, Own.FINISHED, None, on=("filled",)),
+    ).example(Own.TURN, Own.VALUE, {"a": 1}, Own.FINISHED, None, on=("filled",)),
     Row(2, "QUE-PUT-BACK", "put_back", _turn).example(Own.TURN),
     Row(1, "QUE-PAUSE", "pause_queue", QUEUE).example(Own.ID),
     Row(2, "QUE-RESUME", "resume_queue", QUEUE).example(Own.ID, on=("paused",)),
@@ -282,46 +297,81 @@ WRITE_ROWS = tuple(dict.fromkeys((*_RECORDS, *_CLAIMS, *_WAKEUPS, *_TURNS, *_OPT
 FILINGS = ("file", "file_and_restart")
 WRITES = frozenset(row.method for row in WRITE_ROWS)
 
+AFTER_A_LOSS: Mapping[str, object] = {
+    **dict.fromkeys(
+        ("checkpointer.record", "checkpointer.transact", "checkpointer.restart"), Fenced
+    ),
+    **dict.fromkeys(("finish", "restart", "pause", "fail", *FILINGS), Fenced),
+    **dict.fromkeys(("checkpointer.renew", "checkpointer.extend"), False),
+    "renew": None,
+}
+"""The answers to a pass that has seen a record which the server has lost. See CKP-FOOTING."""
+RELEASES = ("checkpointer.release", "hand_back", "put_back")
+"""These work for such a pass. The contract leaves its other calls open."""
+
 # -------------------------------------------------------------------------------------------- reads
 
 _HISTORY = (
-    Row(1, "CKP-LOAD-ORDER", "checkpointer.load", _id, skip=FEW),
-    Row(3, "CKP-HISTORY-SAME", "checkpointer.history", _id),
+    Row(1, "CKP-LOAD-ORDER", "checkpointer.load", _id, skip=FEW).variant(
+        Own.ID, on=("furnished", "long")
+    ),
+    Row(3, "CKP-HISTORY-SAME", "checkpointer.history", _id).variant(
+        Own.ID, on=("furnished", "long")
+    ),
 )
-_GIVEN_UP = Row(5, "SCH-BURY-KEEPS", "scheduler.given_up", _id)
-_RESULT = Row(2, "DUR-RESULT", "result", _id)
+_GIVEN_UP = Row(5, "SCH-BURY-KEEPS", "scheduler.given_up", _id).variant(Own.ID, on=("failed",))
+_RESULT = Row(2, "DUR-RESULT", "result", _id).variant(
+    Own.ID, on=("furnished", "finished", "failed")
+)
 _DETAILS = (
-    Row(1, "CKP-EXCERPT", "checkpointer.excerpt", _id, _some(KEY), last=FEW),
-    Row(3, "STR-READ", "checkpointer.published", _id, limit=FEW).after("checkpointer.publish"),
-    Row(2, "STR-END", "checkpointer.last_number", _id).after("checkpointer.publish"),
-    Row(2, "DUR-FAIL-SAID", "failure", _id).after("fail", "pause"),
-    Row(2, "TAG-KEPT", "tags_of", _id),
-    Row(1, "CAT-QUEUE", "locate", _id),
-    Row(1, "CAT-LOOKUP", "look_up", _id),
-    Row(1, "CAT-LIST", "is_listed", _id),
+    Row(1, "CKP-EXCERPT", "checkpointer.excerpt", _id, _some(KEY), last=FEW)
+    .variant(Own.ID, ("input", "k", "a", "b", "c", "outcome:"), last=2)
+    .variant(Own.ID, ("a", "b", "c")),
+    Row(3, "STR-READ", "checkpointer.published", _id, limit=FEW)
+    .after("checkpointer.publish")
+    .variant(Own.ID),
+    Row(2, "STR-END", "checkpointer.last_number", _id)
+    .after("checkpointer.publish")
+    .variant(Own.ID),
+    Row(2, "DUR-FAIL-SAID", "failure", _id).after("fail", "pause").variant(Own.ID, on=("failed",)),
+    Row(2, "TAG-KEPT", "tags_of", _id).variant(Own.ID),
+    Row(1, "CAT-QUEUE", "locate", _id).variant(Own.ID),
+    Row(1, "CAT-LOOKUP", "look_up", _id).variant(Own.ID),
+    Row(1, "CAT-LIST", "is_listed", _id).variant(Own.ID),
 )
 _LISTS = (
-    Row(4, "CAT-LIST", "workflows"),
+    Row(4, "CAT-LIST", "workflows").variant(prefix=Own.ID),
     Row(1, "CAT-LIST", "workflows", prefix=PREFIX, state=STATES, limit=FEW),
-    Row(1, "TAG-FIND", "workflows", prefix=PREFIX, state=STATES, limit=FEW).always(tags=TAGS),
+    Row(1, "TAG-FIND", "workflows", prefix=PREFIX, state=STATES, limit=FEW)
+    .always(tags=TAGS)
+    .variant(tags={"a": "0"}),
     Row(1, "TAG-CONTAINS", "workflows", limit=FEW, tags=TAGS, contains=("1", ".")),
-    Row(1, "QUE-WORKFLOWS", "queue_workflows", prefix=PREFIX, limit=FEW),
-    Row(1, "CAT-NAMED", "workflows_by_name", name=("a", "ba"), queue=QUEUE, limit=FEW),
-    Row(1, "CAT-TAKEN", "taken_workflows"),
-    Row(1, "CAT-RECENT", "recent", limit=FEW),
-    Row(1, "CAT-DUE", "due", DUE),
-    Row(1, "CAT-NEWEST", "newest", ("a/", "a/1"), TAGS, (None,), FEW),
-    Row(1, "CAT-ENDED", "ended", PAST).after("finish", "fail", "restart"),
-    Row(1, "CAT-COUNTS", "counts"),
-    Row(1, "CAT-NAMES", "counts_by_name"),
-    Row(1, "CAT-WORKERS", "workers"),
-    Row(1, "CAT-ROSTER", "roster").after("announce"),
-    Row(1, "QUE-LIST", "queues"),
-    Row(2, "PLC-KEPT", "kept", NAME, ("", "", "", *DRAWN_IDS)).after("checkpointer.enter"),
-    Row(3, "LIM-LIST", "limits").after("acquire"),
-    Row(1, "CKP-HAVING", "checkpointer.having", (*KEY, "outcome:"), (DRAWN_IDS, DRAWN_IDS[1:])),
-    Row(1, "CKP-MENTIONING", "checkpointer.mentioning", (*KEY, "outcome:"), NAME, (DRAWN_IDS,)),
+    Row(1, "QUE-WORKFLOWS", "queue_workflows", prefix=PREFIX, limit=FEW).variant(prefix=Own.ID),
+    Row(1, "CAT-NAMED", "workflows_by_name", name=("a", "ba"), queue=QUEUE, limit=FEW).variant(),
+    Row(1, "CAT-TAKEN", "taken_workflows").variant(),
+    Row(1, "CAT-RECENT", "recent", limit=FEW).variant(),
+    Row(1, "CAT-DUE", "due", DUE).variant(Own.LATER, on=("due",)),
+    Row(1, "CAT-NEWEST", "newest", ("a/", "a/1"), TAGS, (None,), FEW).variant(Own.ID, {}, None, 10),
+    Row(1, "CAT-ENDED", "ended", PAST)
+    .after("finish", "fail", "restart")
+    .variant(Own.CLAIMED_AT, on=("finished",)),
+    Row(1, "CAT-COUNTS", "counts").variant(),
+    Row(1, "CAT-NAMES", "counts_by_name").variant(),
+    Row(1, "CAT-WORKERS", "workers").variant(),
+    Row(1, "CAT-ROSTER", "roster").after("announce").variant(on=("announced",)),
+    Row(1, "QUE-LIST", "queues").variant(),
+    Row(2, "PLC-KEPT", "kept", NAME, ("", "", "", *DRAWN_IDS))
+    .after("checkpointer.enter")
+    .variant(Own.ID, on=("in a kept slot",)),
+    Row(3, "LIM-LIST", "limits").after("acquire").variant(on=("in a wait list",)),
+    Row(
+        1, "CKP-HAVING", "checkpointer.having", (*KEY, "outcome:"), (DRAWN_IDS, DRAWN_IDS[1:])
+    ).variant("input", Own.IDS),
+    Row(
+        1, "CKP-MENTIONING", "checkpointer.mentioning", (*KEY, "outcome:"), NAME, (DRAWN_IDS,)
+    ).variant("text", "text", Own.IDS),
 )
+READ_ROWS = (*_HISTORY, _GIVEN_UP, _RESULT, *_DETAILS, *_LISTS)
 
 
 @dataclass(frozen=True)

@@ -109,7 +109,9 @@ def _row(freedoms: Freedoms, call: Call, row: Listed) -> object:
 def _decided_fields(freedoms: Freedoms, call: Call, row: Listed) -> Iterator[str]:
     workflow = row.workflow
     state = freedoms.model.state(workflow)
-    yield from ("records", "first", "last")
+    yield "first"
+    if workflow not in freedoms.rewound:
+        yield from ("records", "last")
     if row.state == "finished":
         yield from ("state", "waiting", "reason")
         if not freedoms.abilities.is_split:
@@ -119,7 +121,7 @@ def _decided_fields(freedoms: Freedoms, call: Call, row: Listed) -> Iterator[str
             yield "other_queue"
     elif not freedoms.is_vague(workflow):
         yield from ("state", "waiting", "reason", "failed_at", "worker", "other_queue")
-        if workflow not in freedoms.expiries:
+        if workflow not in freedoms.expiries and workflow not in freedoms.rewound:
             yield "held_until"
         if not (freedoms.is_reborn(workflow) or freedoms.abilities.is_split):
             yield "moved"

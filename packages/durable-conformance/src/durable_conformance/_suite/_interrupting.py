@@ -1,0 +1,213 @@
+"""Finds the waits of a call, and interrupts it at one of them."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator, Sequence
+from contextlib import asynccontextmanager, suppress
+from dataclasses import dataclass
+from itertools import islice
+from typing import TypeVar
+
+from durable_conformance._models.programs.examples import Own
+from durable_conformance._suite._lossy_connection import Line, Unanswered, line
+from durable_conformance._suite._plays import Stage
+from durable_conformance._suite._subjects import HUGE, OWN_VALUE, Subject, sized
+from durable_conformance._support.context import Bench
+from durable_conformance._support.expect import Broken, answers
+from durable_conformance._support.suspensions import Intruder, Waits
+
+T = TypeVar("T")
+
+_SECONDS = 5  # of a case in a quick run
+_MOST_WAITS = 8  # that a default run tries of one call: a large value may take hundreds
+
+
+@dataclass(frozen=True)
+class Path:
+    """The way that a call takes through the store when nothing disturbs it.
+
+    Attributes:
+        waits: After how many of its waits the call is interrupted, in turn.
+        is_plain: Whether a sample of interruptions will do, because the call waits only for one
+            reply, or for the same replies as with a smaller value.
+        is_known: Whether it waits as often as with a smaller value.
+    """
+
+    subject: Subject
+    waits: Sequence[int]
+    is_plain: bool = False
+    is_known: bool = False
+
+    def some(self, bench: Bench, items: Sequence[T]) -> Sequence[T]:
+        """Returns all items, or one for a plain path. The seed chooses it."""
+        return items if bench.long or not self.is_plain else [bench.random.choice(items)]
+
+
+def in_time(bench: Bench, subjects: Sequence[Subject]) -> Iterator[Subject]:
+    """Yields the calls, or in a quick run as many as there is time for."""
+    is_time_up = bench.allow(_SECONDS)
+    for done, subject in enumerate(subjects):
+        if done and is_time_up():
+            bench.leave_out(f"the interruptions of {len(subjects) - done} calls")
+            return
+        yield subject
+
+
+async def path_of(stage: Stage, subject: Subject) -> Path:
+    """Returns the path of a call with small values."""
+    waits = await _waits_of(stage, subject)
+    return Path(subject, _chosen(stage.bench, waits.count) if waits else [])
+
+
+async def paths_of(stage: Stage, subject: Subject, *, every_size: bool = False) -> list[Path]:
+    """Returns the path of a call with each size of value that the store takes.
+
+    The largest size costs most, so by default it counts only if the call has other waits with it.
+    """
+    paths: list[Path] = []
+    counts: list[int] = []
+    for one in (subject, *subject.larger()):
+        waits = await _waits_of(stage, one)
+        if waits is None:
+            break
+        is_known = waits.count in counts
+        is_plain = (is_known or waits.count <= 1) and not waits.has_only_yielded
+        counts.append(waits.count)
+        if one.size != HUGE or not is_known or every_size or stage.bench.long:
+            paths.append(Path(one, _chosen(stage.bench, waits.count), is_plain, is_known))
+    return paths
+
+
+async def _waits_of(stage: Stage, subject: Subject) -> Waits | None:
+    """Returns `None` for a value that the store need not take, and does not."""
+    known = stage.bench.waits
+    if str(subject) not in known:
+        known[str(subject)] = await _follow(stage, subject)
+    return known[str(subject)]
+
+
+async def _follow(stage: Stage, subject: Subject) -> Waits | None:
+    value = sized(OWN_VALUE, subject.size)
+    if Own.EFFECT in subject.example.args and stage.bench.effects.add("unused", value) is None:
+        return None
+    waits = Waits()
+
+    async def run() -> object:
+        async with stage.play(subject) as play:
+            await waits.follow(play.call())
+            return play.answer
+
+    try:
+        answer = await answers(run(), str(subject), times=12)
+    except Broken:
+        if subject.size != HUGE:
+            raise
+        return None
+    return None if subject.size == HUGE and answer in ("TooLarge", "NotEncodable") else waits
+
+
+def _chosen(bench: Bench, count: int) -> Sequence[int]:
+    """Returns all waits, or of many the first, the last and some between."""
+    waits = range(1, max(count, 1) + 1)
+    most = _MOST_WAITS * (6 if bench.long else 1)
+    if count <= most:
+        return waits
+    return sorted([*waits[:2], *bench.random.sample(waits[2:-3], most - 5), *waits[-3:]])
+
+
+@asynccontextmanager
+async def intruding(work: Callable[[], Awaitable[object]]) -> AsyncGenerator[Intruder]:
+    """Yields work that is done by the end of the block."""
+    intruder = Intruder(work)
+    try:
+        yield intruder
+        await intruder.finish()
+    finally:
+        await intruder.stop()
+
+
+async def hold_at(wait: int, call: Awaitable[object], intruder: Intruder) -> None:
+    """Makes a call, and lets other work in after so many of its waits."""
+    waits = Waits()
+
+    async def after_each() -> None:
+        if waits.count == wait:
+            await intruder.let_in()
+
+    await waits.follow(call, after_each)
+
+
+async def break_at(wait: int, call: Awaitable[object]) -> bool:
+    """Ends a call after so many of its waits, for a store whose harness has no wire.
+
+    A wait for nothing raises the error of a dropped connection. Any other is cancelled, since only
+    the driver knows which errors it can raise. Returns whether the call has returned all the same.
+    """
+    waits = Waits()
+    is_broken = False
+
+    async def after_each() -> None:
+        nonlocal is_broken
+        if waits.count == wait:
+            is_broken = True
+            if waits.has_only_yielded:
+                raise ConnectionResetError("the suite has dropped the connection")
+            raise asyncio.CancelledError
+
+    try:
+        await waits.follow(call, after_each)
+    except (Exception, asyncio.CancelledError):
+        task = asyncio.current_task()
+        if not is_broken or (task is not None and task.cancelling()):
+            raise
+        return False
+    return True
+
+
+@dataclass(frozen=True)
+class Connection:
+    """A stage whose calls can lose their connection, on the harness's wire if it has one."""
+
+    stage: Stage
+    wire: Line | None
+
+    async def drop(self, wait: int, call: Awaitable[object], intruder: Intruder) -> bool:
+        """Drops the connection of a call, and lets other work in before the store repeats it.
+
+        Returns whether the call has returned.
+        """
+        if self.wire is None:
+            return await break_at(wait, call)
+        wire, lost = self.wire, self.wire.lost
+
+        async def after_each() -> None:
+            if wire.lost > lost and not intruder.has_begun:
+                await intruder.let_in()
+
+        async def followed() -> None:
+            await Waits().follow(call, after_each)
+
+        with suppress(Unanswered):
+            await wire.attempt(followed(), "the call", wait - 1)
+            return True
+        return False
+
+    def waits(self, path: Path) -> Iterator[int]:
+        """Yields the waits for `drop`. Each must be used before the next is taken."""
+        if self.wire is None:
+            yield from path.waits
+            return
+        # One wait may hide several requests, and one request may take several waits.
+        for position in islice(self.wire.positions(), 1 if path.is_plain else None):
+            yield position + 1
+
+
+@asynccontextmanager
+async def connection_of(bench: Bench) -> AsyncGenerator[Connection]:
+    """Opens the store so that its connection can be dropped."""
+    if "wire" in bench.harness.offers:
+        async with line(bench) as wire:
+            yield Connection(Stage(bench, wire.durable, bench.durable), wire)
+    else:
+        yield Connection(Stage(bench, bench.durable, await bench.open()), None)

@@ -1,0 +1,187 @@
+"""Runs one call on a workflow of its own, and reads what has become of that workflow."""
+
+from __future__ import annotations
+
+from asyncio.tasks import sleep
+from collections.abc import AsyncGenerator, Awaitable
+from contextlib import asynccontextmanager
+from dataclasses import dataclass, field, replace
+from typing import TypeAlias
+
+from durable_conformance._models.programs.asking import REFUSALS
+from durable_conformance._models.programs.calls import Dynamic
+from durable_conformance._models.programs.examples import AT_ONCE, Own
+from durable_conformance._models.programs.table import FILINGS
+from durable_conformance._suite._scenes import SCENES, Target, inspection_for
+from durable_conformance._suite._subjects import OWN_VALUE, RIVAL_VALUE, Subject, plain, sized
+from durable_conformance._suite._trials import settling_time
+from durable_conformance._support.context import EVENTUALLY, LONG, NOW, Bench
+from durable_conformance._support.expect import holds
+from durable_core.contract import Delivery, Durable, Turn
+from durable_core.keys import INPUT, OUTCOME
+
+Outcome: TypeAlias = dict[str, object]
+"""The answers of a play and the state that it leaves, by part."""
+
+_MARK = 77  # an attempt that no call of the table sets
+_REPORTS = ("pause", "fail", "renew")
+
+
+@dataclass(frozen=True)
+class Stage:
+    """A datastore on which one play runs at a time.
+
+    Attributes:
+        store: The store object that makes the call.
+        other: The store object of its rivals.
+        is_patient: Whether it waits for late commits and coarse clocks.
+    """
+
+    bench: Bench
+    store: Durable[object]
+    other: Durable[object]
+    is_patient: bool = False
+
+    @asynccontextmanager
+    async def play(self, subject: Subject) -> AsyncGenerator[Play]:
+        """Prepares the scene of a call, and removes its workflows afterwards."""
+        turn = await self.begin()
+        on = Target(self.bench, self.store, turn, sized(OWN_VALUE, subject.size))
+        for action in SCENES[subject.scene]:
+            await action(on)
+        play = Play(self, subject, on, [turn.delivery])
+        yield play
+        for workflow in (on.workflow, *play.neighbours):
+            await self.other.delete(workflow)
+
+    async def begin(self) -> Turn:
+        """Starts a workflow and takes it."""
+        workflow = self.bench.workflow("play/")
+        await self.store.arrive(workflow, INPUT, 1)
+        while True:
+            turns = await self.store.begin(EVENTUALLY, LONG)
+            holds(len(turns) == 1, f"begin returns a turn, with {workflow!r} due", turns)
+            if turns[0].holder.workflow == workflow:
+                return turns[0]
+            await self.other.delete(turns[0].holder.workflow)  # a late commit has woken it
+
+    async def settle(self) -> None:
+        """Lets a wakeup become due whose time the store has rounded up."""
+        if self.bench.at.clock is not None:
+            self.bench.at.clock.advance(AT_ONCE)
+        elif not self.is_patient:
+            await sleep(AT_ONCE.total_seconds())
+        if self.is_patient:
+            await sleep(settling_time().total_seconds())
+
+
+@dataclass
+class Play:
+    """One call and its rival.
+
+    Attributes:
+        deliveries: All that were taken of the workflow.
+        answer: What the call has returned, or the name of its refusal.
+        rival_answers: The same for each call that the rival has made.
+        brought: The records that came with a turn of the call, if any did.
+    """
+
+    stage: Stage
+    subject: Subject
+    on: Target
+    deliveries: list[Delivery]
+    answer: object = "none"
+    rival_answers: list[object] = field(default_factory=list[object])
+    brought: object = None
+
+    @property
+    def rival(self) -> Target:
+        """The workflow, with the store object and the value of the rival."""
+        value = sized(RIVAL_VALUE, self.subject.size)
+        return replace(self.on, durable=self.stage.other, value=value)
+
+    @property
+    def neighbours(self) -> tuple[str, ...]:
+        """The other workflows that the call writes."""
+        has_any = self.subject.method in FILINGS or Own.BATCH in self.subject.example.args
+        return self.on.filed if has_any else ()
+
+    async def call(self) -> None:
+        """Makes the call, and notes its answer."""
+        self.answer = await self.make(self.on)
+
+    async def make(self, on: Target) -> object:
+        """Makes the call through any store object, and returns the view of its answer."""
+        try:
+            answer = await self.subject.call(on)
+        except REFUSALS as refusal:
+            return type(refusal).__name__
+        if self.subject.method == "begin":
+            for turn in answer:
+                self.deliveries.append(turn.delivery)
+                self._note_records(turn, on)
+        elif isinstance(answer, (Turn, Delivery)):
+            self.deliveries.append(answer.delivery if isinstance(answer, Turn) else answer)
+        return self.subject.view(answer, on)
+
+    def _note_records(self, turn: Turn, on: Target) -> None:
+        if on is self.on and turn.records is not None:
+            self.brought = plain(dict(turn.records), self.subject.size)
+
+    async def plainly(self, call: Awaitable[Dynamic]) -> object:
+        """Returns the plain answer to another call, or the name of its refusal."""
+        try:
+            return plain(await call, self.subject.size)
+        except REFUSALS as refusal:
+            return type(refusal).__name__
+
+    async def outcome(self) -> Outcome:
+        """Reads the state through the store object of the call, which may have cached too much.
+
+        That uses up the claim and the wakeup.
+        """
+        await self.stage.settle()
+        found: Outcome = {"answer": self.answer, "the rival's answers": self.rival_answers}
+        if not self.subject.is_write:
+            return found | {"the next answer": await self.make(self.on)}
+        records = await self.on.records.load(self.on.workflow)
+        found["records"] = plain(records, self.subject.size)
+        found["rest"] = await self._rest()
+        if OUTCOME not in records:  # a finished workflow may keep a wakeup or not
+            found |= await self._wakeup()
+        holder = await self.on.records.claim(self.on.workflow, LONG, LONG)
+        return found | {"claim": "held" if holder is None else "free"}
+
+    async def _rest(self) -> object:
+        """Returns what the call changes besides records, claim and wakeup."""
+        on, subject = self.on, self.subject
+        if subject.method in _REPORTS and on.bench.description.lists:
+            rows = await on.bench.catalog.workflows(prefix=on.workflow, limit=1)
+            return [([wait.key for wait in row.waiting], row.reason) for row in rows]
+        if Own.BATCH in subject.example.args:
+            return [list(await on.records.load(one)) for one in self.neighbours]
+        inspect = inspection_for(subject.row.clause)
+        return inspect and plain(await inspect(on), subject.size)
+
+    async def _wakeup(self) -> Outcome:
+        scheduler, workflow = self.on.durable.scheduler, self.on.workflow
+        # Only a delivery that is still unacknowledged comes back with the mark.
+        for delivery in {one.receipt: one for one in self.deliveries}.values():
+            await scheduler.wake_at(delivery, self.on.holder.at + LONG, attempt=_MARK)
+        taken = await self._take()
+        is_due = taken is not None
+        if taken is None:
+            if (reason := await scheduler.given_up(workflow)) is not None:
+                return {"is due": False, "wakeup": f"failed: {reason}"}
+            await scheduler.make_due(workflow)
+            taken = await self._take()
+        attempt = taken and taken.attempt
+        return {"is due": is_due, "wakeup": "taken" if attempt == _MARK else f"attempt {attempt}"}
+
+    async def _take(self) -> Delivery | None:
+        scheduler = self.on.durable.scheduler
+        await self.stage.settle()
+        while (delivery := await scheduler.next_delivery(NOW)) is not None:
+            if delivery.workflow == self.on.workflow:
+                return delivery
+        return None

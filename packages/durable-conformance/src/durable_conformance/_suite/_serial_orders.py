@@ -1,0 +1,218 @@
+"""Judges an interrupted call: it must end as it does before, amid or after its rival's calls.
+
+The memory store says what each of those orders gives. It is only one right store, so an outcome
+that it does not know is also compared with the orders on the store itself, with small values. Those
+are calls one at a time, which the random programs hold to the contract.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Iterator, Mapping
+from contextlib import AsyncExitStack, aclosing, asynccontextmanager
+from dataclasses import dataclass, replace
+from itertools import combinations_with_replacement
+from typing import NamedTuple
+
+from durable_conformance._models.programs.model import has_method
+from durable_conformance._suite._plays import Outcome, Play, Stage
+from durable_conformance._suite._rivals import NOTHING, Rival
+from durable_conformance._suite._subjects import Subject
+from durable_conformance._suite._writes import TAKES
+from durable_conformance._support.context import LONG, Bench
+from durable_conformance._support.expect import Broken, answers, sequence
+from durable_conformance.clock import ManualClock
+from durable_conformance.harness import Effects, Harness, Opening
+from durable_conformance.memory import Memory, MemoryDurable, MemoryEffect
+from durable_core.errors import Fenced, shortened
+
+_CONFIRMATIONS = 2
+_SLOT_TAKERS = ("checkpointer.enter", "acquire")
+_IN_ONE_STORE = ("answer", "the next answer", "records")  # the parts that a split call cannot tear
+
+
+class Order(NamedTuple):
+    """One way to make the calls one at a time.
+
+    Attributes:
+        positions: After how many calls of the rival the call is made, for each time that it is.
+        moves: How many calls the rival makes.
+        passes_over: Whether the last of them is a take that leaves a locked workflow alone.
+    """
+
+    positions: tuple[int, ...]
+    moves: int
+    passes_over: bool
+
+
+@dataclass(frozen=True)
+class Seen:
+    """What an interrupted play has come to.
+
+    Attributes:
+        is_atomic: Whether the call and each call of the rival was one step of the store.
+        may_repeat: Whether the call may have been executed twice, with either answer.
+        may_be_absent: Whether it may not have been executed at all.
+        brought: The records that came with a turn, if any did.
+    """
+
+    outcome: Outcome
+    is_atomic: bool = True
+    may_repeat: bool = False
+    may_be_absent: bool = False
+    brought: object = None
+
+
+class _Counters(Effects[MemoryEffect]):
+    def __init__(self, memory: Memory) -> None:
+        self._memory = memory
+
+    def add(self, counter: str, gives: object, /) -> MemoryEffect:
+        def effect(data: dict[str, object]) -> object:
+            data[counter] = int(str(data.get(counter, 0))) + 1
+            return gives
+
+        return effect
+
+    async def applied(self, counter: str, /) -> int:
+        return int(str(self._memory.data.get(counter, 0)))
+
+
+class _Reference(Harness[MemoryEffect]):
+    offers = frozenset({"clock", "effects", "streams", "places"})
+
+    def __init__(self, clock: ManualClock) -> None:
+        self._memory = Memory(clock)
+
+    @asynccontextmanager
+    async def open(self, at: Opening, /) -> AsyncGenerator[MemoryDurable]:
+        yield MemoryDurable(memory=self._memory, queue=at.queue, lease=at.lease)
+
+    def effects(self, at: Opening, /) -> _Counters:
+        return _Counters(self._memory)
+
+
+class Judge:
+    """Knows the outcomes of the serial orders, and finds them when they are first needed."""
+
+    def __init__(self, stage: Stage, reference: Stage) -> None:
+        self._stage = stage
+        self._reference = reference
+        self._known: dict[tuple[bool, str, Rival, Order], tuple[Outcome, object]] = {}
+
+    async def check(
+        self, subject: Subject, rival: Rival, how: str, run: Callable[[Stage], Awaitable[Seen]]
+    ) -> None:
+        """Runs an interrupted play. A wrong outcome counts if it also comes with more patience."""
+        what = f"{subject}, {how}"
+        stage = self._stage
+        orders: list[Outcome] = []
+        seen = Seen({})
+        is_in_reference = has_method(self._reference.bench, subject.method)
+        for _ in range(1 + _CONFIRMATIONS):
+            seen = await answers(run(stage), what, times=12)
+            orders = []
+            for control in (None, stage) if is_in_reference else (stage,):
+                for order in _orders(seen):
+                    outcome, brought = await self._serial(control, subject, rival, order)
+                    if _has_brought_enough(seen.brought, brought):
+                        orders.append(outcome)
+                    if _is_explained(subject, seen, orders):
+                        return
+            stage = replace(stage, is_patient=True)
+        allowed = "\n    or ".join(dict.fromkeys(map(_shown, orders)))
+        raise Broken(
+            f"{what}, ends as if one call ran at a time:\n    {allowed}", _shown(seen.outcome)
+        )
+
+    async def _serial(
+        self, stage: Stage | None, subject: Subject, rival: Rival, order: Order
+    ) -> tuple[Outcome, object]:
+        """Returns the outcome of one order on a stage, or on the memory store."""
+        subject = replace(subject, size=0)
+        key = stage is None, str(subject), rival, order
+        if key not in self._known or (stage and stage.is_patient):
+            serial = _in_order(stage or self._reference, subject, rival, order)
+            self._known[key] = await answers(serial, f"{subject}, undisturbed", times=12)
+        return self._known[key]
+
+
+@asynccontextmanager
+async def judging(stage: Stage) -> AsyncGenerator[Judge]:
+    """Opens a memory store beside the store of a stage."""
+    bench, clock = stage.bench, ManualClock()
+    at = replace(bench.at, clock=clock, lease=LONG)
+    async with AsyncExitStack() as exits:
+        twin = Bench(_Reference(clock), at, bench.seed, bench.window, exits, long=False)
+        await twin.begin()
+        yield Judge(stage, Stage(twin, twin.durable, twin.durable))
+
+
+async def make_moves(play: Play, rival: Rival) -> None:
+    """Makes all calls of a rival."""
+    async for answer in rival(play):
+        play.rival_answers.append(answer)
+
+
+def _orders(seen: Seen) -> Iterator[Order]:
+    """Yields the orders, the likely ones first."""
+    answers = sequence(seen.outcome["the rival's answers"])
+    moves = len(answers)
+    ways: list[tuple[int, ...]] = [(one,) for one in (0, *range(moves, 0, -1))]
+    if seen.may_repeat:
+        ways += combinations_with_replacement(range(moves + 1), 2)
+    if seen.may_be_absent:
+        ways.append(())
+    for passes_over in (False, True) if NOTHING in answers else (False,):
+        yield from (Order(positions, moves, passes_over) for positions in ways)
+
+
+async def _in_order(
+    stage: Stage, subject: Subject, rival: Rival, order: Order
+) -> tuple[Outcome, object]:
+    async with stage.play(subject) as play, aclosing(rival(play)) as calls:
+        for position in range(order.moves + 1):
+            for _ in range(order.positions.count(position)):
+                if subject.method in TAKES:
+                    await stage.settle()
+                await play.call()
+            if order.passes_over and position == order.moves - 1:
+                play.rival_answers.append(NOTHING)
+            elif position < order.moves:
+                play.rival_answers.append(await anext(calls, None))
+        return await play.outcome(), play.brought
+
+
+def _has_brought_enough(seen: object, serial: object) -> bool:
+    """A turn may bring later records than its claim has found. See DUR-BEGIN-FRESH."""
+    if seen is None or serial is None:
+        return True
+    is_of_a_later_run = sequence(serial)[:1] != sequence(seen)[:1]
+    return is_of_a_later_run or all(one in sequence(seen) for one in sequence(serial))
+
+
+def _is_explained(subject: Subject, seen: Seen, orders: list[Outcome]) -> bool:
+    """Returns whether an outcome is that of one order, as far as the contract asks for that."""
+    parts = set(seen.outcome)
+    is_fenced = any(one["answer"] == Fenced.__name__ for one in orders)
+    if subject.method in _SLOT_TAKERS and is_fenced:  # see ANY-TOGETHER
+        parts -= {"answer", "rest"}
+    if seen.may_be_absent:
+        parts.discard("answer")
+    if seen.may_repeat and seen.outcome.get("is due"):  # an extra delivery does no harm
+        parts.remove("is due")
+
+    if not seen.is_atomic or subject.method == "checkpointer.discard":
+        groups = [{part} for part in parts.intersection(_IN_ONE_STORE)]
+    elif seen.may_repeat or subject.method == "renew":  # which may keep its waits, and then lose
+        groups = [parts & {"answer"}, parts - {"answer"}]
+    else:
+        groups = [parts]
+    return all(any(_agree(seen.outcome, one, group) for one in orders) for group in groups)
+
+
+def _agree(seen: Outcome, serial: Outcome, parts: Iterable[str]) -> bool:
+    return all(seen[part] == serial.get(part) for part in parts)
+
+
+def _shown(outcome: Mapping[str, object]) -> str:
+    return "; ".join(f"{part}: {shortened(value, 300)}" for part, value in outcome.items())

@@ -1,0 +1,146 @@
+"""Turns each example and variant of the table into a call that a test can interrupt."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import dataclass, replace
+from datetime import datetime, timedelta
+from functools import cache
+from random import Random
+
+from durable_conformance._models.programs.calls import Dynamic, Row, format_arguments
+from durable_conformance._models.programs.examples import WITH_A_VALUE, Example, Scene
+from durable_conformance._models.programs.model import find, has_method
+from durable_conformance._models.programs.table import EVERYTHING, READ_ROWS, WRITE_ROWS, WRITES
+from durable_conformance._suite._scenes import FILLER, Target
+from durable_conformance._suite._writes import ANSWER_VARIES, TAKES, is_repeatable
+from durable_conformance._support.context import Bench
+from durable_conformance._support.expect import mapping, sequence
+from durable_core import contract
+from durable_core.keys import INBOX, LIFE
+
+LARGE = 90_000  # characters, which every store takes. See ANY-RANGE
+HUGE = 1_100_000  # which a store may refuse
+OWN_VALUE, RIVAL_VALUE = 2, 5
+_CONDITIONS = frozenset({"asked", "seen"})  # which a split store checks in a step of its own
+_OF_A_HALF = ("checkpointer.", "scheduler.")
+
+
+@dataclass(frozen=True)
+class Subject:
+    """One call in one scene. With a `size`, its values have so many characters."""
+
+    row: Row
+    example: Example
+    scene: Scene
+    size: int = 0
+
+    def __str__(self) -> str:
+        arguments = format_arguments(self.example.args, self.example.options)
+        size = f", with values of {self.size:,} characters" if self.size else ""
+        return f"{self.method}({arguments}) [{self.scene}{size}]"
+
+    @property
+    def method(self) -> str:
+        """The path of the method."""
+        return self.row.method
+
+    @property
+    def is_write(self) -> bool:
+        """Whether it is no read."""
+        return self.method in WRITES
+
+    @property
+    def is_of_a_half(self) -> bool:
+        """Whether it is one commit also in a split store."""
+        return self.method.startswith(_OF_A_HALF)
+
+    @property
+    def is_repeatable(self) -> bool:
+        """Whether a second call changes nothing more."""
+        return is_repeatable(self.row, self.example)
+
+    def larger(self) -> Iterator[Subject]:
+        """Yields the call with larger values, if it writes or reads any."""
+        has_value = any(one in WITH_A_VALUE for one in self.example.args)
+        reads_value = self.row not in EVERYTHING.lists and self.scene in ("furnished", "finished")
+        if has_value if self.is_write else reads_value:
+            yield replace(self, size=LARGE)
+            if self.scene not in self.example.scenes[1:]:  # it costs most, so once will do
+                yield replace(self, size=HUGE)
+
+    async def call(self, on: Target) -> Dynamic:
+        """Makes the call, and returns its whole answer."""
+        options = {name: on.resolve(one) for name, one in self.example.options.items()}
+        return await find(on.durable, self.method)(*map(on.resolve, self.example.args), **options)
+
+    def view(self, answer: Dynamic, on: Target) -> object:
+        """Returns the part of an answer that is the same for each workflow and each right store."""
+        if self.method in (*ANSWER_VARIES, "sweep"):
+            return None
+        if self.method in (*TAKES, "checkpointer.last_number"):
+            return bool(answer)
+        if self.method == "start_many":  # the other starts may be other commits
+            return plain(answer[len(answer) // 2], self.size)
+        if self.method in ("checkpointer.having", "checkpointer.mentioning"):
+            return on.workflow in answer
+        if self.method == "newest":
+            return [one for _, one in answer].count(on.workflow)
+        if self.row in EVERYTHING.lists:  # a total need not be of one instant
+            return sum(getattr(one, "workflow", None) == on.workflow for one in answer)
+        return plain(answer, self.size)
+
+
+def subjects_of(bench: Bench, is_wanted: Callable[[Row], bool] = bool) -> list[Subject]:
+    """Returns the calls that a store has, with small values."""
+    rows = [row for row in (*WRITE_ROWS, *READ_ROWS) if is_wanted(row)]
+    return [
+        Subject(row, example, scene)
+        for row in rows
+        if has_method(bench, row.method)
+        for example in (*row.examples, *row.variants)
+        for scene in example.scenes
+        if "tags" not in example.options or has_method(bench, "tag")
+        if bench.description.co_commits or _CONDITIONS.isdisjoint(example.options)
+    ]
+
+
+@cache
+def sized(value: int, size: int) -> object:
+    """Returns a small value, or a text that stands for it and is hard to compress."""
+    return Random(value).randbytes(size // 2).hex() if size else value
+
+
+def plain(answer: Dynamic, size: int) -> object:
+    """Returns an answer without times and the store's numbers, and with small values."""
+    match answer:
+        case str():
+            small = (one for one in (OWN_VALUE, RIVAL_VALUE) if answer == sized(one, size))
+            return next(small, answer)
+        case contract.Recorded():
+            return plain(answer.value, size), answer.first
+        case contract.Entry() | contract.Written() | contract.Published() | contract.Finished():
+            return [plain(vars(answer)["value"], size)]
+        case contract.Failed() | contract.Failure():
+            return answer.reason
+        case contract.Value() | datetime() | timedelta():
+            return type(answer).__name__
+        case _ if issubclass(type(answer), Mapping):
+            return _plain_records(mapping(answer), size)
+        case _ if issubclass(type(answer), (list, tuple)):
+            return [plain(one, size) for one in sequence(answer)]
+        case _:
+            return answer
+
+
+def _plain_records(records: Mapping[object, object], size: int) -> object:
+    pairs: list[tuple[str, object]] = []
+    fillers = 0
+    for key in map(str, records):
+        if key.startswith(FILLER):
+            fillers += 1
+        elif key == LIFE:
+            pairs.append((key, "a token"))
+        else:
+            pairs.append((INBOX if key.startswith(INBOX) else key, plain(records[key], size)))
+    return [*pairs, (FILLER, fillers)] if fillers else pairs

@@ -1,0 +1,96 @@
+"""Each write meets an open transaction of the application that has sent to its workflow.
+
+The write may wait for the commit, the message may get its place and its time at the commit, or the
+commit may fail.
+"""
+
+from __future__ import annotations
+
+from asyncio.tasks import sleep
+from collections.abc import Callable
+from functools import partial
+
+from durable_conformance._models.programs.calls import Row
+from durable_conformance._models.programs.examples import AT_ONCE
+from durable_conformance._models.programs.table import AFTER_A_LOSS, FILINGS, WRITES
+from durable_conformance._suite._common import SECOND, joins, require
+from durable_conformance._suite._interrupting import in_time, intruding
+from durable_conformance._suite._plays import Play, Stage
+from durable_conformance._suite._rivals import Moves
+from durable_conformance._suite._serial_orders import Seen, judging
+from durable_conformance._suite._subjects import RIVAL_VALUE, Subject, subjects_of
+from durable_conformance._suite._writes import TAKES
+from durable_conformance._support.case import shows
+from durable_conformance._support.context import Bench
+from durable_conformance._support.expect import NotApplicable, holds
+from durable_conformance._support.protocols import can_file
+
+_MESSAGES = ("checkpointer.append", "deliver", "deliver_or_start")
+_TIMED = frozenset({*AFTER_A_LOSS, *_MESSAGES})  # an entity compares the times of these
+
+
+async def _a_message(play: Play) -> Moves:
+    """Does what the transaction does, in the orders with which that is compared."""
+    await play.rival.durable.deliver(play.on.workflow, RIVAL_VALUE)
+    yield "sent"
+
+
+async def _write_beside_transactions(bench: Bench, is_wanted: Callable[[Row], bool]) -> None:
+    require(bench, "joined")
+    stage = Stage(bench, bench.durable, await bench.open())
+    subjects = [one for one in subjects_of(bench, is_wanted) if one.scene != "long"]
+    first_scenes = {id(one.example): one for one in reversed(subjects)}
+    async with judging(stage) as judge:
+        for subject in in_time(bench, list(first_scenes.values())):
+            how = "beside an open transaction that has sent a message"
+            await judge.check(subject, _a_message, how, partial(_write_beside, subject))
+
+
+async def _write_beside(subject: Subject, stage: Stage) -> Seen:
+    bench = stage.bench
+    async with stage.play(subject) as play:
+        async with bench.harness.application(bench.at) as application:
+            await application.client.deliver(play.on.workflow, RIVAL_VALUE)
+            await (bench.elapse(SECOND) if bench.manual else sleep(3 * AT_ONCE.total_seconds()))
+            async with intruding(play.call) as write:
+                await write.let_in()
+                try:
+                    await application.commit()
+                    play.rival_answers.append("sent")
+                except Exception:  # a conflict with the write
+                    if not write.was_alone:
+                        raise
+                    await application.rollback()
+        if subject.method in _TIMED:
+            await _check_times(play)
+        has_passed_over = subject.method in TAKES and not play.answer  # a locked workflow
+        return Seen(
+            await play.outcome(), bench.description.co_commits, may_be_absent=has_passed_over
+        )
+
+
+async def _check_times(play: Play) -> None:
+    history = await play.on.records.history(play.on.workflow)
+    times = [written.at for written in history.values()]
+    promised = f"the times rise after {play.subject} beside an open transaction"
+    holds(times == sorted(times), promised, {key: str(one.at) for key, one in history.items()})
+
+
+@shows("CKP-HISTORY-RISING", when=joins)
+async def also_beside_an_open_transaction(bench: Bench) -> None:
+    """A message is not stamped before a write that it follows, or a timer would overtake it."""
+    await _write_beside_transactions(bench, lambda row: row.method in _TIMED - set(FILINGS))
+
+
+@shows("FIL-ATOMIC", when=joins)
+async def filing_beside_an_open_transaction(bench: Bench) -> None:
+    """The message is kept and wakes the workflow, and the times rise."""
+    if not can_file(bench.durable):
+        raise NotApplicable("the store cannot file")
+    await _write_beside_transactions(bench, lambda row: row.method in FILINGS)
+
+
+@shows("ANY-RACE", when=joins)
+async def no_write_undoes_an_open_transaction(bench: Bench) -> None:
+    """It ends as if it had come before the transaction, or after it."""
+    await _write_beside_transactions(bench, lambda row: row.method in WRITES - _TIMED)
