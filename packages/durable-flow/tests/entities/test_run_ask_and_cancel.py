@@ -2,7 +2,9 @@
 
 import asyncio
 import itertools
+import logging
 from contextlib import suppress
+from unittest.mock import patch
 
 import pytest
 from asking_bench import Shop, Transfers
@@ -129,12 +131,54 @@ async def test_skipping_a_failed_request_ends_a_cancelled_transfer():
     await bank.check_money()
 
 
-async def test_the_log_of_a_cancellation_does_not_advise_to_give_up_the_call(caplog):
+@pytest.mark.parametrize("target", ["bob", "closed"])
+@pytest.mark.parametrize("replies", [0, 1])
+async def test_the_cancellation_of_a_healthy_call_logs_no_warning(target, replies, caplog):
+    """RUN-CANCEL-WAITS"""
+    caplog.set_level(logging.INFO, "durable_core")
+    bank = Transfers(target, queue="purses")
+    await bank.start()
+    await bank.work()
+    for _ in range(replies):
+        await bank.work(queue="purses")
+        await bank.work()
+    await cancel_transfer(bank)
+    await bank.recover()
+    await bank.check_money()
+    assert "its cancellation waits for the reply to" in caplog.text
+    warnings = [one.message for one in caplog.records if one.levelno > logging.INFO]
+    assert [one for one in warnings if one.startswith("transfer/")] == []
+
+
+async def test_beside_a_failing_shielded_step_only_that_step_may_be_given_up(caplog):
+    """RUN-CANCEL-WAITS"""
     shop = Shop(queue="accounts")
-    await shop.run(shop.pay, 5)
-    await cancel(shop.store, "pay/1")
+
+    async def mail() -> None:
+        raise ConnectionError
+
+    @shop.serve
+    async def order(run: Run, cents: int) -> None:
+        paying = run.ask("pay", shop.account, 1, cents)
+        await asyncio.gather(paying, asyncio.shield(run.step("mail", mail, retry=Retry(DAY, DAY))))
+
+    await shop.run(order, 5)
+    await cancel(shop.store, "order/1")
     await shop.work()
-    assert caplog.messages == ["pay/1: its cancellation waits for the reply to 'pay'"]
+    assert "--give-up mail" in caplog.text
+    assert "'pay'" not in caplog.text
+
+
+async def test_a_call_whose_send_is_retried_is_not_to_be_given_up(caplog):
+    """RUN-CANCEL-WAITS"""
+    shop = Shop()
+    with patch("durable_flow.entities._address.deliver", side_effect=ConnectionError):
+        await shop.run(shop.pay, 5)
+        await cancel(shop.store, "pay/1")
+        await shop.work()
+    await shop.work(HOUR)
+    assert shop.booked == [5]
+    assert "--give-up" not in caplog.text
 
 
 async def test_an_operator_can_give_up_the_call():
