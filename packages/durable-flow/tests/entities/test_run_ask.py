@@ -1,6 +1,7 @@
 """A workflow asks an entity with `run.ask`, and holds no slot while it waits."""
 
 import asyncio
+import logging
 import pickle
 from pathlib import Path
 from unittest.mock import patch
@@ -51,6 +52,16 @@ async def test_a_refusal_that_nobody_awaits_is_logged_with_its_reason(caplog):
     shop = Shop()
     await shop.handle(-5)
     assert "account/1/-5: is refused, and leaves the state as it was: not covered" in caplog.text
+
+
+async def test_a_refusal_that_a_workflow_hears_is_no_warning(caplog):
+    """RUN-ENTITY-REFUSE"""
+    caplog.set_level(logging.INFO, "durable_core")
+    shop = Shop()
+    await shop.run(shop.pay, -5)
+    await shop.handle(-5)
+    levels = [one.levelname for one in caplog.records if "not covered" in one.message]
+    assert levels == ["INFO", "WARNING"]
 
 
 class Backwards:
