@@ -181,6 +181,25 @@ async def test_a_call_whose_send_is_retried_is_not_to_be_given_up(caplog):
     assert "--give-up" not in caplog.text
 
 
+async def test_a_call_that_begins_in_except_is_logged_without_advice_for_a_step(caplog):
+    """RUN-CANCEL-EXCEPT"""
+    shop = Shop(queue="accounts")
+
+    @shop.serve
+    async def order(run: Run, cents: int) -> None:
+        try:
+            await run.ask("pay", shop.account, 1, cents)
+        except GiveUp:
+            await run.ask("top up", shop.account, 1, -cents)
+
+    await shop.run(order, -5)
+    await cancel(shop.store, "order/1")
+    await shop.work(queue="accounts")
+    await shop.work()
+    assert "still runs 'top up' in" in caplog.text
+    assert "give_up" not in caplog.text
+
+
 async def test_an_operator_can_give_up_the_call():
     shop = Shop(queue="accounts")
     await shop.run(shop.pay, 5)

@@ -86,8 +86,10 @@ class WorkflowAsk:
 
     async def reply(self) -> object:
         """Returns the stored form of the reply. Raises: `Refused`, `NoReply`."""
+        begins = f"{self._name} (begins)"
+        self._records.hooks.last_ask = begins, self._name
         try:
-            await self._run.now(f"{self._name} (begins)")
+            await self._run.now(begins)
         except DuplicateStep:
             raise DuplicateStep(self._run.workflow, self._name) from None
         answering = asyncio.create_task(self._record_answer())
