@@ -99,6 +99,14 @@ def test_a_copy_that_is_up_to_date_is_not_written_again(tmp_path, release, capsy
     assert "already has 3 files" in capsys.readouterr().out
 
 
+def test_it_says_what_to_exclude_from_a_formatter(tmp_path, release, capsys):
+    vendor(tmp_path)
+    assert f"Exclude {tmp_path} from your formatter" in capsys.readouterr().out
+    put(tmp_path / "durable_core/a.py")
+    assert vendor(tmp_path) == 2
+    assert f"If a formatter has done that, exclude {tmp_path}" in capsys.readouterr().err
+
+
 def test_a_deleted_file_comes_back(tmp_path, release):
     vendor(tmp_path)
     shutil.rmtree(tmp_path / "durable_core")

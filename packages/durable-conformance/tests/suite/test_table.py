@@ -34,7 +34,7 @@ EXCLUDED = {
     "an estimate has no one right value": """
         CountEstimator.estimate_counts QueueEstimator.estimate_queues
     """,
-    "it needs a transaction of the application, which the model cannot join": """
+    "it needs a transaction of the application, as in `guest` and `open_transactions`": """
         Host.guest Host.wait_for_guests Guest.joined Guest.apply GuestPublisher.publish_in
         Joiner.joined JoinedReader.last_records JoinedAge.age_of CommitExplainer.explain_commit
         SingleWriter.step_turn SingleWriter.is_locked_by_caller WorkflowLocks.refuse_callers_lock

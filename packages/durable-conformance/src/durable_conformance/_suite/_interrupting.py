@@ -5,8 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator, Sequence
 from contextlib import asynccontextmanager, suppress
-from dataclasses import dataclass
-from itertools import islice
+from dataclasses import dataclass, field
 from typing import TypeVar
 
 from durable_conformance._models.programs.examples import Own
@@ -32,16 +31,19 @@ class Path:
         is_plain: Whether a sample of interruptions will do, because the call waits only for one
             reply, or for the same replies as with a smaller value.
         is_known: Whether it waits as often as with a smaller value.
+        is_simulated: Whether it waits for nothing, as a store in memory does.
     """
 
     subject: Subject
     waits: Sequence[int]
     is_plain: bool = False
     is_known: bool = False
+    is_simulated: bool = False
 
     def some(self, bench: Bench, items: Sequence[T]) -> Sequence[T]:
         """Returns all items, or one for a plain path. The seed chooses it."""
-        return items if bench.long or not self.is_plain else [bench.random.choice(items)]
+        is_sampled = self.is_plain and bool(items) and not bench.long
+        return [bench.random.choice(items)] if is_sampled else items
 
 
 def in_time(bench: Bench, subjects: Sequence[Subject]) -> Iterator[Subject]:
@@ -75,7 +77,8 @@ async def paths_of(stage: Stage, subject: Subject, *, every_size: bool = False) 
         is_plain = (is_known or waits.count <= 1) and not waits.has_only_yielded
         counts.append(waits.count)
         if one.size != HUGE or not is_known or every_size or stage.bench.long:
-            paths.append(Path(one, _chosen(stage.bench, waits.count), is_plain, is_known))
+            chosen = _chosen(stage.bench, waits.count)
+            paths.append(Path(one, chosen, is_plain, is_known, waits.has_only_yielded))
     return paths
 
 
@@ -171,8 +174,11 @@ class Connection:
 
     stage: Stage
     wire: Line | None
+    _requests: dict[str, int] = field(default_factory=dict[str, int])  # by call
 
-    async def drop(self, wait: int, call: Awaitable[object], intruder: Intruder) -> bool:
+    async def drop(
+        self, wait: int, call: Awaitable[object], intruder: Intruder | None = None
+    ) -> bool:
         """Drops the connection of a call, and lets other work in before the store repeats it.
 
         Returns whether the call has returned.
@@ -182,7 +188,7 @@ class Connection:
         wire, lost = self.wire, self.wire.lost
 
         async def after_each() -> None:
-            if wire.lost > lost and not intruder.has_begun:
+            if intruder and wire.lost > lost and not intruder.has_begun:
                 await intruder.let_in()
 
         async def followed() -> None:
@@ -199,8 +205,19 @@ class Connection:
             yield from path.waits
             return
         # One wait may hide several requests, and one request may take several waits.
-        for position in islice(self.wire.positions(), 1 if path.is_plain else None):
-            yield position + 1
+        name = str(path.subject)
+        if path.is_plain and not self.stage.bench.long:
+            yield 1
+        elif name in self._requests:
+            yield from range(1, self._requests[name] + 1)
+        else:
+            for position in self.wire.positions():
+                yield position + 1
+                self._requests[name] = position + self.wire.has_lost
+
+    def is_one_request(self, path: Path) -> bool:
+        """Returns whether a call has shown to be a single request of a real driver."""
+        return not path.is_simulated and self._requests.get(str(path.subject)) == 1
 
 
 @asynccontextmanager

@@ -102,9 +102,10 @@ class Play:
 
     @property
     def neighbours(self) -> tuple[str, ...]:
-        """The other workflows that the call writes."""
-        has_any = self.subject.method in FILINGS or Own.BATCH in self.subject.example.args
-        return self.on.filed if has_any else ()
+        """The other workflows that the call writes or takes."""
+        subject = self.subject
+        is_batch = Own.BATCH in subject.example.args or subject.scene == "due amid others"
+        return self.on.filed if is_batch or subject.method in FILINGS else ()
 
     async def call(self) -> None:
         """Makes the call, and notes its answer."""
@@ -117,6 +118,7 @@ class Play:
         except REFUSALS as refusal:
             return type(refusal).__name__
         if self.subject.method == "begin":
+            answer = [turn for turn in answer if turn.holder.workflow == on.workflow]
             for turn in answer:
                 self.deliveries.append(turn.delivery)
                 self._note_records(turn, on)

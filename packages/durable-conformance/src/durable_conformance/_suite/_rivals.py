@@ -21,6 +21,9 @@ Rival: TypeAlias = Callable[[Play], Moves]
 
 NOTHING = "nothing to take"
 
+_TO_BE_TAKEN = ("due", "due amid others", "waiting", "asking", "failed")
+_WITHOUT_A_PASS = (*_TO_BE_TAKEN, "finished", "deleted")
+
 
 async def nobody(_play: Play) -> Moves:
     """Does nothing."""
@@ -103,7 +106,7 @@ async def the_end(play: Play) -> Moves:
     """Finishes the workflow, after a wakeup if it waits."""
     on = play.rival
     turn: contract.Turn | None = on.turn
-    if play.subject.scene in ("waiting", "asking", "failed", "due"):
+    if play.subject.scene in _TO_BE_TAKEN:
         yield await play.plainly(on.durable.scheduler.make_due(on.workflow, revive=True))
         turn = await _begin(play)
         yield "begun" if turn else NOTHING
@@ -180,7 +183,7 @@ async def a_step_that_vacates(play: Play) -> Moves:
 
 async def _begin(play: Play) -> contract.Turn | None:
     await play.stage.settle()
-    for turn in await play.stage.other.begin(NOW, LONG):
+    for turn in await play.stage.other.begin(NOW, LONG, limit=1 + len(play.neighbours)):
         if turn.holder.workflow == play.on.workflow:
             play.deliveries.append(turn.delivery)
             return turn
@@ -195,7 +198,6 @@ _OF_A_FAMILY: Mapping[str, tuple[Rival, ...]] = {
     "LIM-": (a_step_that_acquires, a_step_that_vacates),
 }
 _OF_A_PASS = (a_takeover, the_next_turn, the_next_pass, a_parallel_branch, a_restart, a_failure)
-_WITHOUT_A_PASS = ("due", "waiting", "asking", "failed", "finished", "deleted")
 
 
 def rivals_of(bench: Bench, subject: Subject) -> list[Rival]:

@@ -120,6 +120,15 @@ async def _furnish(on: Target) -> None:
         await store.tag(on.holder, {"a": "0"})
 
 
+async def _queue_amid_others(on: Target) -> None:
+    """Makes the workflow neither the first nor the last of a batch."""
+    before, after = on.filed
+    await on.durable.arrive(before, "input", 1)
+    await on.durable.hand_back(on.turn, NOW)
+    await on.durable.arrive(after, "input", 1)
+    await on.bench.elapse(AT_ONCE)
+
+
 async def _lengthen(on: Target) -> None:
     for first in range(0, _LONG_HISTORY, 100):
         numbers = range(first, first + 100)
@@ -147,6 +156,7 @@ SCENES: Mapping[Scene, Sequence[Action]] = {
     "admitted": [_acquire],
     "in a wait list": [_acquire, partial(_acquire, step="other")],
     "behind another step": [partial(_acquire, step="other")],
+    "due amid others": [_queue_amid_others],
     "asking": [lambda on: on.durable.pause(on.turn, None, waiting=[Wait("value", "k", None)])],
     "furnished": [_furnish],
     "long": [_lengthen],

@@ -157,7 +157,7 @@ def _orders(seen: Seen) -> Iterator[Order]:
     """Yields the orders, the likely ones first."""
     answers = sequence(seen.outcome["the rival's answers"])
     moves = len(answers)
-    ways: list[tuple[int, ...]] = [(one,) for one in (0, *range(moves, 0, -1))]
+    ways: list[tuple[int, ...]] = [(one,) for one in dict.fromkeys((moves, *range(moves)))]
     if seen.may_repeat:
         ways += combinations_with_replacement(range(moves + 1), 2)
     if seen.may_be_absent:
@@ -198,7 +198,8 @@ def _is_explained(subject: Subject, seen: Seen, orders: list[Outcome]) -> bool:
         parts -= {"answer", "rest"}
     if seen.may_be_absent:
         parts.discard("answer")
-    if seen.may_repeat and seen.outcome.get("is due"):  # an extra delivery does no harm
+    may_wake_again = seen.may_repeat or subject.row.clause.startswith("LIM-")
+    if may_wake_again and seen.outcome.get("is due"):  # an extra delivery does no harm
         parts.remove("is due")
 
     if not seen.is_atomic or subject.method == "checkpointer.discard":

@@ -29,14 +29,14 @@ from durable_conformance._suite._rivals import (
     the_next_turn,
     the_same_call,
 )
-from durable_conformance._suite._serial_orders import Seen, judging, make_moves
+from durable_conformance._suite._serial_orders import Judge, Seen, judging, make_moves
 from durable_conformance._suite._subjects import Subject, subjects_of
 from durable_conformance._suite._writes import RENEWALS, TAKES
 from durable_conformance._support.case import shows
 from durable_conformance._support.context import Bench
 from durable_core.contract import Excerpts
 
-_OF_A_VALUE = (the_same_call, a_takeover, a_new_run)
+_OF_A_VALUE = (the_same_call, a_takeover, a_new_run, a_message)
 _BEFORE_A_REPEAT = (the_same_call, a_takeover, the_next_turn, a_new_run, a_whole_pass)
 
 
@@ -45,7 +45,9 @@ def _named(rival: Rival) -> str:
 
 
 def _rivals_on(bench: Bench, path: Path) -> list[Rival]:
-    """A value that seems to take the way of a smaller one meets only the rivals that replace it."""
+    """A value that seems to take the way of a smaller one meets fewer rivals."""
+    if path.subject.scene == "long" and len(path.waits) == 1:  # it has no pages
+        return []
     rivals = rivals_of(bench, path.subject)
     if path.is_known and not bench.long:
         return [one for one in rivals if one in _OF_A_VALUE]
@@ -102,11 +104,19 @@ async def each_call_loses_its_connection_at_each_wait(bench: Bench) -> None:
     async with connection_of(bench) as connection, judging(connection.stage) as judge:
         for subject in in_time(bench, subjects):
             for path in await paths_of(connection.stage, subject):
-                for rival in path.some(bench, _rivals_of_a_repeat(bench, path)):
-                    for wait in connection.waits(path):
-                        how = f"dropped at wait {wait}, with {_named(rival)} before the repeat"
-                        run = partial(_drop, connection, path.subject, rival, wait)
-                        await judge.check(path.subject, rival, how, run)
+                await _drop_on(path, connection, judge)
+
+
+async def _drop_on(path: Path, connection: Connection, judge: Judge) -> None:
+    bench = connection.stage.bench
+    rivals = _rivals_of_a_repeat(bench, path)
+    for rival in path.some(bench, bench.random.sample(rivals, len(rivals))):
+        for wait in connection.waits(path):
+            how = f"dropped at wait {wait}, with {_named(rival)} before the repeat"
+            run = partial(_drop, connection, path.subject, rival, wait)
+            await judge.check(path.subject, rival, how, run)
+        if connection.is_one_request(path) and not bench.long:
+            return  # each drop costs a new connection
 
 
 def _rivals_of_a_repeat(bench: Bench, path: Path) -> list[Rival]:

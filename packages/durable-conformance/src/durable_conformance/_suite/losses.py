@@ -87,10 +87,6 @@ async def _see(play: Play) -> None:
     await play.on.records.record(play.on.holder, SEEN, 1)
 
 
-async def _nothing() -> None:
-    pass
-
-
 # ------------------------------------------------------------------------------------ during a call
 
 
@@ -202,6 +198,10 @@ async def _lose_around_each_failure(bench: Bench, is_wanted: Callable[[Row], boo
 
 async def _drop_and_lose(connection: Connection, path: Path) -> None:
     subject = path.subject
+    if subject.method in _SHOWN_KEYS:
+        for wait in connection.waits(path):
+            what = f"{subject}, dropped at wait {wait} and repeated, whose last record is lost"
+            await _confirmed(partial(_lose_repeated, connection, subject, wait, what), what)
     for is_lost_first in (True, False) if subject.method in AFTER_A_LOSS else (False,):
         for wait in connection.waits(path):
             order = "after" if is_lost_first else "before"
@@ -209,6 +209,19 @@ async def _drop_and_lose(connection: Connection, path: Path) -> None:
             await _confirmed(
                 partial(_fail_over, connection, subject, wait, is_lost_first, what), what
             )
+
+
+async def _lose_repeated(connection: Connection, subject: Subject, wait: int, what: str) -> None:
+    key = _SHOWN_KEYS[subject.method]
+    async with connection.stage.play(subject) as play:
+        if not subject.is_write:
+            await play.rival.records.supply(play.on.workflow, key, 1)
+        if not await connection.drop(wait, play.call()):
+            await play.call()
+        loss = Loss(play, key)
+        await loss.happen()
+        if loss.left is not None:
+            await check_fenced(play.on.durable, play.on.holder, what)
 
 
 async def _fail_over(
@@ -219,8 +232,7 @@ async def _fail_over(
         loss = Loss(play)
         if is_lost_first:
             await loss.happen()
-        async with intruding(_nothing) as intruder:
-            await connection.drop(wait, play.call(), intruder)
+        await connection.drop(wait, play.call())
         if not is_lost_first:
             await loss.happen()
         await _check_repeat(play, loss, what)
@@ -317,7 +329,8 @@ async def each_turn_of_a_batch_is_guarded(bench: Bench) -> None:
     if has_method(bench, "put_back"):
         stores["a view"] = find(bench.durable, "in_queue")("away")
     large = sized(1, LARGE)
-    batches = [*([1] * size for size in _BATCHES), [large, 1, *[large] * (HUGE // LARGE), 1]]
+    batches: list[list[object]] = [[1] * size for size in _BATCHES]
+    batches.append([large, 1, *[large] * (HUGE // LARGE), 1])
     for name, store in stores.items():
         for values in batches if store is bench.durable else batches[:1]:
             for position, turn in enumerate(await _batch(bench, store, values), 1):

@@ -1,4 +1,4 @@
-"""Each write meets an open transaction of the application that has sent to its workflow.
+"""Each write meets an open transaction of the application that has written to its workflow.
 
 The write may wait for the commit, the message may get its place and its time at the commit, or the
 commit may fail.
@@ -7,10 +7,12 @@ commit may fail.
 from __future__ import annotations
 
 from asyncio.tasks import sleep
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable, Iterator
+from dataclasses import replace
 from functools import partial
+from typing import NamedTuple
 
-from durable_conformance._models.programs.calls import Row
+from durable_conformance._models.programs.calls import Dynamic, Row
 from durable_conformance._models.programs.examples import AT_ONCE
 from durable_conformance._models.programs.table import AFTER_A_LOSS, FILINGS, WRITES
 from durable_conformance._suite._common import SECOND, joins, require
@@ -24,39 +26,74 @@ from durable_conformance._support.case import shows
 from durable_conformance._support.context import Bench
 from durable_conformance._support.expect import NotApplicable, holds
 from durable_conformance._support.protocols import can_file
+from durable_core.contract import Start
 
+_DONE = "committed"
+_ENDS = ("finish", "restart", "pause", "file_and_restart", "sweep")
+_OF_A_CLIENT = ("arrive", "deliver", "start_many", "deliver_or_start")
 _MESSAGES = ("checkpointer.append", "deliver", "deliver_or_start")
 _TIMED = frozenset({*AFTER_A_LOSS, *_MESSAGES})  # an entity compares the times of these
 
 
-async def _a_message(play: Play) -> Moves:
-    """Does what the transaction does, in the orders with which that is compared."""
-    await play.rival.durable.deliver(play.on.workflow, RIVAL_VALUE)
-    yield "sent"
+class _Joined(NamedTuple):
+    """A call in the transaction."""
+
+    name: str
+    send: Callable[[Play, Dynamic], Awaitable[object]]
+
+    async def as_a_rival(self, play: Play) -> Moves:
+        """Makes the call outside a transaction."""
+        await self.send(play, play.rival.durable)
+        yield _DONE
+
+
+_A_MESSAGE = _Joined(
+    "sent a message", lambda play, client: client.deliver(play.on.workflow, RIVAL_VALUE)
+)
+_A_MESSAGE_THAT_STARTS = _Joined(
+    "sent as to an entity",
+    lambda play, client: client.deliver_or_start(Start(play.on.workflow, 1), RIVAL_VALUE),
+)
+_THE_SAME_CALL = _Joined(
+    "made the same call",
+    lambda play, client: play.subject.call(replace(play.rival, durable=client)),
+)
+
+
+def _joined_calls(subject: Subject, client: object) -> Iterator[_Joined]:
+    yield _A_MESSAGE
+    if subject.method in _ENDS and hasattr(client, "deliver_or_start"):
+        yield _A_MESSAGE_THAT_STARTS
+    if subject.method in _OF_A_CLIENT and hasattr(client, subject.method):
+        yield _THE_SAME_CALL
 
 
 async def _write_beside_transactions(bench: Bench, is_wanted: Callable[[Row], bool]) -> None:
     require(bench, "joined")
     stage = Stage(bench, bench.durable, await bench.open())
-    subjects = [one for one in subjects_of(bench, is_wanted) if one.scene != "long"]
-    first_scenes = {id(one.example): one for one in reversed(subjects)}
+    subjects = [one for one in subjects_of(bench, is_wanted) if one.scene == one.example.scenes[0]]
+    async with bench.harness.application(bench.at) as application:
+        client = application.client
     async with judging(stage) as judge:
-        for subject in in_time(bench, list(first_scenes.values())):
-            how = "beside an open transaction that has sent a message"
-            await judge.check(subject, _a_message, how, partial(_write_beside, subject))
+        for subject in in_time(bench, [one for one in subjects if one.scene != "long"]):
+            for joined in _joined_calls(subject, client):
+                how = f"beside an open transaction that has {joined.name}"
+                await judge.check(
+                    subject, joined.as_a_rival, how, partial(_write_beside, subject, joined)
+                )
 
 
-async def _write_beside(subject: Subject, stage: Stage) -> Seen:
+async def _write_beside(subject: Subject, joined: _Joined, stage: Stage) -> Seen:
     bench = stage.bench
     async with stage.play(subject) as play:
         async with bench.harness.application(bench.at) as application:
-            await application.client.deliver(play.on.workflow, RIVAL_VALUE)
+            await joined.send(play, application.client)
             await (bench.elapse(SECOND) if bench.manual else sleep(3 * AT_ONCE.total_seconds()))
             async with intruding(play.call) as write:
                 await write.let_in()
                 try:
                     await application.commit()
-                    play.rival_answers.append("sent")
+                    play.rival_answers.append(_DONE)
                 except Exception:  # a conflict with the write
                     if not write.was_alone:
                         raise
@@ -64,9 +101,8 @@ async def _write_beside(subject: Subject, stage: Stage) -> Seen:
         if subject.method in _TIMED:
             await _check_times(play)
         has_passed_over = subject.method in TAKES and not play.answer  # a locked workflow
-        return Seen(
-            await play.outcome(), bench.description.co_commits, may_be_absent=has_passed_over
-        )
+        outcome = await play.outcome()
+        return Seen(outcome, bench.description.co_commits, may_be_absent=has_passed_over)
 
 
 async def _check_times(play: Play) -> None:

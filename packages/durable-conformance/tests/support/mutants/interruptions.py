@@ -62,6 +62,16 @@ async def loads_before_the_claim(old, self, *arguments, **options):
     return [replace(one, records=early.get(one.holder.workflow)) for one in turns]
 
 
+async def loads_later_turns_early(old, self, *arguments, **options):
+    due = await self.workflows(state="due")
+    early = {one.workflow: await self.checkpointer.load(one.workflow) for one in due}
+    turns = await old(self, *arguments, **options)
+    return [
+        *turns[:1],
+        *(replace(one, records=early.get(one.holder.workflow)) for one in turns[1:]),
+    ]
+
+
 async def loads_in_pages(old, self, workflow, *, skip=0):
     first = list((await old(self, workflow, skip=skip)).items())[:1_000]
     rest = await old(self, workflow, skip=skip + 1_000) if len(first) == 1_000 else {}
@@ -89,6 +99,7 @@ races("supply reads its answer in a second request", Checkpointer, supply=reads_
 races("sweep deletes what it has listed", Durable, sweep=lists_and_deletes)
 races("tag writes back the tags that it has read", Durable, tag=rewrites_all_tags)
 races("begin loads before it claims", Durable, begin=loads_before_the_claim)
+races("begin loads its later turns before it claims", Durable, begin=loads_later_turns_early)
 races("the pages of a load are of different instants", Checkpointer, load=loads_in_pages)
 mutant("CKP-EXCERPT", "it reads its keys one by one", Checkpointer, excerpt=reads_key_by_key)
 mutant("CKP-EXCERPT", "it reads the inbox apart", Checkpointer, excerpt=reads_the_inbox_apart)

@@ -82,6 +82,14 @@ async def a_group_is_checked_once(old, self, holder, call, write):
         self.is_busy = False
 
 
+async def a_repeat_is_not_noted(old, self, holder, key, *rest, **options):
+    lost, marks = self.memory.lost, set(self.footings.of(holder).marks)
+    recorded = await old(self, holder, key, *rest, **options)
+    if self.memory.lost > lost:
+        self.footings.of(holder).marks = marks
+    return recorded
+
+
 for name in ("record", "finish", "pause", "restart"):
     text = f"{name} checks in a request of its own"
     misses(text, FootedCheckpointer, check_on_server=checks_only_before(name))
@@ -97,6 +105,9 @@ misses("a new connection forgets the marks", FootedCheckpointer, renew=forgets_o
 misses("a huge result is not checked", FootedDurable, finish=large_result_is_unchecked)
 misses("a large record is not noted", FootedCheckpointer, record=large_record_is_not_noted)
 misses("a load reads its mark afterwards", FootedCheckpointer, load=notes_a_later_end)
+misses(
+    "a record whose reply is lost is not noted", FootedCheckpointer, record=a_repeat_is_not_noted
+)
 misses("tag forgets the marks", FootedDurable, tag=tag_proves_all)
 misses("a late release ends the next pass", FootedCheckpointer, release=release_forgets_any_pass)
 misses("a repeated claim is not noted", FootedCheckpointer, claim=repeated_claim_is_not_noted)

@@ -30,6 +30,7 @@ Scene: TypeAlias = Literal[
     "admitted",
     "in a wait list",
     "behind another step",
+    "due amid others",
     "asking",
     "furnished",
     "long",

@@ -132,7 +132,7 @@ BEGIN = (
     Row(9, "DUR-BEGIN", "begin", (ZERO,), BUDGET, limit=FEW)
     .always(worker=("", "k", *NAME))
     .example(ZERO, LATE, on=("due",))
-    .variant(ZERO, LATE, limit=3, on=("due",))
+    .variant(ZERO, LATE, limit=3, on=("due amid others",))
 )
 START = Row(2, "DUR-ARRIVE", "arrive", _id, ("input",), _value, ahead=AHEAD)
 SLEEP = Row(1, "DUR-PAUSE", "pause", _turn, (FromNow(300),))
