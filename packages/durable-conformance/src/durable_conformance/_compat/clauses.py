@@ -35,7 +35,8 @@
 [ANY-WAITERS] 200 concurrent calls of one store object MUST be able to wait, in each method that
     takes `wait`. Each returns for its own event, and none holds up a call that does not wait.
 [ANY-RACE] A write MUST keep its clauses when another client writes between two of its requests. In
-    particular, no acknowledgement loses a wakeup that arrives during the call.
+    particular, no acknowledgement loses a wakeup that arrives during the call. A read of one
+    workflow's records, result, stream or tags MUST show them as they were at one instant.
 [ANY-REFUSALS] A call that is refused or finds nothing MUST NOT keep a connection, a lock or an open
     transaction.
 [CAT-LOOKUP] `look_up` MUST return the entry that `Catalog.workflows` has for exactly this
@@ -49,7 +50,8 @@
     returned it during the pass's claim. If the store no longer has that record, or has another
     under its key, the pass's `record`, `transact`, `restart`, `finish`, `pause` and `fail` MUST
     raise `Fenced` and change nothing, and its `renew` and `extend` MUST report a lost claim.
-    `transact` MUST NOT run its effect. `release` and `hand_back` MUST work.
+    `transact` MUST NOT run its effect. `release` and `hand_back` MUST work. This holds for each
+    turn of a batch, for a loss during the call, and after a call of the pass has raised.
 [CKP-FOOTING-KEPT] A pass MUST NOT be fenced for this reason while the store has all that it has
     seen, whichever server answers.
 [AFF-FIRST] Despite DUR-BEGIN-ALL, a `begin` of another store object that waits SHOULD leave
