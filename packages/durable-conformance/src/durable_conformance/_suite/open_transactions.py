@@ -8,9 +8,8 @@ from __future__ import annotations
 
 from asyncio.tasks import sleep
 from collections.abc import Awaitable, Callable, Iterator
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from functools import partial
-from typing import NamedTuple
 
 from durable_conformance._models.programs.calls import Dynamic, Row
 from durable_conformance._models.programs.examples import AT_ONCE
@@ -35,7 +34,8 @@ _MESSAGES = ("checkpointer.append", "deliver", "deliver_or_start")
 _TIMED = frozenset({*AFTER_A_LOSS, *_MESSAGES})  # an entity compares the times of these
 
 
-class _Joined(NamedTuple):
+@dataclass(frozen=True)
+class _Joined:
     """A call in the transaction."""
 
     name: str
@@ -47,17 +47,21 @@ class _Joined(NamedTuple):
         yield _DONE
 
 
-_A_MESSAGE = _Joined(
-    "sent a message", lambda play, client: client.deliver(play.on.workflow, RIVAL_VALUE)
-)
-_A_MESSAGE_THAT_STARTS = _Joined(
-    "sent as to an entity",
-    lambda play, client: client.deliver_or_start(Start(play.on.workflow, 1), RIVAL_VALUE),
-)
-_THE_SAME_CALL = _Joined(
-    "made the same call",
-    lambda play, client: play.subject.call(replace(play.rival, durable=client)),
-)
+async def _deliver(play: Play, client: Dynamic) -> None:
+    await client.deliver(play.on.workflow, RIVAL_VALUE)
+
+
+async def _deliver_or_start(play: Play, client: Dynamic) -> None:
+    await client.deliver_or_start(Start(play.on.workflow, 1), RIVAL_VALUE)
+
+
+async def _call_too(play: Play, client: Dynamic) -> None:
+    await play.subject.call(replace(play.rival, durable=client))
+
+
+_A_MESSAGE = _Joined("sent a message", _deliver)
+_A_MESSAGE_THAT_STARTS = _Joined("sent as to an entity", _deliver_or_start)
+_THE_SAME_CALL = _Joined("made the same call", _call_too)
 
 
 def _joined_calls(subject: Subject, client: object) -> Iterator[_Joined]:

@@ -85,6 +85,8 @@ class Losses:
         if self.is_lost(call, token):
             footing = self._current(call.workflow)
             is_current = footing is not None and footing.token == token
+            if call.method == "renew" and "waiting" in call.options:
+                return True  # it reports a lost claim, and may have kept the waits
             return not is_current or call.method not in (*AFTER_A_LOSS, *RELEASES)
         lacking = self._lacks(call.workflow)
         return lacking is not None and lacking in call.args  # an equal record may stand in
