@@ -5,8 +5,8 @@ from datetime import timedelta
 
 import pytest
 
-from durable_core import GiveUp, Run, Worker, cancel, keys
-from durable_flow import entity
+from durable_core import GiveUp, Retry, Run, Worker, cancel, delete, keys, revive
+from durable_flow import CurrentRequest, entity
 
 
 @dataclass
@@ -100,6 +100,28 @@ async def test_a_different_message_with_a_used_id_is_an_error(till, typed, is_ha
     assert said.startswith("durable: nothing was sent")
     assert "a different message with this id" in said
     assert await till.booked() == [1, 5]
+
+
+async def test_a_message_from_the_middle_of_a_batch_does_not_count_as_waiting(desk):
+    """A batch records only its last turn, and a held-up key keeps the messages before it."""
+    broken = {3}
+
+    @entity(steps=False)
+    def tally(request: CurrentRequest, number: int, numbers: list[int]) -> None:
+        if number in broken:
+            raise KeyError(number)
+        numbers.append(number)
+
+    for number in 1, 2, 3:
+        await tally.send(desk.store, 7, number, once=number)
+    worker = Worker(desk.store, retry=Retry(attempts=1))
+    await worker.settle([tally])
+    await delete(desk.store, "tally/7/1")
+    assert (await desk.cli("send", "tally/7", "10", "--once", "1")).startswith("sent")
+    broken.clear()
+    await revive(desk.store, "tally/7/3")
+    await worker.settle([tally])
+    assert await tally.state(desk.store, 7) == [1, 2, 3, 10]
 
 
 async def test_twin_a_repeat_may_leave_out_the_class_and_a_default(desk, bank):

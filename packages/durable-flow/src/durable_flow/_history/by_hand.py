@@ -15,8 +15,8 @@ from durable_core.history import History
 from durable_core.history.messages import message_in
 from durable_flow._history.entities import (
     ONCE,
-    TURN,
     Ending,
+    Line,
     Message,
     Report,
     RequestInput,
@@ -57,7 +57,8 @@ def read_receipt(records: History) -> Receipt | None:
 
 def waiting_message(records: History, once: str) -> Message | None:
     """Returns the first message with a `once` that has yet to get its turn in a line."""
-    waiting = (key for key in records if key.startswith(keys.INBOX) and TURN + key not in records)
+    handled = Line(records).handled  # a batch records only the last of its turns
+    waiting = (key for key in records if key.startswith(keys.INBOX) and key > handled)
     letters = (open_letter(message_in(records[key])) for key in waiting)
     return next((message for own_once, message in letters if own_once == once), None)
 
