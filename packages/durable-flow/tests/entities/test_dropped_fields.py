@@ -9,7 +9,7 @@ import pytest
 from entity_bench import Bench
 from pydantic import BaseModel, ConfigDict, Field, RootModel, model_validator
 
-from durable_core import Run, send
+from durable_core import GiveUp, Run, send
 from durable_flow import entity
 from durable_flow._history.entities import ONCE
 
@@ -228,3 +228,22 @@ async def test_a_message_that_fits_several_classes_is_told_them(annotation, fitt
 )
 async def test_twin_the_fields_of_a_message_may_decide_its_class(annotation, meant):
     assert await Plan(Pause | annotation).handle_typed({"cents": 5}) == [meant]
+
+
+@dataclass
+class Tip:
+    cents: int
+
+    def __post_init__(self):
+        if self.cents <= 0:
+            raise GiveUp("a tip is positive")
+
+
+async def test_a_message_is_not_refused_by_the_check_of_another_class():
+    bench = Plan(Tip | Fee | Pause)
+    assert await bench.handle_typed({"cents": 0, "rule": "waived"}) == ["Fee"]
+
+
+async def test_twin_a_message_is_refused_by_the_check_of_its_own_class(caplog):
+    assert await Plan(Tip | Pause).handle_typed({"cents": 0}) == []
+    assert "is refused, and leaves the state as it was: a tip is positive" in caplog.text
