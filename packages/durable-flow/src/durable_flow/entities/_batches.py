@@ -4,6 +4,9 @@ Such a function has no effect before its commit. So the line can run several req
 then file them as finished workflows, together with the last turn and its report. Every release
 reads what that leaves. A request that does not fit this path runs as a workflow.
 
+The line has no turn for the other requests of a batch. So if one of those is deleted while a later
+request holds up the key, a repeated `ask` raises `NoReply` instead of running it again.
+
 [RUN-ENTITY-BATCH] With `steps=False` and `Filer`, up to 100 requests share one commit, which also
     ends the pass if the key is then idle. Each leaves the records that it would leave as a
     workflow. A batch ends before a timer and a repeat, and after a request with calls of `then`.
