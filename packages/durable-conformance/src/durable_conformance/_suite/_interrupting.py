@@ -11,13 +11,14 @@ from typing import TypeVar
 from durable_conformance._models.programs.examples import Own
 from durable_conformance._suite._lossy_connection import Line, Unanswered, line
 from durable_conformance._suite._plays import Stage
-from durable_conformance._suite._subjects import HUGE, OWN_VALUE, Subject, sized
+from durable_conformance._suite._subjects import HUGE, OWN_VALUE, Subject, sized, subjects_of
 from durable_conformance._support.context import Bench
 from durable_conformance._support.expect import Broken, answers
 from durable_conformance._support.suspensions import Intruder, Waits
 
 T = TypeVar("T")
 
+_SIMPLEST = ("checkpointer.load", "scheduler.given_up")
 _SECONDS = 5  # of a case in a quick run
 _MOST_WAITS = 8  # that a default run tries of one call: a large value may take hundreds
 
@@ -69,17 +70,25 @@ async def paths_of(stage: Stage, subject: Subject, *, every_size: bool = False) 
     """
     paths: list[Path] = []
     counts: list[int] = []
+    of_one_request = await _waits_of_one_request(stage)
     for one in (subject, *subject.larger()):
         waits = await _waits_of(stage, one)
         if waits is None:
             break
         is_known = waits.count in counts
-        is_plain = (is_known or waits.count <= 1) and not waits.has_only_yielded
+        is_plain = (is_known or waits.count <= of_one_request) and not waits.has_only_yielded
         counts.append(waits.count)
         if one.size != HUGE or not is_known or every_size or stage.bench.long:
             chosen = _chosen(stage.bench, waits.count)
             paths.append(Path(one, chosen, is_plain, is_known, waits.has_only_yielded))
     return paths
+
+
+async def _waits_of_one_request(stage: Stage) -> int:
+    """Returns how often the simplest call waits. A driver may wait to send, and for the reply."""
+    subjects = subjects_of(stage.bench, lambda row: row.method in _SIMPLEST)
+    found = [await _waits_of(stage, one) for one in subjects if one.scene != "long"]
+    return max(1, min((waits.count for waits in found if waits), default=1))
 
 
 async def _waits_of(stage: Stage, subject: Subject) -> Waits | None:
