@@ -30,7 +30,7 @@ from durable_conformance._suite._rivals import (
     the_same_call,
 )
 from durable_conformance._suite._serial_orders import Judge, Seen, judging, make_moves
-from durable_conformance._suite._subjects import Subject, subjects_of
+from durable_conformance._suite._subjects import HUGE, Subject, subjects_of
 from durable_conformance._suite._writes import RENEWALS, TAKES
 from durable_conformance._support.case import shows
 from durable_conformance._support.context import Bench
@@ -49,6 +49,8 @@ def _rivals_on(bench: Bench, path: Path) -> list[Rival]:
     if path.subject.scene == "long" and len(path.waits) == 1:  # it has no pages
         return []
     rivals = rivals_of(bench, path.subject)
+    if path.subject.size == HUGE and not path.is_simulated and not bench.long:  # it costs most
+        return [one for one in rivals if one is the_same_call]
     if path.is_known and not bench.long:
         return [one for one in rivals if one in _OF_A_VALUE]
     return rivals
