@@ -24,8 +24,8 @@ def answered(monkeypatch):
     """Counts the calls that servers have answered, by script or command."""
     counts, ask = Counter(), Server._ask
 
-    async def counting(self, purpose, key, command, name=""):
-        reply = await ask(self, purpose, key, command, name)
+    async def counting(self, purpose, key, command, name="", *last):
+        reply = await ask(self, purpose, key, command, name, *last)
         counts[name or command[0]] += 1
         return reply
 

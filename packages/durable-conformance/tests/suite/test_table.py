@@ -23,7 +23,7 @@ EXCLUDED = {
     "no other call changes its answer": """
         Checkpointer.roundtrip Checkpointer.describe Scheduler.lease Scheduler.describe
         Durable.describe StandIn.is_test_double NamedQueue.queue Coded.coding OwnClock.monotonic
-        Footed.footings Filer.can_file
+        Footed.footings Guarded.senders Filer.can_file
     """,
     "the machine itself calls it": """
         Durable.checkpointer Durable.scheduler Scheduler.now QueueViews.in_queue

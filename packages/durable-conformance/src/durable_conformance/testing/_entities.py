@@ -7,6 +7,7 @@ as `account/7/evt_1`. The note of the start says which of the two a workflow is.
 from collections.abc import Iterable, Mapping
 
 from durable_conformance.memory import MemoryDurable
+from durable_conformance.testing._history import SENT_QUESTION
 from durable_core import keys
 from durable_core.contract import Failed, Listed, Wait
 from durable_core.errors import Misconfigured
@@ -14,7 +15,6 @@ from durable_core.history import parent_of
 from durable_core.history.waiters import read_end
 
 _IDLE = "durable:entity"
-_ASKED = "life:entity:asked:"  # followed by the name of a `run.ask` that has sent its message
 _ASK_BEGUN = " (begun)"  # ends the name of the clock that precedes the step of a `run.ask`
 
 
@@ -39,7 +39,7 @@ def replies_in(records: Mapping[str, object]) -> dict[str, str]:
 def asked_line(store: MemoryDurable, workflow: str, wait: Wait) -> str | None:
     """Returns the line for whose reply a `run.ask` waits, or `None` for another wait."""
     records = _records_of(store, workflow)
-    match records.get(_ASKED + wait.key):
+    match records.get(SENT_QUESTION + wait.key):
         case {"request": str(request)}:
             return "/".join(request.split("/")[:2])
         case _:

@@ -1,6 +1,7 @@
 """When `DroppedChildren` sends a cancellation, in states that a pass is in only for a moment."""
 
 import asyncio
+from contextlib import nullcontext
 from unittest import mock
 
 import pytest
@@ -19,6 +20,7 @@ class Parent(dict):
     """The records of a pass that has its claim."""
 
     claim = mock.Mock(insist=lambda _key, work: work())
+    crossing = nullcontext
 
     def parent_record(self, _key):
         return LINK
