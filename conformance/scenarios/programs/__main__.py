@@ -11,6 +11,7 @@ from conformance.scenarios.programs.generator import generate
 parser = argparse.ArgumentParser(description=__doc__)
 parser.add_argument("programs", type=int)
 parser.add_argument("--first", type=int, default=0, help="the first seed")
+parser.add_argument("--asks", action="store_true", help="some steps ask an entity instead")
 arguments = parser.parse_args()
 logging.disable()
 sys.unraisablehook = lambda _: None  # a branch that a race left behind may be collected
@@ -19,7 +20,7 @@ gc.freeze()  # the engine may collect garbage
 wrong = 0
 for seed in range(arguments.first, arguments.first + arguments.programs):
     try:
-        check(generate(seed))
+        check(generate(seed, has_asks=arguments.asks))
     except AssertionError as error:
         wrong += 1
         print(error, flush=True)

@@ -4,6 +4,7 @@ from dataclasses import dataclass, replace
 from itertools import count
 from random import Random
 
+from conformance.scenarios.programs import asks
 from conformance.scenarios.programs.program import Event, Node, Program
 
 # A kind that is listed twice is chosen twice as often.
@@ -28,8 +29,24 @@ RACY_GROUPS = ["race", "race", "race_and_leave"]
 WITH_HOLD = {"limited": "held", "in_thread": "held", "async_with": "holding"}
 
 
-def generate(seed: int, *, is_brief: bool = False) -> Program:
-    return _Writer(seed, is_brief).program()
+def generate(seed: int, *, is_brief: bool = False, has_asks: bool = False) -> Program:
+    program = _Writer(seed, is_brief).program()
+    return _with_asks(program) if has_asks else program
+
+
+def _with_asks(program: Program) -> Program:
+    """Turns half of the steps into asks, or adds one. The rest of the seed's program stays."""
+    chance = Random(f"{program.seed} asks")
+
+    def rewritten(node: Node) -> Node:
+        if node.kind in STEPS and chance.random() < 0.5:
+            return replace(node, kind=chance.choice(asks.KINDS))
+        return replace(node, parts=tuple(map(rewritten, node.parts)))
+
+    root = rewritten(program.root)
+    if root == program.root:
+        root = replace(root, parts=(Node(chance.choice(asks.KINDS), "the ask"), *root.parts))
+    return replace(program, root=root)
 
 
 @dataclass(frozen=True)

@@ -4,7 +4,7 @@ import copy
 from contextlib import asynccontextmanager
 from dataclasses import replace
 
-from conformance.scenarios.programs import awaited, calls, groups, jobs, steps, timers
+from conformance.scenarios.programs import asks, awaited, calls, groups, jobs, steps, timers
 from conformance.scenarios.programs.play import ONE_AT_A_TIME, QUICKLY, Play
 from conformance.scenarios.programs.program import Node
 from conformance.scenarios.programs.world import World
@@ -20,7 +20,8 @@ def async_functions(world: World):
     async def function(run: Run):
         return await _play(run, world)
 
-    return dict.fromkeys(NAMES, function) | {jobs.JOB: jobs.job_of(world)}
+    entities = {one.workflow_name: one for one in asks.entities_of(world.program)}
+    return dict.fromkeys(NAMES, function) | {jobs.JOB: jobs.job_of(world)} | entities
 
 
 def plain_functions(world: World):
@@ -35,7 +36,7 @@ def plain_functions(world: World):
         function.__name__ = function.__qualname__ = name
         return workflow(function)
 
-    return [*map(named, NAMES), jobs.job_of(world)]
+    return [*map(named, NAMES), jobs.job_of(world), *asks.entities_of(world.program)]
 
 
 class _Awaitable:
@@ -76,9 +77,10 @@ async def _play(run: Run, world: World):
 
 
 async def _interpret(play: Play, node: Node):
-    module = next(one for one in (awaited, calls, jobs, timers, groups) if hasattr(one, node.kind))
+    modules = (asks, awaited, calls, jobs, timers, groups)
+    module = next(one for one in modules if hasattr(one, node.kind))
     function = getattr(module, node.kind)
-    needs_loop = module not in (calls, jobs) and function not in groups.BLOCKS
+    needs_loop = module not in (asks, calls, jobs) and function not in groups.BLOCKS
     if needs_loop and isinstance(play.real_run, _Awaitable):
         return play.real_run.blocking.call(lambda run: replace(play, real_run=run).node(node))
     try:

@@ -12,7 +12,7 @@ class Node:
     """A call of the run, or a group of nodes.
 
     Attributes:
-        kind: The name of a function in `calls`, `timers` or `groups`.
+        kind: The name of a function in `calls`, `asks`, `timers` or `groups`.
         size: From 1 to 6: how long it takes.
         change: Whether a deploy adds a step before it, or removes one.
     """
@@ -79,6 +79,11 @@ class Program:
     def unit(self) -> float:
         """The seconds that a sleep of size 1 takes."""
         return 0.003 if self.is_brief else 1e7
+
+    @property
+    def loses_steps(self) -> bool:
+        """Whether a deploy removes a step."""
+        return any(node.change == "removed" for node in self.root.walk())
 
     def node(self, name: str) -> Node:
         return next(node for node in self.root.walk() if node.name == name)

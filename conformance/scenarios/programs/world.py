@@ -56,6 +56,7 @@ class World:
         attempts: How often the function of each step has begun.
         led_to: The path that last led to each step.
         settled: The calls whose outcome the workflow has seen, so that it must be recorded.
+        counts: The first reply that each `run.ask` has returned.
         passes: The latest pass of each workflow, by its id.
         used: The attributes of `Run` that the workflow has used.
     """
@@ -72,6 +73,7 @@ class World:
     transacted: set[Call] = field(default_factory=set)
     unrepeatable: set[Call] = field(default_factory=set)
     idempotency_keys: dict[Call, str] = field(default_factory=dict)
+    counts: dict[Call, list[int]] = field(default_factory=dict)
     passes: dict[str, tuple[Call, Progress]] = field(default_factory=dict)
     used: set[str] = field(default_factory=set)
     _binding: dict[tuple[str, int], Path] = field(default_factory=dict)
@@ -97,7 +99,7 @@ class World:
     def deploy(self) -> None:
         """Switches to the new code. Without a step that it had, a race may end differently."""
         self.is_deployed = True
-        if any(node.change == "removed" for node in self.program.root.walk()):
+        if self.program.loses_steps:
             self._binding.clear()
             self.led_to.clear()
             self.passes.clear()
