@@ -27,6 +27,11 @@ def test_a_program_does_the_same_on_each_store(place, seed):
     check_in_real_time(generate(seed, is_brief=True), place)
 
 
+@pytest.mark.parametrize("seed", marked(range(0, 8, 2)))
+def test_a_program_with_asks_does_the_same_on_each_store(place, seed):
+    check_in_real_time(generate(seed, is_brief=True, has_asks=True), place)
+
+
 @pytest.mark.parametrize("seed", marked(range(100, 114)))
 def test_a_program_does_the_same_on_uvloop(started, tmp_path, seed):
     uvloop = pytest.importorskip("uvloop", reason="uvloop does not run on this system")
