@@ -84,6 +84,7 @@ class Play:
         answer: What the call has returned, or the name of its refusal.
         rival_answers: The same for each call that the rival has made.
         brought: The records that came with a turn of the call, if any did.
+        has_priorities: Whether the rival gives the workflow another priority than the call.
     """
 
     stage: Stage
@@ -93,6 +94,7 @@ class Play:
     answer: object = "none"
     rival_answers: list[object] = field(default_factory=list[object])
     brought: object = None
+    has_priorities: bool = False
 
     @property
     def rival(self) -> Target:
@@ -160,10 +162,11 @@ class Play:
         if subject.method in _REPORTS and on.bench.description.lists:
             rows = await on.bench.catalog.workflows(prefix=on.workflow, limit=1)
             return [([wait.key for wait in row.waiting], row.reason) for row in rows]
-        if Own.BATCH in subject.example.args:
-            return [list(await on.records.load(one)) for one in self.neighbours]
         inspect = inspection_for(subject.row.clause)
-        return inspect and plain(await inspect(on), subject.size)
+        rest = inspect and plain(await inspect(on), subject.size)
+        if Own.BATCH in subject.example.args:
+            return rest, [list(await on.records.load(one)) for one in self.neighbours]
+        return rest
 
     async def _wakeup(self) -> Outcome:
         scheduler, workflow = self.on.durable.scheduler, self.on.workflow
@@ -178,7 +181,22 @@ class Play:
             await scheduler.make_due(workflow)
             taken = await self._take()
         attempt = taken and taken.attempt
-        return {"is due": is_due, "wakeup": "taken" if attempt == _MARK else f"attempt {attempt}"}
+        wakeup = "taken" if attempt == _MARK else f"attempt {attempt}"
+        found: Outcome = {"is due": is_due, "wakeup": wakeup}
+        if self.has_priorities and taken is not None:
+            found["is urgent"] = await self._overtakes(taken)
+        return found
+
+    async def _overtakes(self, taken: Delivery) -> bool:
+        """Returns whether the workflow's next wakeup is taken before an earlier one."""
+        store, earlier = self.on.durable, self.on.bench.workflow("earlier/")
+        await store.scheduler.done(taken)
+        for workflow in (earlier, self.on.workflow):
+            await store.arrive(workflow, "probe", 1)
+            await self.stage.settle()
+        first = await store.scheduler.next_delivery(NOW)
+        await store.delete(earlier)
+        return first is not None and first.workflow == self.on.workflow
 
     async def _take(self) -> Delivery | None:
         scheduler = self.on.durable.scheduler

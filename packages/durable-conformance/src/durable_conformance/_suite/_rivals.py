@@ -14,7 +14,7 @@ from durable_conformance._suite._subjects import Subject
 from durable_conformance._support.context import LONG, NOW, Bench
 from durable_core import contract
 from durable_core.contract import Slot, Start, Wait
-from durable_core.keys import INPUT
+from durable_core.keys import INBOX, INPUT
 
 Moves: TypeAlias = AsyncGenerator[object]
 Rival: TypeAlias = Callable[[Play], Moves]
@@ -126,6 +126,21 @@ async def a_restart(play: Play) -> Moves:
     yield await play.plainly(on.durable.restart(on.turn, on.value))
 
 
+async def a_restart_that_has_read_all(play: Play) -> Moves:
+    """Handles the messages, and removes them with the history."""
+    on = play.rival
+    turn: contract.Turn | None = on.turn
+    if play.subject.scene in _WITHOUT_A_PASS:
+        turn = await _begin(play)
+        yield "begun" if turn else NOTHING
+    if turn:
+        records = await on.records.load(on.workflow)
+        messages = [key for key in records if key.startswith(INBOX)]
+        yield len(messages)
+        last = max(messages, default=None)
+        yield await play.plainly(on.durable.restart(turn, on.value, after=last))
+
+
 async def a_new_run(play: Play) -> Moves:
     """Deletes the workflow, and starts it again."""
     on = play.rival
@@ -139,6 +154,14 @@ async def a_message_that_starts(play: Play) -> Moves:
     on = play.rival
     start = Start(on.workflow, on.value, tags={"b": "1"})
     yield await play.plainly(on.as_a(contract.Starter).deliver_or_start(start, 1, once="rival"))
+
+
+async def a_start_with_other_options(play: Play) -> Moves:
+    """Starts the workflow with a delay, a priority and tags of its own."""
+    on = play.rival
+    play.has_priorities = True
+    start = Start(on.workflow, on.value, delay=LONG, ahead=LONG, tags={"c": "1"})
+    yield await play.plainly(on.as_a(contract.Starter).start_many([start]))
 
 
 async def a_taken_id(play: Play) -> Moves:
@@ -213,6 +236,8 @@ def rivals_of(bench: Bench, subject: Subject) -> list[Rival]:
         rivals += [a_restart, much_news] if subject.is_of_a_half else [a_restart, a_failure]
     if subject.scene in ("finished", "deleted") or subject.method == "finish":
         rivals += [a_message_that_starts] if has_method(bench, "deliver_or_start") else []
+    if subject.scene == "deleted" and has_method(bench, "start_many"):
+        rivals += [a_start_with_other_options]
     if subject.is_write and not subject.is_of_a_half and not bench.description.co_commits:
         # A pass never ends its turn in two ways, which the halves could not keep apart.
         rivals = [one for one in rivals if one not in (a_restart, the_end)]

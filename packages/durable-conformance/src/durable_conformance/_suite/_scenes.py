@@ -68,6 +68,7 @@ class Target:
             return self.bench.effects.add(self.workflow, self.value)
         start = Start(self.workflow, self.value, tags={"a": "1"}, note="note")
         before, after = (Start(one, 1, delay=LONG) for one in self.filed)
+        scarce = Slot(self.workflow, "step", 1)
         values: dict[Own, object] = {
             Own.ID: self.workflow,
             Own.TURN: self.turn,
@@ -77,7 +78,8 @@ class Target:
             Own.CLAIMED_AT: self.holder.at,
             Own.START: start,
             Own.STARTS: [start],
-            Own.SLOTS: [Slot(self.workflow, "step", 1)],
+            Own.SLOTS: [scarce],
+            Own.SEVERAL_SLOTS: [Slot(f"{self.workflow}/ample", "step", 9), scarce],
             Own.KEPT_SLOT: KeptSlot(self.workflow, "step", self.holder.token),
             Own.FINISHED: {one: {"input": 1, "outcome:": self.value} for one in self.filed},
             Own.IDS: [self.workflow],

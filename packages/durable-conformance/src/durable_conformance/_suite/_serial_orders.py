@@ -121,7 +121,8 @@ class Judge:
             stage = replace(stage, is_patient=True)
         allowed = "\n    or ".join(dict.fromkeys(map(_shown, orders)))
         raise Broken(
-            f"{what}, ends as if one call ran at a time:\n    {allowed}", _shown(seen.outcome)
+            f"{what}, ends as if one call ran at a time:\n    {allowed}",
+            f"{_shown(seen.outcome)}\n    {_difference(seen.outcome, orders)}",
         )
 
     async def _serial(
@@ -213,6 +214,14 @@ def _is_explained(subject: Subject, seen: Seen, orders: list[Outcome]) -> bool:
 
 def _agree(seen: Outcome, serial: Outcome, parts: Iterable[str]) -> bool:
     return all(seen[part] == serial.get(part) for part in parts)
+
+
+def _difference(seen: Outcome, orders: list[Outcome]) -> str:
+    """Names the parts in which an outcome differs from the order that is most like it."""
+    if not orders:
+        return "the turn has brought fewer records than in any order"
+    differences = ([part for part in seen if not _agree(seen, one, [part])] for one in orders)
+    return f"the nearest order differs in: {', '.join(min(differences, key=len))}"
 
 
 def _shown(outcome: Mapping[str, object]) -> str:

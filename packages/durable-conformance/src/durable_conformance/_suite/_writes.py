@@ -15,6 +15,7 @@ from durable_conformance._suite._scenes import Action, Target, inspection_for
 from durable_conformance._support.context import Bench
 
 TAKES = ("begin", "scheduler.next_delivery")
+MESSAGES = ("checkpointer.append", "deliver", "deliver_or_start")
 RENEWALS = ("renew", "scheduler.renew")
 
 _REMOVALS = ("delete", "checkpointer.discard", "drop", "withdraw")

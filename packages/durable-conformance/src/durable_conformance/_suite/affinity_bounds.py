@@ -218,7 +218,7 @@ async def a_paused_queue_holds_a_left_wakeup(workers: Workers) -> None:
     """Neither the keeper nor the end of the grace gets it out, until the queue is resumed."""
     client, queue = workers.bench.durable, workers.bench.at.queue
     if not isinstance(client, Queues):
-        raise NotApplicable("the store is not a Queues")
+        raise NotApplicable("the store does not offer Queues")
     await workers.wake(await workers.cached())
     await workers.expect_left()
     await client.pause_queue(queue)

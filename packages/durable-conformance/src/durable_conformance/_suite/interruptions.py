@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from dataclasses import replace
 from functools import partial
 from itertools import product
 
@@ -15,6 +16,7 @@ from durable_conformance._suite._interrupting import (
     hold_at,
     in_time,
     intruding,
+    path_of,
     paths_of,
 )
 from durable_conformance._suite._plays import Stage
@@ -22,6 +24,7 @@ from durable_conformance._suite._rivals import (
     Rival,
     a_message,
     a_new_run,
+    a_restart_that_has_read_all,
     a_takeover,
     a_whole_pass,
     nobody,
@@ -31,11 +34,12 @@ from durable_conformance._suite._rivals import (
 )
 from durable_conformance._suite._serial_orders import Judge, Seen, judging, make_moves
 from durable_conformance._suite._subjects import HUGE, Subject, subjects_of
-from durable_conformance._suite._writes import RENEWALS, TAKES
+from durable_conformance._suite._writes import MESSAGES, RENEWALS, TAKES
 from durable_conformance._support.case import shows
 from durable_conformance._support.context import Bench
 from durable_core.contract import Excerpts
 
+_OF_A_RENEWAL = ("answer", "the rival's answers", "rest")  # the parts that need no receipt
 _OF_A_VALUE = (the_same_call, a_takeover, a_new_run, a_message)
 _BEFORE_A_REPEAT = (the_same_call, a_takeover, the_next_turn, a_new_run, a_whole_pass)
 
@@ -111,14 +115,21 @@ async def each_call_loses_its_connection_at_each_wait(bench: Bench) -> None:
 
 async def _drop_on(path: Path, connection: Connection, judge: Judge) -> None:
     bench = connection.stage.bench
-    rivals = _rivals_of_a_repeat(bench, path)
-    for rival in path.some(bench, bench.random.sample(rivals, len(rivals))):
+
+    async def drop_before(rival: Rival) -> None:
         for wait in connection.waits(path):
             how = f"dropped at wait {wait}, with {_named(rival)} before the repeat"
             run = partial(_drop, connection, path.subject, rival, wait)
             await judge.check(path.subject, rival, how, run)
+
+    rivals = _rivals_of_a_repeat(bench, path)
+    for rival in path.some(bench, bench.random.sample(rivals, len(rivals))):
+        await drop_before(rival)
         if connection.is_one_request(path) and not bench.long:
-            return  # each drop costs a new connection
+            break  # each drop costs a new connection
+    # Never left to a sample: the id of a message must outlive the message itself.
+    if path.subject.method in MESSAGES and (not path.is_known or bench.long):
+        await drop_before(a_restart_that_has_read_all)
 
 
 def _rivals_of_a_repeat(bench: Bench, path: Path) -> list[Rival]:
@@ -146,3 +157,24 @@ async def _drop(
             may_repeat=subject.is_repeatable,
             may_be_absent=not is_complete,
         )
+
+
+@shows("ANY-WHOLE")
+async def a_repeat_completes_a_call_that_ended_at_any_wait(bench: Bench) -> None:
+    """The same store object gets the call again, and must not take it for done."""
+    stage = Stage(bench, bench.durable, await bench.open())
+    subjects = [one for one in subjects_of(bench) if one.is_repeatable and one.scene != "long"]
+    if "wire" not in bench.harness.offers:  # then the case of ANY-REPEAT ends the others so
+        subjects = [one for one in subjects if one.method in RENEWALS]
+    async with judging(stage) as judge:
+        for subject in in_time(bench, subjects):
+            for wait in (await path_of(stage, subject)).waits:
+                how = f"ended at wait {wait} and repeated"
+                await judge.check(subject, nobody, how, partial(_end_and_repeat, subject, wait))
+
+
+async def _end_and_repeat(subject: Subject, wait: int, stage: Stage) -> Seen:
+    seen = await _drop(Connection(stage, None), subject, nobody, wait, stage)
+    if subject.method in RENEWALS:
+        return replace(seen, outcome={part: seen.outcome[part] for part in _OF_A_RENEWAL})
+    return seen

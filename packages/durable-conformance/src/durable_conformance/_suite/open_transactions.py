@@ -10,28 +10,30 @@ from asyncio.tasks import sleep
 from collections.abc import Awaitable, Callable, Iterator
 from dataclasses import dataclass, replace
 from functools import partial
+from itertools import product
 
 from durable_conformance._models.programs.calls import Dynamic, Row
-from durable_conformance._models.programs.examples import AT_ONCE
-from durable_conformance._models.programs.table import AFTER_A_LOSS, FILINGS, WRITES
+from durable_conformance._models.programs.examples import AT_ONCE, Scene
+from durable_conformance._models.programs.table import AFTER_A_LOSS, BEGIN, FILINGS, WRITES
 from durable_conformance._suite._common import SECOND, joins, require
 from durable_conformance._suite._interrupting import in_time, intruding
 from durable_conformance._suite._plays import Play, Stage
 from durable_conformance._suite._rivals import Moves
 from durable_conformance._suite._serial_orders import Seen, judging
 from durable_conformance._suite._subjects import RIVAL_VALUE, Subject, subjects_of
-from durable_conformance._suite._writes import TAKES
+from durable_conformance._suite._writes import MESSAGES, TAKES
 from durable_conformance._support.case import shows
-from durable_conformance._support.context import Bench
-from durable_conformance._support.expect import NotApplicable, holds
+from durable_conformance._support.context import EVENTUALLY, LONG, NOW, Bench
+from durable_conformance._support.expect import NotApplicable, answers, holds
 from durable_conformance._support.protocols import can_file
-from durable_core.contract import Start
+from durable_conformance._support.suspensions import Intruder
+from durable_conformance.harness import Application
+from durable_core.contract import Start, Turn
 
 _DONE = "committed"
 _ENDS = ("finish", "restart", "pause", "file_and_restart", "sweep")
 _OF_A_CLIENT = ("arrive", "deliver", "start_many", "deliver_or_start")
-_MESSAGES = ("checkpointer.append", "deliver", "deliver_or_start")
-_TIMED = frozenset({*AFTER_A_LOSS, *_MESSAGES})  # an entity compares the times of these
+_TIMED = frozenset({*AFTER_A_LOSS, *MESSAGES})  # an entity compares the times of these
 
 
 @dataclass(frozen=True)
@@ -51,6 +53,10 @@ async def _deliver(play: Play, client: Dynamic) -> None:
     await client.deliver(play.on.workflow, RIVAL_VALUE)
 
 
+async def _arrive(play: Play, client: Dynamic) -> None:
+    await client.arrive(play.on.workflow, "k", RIVAL_VALUE)
+
+
 async def _deliver_or_start(play: Play, client: Dynamic) -> None:
     await client.deliver_or_start(Start(play.on.workflow, 1), RIVAL_VALUE)
 
@@ -59,6 +65,7 @@ async def _call_too(play: Play, client: Dynamic) -> None:
     await play.subject.call(replace(play.rival, durable=client))
 
 
+_A_SIGNAL = _Joined("sent a signal", _arrive)
 _A_MESSAGE = _Joined("sent a message", _deliver)
 _A_MESSAGE_THAT_STARTS = _Joined("sent as to an entity", _deliver_or_start)
 _THE_SAME_CALL = _Joined("made the same call", _call_too)
@@ -94,19 +101,26 @@ async def _write_beside(subject: Subject, joined: _Joined, stage: Stage) -> Seen
             await joined.send(play, application.client)
             await (bench.elapse(SECOND) if bench.manual else sleep(3 * AT_ONCE.total_seconds()))
             async with intruding(play.call) as write:
-                await write.let_in()
-                try:
-                    await application.commit()
+                if await _commit_after(write, application):
                     play.rival_answers.append(_DONE)
-                except Exception:  # a conflict with the write
-                    if not write.was_alone:
-                        raise
-                    await application.rollback()
         if subject.method in _TIMED:
             await _check_times(play)
         has_passed_over = subject.method in TAKES and not play.answer  # a locked workflow
         outcome = await play.outcome()
         return Seen(outcome, bench.description.co_commits, may_be_absent=has_passed_over)
+
+
+async def _commit_after(write: Intruder, application: Application) -> bool:
+    """Lets a write go as far as it can, and returns whether the transaction then commits."""
+    await write.let_in()
+    try:
+        await application.commit()
+    except Exception:  # a conflict with the write
+        if not write.was_alone:
+            raise
+        await application.rollback()
+        return False
+    return True
 
 
 async def _check_times(play: Play) -> None:
@@ -134,3 +148,51 @@ async def filing_beside_an_open_transaction(bench: Bench) -> None:
 async def no_write_undoes_an_open_transaction(bench: Bench) -> None:
     """It ends as if it had come before the transaction, or after it."""
     await _write_beside_transactions(bench, lambda row: row.method in WRITES - _TIMED)
+
+
+@shows("ANY-RACE", when=joins)
+async def a_pass_beside_an_open_transaction_misses_no_wakeup(bench: Bench) -> None:
+    """A worker uses up an earlier wakeup before the commit, so the commit must bring its own."""
+    require(bench, "joined")
+    stage = Stage(bench, bench.durable, await bench.open())
+    async with bench.harness.application(bench.at) as application:
+        sends_to_entities = hasattr(application.client, "deliver_or_start")
+    calls = [_A_SIGNAL, _A_MESSAGE, *([_A_MESSAGE_THAT_STARTS] if sends_to_entities else [])]
+    scenes: tuple[Scene, ...] = ("due", "woken")
+    for joined, scene, pauses_first in product(calls, scenes, (True, False)):
+        subject = Subject(BEGIN, BEGIN.examples[0], scene)
+        what = f"a pass [{scene}] beside an open transaction that has {joined.name}"
+        await answers(_pass_beside(stage, subject, joined, pauses_first, what), what, times=12)
+
+
+async def _pass_beside(
+    stage: Stage, subject: Subject, joined: _Joined, pauses_first: bool, what: str
+) -> None:
+    bench, store = stage.bench, stage.store
+    async with stage.play(subject) as play:
+        turns: list[Turn] = []
+        read: list[object] = []
+
+        async def pause() -> None:
+            while turns:
+                await store.pause(turns.pop(), None)
+
+        async def run_pass() -> None:
+            if subject.scene == "woken":
+                await store.pause(play.on.turn, None)
+                await stage.settle()
+            turns.extend(await store.begin(NOW, LONG))
+            if turns:
+                read.extend((await play.on.records.load(play.on.workflow)).values())
+            if pauses_first:
+                await pause()
+
+        async with bench.harness.application(bench.at) as application:
+            await joined.send(play, application.client)
+            async with intruding(run_pass) as worker:
+                has_committed = await _commit_after(worker, application)
+        await pause()
+        if has_committed and RIVAL_VALUE not in read:
+            await stage.settle()
+            again = await store.begin(NOW if bench.manual else EVENTUALLY, LONG)
+            holds(bool(again), f"the workflow is due after {what}", "it is not")

@@ -102,7 +102,7 @@ async def many_watch_through_watchers(bench: Bench) -> None:
     """So does the `watch` of each watcher, which clients use if the store has `watching`."""
     store = bench.durable
     if not offers(store, Watchable):
-        raise NotApplicable("the store is not a Watchable")
+        raise NotApplicable("the store does not offer Watchable")
     watching = store.watching
 
     async def wait(workflow: str) -> object:

@@ -4,15 +4,22 @@ from __future__ import annotations
 
 import asyncio
 import types
-from collections.abc import Awaitable, Callable, Generator
-from contextvars import copy_context
-from typing import Generic, TypeVar
+from collections.abc import Awaitable, Callable, Coroutine, Generator
+from contextvars import ContextVar, copy_context
+from typing import Generic, TypeAlias, TypeVar, cast
 
 T = TypeVar("T")
+_Factory: TypeAlias = "Callable[..., asyncio.Future[object]]"
 
 MOST_WAITS = 48  # of one call: a call that polls has any number
 _HOLD = 0.02  # seconds after which a held call resumes, since the other may need its lock
 _MOST_HOLDS = 5  # while the other makes progress, which may also be a poll for that lock
+
+_follower: ContextVar[Waits | None] = ContextVar("follower", default=None)
+
+
+def _new_task(loop: object, work: object, **options: object) -> asyncio.Future[object]:
+    return cast("_Factory", asyncio.Task)(work, loop=loop, **options)
 
 
 class _Stepper(Generic[T]):
@@ -87,6 +94,34 @@ class Waits:
                     yield from after_each().__await__()
             except BaseException as raised:
                 thrown = raised
+
+    async def follow_with_tasks(
+        self, call: Awaitable[T], after_each: Callable[[], Awaitable[object]]
+    ) -> T:
+        """Follows a call, and also the tasks that it starts, which other calls may share."""
+        loop = asyncio.get_running_loop()
+        factory = loop.get_task_factory()
+        make = cast("_Factory", factory or _new_task)
+
+        async def followed(work: Awaitable[object]) -> object:
+            return await self.follow(work, after_each)
+
+        def start(
+            _: object, work: Coroutine[object, None, object], **options: object
+        ) -> asyncio.Future[object]:
+            if _follower.get() is not self:
+                return make(loop, work, **options)
+            task = make(loop, followed(work), **options)
+            task.add_done_callback(lambda _: work.close())  # if it is cancelled before it begins
+            return task
+
+        loop.set_task_factory(cast("_Factory", start))
+        token = _follower.set(self)
+        try:
+            return await self.follow(call, after_each)
+        finally:
+            _follower.reset(token)
+            loop.set_task_factory(factory)
 
 
 class Intruder:

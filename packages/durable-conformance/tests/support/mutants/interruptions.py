@@ -7,9 +7,9 @@ from functools import partial
 
 from durable_core.contract import Recorded
 from durable_core.errors import Fenced, Unread
-from durable_core.keys import INBOX
+from durable_core.keys import INBOX, LIFE
 from mutants.harness import Transaction
-from mutants.registry import listed, mutant, records
+from mutants.registry import ledger, listed, mutant, records, woken
 from mutants.store import RULES, Checkpointer, Durable
 
 races = partial(mutant, "ANY-RACE")
@@ -92,6 +92,62 @@ async def reads_the_inbox_apart(old, self, workflow, keys, **options):
     return {key: found[key] for key in order if key in found}
 
 
+async def counts_later_limits_first(old, self, holder, slots, patience):
+    taken = {one.name: one.taken for one in await self.limits(limit=1_000)}
+    await asyncio.sleep(0)
+    since = {one.name: one.taken - taken.get(one.name, 0) for one in self.memory.limits()}
+    later = [replace(one, most=one.most + max(0, since.get(one.name, 0))) for one in slots[1:]]
+    return await old(self, holder, [*slots[:1], *later], patience)
+
+
+def loser_of_a_batch_writes(change):
+    async def start_many(old, self, starts):
+        new = [one.workflow for one in starts if not await self.checkpointer.load(one.workflow)]
+        answers = await old(self, starts)
+        for start, answer in zip(starts, answers, strict=True):
+            if len(starts) > 1 and start.workflow in new and not answer.first:
+                state = self.memory.see(start.workflow, self._queue)
+                self.memory.put(change(state, start, self.memory.clock.now()), self._queue)
+        return answers
+
+    return start_many
+
+
+async def shares_a_request(old, self, workflow):
+    in_flight = vars(self).setdefault("in_flight", {})
+
+    async def request():
+        try:
+            result = await old(self, workflow)
+            await asyncio.sleep(0)
+            return result
+        finally:
+            del in_flight[workflow]
+
+    if workflow not in in_flight:
+        in_flight[workflow] = asyncio.create_task(request())
+    return await asyncio.shield(in_flight[workflow])
+
+
+async def lists_and_expires(old, self, *arguments, **options):
+    store = self.memory.store
+    expired = [one for one, until in store.expires.items() if until <= store.clock.now()]
+    for workflow in expired:
+        await self.delete(workflow)
+    return await old(self, *arguments, **options)
+
+
+LOSERS_OPTIONS = {
+    "tags": lambda state, start, _: ledger(state, tags=tuple(start.tags.items())),
+    "priority": lambda state, start, _: ledger(state, ahead=start.ahead),
+    "delay": lambda state, start, now: woken(state, due=min(state.wakeup.due, now + start.delay)),
+}
+for name, change in LOSERS_OPTIONS.items():
+    text = f"a start that loses in a batch writes its {name}"
+    races(text, Durable, start_many=loser_of_a_batch_writes(change))
+races("acquire locks only its first limit", Durable, acquire=counts_later_limits_first)
+races("concurrent calls of result share a request", Durable, result=shares_a_request)
+mutant("DUR-RETENTION", "begin deletes what it has listed", Durable, begin=lists_and_expires)
 races("finish looks for unread messages before it writes", Durable, finish=checks_the_inbox_first)
 races("a large value replaces one that came meanwhile", Durable, arrive=overwrites_above(2**16))
 races("a huge value replaces one that came meanwhile", Durable, arrive=overwrites_above(2**20))
@@ -133,6 +189,23 @@ async def finds_nothing_after_a_drop(old, self, workflow):
     return tags
 
 
+async def forgets_the_id_with_the_message(old, self, workflow, value, **options):
+    lost = self.memory.lost
+    entry = await old(self, workflow, value, **options)
+    if self.memory.lost > lost and entry.key not in await self.checkpointer.load(workflow):
+        is_restarted = LIFE in await self.checkpointer.load(workflow)
+        return await old(self, workflow, value, **options) if is_restarted else entry
+    return entry
+
+
+async def notes_its_waits_first(old, self, turn, *, waiting=None):
+    said = turn.holder, waiting
+    is_known, self.said = vars(self).get("said") == said, said
+    return await old(self, turn, waiting=None if is_known else waiting)
+
+
+mutant("ANY-WHOLE", "renew notes its waits before it sends", Durable, renew=notes_its_waits_first)
+mutant("ANY-REPEAT", "a restart forgets ids", Durable, deliver=forgets_the_id_with_the_message)
 mutant("ANY-REPEAT", "a large message is sent again", Durable, deliver=repeats_a_large_message)
 mutant("ANY-REPEAT", "a repeat is not fenced", Checkpointer, record=repeats_without_the_fence)
 mutant("ANY-REPEAT", "a dropped read finds nothing", Durable, tags_of=finds_nothing_after_a_drop)
@@ -150,6 +223,16 @@ async def commits_with_its_old_time(old, self):
     await self.rollback()
 
 
+async def relies_on_an_earlier_wakeup(old, self):
+    for workflow, staged in self.staged.items():
+        before, now = self.read[workflow], self.stored(workflow)
+        was_due = before.wakeup is not None and before.wakeup.receipt is None
+        if was_due and before.ledger.records is now.ledger.records:
+            self.staged[workflow], self.read[workflow] = records(now, listed(staged)), now
+    await old(self)
+
+
+races("a joined write skips a wakeup that is due", Transaction, commit=relies_on_an_earlier_wakeup)
 for name in ("CKP-HISTORY-RISING", "FIL-ATOMIC"):
     mutant(
         name, "a write passes an open transaction", Transaction, commit=commits_with_its_old_time

@@ -53,6 +53,7 @@ class Own(Enum):
     START = auto()
     STARTS = auto()
     SLOTS = auto()
+    SEVERAL_SLOTS = auto()
     KEPT_SLOT = auto()
     EFFECT = auto()
     FINISHED = auto()

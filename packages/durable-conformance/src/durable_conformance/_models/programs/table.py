@@ -149,6 +149,7 @@ ACQUIRE = (
     Row(6, "LIM-ORDER", "acquire", _holder, _slots, (DAY,))
     .example(Own.HOLDER, Own.SLOTS, LATE)
     .variant(Own.HOLDER, Own.SLOTS, LATE, on=("behind another step",))
+    .variant(Own.HOLDER, Own.SEVERAL_SLOTS, LATE, on=("running",))
 )
 DELIVER_OR_START = (
     Row(4, "STA-DELIVER", "deliver_or_start", _start, _value, once=NAME)
