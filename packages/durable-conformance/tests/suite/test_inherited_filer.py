@@ -1,7 +1,9 @@
 """The suite files with a store only if the engine would, or if the store's author wrote `file`."""
 
+from durable_conformance._support import protocols
 from durable_conformance._support.protocols import can_file
 from durable_conformance.memory import MemoryDurable
+from durable_core.backend import _wrappers
 
 
 class Audited(MemoryDurable):
@@ -26,3 +28,7 @@ def test_a_store_with_its_own_file_is_tested():
             return await super().file(holder, records, finished)
 
     assert can_file(Filing())
+
+
+def test_the_suite_and_the_engine_know_the_same_methods():
+    assert protocols._BYPASSED_BY_FILING == _wrappers._BYPASSED_BY_FILING

@@ -14,6 +14,7 @@ from durable_conformance._support.expect import (
     raises,
     same,
 )
+from durable_core.contract import Start
 from durable_core.errors import Fenced
 
 
@@ -43,6 +44,13 @@ def test_what_is_broken_says_what_was_promised_and_what_was_seen() -> None:
     """Both, in one line."""
     with pytest.raises(Broken, match=r"promised: load: \{'a': 1\}; seen: \{\}"):
         same({}, {"a": 1}, "load")
+
+
+def test_a_mismatch_of_long_values_names_the_field() -> None:
+    """Nobody has to compare two lines of fields by eye."""
+    with pytest.raises(Broken) as raised:
+        same([Start("order", queue="away")], [Start("order", queue="home")], "starts")
+    assert raised.value.seen.endswith("[0].queue is 'away', and not 'home'")
 
 
 async def test_an_answer_that_does_not_come_is_broken() -> None:

@@ -36,7 +36,8 @@
     takes `wait`. Each returns for its own event, and none holds up a call that does not wait.
 [ANY-RACE] A write MUST keep its clauses when another client writes between two of its requests. In
     particular, no acknowledgement loses a wakeup that arrives during the call. A read of one
-    workflow's records, result, stream or tags MUST show them as they were at one instant.
+    workflow's records, result, stream or tags MUST show them as they were at one instant
+    between the call and its return.
 [ANY-REFUSALS] A call that is refused or finds nothing MUST NOT keep a connection, a lock or an open
     transaction.
 [CAT-LOOKUP] `look_up` MUST return the entry that `Catalog.workflows` has for exactly this

@@ -221,7 +221,8 @@ def _difference(seen: Outcome, orders: list[Outcome]) -> str:
     if not orders:
         return "the turn has brought fewer records than in any order"
     differences = ([part for part in seen if not _agree(seen, one, [part])] for one in orders)
-    return f"the nearest order differs in: {', '.join(min(differences, key=len))}"
+    fewest: list[str] = min(differences, key=len)
+    return f"the nearest order differs in: {', '.join(fewest)}"
 
 
 def _shown(outcome: Mapping[str, object]) -> str:

@@ -39,6 +39,7 @@ from durable_conformance._support.case import shows
 from durable_conformance._support.context import Bench
 from durable_core.contract import Excerpts
 
+_MOST_WITHOUT_A_WIRE = 2  # rivals of a repeat
 _OF_A_RENEWAL = ("answer", "the rival's answers", "rest")  # the parts that need no receipt
 _OF_A_VALUE = (the_same_call, a_takeover, a_new_run, a_message)
 _BEFORE_A_REPEAT = (the_same_call, a_takeover, the_next_turn, a_new_run, a_whole_pass)
@@ -123,7 +124,10 @@ async def _drop_on(path: Path, connection: Connection, judge: Judge) -> None:
             await judge.check(path.subject, rival, how, run)
 
     rivals = _rivals_of_a_repeat(bench, path)
-    for rival in path.some(bench, bench.random.sample(rivals, len(rivals))):
+    rivals = bench.random.sample(rivals, len(rivals))
+    if connection.wire is None and not bench.long:  # only the caller repeats
+        rivals = [nobody, *[one for one in rivals if one is not nobody][:_MOST_WITHOUT_A_WIRE]]
+    for rival in path.some(bench, rivals):
         await drop_before(rival)
         if connection.is_one_request(path) and not bench.long:
             break  # each drop costs a new connection

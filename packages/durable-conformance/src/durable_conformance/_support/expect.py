@@ -14,6 +14,8 @@ from durable_core.errors import Fenced, shortened
 T = TypeVar("T")
 X = TypeVar("X", bound=BaseException)
 
+_AT_A_GLANCE = 60  # characters, among which a reader finds the difference
+
 
 good_time: ContextVar[timedelta] = ContextVar("good_time", default=timedelta(seconds=5))
 """How long a call may take that need not wait for anything, on a machine that is busy."""
@@ -59,7 +61,29 @@ def same(seen: object, promised: object, what: str) -> None:
     """Asks for an equal value of the same types at every level: 1, 1.0 and True differ."""
     note_progress()
     if not alike(seen, promised):
-        raise Broken(f"{what}: {shortened(promised, 600)}", shortened(seen, 600))
+        shown = shortened(seen, 600)
+        if len(shown) > _AT_A_GLANCE and (difference := _first_difference(seen, promised, "")):
+            shown += f"\n    {difference}"
+        raise Broken(f"{what}: {shortened(promised, 600)}", shown)
+
+
+def _first_difference(seen: object, promised: object, path: str) -> str:
+    """Names the innermost part that differs. It is empty if that is the whole value."""
+    if type(seen) is type(promised):
+        promised_parts = _parts(promised)
+        for name, part in _parts(seen).items():
+            if name in promised_parts and not alike(part, promised_parts[name]):
+                return _first_difference(part, promised_parts[name], path + name)
+    return path and f"{path} is {shortened(seen)}, and not {shortened(promised)}"
+
+
+def _parts(value: object) -> dict[str, object]:
+    if issubclass(type(value), Mapping):
+        return {f"[{key!r}]": part for key, part in mapping(value).items()}
+    if issubclass(type(value), (list, tuple)):
+        return {f"[{index}]": part for index, part in enumerate(sequence(value))}
+    fields: Mapping[str, object] = getattr(value, "__dict__", {})
+    return {f".{name}": part for name, part in fields.items()}
 
 
 def mapping(value: object) -> Mapping[object, object]:

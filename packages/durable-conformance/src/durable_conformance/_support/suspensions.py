@@ -115,13 +115,14 @@ class Waits:
             task.add_done_callback(lambda _: work.close())  # if it is cancelled before it begins
             return task
 
-        loop.set_task_factory(cast("_Factory", start))
+        set_factory = cast("Callable[[object], None]", loop.set_task_factory)  # typed by version
+        set_factory(start)
         token = _follower.set(self)
         try:
             return await self.follow(call, after_each)
         finally:
             _follower.reset(token)
-            loop.set_task_factory(factory)
+            set_factory(factory)
 
 
 class Intruder:
