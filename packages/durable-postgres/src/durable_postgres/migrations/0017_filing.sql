@@ -272,3 +272,6 @@ BEGIN
     END LOOP;
     RETURN count_;
 END $durable$;
+
+REVOKE ALL ON FUNCTION @schema@.workflow_any_taken_v1, @schema@.workflow_write_filed_v1, @schema@.workflow_file_v1,
+    @schema@.workflow_file_and_restart_v1, @schema@.workflow_deliver_or_start_v2 FROM PUBLIC;
