@@ -115,9 +115,7 @@ async def _commit_after(write: Intruder, application: Application) -> bool:
     await write.let_in()
     try:
         await application.commit()
-    except Exception:  # a conflict with the write
-        if not write.was_alone:
-            raise
+    except Exception:  # a conflict with the write, whose reply may still be on its way
         await application.rollback()
         return False
     return True
