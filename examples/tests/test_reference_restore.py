@@ -154,19 +154,14 @@ async def test_after_a_failover_a_parent_gets_its_child_and_a_lost_order_runs(mo
                     await asyncio.to_thread(faults.pop(0))
                 return await record(holder, key, *others, **options)
 
-            async def is_parted():
-                return (await order.status(store, 1)).state == "waiting"
-
             monkeypatch.setattr(store.checkpointer, "supply", lose_the_childs_start)
             monkeypatch.setattr(store.checkpointer, "record", keep_the_parents_record)
-            await place(store, 1, "parted")
+            await place(store, 1, "kept")
             await until(lambda: not faults)
-            while not await is_parted():  # noqa: ASYNC110
-                await asyncio.sleep(0.05)
+            assert await order.result(store, 1, wait=WAIT) == Finished("paid")
             assert await order.status(store, 2) is None
 
             await place(store, 2, "lost")  # step 3
-            assert await free_parents(address.url) == ["order/1"]
-            for number in 1, 2:
-                assert await order.result(store, number, wait=WAIT) == Finished("paid")
-    assert sorted(bank.values()) == ["lost", "parted"]
+            assert await free_parents(address.url) == []  # on one server, none is stuck
+            assert await order.result(store, 2, wait=WAIT) == Finished("paid")
+    assert sorted(bank.values()) == ["kept", "lost"]
