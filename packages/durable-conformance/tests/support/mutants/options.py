@@ -7,6 +7,7 @@ import asyncio
 from dataclasses import replace
 from datetime import timedelta
 
+from durable_conformance import reference
 from durable_conformance.memory import _starts
 from durable_conformance.memory._queue import Queue
 from durable_core.keys import INPUT, OUTCOME, STARTED
@@ -199,9 +200,9 @@ def deletes_in_batches(size, *, pause):
         if period and now >= vars(self).get("next_batch", now):
             self.next_batch = now + pause(period)
             expired = [name for name, at in self.memory.ended.items() if at + period <= now]
-            for workflow in expired[:size]:
+            for workflow in expired[:size]:  # without a wait, in which it could start again
                 del self.memory.ended[workflow]
-                await self.delete(workflow)
+                self.memory.change(workflow, self._queue, lambda state, _: reference.delete(state))
         return await old(self, *rest, **options)
 
     return begin
@@ -211,6 +212,8 @@ def notes_the_end(_old, self, workflow, ledger, now):
     """Take the place of the expiry, so that only `deletes_in_batches` deletes."""
     if OUTCOME in ledger.records:
         self.ended.setdefault(workflow, now)
+    else:  # it was started again
+        self.ended.pop(workflow, None)
 
 
 mutant(
