@@ -115,7 +115,7 @@ async def the_end(play: Play) -> Moves:
 
 
 async def a_failure(play: Play) -> Moves:
-    """Fails the workflow for good."""
+    """Fails the workflow permanently."""
     on = play.rival
     yield await play.plainly(on.durable.fail(on.turn, "the rival's reason", None))
 

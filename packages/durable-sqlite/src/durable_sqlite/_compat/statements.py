@@ -25,10 +25,11 @@ WHERE workflow = ?1 AND (
 ) ORDER BY position
 """
 IN_QUEUES = "SELECT workflow, count(*) FROM workflow_queue GROUP BY workflow HAVING count(*) > 1"
+BEGAN_BY = "SELECT token FROM workflow_checkpoint WHERE workflow = ? AND key = 'input'"
 
+_NAMES = "BEGAN_BY", "IN_QUEUES", "NEXT_TURNS", "NOT_OPEN", "PLACES_KEPT", "RESULT", "STAYING"
 FORMER = {
     "durable_sqlite.sql": {
-        name: (f"{__name__}:{name}", "the methods of the store")
-        for name in ("IN_QUEUES", "NEXT_TURNS", "NOT_OPEN", "PLACES_KEPT", "RESULT", "STAYING")
+        name: (f"{__name__}:{name}", "the methods of the store") for name in _NAMES
     }
 }
