@@ -1,4 +1,4 @@
-"""What migration 16 guards: the writes of a pass to other workflows."""
+"""What migrations 16 and 18 guard: the writes of a pass to other workflows."""
 
 import asyncio
 from datetime import timedelta
@@ -72,6 +72,42 @@ async def test_a_start_that_has_waited_for_its_turn_does_not_hide_an_earlier_los
     starts = [start_for(durable, turn, f"shipment/{number}") for number in range(300)]
     replies = await asyncio.gather(*starts, return_exceptions=True)
     assert [isinstance(reply, Fenced) for reply in replies] == 200 * [False] + 100 * [True]
+
+
+async def test_handing_a_pass_back_does_not_hide_the_loss_of_its_start(durable, operator):
+    """RUN-CROSSING"""
+    turn = await begun(durable)
+    await start_for(durable, turn, "shipment/1")
+    lose_crossings(operator)
+    assert await durable.renew(turn) is None
+    await durable.hand_back(turn, LONG)
+    with pytest.raises(Fenced):
+        await durable.checkpointer.record(turn.holder, "started", 1)
+
+
+async def test_a_record_that_a_release_overtakes_does_not_follow_a_lost_start(
+    durable, operator, monkeypatch
+):
+    """RUN-CROSSING: no heartbeat has noticed the loss."""
+    turn, once = await begun(durable), Connections.once
+    await start_for(durable, turn, "shipment/1")
+    lose_crossings(operator)
+
+    async def release_first(connections, text, params, **options):
+        monkeypatch.undo()
+        await durable.hand_back(turn, LONG)
+        return await once(connections, text, params, **options)
+
+    monkeypatch.setattr(Connections, "once", release_first)
+    with pytest.raises(Fenced):
+        await durable.checkpointer.record(turn.holder, "started", 1)
+
+
+async def test_twin_a_record_that_begins_after_a_release_lands(durable):
+    turn = await begun(durable)
+    await start_for(durable, turn, "shipment/1")
+    await durable.hand_back(turn, LONG)
+    assert (await durable.checkpointer.record(turn.holder, "started", 1)).first
 
 
 async def test_a_fan_out_updates_the_claim_once_for_each_group(durable, operator):

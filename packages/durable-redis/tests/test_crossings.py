@@ -67,6 +67,17 @@ async def test_a_cluster_guards_within_a_partition_and_writes_across_them(scheme
             assert await store.checkpointer.load(other)
 
 
+async def test_a_release_does_not_hide_the_loss_of_a_start(durable, client):
+    """RUN-CROSSING"""
+    holder = await claimed(durable)
+    assert not await is_refused(durable, holder, "shipment/1")
+    await client.hdel(durable._layout.of("order/1")[2], "x")
+    assert not await durable.checkpointer.renew(holder, LONG)
+    await durable.checkpointer.release(holder)
+    with pytest.raises(Fenced):
+        await durable.checkpointer.record(holder, "started", 1)
+
+
 async def test_a_start_that_is_sent_again_does_not_hide_an_earlier_loss(
     durable, client, monkeypatch
 ):

@@ -11,6 +11,7 @@ from durable_postgres._marks import marks_as_json
 from durable_postgres._statements import Call
 
 ADDED_IN = 16  # the migration
+COMPLETED_IN = 18  # until this one, the end of a pass hides the loss of its last crossing
 
 
 class Crossing:

@@ -44,6 +44,8 @@ async def diagnose(connections: Connections) -> list[Finding]:
         findings.append(_warn_of_unchecked_losses(layout))
     if 0 < connections.version < _crossings.ADDED_IN and not layout.is_distributed:
         findings.append(_warn_of_unchecked_crossings(layout))
+    if 0 < connections.version < _crossings.COMPLETED_IN and not layout.is_distributed:
+        findings.append(_warn_of_late_records(layout))
     if 0 < connections.version < _sql.FILING_ADDED_IN:
         findings.append(_warn_of_slow_messages(layout))
     if idle_timeout != "0":
@@ -140,6 +142,14 @@ def _warn_of_unchecked_crossings(layout: Layout) -> Finding:
         "to another. After a failover or a crash that loses commits, a child's result, an entity's "
         "state, a call of then, an on_failure or a scheduled run may be missing, repeated or "
         f"wrong: have the owner run {layout.command()}, and restart the workers"
+    )
+
+
+def _warn_of_late_records(layout: Layout) -> Finding:
+    return "warning", (
+        f"migration {_crossings.COMPLETED_IN} is missing, so after a failover that loses commits, "
+        "a workflow on a busy worker may continue although its child, its message to an entity or "
+        f"the message of its undo is lost: have the owner run {layout.command()}"
     )
 
 
