@@ -14,6 +14,15 @@ def _(real, *arguments):
     return None
 
 
+@breaks(
+    "RUN-CROSSING-OVERRUN",
+    "durable_core.worker._overrun:_may_have_lost_crossing",
+    "a later claim vouches for a crossing",
+)
+def _(real, *arguments):
+    return False
+
+
 @breaks("RUN-WORK-OVERRUN", "durable_core.worker._overrun:judge", "the step is begun again")
 def _(real, *arguments):
     return Verdict.RUN

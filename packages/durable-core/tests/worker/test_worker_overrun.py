@@ -10,7 +10,9 @@ from polling import until
 
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable
-from durable_core import Failed, Finished, Retry, Run, Worker, cancel, result, send, start
+from durable_core import Failed, Finished, Retry, Run, Worker, cancel, result, send, start, status
+from durable_core._flow.engine import StepPolicy, policies_of
+from durable_core.backend.footing import Footings
 from durable_core.errors import StepFailed
 from durable_core.events import GaveUp, PutBack, Retried
 
@@ -180,6 +182,46 @@ async def test_it_is_kept_after_an_outage():
         store.is_down = False
         export.go.set()
         assert await result(store, "report/1", wait=LONG) == Finished(1)
+
+
+class Crossing(StepPolicy):
+    makes_crossings = True
+
+
+@pytest.mark.parametrize(
+    ("writes", "is_server", "copies"), [(True, True, 2), (False, True, 1), (True, False, 1)]
+)
+async def test_a_step_runs_again_if_the_outage_may_have_lost_its_crossing(
+    writes, is_server, copies
+):
+    """RUN-CROSSING-OVERRUN"""
+    store, export, footings = Store(), Export(), Footings()
+    if is_server:
+        store.checkpointer.footings = footings
+    else:
+        store.checkpointer.senders = footings.senders
+
+    def write_and_export() -> int:
+        if writes:
+            assert footings.senders.current()  # as a store asks at each write
+        return export.run()
+
+    async def report(run: Run) -> int:
+        policies_of(run)["export"] = Crossing()
+        return await run.step("export", write_and_export)
+
+    async def has_ended():
+        if (await status(store, "report/1")).state in ("sleeping", "retrying"):  # it was requeued
+            store.manual.advance(THIRD)
+        return await result(store, "report/1")
+
+    async with exporting(store, export, report):
+        store.is_down = True
+        await store.redeliver()
+        store.is_down = False
+        export.go.set()
+        await until(has_ended)
+        assert await result(store, "report/1") == Finished(copies)
 
 
 async def test_an_outage_is_not_blamed_on_the_step(caplog):

@@ -316,6 +316,21 @@ async def _(*_):
     return None
 
 
+@breaks("RUN-CROSSING", f"{QUESTION}._post", "the message of run.ask is a client's")
+async def _(_real, question, **options):
+    return await question._letter.post(question._store, **options)
+
+
+@breaks("RUN-ENTITY-RUN-ASK-FAILOVER", f"{QUESTION}._note_look", "no write parts the two reads")
+async def _(*_):
+    return None
+
+
+@breaks("RUN-ENTITY-RUN-ASK-FAILOVER", f"{QUESTION}._is_still_taken", "a lost request counts")
+async def _(*_):
+    return True
+
+
 @breaks("RUN-ENTITY-RUN-ASK-LOOK", f"{QUESTION}.snooze_wait", "it never looks by itself")
 async def _(real, question, records):
     question._has_looked = True

@@ -7,9 +7,11 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 
 import durable_core
-from durable_core import result
+from durable_conformance.memory import MemoryDurable
+from durable_core import Worker, keys, result
 from durable_flow import (
     BlockingClient,
+    CurrentRequest,
     Failed,
     Finished,
     GiveUp,
@@ -19,6 +21,7 @@ from durable_flow import (
     StepFailed,
     Undone,
     current_request,
+    current_store,
     entity,
     result_of,
     workflow,
@@ -51,6 +54,15 @@ class Story:
 
     async def is_over(self, store):
         return all([await result(store, one) for one in await ids(store)])
+
+
+async def play(story):
+    """Plays a story on the memory store, without a failover."""
+    store = MemoryDurable()
+    for act in story.begin, story.go_on:
+        await act(store)
+        await Worker(store).settle(story.functions)
+    await story.check(store)
 
 
 async def ids(store, prefix=""):
@@ -156,6 +168,36 @@ class UndoneSaga(EndedParent):
 
     async def is_over(self, store):
         return await result(store, "shipment/1") is not None
+
+
+class ReplacedChild(Story):
+    """The child of a parent that was deleted and started again has new idempotency keys."""
+
+    def __init__(self):
+        super().__init__()
+
+        @workflow
+        async def shipment(run: Run, is_first: bool) -> None:
+            if is_first:
+                await run.awaiting("never", bool)
+
+        @workflow
+        async def order(run: Run, is_first: bool) -> None:
+            await run.child("ship", shipment, 1, is_first)
+
+        self.functions = [order, shipment]
+
+    async def begin(self, store):
+        await durable_core.start(store, "order/1", True)
+        await Worker(store).settle(self.functions)
+        await durable_core.delete(store, "order/1")
+
+    async def go_on(self, store):
+        await durable_core.start(store, "order/1", False)
+
+    async def check(self, store):
+        assert await result(store, "order/1") == Finished(None)
+        assert keys.LIFE in await store.checkpointer.load("shipment/1")  # which is part of them
 
 
 class Waiter(Story):
@@ -298,6 +340,76 @@ class Transfer(Story):
         assert await wallet.state(store, "bob") == Wallet(-paid)
 
 
+class AskedDeposit(Story):
+    """A key has the amount that the workflow has asked for, and has replied to that."""
+
+    def __init__(self):
+        super().__init__()
+
+        @entity(steps=False)
+        def wallet(request: CurrentRequest, cents: int, state: Wallet) -> int:
+            state.cents += cents
+            return state.cents
+
+        @workflow(retry=Retry.forever())
+        async def order(run: Run) -> int:
+            return await self.order(run, await run.step("draw", self.draw))
+
+        self.wallet = wallet
+        self.functions = [order, wallet]
+
+    async def order(self, run, cents):
+        assert await run.ask("deposit", self.wallet, "ann", cents) == cents
+        return cents
+
+    async def is_over(self, store):
+        states = {listed.state for listed in await store.workflows()}
+        return await result(store, "order/1") and states <= {"finished", "waiting"}
+
+    async def check(self, store):
+        booked = await self.wallet.state(store, "ann")
+        assert await result(store, "order/1") == Finished(booked.cents)
+
+
+class Refund(AskedDeposit):
+    """A key has the refund that an undo has sent."""
+
+    async def order(self, run, cents):
+        with suppress(Undone):
+            async with Saga(run) as saga:
+                saga.undo("refund", self.refund, cents)
+                raise GiveUp("sold out")
+        return cents
+
+    async def refund(self, cents: int) -> None:
+        await self.wallet.send(current_store(), "ann", cents, once="refund")
+
+
+class BlockingRefund(Refund):
+    def refund(self, cents: int) -> None:
+        current_store().send(self.wallet, "ann", cents, once="refund")
+
+
+class StartedRefund(Refund):
+    """The workflow that an undo has started, in a task of its own, exists."""
+
+    def __init__(self):
+        super().__init__()
+
+        @workflow
+        async def payout(run: Run, cents: int) -> int:
+            return cents
+
+        self.payout = payout
+        self.functions.append(payout)
+
+    async def refund(self, cents: int) -> None:
+        await asyncio.gather(self.payout.start(current_store(), 1, cents))
+
+    async def check(self, store):
+        assert await result(store, "order/1") == await result(store, "payout/1")
+
+
 STORIES = [
     ChildResult,
     ChildFailure,
@@ -305,10 +417,15 @@ STORIES = [
     CancelledParent,
     DroppedChild,
     UndoneSaga,
+    ReplacedChild,
     Waiter,
     WaiterOfFailure,
     FailureHandler,
     ScheduledRun,
     ReplacedRun,
     Transfer,
+    AskedDeposit,
+    Refund,
+    BlockingRefund,
+    StartedRefund,
 ]

@@ -1,5 +1,6 @@
 """The wrong versions of `Saga`, for `test_flow_mutants.py`."""
 
+from contextlib import nullcontext
 from dataclasses import replace
 
 from replacing import Mutants
@@ -133,3 +134,12 @@ def _(*_):
 @breaks("RUN-SAGA-GROUP", "durable_flow._saga.groups:warn_of_group", "nothing says why")
 def _(*_):
     pass
+
+
+@breaks(
+    "RUN-CROSSING",
+    "durable_core._engine.records.records:Records.crossings_of_step",
+    "an undo writes as a client",
+)
+def _(*_):
+    return nullcontext()

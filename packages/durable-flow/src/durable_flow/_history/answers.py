@@ -16,6 +16,8 @@ ASKED = "life:entity:asked:"
 """Followed by the name of the call: a `Question`. A fork leaves it out, and so sends again."""
 HELD_UP = "life:entity:held-up:"
 """Followed by a digest of a request's id and of the advice that the log has given on it."""
+LOOKED = "life:entity:looked:"
+"""Followed by a digest that makes it new: a marker between two reads of a request."""
 
 _NO_REPLY = "durable:no-reply"
 
