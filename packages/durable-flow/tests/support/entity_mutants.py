@@ -27,6 +27,7 @@ HANDLING = f"{ENTITIES}._handling:Handling"
 LINE = f"{ENTITIES}._line:LinePass"
 MESSAGES = f"{ENTITIES}._messages:Messages"
 QUESTION = f"{ENTITIES}._questions:OpenQuestion"
+QUEUES = f"{ENTITIES}._queues"
 REQUEST = f"{ENTITIES}._request:Request"
 STALLS = "durable_core._engine.records.stalls"
 STARTS = f"{ENTITIES}._starts:Starts"
@@ -329,6 +330,21 @@ async def _(*_):
 @breaks("RUN-ENTITY-RUN-ASK-FAILOVER", f"{QUESTION}._is_still_taken", "a lost request counts")
 async def _(*_):
     return True
+
+
+@breaks("RUN-ENTITY-QUEUE", f"{QUEUES}:queue_for_new_key", "a key gets the sender's queue")
+async def _(_real, _client, _line, wanted=None):
+    return wanted
+
+
+@breaks("RUN-ENTITY-QUEUE", f"{QUEUES}:_refuse_if_new", "a key waits where nobody has it")
+async def _(*_):
+    return None
+
+
+@breaks("RUN-ENTITY-QUEUE", f"{QUEUES}:_remember", "each message asks for the workers")
+def _(*_):
+    return None
 
 
 @breaks("RUN-ENTITY-RUN-ASK-LOOK", f"{QUESTION}.snooze_wait", "it never looks by itself")

@@ -1,0 +1,95 @@
+"""Chooses the queue of a new key for a message that a worker sends.
+
+A key stays in the queue of its first message. A worker's own queue is a poor default for that,
+because it was chosen for the workflow or the job that happens to send.
+
+[RUN-ENTITY-QUEUE] If an entity has no `queue=`, a key that a step, a job, `run.ask` or `then`
+    starts gets the sender's queue if a worker there has the entity. Otherwise it gets a queue with
+    such a worker, and "default" before any other. If no worker has the entity, and the sender's
+    queue has workers and is not "default", the message to a new key is refused. A process asks the
+    store for an entity's workers once a minute. That needs `Roster`, which a joined client lacks.
+"""
+
+from collections.abc import Sequence
+from contextlib import suppress
+from typing import NamedTuple, cast
+from weakref import WeakKeyDictionary
+
+from durable_core import keys
+from durable_core._flow import load_at_least, monotonic_of
+from durable_core.contract import Client, Durable, NamedQueue, Roster, WorkerProfile, offers
+
+_DEFAULT = "default"
+_TRUSTED_FOR = 60.0  # seconds
+
+
+class _Served(NamedTuple):
+    """The queues in which a worker has an entity."""
+
+    queues: frozenset[str]
+    until: float  # by the store's monotonic clock
+
+
+_served: WeakKeyDictionary[object, dict[str, _Served]] = WeakKeyDictionary()  # by store and entity
+
+
+async def queue_for_new_key(client: Client, line: str, wanted: str | None = None) -> str | None:
+    """Returns the queue to name in a message. The store ignores it if the key exists.
+
+    `wanted` is the queue to use if it has the entity, and `None` stands for that of the store.
+
+    Raises: `LookupError`, which unlike an error of this library is retried.
+    """
+    # Not `offers`, which overlooks the worker's store as another event loop gets it.
+    if not hasattr(client, "roster"):
+        return wanted
+    store = cast("Durable", client)  # a joined client has no roster
+    own = wanted or _queue_of(store.scheduler)
+    name = line.partition("/")[0]
+    queues = _recall(store, name)
+    if not queues:
+        workers = await cast("Roster", store).roster()
+        queues = _queues_with(name, workers)
+        if not queues:
+            if own != _DEFAULT and any(worker.queue == own for worker in workers):
+                await _refuse_if_new(store, line, own)
+            return wanted
+        _remember(store, name, queues)
+    if own in queues:
+        return wanted
+    return _DEFAULT if _DEFAULT in queues else min(queues)
+
+
+def _queue_of(scheduler: object) -> str:
+    return scheduler.queue if offers(scheduler, NamedQueue) else _DEFAULT
+
+
+def _queues_with(name: str, workers: Sequence[WorkerProfile]) -> frozenset[str]:
+    """Workers that have stopped count only if there is no other: a deploy may be under way."""
+    able = [worker for worker in workers if worker.names is None or name in worker.names]
+    active = [worker for worker in able if worker.is_active]
+    return frozenset(worker.queue for worker in active or able)
+
+
+def _recall(store: object, name: str) -> frozenset[str]:
+    with suppress(KeyError, TypeError):  # not every store can be a weak key
+        served = _served[store][name]
+        if monotonic_of(store)() < served.until:
+            return served.queues
+    return frozenset()
+
+
+def _remember(store: object, name: str, queues: frozenset[str]) -> None:
+    served = _Served(queues, monotonic_of(store)() + _TRUSTED_FOR)
+    with suppress(TypeError):
+        _served.setdefault(store, {})[name] = served
+
+
+async def _refuse_if_new(store: Durable, line: str, queue: str) -> None:
+    records = await load_at_least(store.checkpointer, line, [keys.STARTED, keys.OUTCOME])
+    if keys.STARTED not in records or keys.OUTCOME in records:
+        raise LookupError(
+            f"the message to {line!r} was not sent, because no worker has that entity, and its new "
+            f"key could wait forever in the queue {queue!r}: start a worker that has the entity, "
+            "or give the entity queue="
+        )
