@@ -69,8 +69,8 @@ class Mortal:
     `before_call` is awaited before each of those.
     """
 
-    def __init__(self, other, calls=math.inf, before_call=None):
-        self.store = MemoryDurable(memory=other.memory)
+    def __init__(self, other, calls=math.inf, before_call=None, queue="default"):
+        self.store = MemoryDurable(memory=other.memory, queue=queue)
         self._calls_left = calls
         self._before_call = before_call
         for part in self.store, self.store.checkpointer:

@@ -11,6 +11,7 @@ from datetime import datetime, timedelta
 import blocking_mutants
 import burst_mutants
 import calls_mutants
+import catch_up_mutants
 import details_mutants
 import entity_mutants
 import hold_mutants
@@ -31,6 +32,7 @@ MUTANTS = Mutants()
 MUTANTS.extend(blocking_mutants.MUTANTS)
 MUTANTS.extend(burst_mutants.MUTANTS)
 MUTANTS.extend(calls_mutants.MUTANTS)
+MUTANTS.extend(catch_up_mutants.MUTANTS)
 MUTANTS.extend(details_mutants.MUTANTS)
 MUTANTS.extend(entity_mutants.MUTANTS)
 MUTANTS.extend(hold_mutants.MUTANTS)

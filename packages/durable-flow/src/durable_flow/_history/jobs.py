@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import Mapping
-from typing import TypeAlias, TypedDict, cast
+from typing import Final, NotRequired, TypeAlias, TypedDict, cast
 
 from durable_core import keys
 from durable_core._flow.history import HandlerInput, calls_in, read_handler_input
@@ -11,6 +11,8 @@ from durable_core.history.messages import message_in
 
 POSITIONAL = "positional"
 """In the note of a start: the arguments that came by position. A fork keeps it."""
+ENQUEUED_BY: Final = "enqueued_by"
+"""There, or in a `WaitingCall`: the line of the entity's key that has enqueued the job."""
 DELAY = "delay"
 """The sleep in which a job with a `waiting_key` waits for its delay."""
 HANDLER_STEP = "on_failure"
@@ -43,6 +45,7 @@ class WaitingCall(TypedDict):
 
     positional: list[str] | None  # `None` from SQL
     begins: str | None
+    enqueued_by: NotRequired[str]
 
 
 def first_call(records: History) -> WaitingCall:

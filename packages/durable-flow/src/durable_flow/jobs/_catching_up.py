@@ -1,0 +1,199 @@
+"""`CatchUp`: keeps a job from deciding on an outdated state of the key that has enqueued it.
+
+The job does not wait in its slot, which the key may need. It snoozes, and begins again.
+
+[RUN-ENTITY-STATE-IN-JOB] In a job that a key has enqueued with `then`, `state` of that key shows
+    each message and timer from before the attempt. Until it can, the job snoozes, which uses up no
+    attempt. Its later looks at the key neither run the function nor take a slot of a limit. A wait
+    of over a minute is logged. The job does not wait for another key, or for a later message.
+[RUN-ENTITY-STATE-COUNTED] A job with `count_lost` waits before its function begins, whether or not
+    that reads the state, because the function must not begin twice.
+[RUN-ENTITY-STATE-BUSY] If the key has newer messages each time that it has caught up, the job stops
+    waiting after two rounds, and sees all from before the second. If that round has taken over two
+    seconds, as across an outage, a third one follows.
+"""
+
+from collections.abc import Mapping
+from contextvars import ContextVar
+from datetime import datetime, timedelta
+from functools import partial
+from typing import Never, cast
+
+from durable_core._flow import attempting
+from durable_core._flow.engine import Records
+from durable_core._flow.history import command_line
+from durable_core.contract import Durable, Wait
+from durable_core.events import log
+from durable_flow._history.catch_ups import Round, enqueuing_lines, next_round_key, open_round
+from durable_flow._history.snoozes import snooze_until
+from durable_flow._history.unhandled import (
+    has_had_its_turn,
+    may_have_unhandled,
+    unhandled_at,
+    values_of,
+)
+from durable_flow.jobs._deadlocks import request_waiting_for
+
+_ROUNDS, _MOST_ROUNDS = 2, 3
+_QUICK_ROUND = timedelta(seconds=2)
+_SHORTEST_PAUSE, _LONGEST_PAUSE = timedelta(milliseconds=50), timedelta(minutes=5)
+_LONG_WAIT = timedelta(minutes=1)
+
+
+class KeyIsBehind(BaseException):
+    """Ends an attempt. With `except Exception`, a job would take a `Snooze` for a failure."""
+
+
+class CatchUp:
+    """Makes a job wait for its key, in one pass. It keeps no records, which refer to its policy.
+
+    Attributes:
+        awaited: The round that keeps the job from going on, if any.
+    """
+
+    _began: datetime  # the current attempt
+
+    def __init__(self, job: str, *, counts_lost: bool) -> None:
+        self.awaited: Round | None = None
+        self._job = job
+        self._counts_lost = counts_lost
+        self._unchecked: set[str] = set()  # the job's lines that this attempt has yet to wait for
+        self._last: Round | None = None  # the round that has led to this attempt
+
+    # Before the function
+
+    async def resume(self, records: Records) -> None:
+        """Finds out whether the round of an earlier pass goes on."""
+        last, store = open_round(records), _store_of(records)
+        if last is None or store is None:
+            return
+        if await records.claim.insist(None, partial(self._lasts, store, last)):
+            self.awaited = last
+
+    async def begin_attempt(self, records: Records) -> None:
+        """Looks at the keys that the function is known to need, just before it would begin."""
+        if (store := _store_of(records)) is None:
+            return
+        self.awaited = None
+        self._began = records.claim.now()
+        self._last = open_round(records)
+        self._unchecked = enqueuing_lines(self._job, records)
+        needed = [] if self._last is None else [self._last["line"]]
+        for line in sorted(self._unchecked) if self._counts_lost else needed:
+            if await records.claim.insist(None, partial(self._has_to_wait, store, line)):
+                return
+        if self._last is not None:
+            await records.note(next_round_key(records), None)
+
+    async def _has_to_wait(self, store: Durable[Never], line: str) -> bool:
+        await self._check(store, line, await store.checkpointer.load(line))
+        return self.awaited is not None
+
+    async def _lasts(self, store: Durable[Never], last: Round) -> bool:
+        """Reads only a few records while a message waits, however long the backlog is."""
+        line, entry = last["line"], last["entry"]
+        if entry is None or await has_had_its_turn(store, line, entry):
+            history = await store.checkpointer.history(line)
+            if unhandled_at(history, datetime.fromisoformat(last["moment"])) is None:
+                return False
+        newest = datetime.fromisoformat(last["newest"])
+        return await request_waiting_for(store, self._job, line, newest) is None
+
+    # In the function, which may run in another thread
+
+    async def current_records(
+        self, store: Durable[Never], line: str, loaded: Mapping[str, object]
+    ) -> Mapping[str, object]:
+        """Is `records_for_state` in this job."""
+        attempt = attempting.get()
+        if attempt is None or attempt.has_ended or attempt.workflow != self._job:
+            return loaded
+        if line in self._unchecked:
+            loaded = await self._check(store, line, loaded)
+        self.raise_if_behind()
+        return loaded
+
+    def raise_if_behind(self) -> None:
+        """Raises `KeyIsBehind` if this attempt has to wait, also after the function caught that."""
+        if self.awaited is not None:
+            raise KeyIsBehind(
+                f"{self.awaited['line']!r} has unhandled messages, so {self._job!r} "
+                "begins again when they are handled: do not catch this"
+            )
+
+    async def _check(
+        self, store: Durable[Never], line: str, loaded: Mapping[str, object]
+    ) -> Mapping[str, object]:
+        """Sets `awaited` if the job has to wait for a line. Returns its latest records."""
+        number, moment = self._next_round()
+        if may_have_unhandled(loaded, moment):
+            history = await store.checkpointer.history(line)
+            loaded = values_of(history)
+            unhandled = unhandled_at(history, moment)
+            if unhandled is not None and await self._can_wait(store, line, unhandled.newest):
+                self.awaited = Round(
+                    number=number,
+                    line=line,
+                    moment=moment.isoformat(),
+                    newest=unhandled.newest.isoformat(),
+                    entry=unhandled.entry,
+                )
+                return loaded
+        self._unchecked.discard(line)
+        return loaded
+
+    def _next_round(self) -> tuple[int, datetime]:
+        """Returns the number and the moment of a round. Clauses: [RUN-ENTITY-STATE-BUSY]"""
+        if self._last is None:
+            return 1, self._began
+        number, moment = self._last["number"], datetime.fromisoformat(self._last["moment"])
+        most = _ROUNDS if self._began - moment <= _QUICK_ROUND else _MOST_ROUNDS
+        return (number, moment) if number >= most else (number + 1, self._began)
+
+    async def _can_wait(self, store: Durable[Never], line: str, newest: datetime) -> bool:
+        request = await request_waiting_for(store, self._job, line, newest)
+        if request is not None:
+            log.warning(
+                "%s: gets the state from before the request %r, because that may be waiting for "
+                "this job. Move what the request waits for into a job or a workflow of then()",
+                self._job,
+                request,
+            )
+        return request is None
+
+    # After either
+
+    async def snooze(self, records: Records) -> Wait | None:
+        """Records the round, if the job has to wait, and returns the wait until its next look."""
+        if (awaited := self.awaited) is None:
+            return None
+        waited = records.claim.now() - datetime.fromisoformat(awaited["moment"])
+        if waited >= _LONG_WAIT and "is_logged" not in awaited:
+            log.warning(
+                "%s: waits until the key that has enqueued it has handled its messages: see `%s`",
+                records.workflow,
+                command_line("show", awaited["line"]),
+            )
+            awaited = awaited.copy()
+            awaited["is_logged"] = True
+        if awaited != open_round(records):
+            await records.note(next_round_key(records), awaited)
+        pause = min(max(waited / 4, _SHORTEST_PAUSE), _LONGEST_PAUSE)
+        return snooze_until(records.claim.now() + pause)
+
+
+def _store_of(records: Records) -> Durable[Never] | None:
+    """Returns `None` for a pass that no worker runs, as in `replay`."""
+    return cast("Durable[Never] | None", records.claim.store)  # no transaction is used
+
+
+current_catch_up: ContextVar[CatchUp | None] = ContextVar("durable_catch_up", default=None)
+"""That of the job whose pass this is."""
+
+
+async def records_for_state(
+    store: Durable[Never], line: str, loaded: Mapping[str, object]
+) -> Mapping[str, object]:
+    """Returns the records of a line from which `state` may answer. Raises: `KeyIsBehind`."""
+    catch_up = current_catch_up.get()
+    return loaded if catch_up is None else await catch_up.current_records(store, line, loaded)
