@@ -30,7 +30,7 @@ def _(real, history, moment):
 
 
 @breaks("RUN-ENTITY-STATE-IN-JOB", f"{CATCH_UP}.resume", "each look takes a slot of a limit")
-@breaks("RUN-ENTITY-STATE-COUNTED", f"{CATCH_UP}._check_ahead", "the function begins too early")
+@breaks("RUN-ENTITY-STATE-COUNTED", f"{CATCH_UP}._has_to_wait", "the function begins too early")
 @breaks("RUN-ENTITY-STATE-DEADLOCK", f"{DEADLOCKS}:request_waiting_for", "both wait forever")
 async def _(*_):
     return None

@@ -484,3 +484,11 @@ async def _(real, lines, store, records, worker):
 @breaks("RUN-ENTITY-NO-STEPS", f"{ENTITIES}._current:CurrentRequest.now", "it is the arrival")
 def _(_real, request):
     return request.arrived_at
+
+
+@breaks("RUN-ENTITY-ERASE-ASKED", f"{ENTITIES}._unread_replies:leave_to_caller", "a reply is lost")
+@breaks("RUN-ENTITY-ERASE-ASKED", f"{ENTITIES}._unread_replies:mark_as_read", "a request stays")
+@breaks("RUN-ENTITY-ERASE-ASKED", f"{ENTITIES}._unread_replies:run_cleanup", "it stays for good")
+@breaks("RUN-ENTITY-ERASE-ASKED", f"{ASKING}._may_have_lost_request", "it is sent again")
+async def _(*_):
+    return False
