@@ -6,6 +6,7 @@ from collections.abc import Iterator, Mapping
 from typing import Literal, TypeAlias
 
 from redis.asyncio.cluster import RedisCluster
+from redis.exceptions import NoPermissionError
 
 from durable_redis._describe import (
     READ_ONLY,
@@ -14,6 +15,7 @@ from durable_redis._describe import (
     info,
     may_evict,
 )
+from durable_redis._schema import Layout
 from durable_redis._server import Server
 
 Finding: TypeAlias = tuple[Literal["good", "warning", "bad", "unknown"], str]
@@ -22,7 +24,7 @@ _NEARLY_FULL = 0.9  # of maxmemory
 _LONGEST_LAG = 3  # seconds since a replica has reported, which it does every second
 
 
-async def diagnose(server: Server, *, retention: bool) -> list[Finding]:
+async def diagnose(server: Server, layout: Layout, *, retention: bool) -> list[Finding]:
     """Returns the findings of every primary; one that several have comes once."""
     found = list[Finding]()
     for key in await server.key_of_each_node():
@@ -37,6 +39,8 @@ async def diagnose(server: Server, *, retention: bool) -> list[Finding]:
         if fields.get("cluster_enabled") == "1" and not isinstance(server.client, RedisCluster):
             advice = "the store fails when its slot moves. Use redis+cluster:// and partitions="
             found.append(("warning", f"the server is a node of a cluster, so {advice}"))
+    for partition in range(layout.partitions):
+        found += await _scanning(server, layout.of_partition(partition)[0])
     for address in await server.find_silent_sentinels():
         remedy = "start it, or correct its address and credentials in the URL"
         found.append(("warning", f"the sentinel {address} does not report the primary: {remedy}"))
@@ -58,6 +62,16 @@ def _eviction(policy: str | None, *, retention: bool) -> Finding:
         )
         return "warning", f"maxmemory-policy is {policy}, so {harm}: set it to noeviction"
     return "good", f"maxmemory-policy is {policy}: the server evicts no workflow"
+
+
+async def _scanning(server: Server, key: bytes) -> list[Finding]:
+    """Tries the command that `lua/include/fields.lua` can do without."""
+    try:
+        await server.ask("HSCAN", key.decode(), "0", key=key)
+    except NoPermissionError:
+        harm = "the server stalls while it forgets the message ids of a busy workflow"
+        return [("warning", f"this user may not run HSCAN, so {harm}: add +hscan to its ACL")]
+    return []
 
 
 def _role(fields: Mapping[str, str]) -> Finding:

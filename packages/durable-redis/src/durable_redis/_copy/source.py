@@ -13,6 +13,7 @@ from typing import TypeAlias, cast
 
 from durable_core.errors import SchemaMismatch
 from durable_redis._coding import number, parts, text
+from durable_redis._connection import Reply
 from durable_redis._copy import keys
 from durable_redis._copy.workflows import AHEAD, Row, Rows, StoredWorkflow, optional_number, score
 from durable_redis._format import FormatProbe
@@ -80,9 +81,19 @@ class Source:
         names = self._layout.of_partition(partition)
         after = b"-"
         while replies := parts(await self._server.run("export", names, after)):
-            page = [StoredWorkflow(reply) for reply in replies]
+            page = [await self._with_all_notes(reply) for reply in replies]
             yield page
             after = f"({page[-1].id}".encode()
+
+    async def _with_all_notes(self, exported: Reply) -> StoredWorkflow:
+        """A busy workflow has more ids of messages than one script should read."""
+        name, records, first_notes, *others, cursor = parts(exported)
+        notes = list(parts(first_notes))
+        while cursor != b"0":
+            key = self._layout.of(text(name), 1)
+            cursor, more = parts(await self._server.run("export_notes", key, text(cursor)))
+            notes += parts(more)
+        return StoredWorkflow([name, records, notes, *others])
 
     async def _rows_of(self, key: keys.Key) -> AsyncGenerator[Rows]:
         if key.kind == "q:*:x":
