@@ -23,12 +23,25 @@ async def test_a_filed_workflow_does_not_expire_with_the_fence_of_a_deleted_one(
     assert [await client.ttl(key) for key in keys] == [-1] * 3
 
 
-async def test_a_full_server_refuses_more_records_but_lets_the_turn_end(own_redis, durable):
-    """As for `record` and `restart`: to end an iteration frees memory."""
+async def test_a_full_server_refuses_a_batch_and_takes_it_once_there_is_room(own_redis, durable):
     await durable.arrive("line", "input", 1)
     (turn,) = await durable.begin(NOW, HOUR)
     own_redis.call("CONFIG", "SET", "maxmemory", "1")
     with pytest.raises(OutOfMemoryError):
         await durable.file(turn.holder, {"k": 1}, {"a": HISTORY})
+    with pytest.raises(OutOfMemoryError):
+        await durable.file_and_restart(turn, 2, {}, {"b": HISTORY}, None)
+    assert await durable.checkpointer.load("line") == {"input": 1}
+
+    own_redis.call("CONFIG", "SET", "maxmemory", "0")
     assert await durable.file_and_restart(turn, 2, {}, {"b": HISTORY}, None)
     assert [await durable.result(one) for one in "ab"] == [None, Finished(2)]
+
+
+async def test_a_full_server_lets_an_iteration_end_without_a_batch(own_redis, durable):
+    """As for `restart`: that frees memory."""
+    await durable.arrive("line", "input", 1)
+    (turn,) = await durable.begin(NOW, HOUR)
+    own_redis.call("CONFIG", "SET", "maxmemory", "1")
+    assert await durable.file_and_restart(turn, 2, {}, {}, None)
+    assert (await durable.checkpointer.load("line"))["input"] == 2
