@@ -6,4 +6,5 @@
 --@include clock
 --@include places
 local MOST = 100 -- so that the server does other things in between
-return clean_up_due(MOST) == MOST and 1 or 0
+clean_up_due(MOST)
+return redis.call('ZCOUNT', CLEANUPS, 0, clock) + redis.call('ZCOUNT', NAMES, 0, clock) > 0 and 1 or 0

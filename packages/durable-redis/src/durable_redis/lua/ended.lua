@@ -9,6 +9,19 @@
 --@include queues
 local MINUTE = 60000000
 local since, minutes, failures = tonumber(ARGV[1]), {}, failure_sets()
+
+-- A failed workflow that was given an outcome is still among the failures, and is set apart: see counts.lua.
+local finished_since = {} -- how many of each minute's failures
+for _, workflow in ipairs(failures[1] and redis.call('ZRANGEBYSCORE', M, int(APART), '+inf') or {}) do
+  for _, set in ipairs(redis.call('ZSCORE', F, workflow) and failures or {}) do
+    local time = tonumber(redis.call('ZSCORE', set, workflow) or nil)
+    if time and time >= since then
+      local began = time - time % MINUTE
+      finished_since[began] = (finished_since[began] or 0) + 1
+    end
+  end
+end
+
 while #minutes < tonumber(ARGV[2]) do
   local first
   for _, times in ipairs({F, unpack(failures)}) do
@@ -20,10 +33,7 @@ while #minutes < tonumber(ARGV[2]) do
   end
   local began = first - first % MINUTE
   local from, to = int(since), '(' .. int(began + MINUTE)
-  local failed = 0
-  for _, workflow in ipairs(members_in(failures, from, to)) do
-    failed = failed + (redis.call('ZSCORE', F, workflow) and 0 or 1) -- one that was given an outcome since is still among them
-  end
+  local failed = count_in(failures, from, to) - (finished_since[began] or 0)
   table.insert(minutes, {int(began), redis.call('ZCOUNT', F, from, to), failed})
   since = began + MINUTE
 end

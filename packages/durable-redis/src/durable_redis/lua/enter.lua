@@ -13,9 +13,11 @@ for at = 6, #ARGV, 2 do
     redis.call('ZREM', PLACES, ARGV[at])
   end
 end
-remove_expired()
+local expired = remove_expired(PLACES, LASTING)
 local mine = tonumber(redis.call('ZSCORE', PLACES, place) or nil)
-if mine and token ~= '' and -mine ~= tonumber(token) then
+if mine and 0 <= mine and mine <= now then
+  mine = nil
+elseif mine and token ~= '' and -mine ~= tonumber(token) then
   if -mine > tonumber(token) then
     return 0
   end
@@ -24,7 +26,7 @@ if mine and token ~= '' and -mine ~= tonumber(token) then
 end
 if mine then
   return 1
-elseif redis.call('ZCARD', PLACES) >= tonumber(ARGV[2]) then
+elseif redis.call('ZCARD', PLACES) - expired >= tonumber(ARGV[2]) then
   return 2
 elseif token ~= '' then
   redis.call('ZADD', PLACES, '-' .. token, place)

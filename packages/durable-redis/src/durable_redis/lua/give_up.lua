@@ -6,6 +6,7 @@
 -- [SCH-BURY-KEEPS] [SCH-BURY-CANCELLED] [SCH-BURY-STALE]
 --@include keys
 --@include clock
+--@include records
 --@include wakeups
 give_up(ARGV[1], ARGV[2], ARGV[3])
 return 1

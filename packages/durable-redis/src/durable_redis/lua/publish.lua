@@ -9,6 +9,7 @@
 -- [STR-PUBLISH-FENCED] [STR-PUBLISH-RISING] [STR-PUBLISH-KEEP] [ANY-REPEAT]
 --@include clock
 --@include claims
+--@include trimming
 local C, T, CALLS = unpack(KEYS)
 local REPEATED, SPARE = 60000000, 500
 local token, nonce, keep = ARGV[1], ARGV[2], tonumber(ARGV[4])
@@ -29,7 +30,7 @@ end
 if redis.call('XLEN', T) > keep + SPARE then
   redis.call('XTRIM', T, 'MAXLEN', keep)
 end
-redis.call('ZREMRANGEBYSCORE', CALLS, '-inf', int(now - REPEATED))
+trim(CALLS, int(now - REPEATED))
 redis.call('ZADD', CALLS, int(number), nonce)
 redis.call('PEXPIRE', CALLS, REPEATED / 1000)
 return int(number)

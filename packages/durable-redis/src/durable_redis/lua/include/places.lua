@@ -5,6 +5,7 @@
 -- CLEANUPS: the names whose slots expire, by when to clean up after them. It is the LASTING of the empty name, which no limit has, so the
 -- `durable copy` of any release knows that it can leave it behind.
 -- None has a time to live, or a server with a volatile-* policy could evict locks and quotas. Releases up to 0.12 give them one.
+--@include trimming
 local PLACES, NAMES, LASTING, CLEANUPS = unpack(KEYS)
 local DAY = 24 * 3600 * 1e6
 
@@ -13,13 +14,14 @@ local function last_score(set)
   return tonumber(redis.call('ZRANGE', set, -1, -1, 'WITHSCORES')[2] or 0)
 end
 
-local function remove_expired()
-  if redis.call('EXISTS', LASTING) == 1 then
-    for _, place in ipairs(redis.call('ZRANGEBYSCORE', PLACES, 0, clock)) do
-      redis.call('ZREM', LASTING, place)
-    end
+-- Removes some expired slots of a limit, and returns how many others have expired.
+local function remove_expired(places, lasting)
+  local expired = trim(places, clock)
+  if not expired[1] then
+    return 0
   end
-  redis.call('ZREMRANGEBYSCORE', PLACES, 0, clock)
+  redis.call('ZREM', lasting, unpack(expired))
+  return redis.call('ZCOUNT', places, 0, clock)
 end
 
 -- Removes the slots that expire by time if all of them have expired, and otherwise schedules that. It takes any limit of the partition, and returns
@@ -37,22 +39,23 @@ local function clean_up_or_schedule(name)
   end
   if redis.call('ZCOUNT', places, '-inf', '(0') == 0 then
     redis.call('UNLINK', places, lasting) -- which frees a large quota in the background
-  else -- steps are running in the others
-    redis.call('ZREMRANGEBYSCORE', places, 0, clock)
+  elseif remove_expired(places, lasting) == 0 then -- steps are running in the others
     redis.call('UNLINK', lasting)
+  else
+    redis.call('ZADD', CLEANUPS, clock, name)
+    return last_end
   end
   redis.call('ZREM', CLEANUPS, name)
   return last_end
 end
 
--- Cleans up after the limits whose time has come, so many at most. Returns how many there were.
+-- Cleans up after the limits whose time has come, so many at most.
 local function clean_up_due(most)
   local names = redis.call('ZRANGEBYSCORE', CLEANUPS, 0, clock, 'LIMIT', 0, most)
   for _, name in ipairs(names) do
     clean_up_or_schedule(name)
   end
-  redis.call('ZREMRANGEBYSCORE', NAMES, 0, clock)
-  return #names
+  trim(NAMES, clock)
 end
 
 -- Call it after the slots have changed: a name that nobody uses again leaves nothing behind.
