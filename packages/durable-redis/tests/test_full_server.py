@@ -28,7 +28,7 @@ def used_memory(server):
 
 async def until(holds):
     async with asyncio.timeout(120):
-        while not await holds():
+        while not await holds():  # noqa: ASYNC110 the server sends no event
             await asyncio.sleep(0.05)
 
 
