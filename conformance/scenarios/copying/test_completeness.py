@@ -40,6 +40,7 @@ SQLITE_LEAVES = {
     "keeper": "keeper queue process room deadline",
     "schema": "version oldest",
     "counter": "one last at",  # Postgres takes its tokens from the clock
+    "sent": "checked",  # the search for old ids begins anew
     # of a running pass
     "claim": "until alive seen wanted process listed",
     "queue": "newer",

@@ -152,5 +152,5 @@ async def test_sweep_works_in_batches(durable: SqliteDurable, statements: list[s
     )
     del statements[:]
     assert await durable.sweep(await durable.scheduler.now() + LONG) == 504
-    assert sum(statement.startswith("COMMIT") for statement in statements) == 3
+    assert sum(statement.startswith("COMMIT") for statement in statements) == 3 + 1  # one for slots
     assert await durable.workflows() == []

@@ -8,6 +8,7 @@ from datetime import timedelta
 import pytest
 
 import durable_sqlite
+from durable_sqlite import _schema
 from durable_sqlite.__main__ import main
 
 MINUTE = timedelta(minutes=1)
@@ -29,3 +30,14 @@ async def test_opening_or_migrating_the_file_restores_them(tmp_path, by_command)
         await store.pause(turn, None)
         await store.deliver("w", "hello")
         assert len(await store.begin(MINUTE, MINUTE)) == 1
+
+
+async def test_a_migration_restores_them_too(tmp_path):
+    path = tmp_path / "shop.db"
+    with closing(sqlite3.connect(path)) as file:
+        file.executescript("".join(_schema.migrations()[:4]))
+        file.executescript("DROP TABLE workflow_cached; DROP TABLE workflow_keeper")
+
+    assert await asyncio.to_thread(main, ["migrate", str(path)]) == 0
+
+    assert _schema.missing(str(path)) == ""

@@ -9,6 +9,11 @@ from durable_core.contract import Slot, Start
 from durable_sqlite import SqliteDurable, _schema, _slots
 
 NOW, HOUR = timedelta(0), timedelta(hours=1)
+EXPIRED, LIVE = 1, 2**62  # the end of a slot
+NUMBERS = """
+WITH RECURSIVE numbers (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM numbers WHERE n < ?1)
+SELECT n FROM numbers
+"""
 
 
 async def instructions_of(durable, call):
@@ -87,3 +92,83 @@ async def test_a_kept_slot_is_found_and_dropped_at_the_same_cost_among_many(dura
     early = await instructions_of(durable, take_and_drop())
     await asyncio.gather(*(acquire(durable, other, step, 1_000) for step in range(500)))
     assert await instructions_of(durable, take_and_drop()) < 2 * early
+
+
+def execute(path, statement, *values):
+    with closing(sqlite3.connect(path)) as connection, connection:
+        connection.execute(statement, values)
+
+
+def add_slots(path, count, until):
+    statement = f"INSERT INTO workflow_place SELECT 'rate', ?2, 'other', 1, n FROM ({NUMBERS})"
+    execute(path, statement, count, until)
+
+
+async def test_a_step_removes_only_a_page_of_the_slots_that_have_expired(durable, path):
+    holder = await durable.checkpointer.claim("w", HOUR, HOUR)
+    add_slots(path, 5_000, EXPIRED)
+    assert await acquire(durable, holder, "s", 5_000) is None
+    assert 3_000 < rows_of(path, "workflow_place") < 5_000
+
+
+async def test_expired_slots_do_not_fill_a_limit_that_was_lowered(durable, path):
+    """PLC-MOST"""
+    holder = await durable.checkpointer.claim("w", HOUR, HOUR)
+    add_slots(path, 5_000, EXPIRED)
+    assert await acquire(durable, holder, "first", 1) is None
+    assert await acquire(durable, holder, "second", 1) is not None
+
+
+async def test_an_expired_slot_that_is_still_stored_is_taken_anew(durable, path):
+    """PLC-REPEAT"""
+    holder = await durable.checkpointer.claim("w", HOUR, HOUR)
+    await acquire(durable, holder, "s", 5_000)
+    execute(path, "UPDATE workflow_place SET until = ?", EXPIRED + 1)
+    add_slots(path, 3_000, EXPIRED)
+    assert await acquire(durable, holder, "s", 5_000) is None
+    assert len(await durable.kept("rate", "w")) == 1
+
+
+async def test_a_commit_of_a_sweep_costs_the_same_among_more_slots(durable, path):
+    async def most_instructions_of_a_commit():
+        counts = [0]
+
+        def count():
+            counts[-1] += 1
+
+        def note(statement):
+            if statement.startswith("COMMIT"):
+                counts.append(0)
+
+        def watch(tx):
+            tx.connection.set_progress_handler(count, 100)
+            tx.connection.set_trace_callback(note)
+
+        await durable.checkpointer.connection.alone(watch)
+        await durable.sweep(await durable.scheduler.now())
+        return max(counts)
+
+    add_slots(path, 2_000, EXPIRED)
+    few = await most_instructions_of_a_commit()
+    add_slots(path, 10_000, EXPIRED)
+    add_slots(path, 3_000, LIVE)
+    assert await most_instructions_of_a_commit() < 2 * few
+    assert rows_of(path, "workflow_place") == 3_000
+
+
+async def test_retention_reaches_the_expired_slots_behind_many_others(path):
+    async with SqliteDurable.at(path, retention=timedelta(milliseconds=20)) as store:
+        add_slots(path, 8_000, LIVE)
+        execute(path, "INSERT INTO workflow_place VALUES ('the last', ?, 'w', 1, 's')", EXPIRED)
+        async with asyncio.timeout(30):
+            while rows_of(path, "workflow_place") > 8_000:
+                await store.begin(timedelta(milliseconds=20), HOUR)
+        assert rows_of(path, "workflow_place") == 8_000
+
+
+async def test_a_deletion_costs_the_same_beside_many_wait_lists(durable, path):
+    await durable.start_many([Start("a"), Start("b")])
+    early = await instructions_of(durable, durable.delete("a"))
+    statement = f"INSERT INTO workflow_waiter SELECT n, 0, n, 'default', 1, NULL FROM ({NUMBERS})"
+    execute(path, statement, 1_000)
+    assert await instructions_of(durable, durable.delete("b")) < 2 * early

@@ -69,7 +69,7 @@ async def test_a_joined_client_works_on_such_a_file(old):
         assert len(await store.begin(NOW, MINUTE)) == 1
 
 
-@pytest.mark.parametrize("version", [1, 2])
+@pytest.mark.parametrize("version", [1, 2, 3, 4])
 async def test_limits_and_views_work_on_each_older_schema(path, version):
     with closing(sqlite3.connect(path)) as connection:
         connection.executescript("".join(_schema.migrations()[:version]))

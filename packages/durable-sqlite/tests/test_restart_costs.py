@@ -7,6 +7,8 @@ from datetime import timedelta
 
 import pytest
 
+from durable_sqlite import SqliteDurable, _schema
+
 HOUR = timedelta(hours=1)
 MANY = 1_000
 MICROSECONDS = 3_600_000_000  # of an hour
@@ -56,3 +58,71 @@ async def test_the_first_restart_of_an_hour_forgets_older_ids(durable, path, hou
     execute(path, "UPDATE workflow_checkpoint SET at = at - ?", MICROSECONDS)
     await restart(durable)
     assert execute(path, "SELECT count(*) FROM workflow_sent WHERE once <> ''") == [(kept,)]
+
+
+def add_ids(path, prefix, count, hours):
+    """Adds ids that are so many hours old, and lets a new hour begin."""
+    statement = """
+        WITH RECURSIVE numbers (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM numbers WHERE n < ?2)
+        INSERT INTO workflow_sent (workflow, once, key, at)
+        SELECT 'w', ?1 || n, 'inbox:1', (SELECT max(at) FROM workflow_checkpoint) - ?3 FROM numbers
+    """
+    execute(path, statement, prefix, count, hours * MICROSECONDS)
+    execute(path, "UPDATE workflow_checkpoint SET at = at - ?", MICROSECONDS)
+
+
+def count_ids(path, prefix):
+    return execute(path, "SELECT count(*) FROM workflow_sent WHERE once LIKE ?", f"{prefix}%")[0][0]
+
+
+async def restart_after(durable, onces):
+    checkpointer = durable.checkpointer
+    entries = await asyncio.gather(*(checkpointer.append("w", 1, once=once) for once in onces))
+    holder = await checkpointer.claim("w", HOUR, HOUR)
+    await checkpointer.restart(holder, 1, after=max(one.key for one in entries))
+
+
+@pytest.mark.parametrize("hours", [1, 25])
+async def test_the_first_restart_of_an_hour_costs_the_same_with_more_ids(durable, path, hours):
+    await restart_after(durable, ["first"])
+    add_ids(path, "few ", 2 * MANY, hours)
+    few = await instructions_of_restart(durable)
+    add_ids(path, "many ", 10 * MANY, hours)
+    assert await instructions_of_restart(durable) < 2 * few
+
+
+async def test_further_restarts_forget_all_old_ids_and_no_others(durable, path):
+    """DUR-RESTART-ONCE"""
+    await restart_after(durable, ["first"])
+    add_ids(path, "a recent ", 3 * MANY, 23)
+    add_ids(path, "old ", 3 * MANY, 25)
+    for number in range(7):
+        await restart_after(durable, [f"new {number}"])
+    assert [count_ids(path, one) for one in ("a recent ", "new ", "old ")] == [3 * MANY, 7, 0]
+
+
+async def test_a_workflow_that_restarts_rarely_forgets_all_ids_too(durable, path):
+    await restart_after(durable, ["first"])
+    add_ids(path, "a recent ", 2 * MANY, 1)
+    add_ids(path, "old ", 10, 25)
+    for _ in range(3):
+        await restart(durable)
+        execute(path, "UPDATE workflow_checkpoint SET at = at - ?", MICROSECONDS)
+    assert count_ids(path, "old ") == 0
+
+
+async def test_a_restart_after_many_messages_forgets_more_ids_than_it_adds(durable, path):
+    await restart_after(durable, ["first"])
+    add_ids(path, "a stale ", 10 * MANY, 25)
+    await restart_after(durable, [f"new {number}" for number in range(MANY)])
+    assert count_ids(path, "a stale ") < 8 * MANY
+
+
+async def test_a_file_that_may_not_be_migrated_forgets_all_old_ids(path):
+    with closing(sqlite3.connect(path)) as connection:
+        connection.executescript("".join(_schema.migrations()[:4]))
+    async with SqliteDurable.at(path, create=False) as store:
+        await restart_after(store, ["first"])
+        add_ids(path, "old ", 3 * MANY, 25)
+        await restart(store)
+    assert [count_ids(path, one) for one in ("first", "old ")] == [1, 0]

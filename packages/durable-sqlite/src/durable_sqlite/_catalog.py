@@ -189,10 +189,7 @@ def sweep(tx: Tx, before: int, place: Place) -> tuple[int, Place | None]:
         ):
             _records.discard(tx, workflow)
             count += 1
-    if len(rows) == _PART:
-        return count, rows[-1]
-    tx.execute(_sql.SWEEP_PLACES, (tx.now,))
-    return count, None
+    return count, rows[-1] if len(rows) == _PART else None
 
 
 def queues(tx: Tx) -> list[QueueSeen]:

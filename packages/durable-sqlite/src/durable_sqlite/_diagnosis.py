@@ -88,7 +88,9 @@ def _check_log(path: str) -> Check | None:
 def _check_schema(tx: Tx, path: str) -> Check | None:
     if _schema.is_current(tx):
         return None
-    if _schema.has_views(tx):
+    if _schema.has_keepers(tx):
+        consequence = "a busy workflow holds up all writes once an hour, to forget old message ids"
+    elif _schema.has_views(tx):
         consequence = "several workers take turns at a cached workflow, and replay it"
     elif _schema.has_added_tables(tx):
         consequence = "limits and the operators' views are slow beside a backlog"

@@ -6,7 +6,7 @@ import time
 from datetime import timedelta
 
 from durable_core.keys import check_duration
-from durable_sqlite import _records, _sql, _wakeups
+from durable_sqlite import _records, _slots, _sql, _wakeups
 from durable_sqlite._connection import SqliteConnection
 from durable_sqlite._transaction import Tx, micros
 
@@ -26,6 +26,7 @@ class Retention:
         self._connection, self._period = connection, micros(period)
         self._interval = min(period, _MINUTE).total_seconds() / 2
         self._next = 0.0
+        self._after = _slots.BEFORE_ALL
 
     def __repr__(self) -> str:
         return f"<Retention of {self._period} microseconds>"
@@ -36,11 +37,19 @@ class Retention:
         if now >= self._next:
             self._next = now + self._interval
             for _ in range(_PARTS):
-                if await self._connection.write(_expire, self._period) < _PART:
+                if await self._delete_part():
                     break
             else:
                 self._next = now
         return self._next
+
+    async def _delete_part(self) -> bool:
+        """Deletes some workflows, or else some slots. Returns whether those were the last."""
+        if await self._connection.write(_expire, self._period) == _PART:
+            return False
+        after = await self._connection.write(_slots.sweep, self._after)
+        self._after = after or _slots.BEFORE_ALL
+        return after is None
 
 
 def _expire(tx: Tx, period: int) -> int:
@@ -48,6 +57,4 @@ def _expire(tx: Tx, period: int) -> int:
     for (workflow,) in rows:
         _wakeups.cancel_everywhere(tx, workflow)
         _records.discard(tx, workflow)
-    if len(rows) < _PART:
-        tx.execute(_sql.SWEEP_PLACES, (tx.now,))
     return len(rows)

@@ -2,10 +2,17 @@
 
 from __future__ import annotations
 
+from typing import TypeAlias
+
 from durable_core.contract import KeptSlot, Pass, Slot
 from durable_core.errors import Fenced
 from durable_sqlite import _claims, _sql
 from durable_sqlite._transaction import Tx, micros
+
+Cursor: TypeAlias = tuple[str, int, str, int, str]  # the key of a slot
+
+BEFORE_ALL: Cursor = ("", 0, "", 0, "")
+_PAGE = 1_000  # slots that one statement looks at
 
 
 def enter(tx: Tx, holder: Pass, slot: Slot) -> int | None:
@@ -14,7 +21,7 @@ def enter(tx: Tx, holder: Pass, slot: Slot) -> int | None:
     Clauses: [PLC-MOST] [PLC-REPEAT] [PLC-FULL]
     """
     check_holder(tx, holder.workflow, holder.token, slot.step)
-    remove_ended(tx, slot.name)
+    remove_ended(tx, slot)
     if is_taken(tx, holder, slot):
         return None
     count, first_end = taken(tx, slot.name)
@@ -49,17 +56,32 @@ def check_holder(tx: Tx, workflow: str, token: int, step: str) -> None:
         raise Fenced(workflow, token, step)
 
 
-def remove_ended(tx: Tx, name: str) -> None:
-    """Removes the expired slots of a limit. [PLC-END]"""
-    tx.execute(_sql.PLACES_OVER, (name, tx.now))
+def remove_ended(tx: Tx, slot: Slot) -> None:
+    """Removes all expired slots of a limit, or enough to have a page of free ones. [PLC-END]"""
+    name = slot.name
     for workflow, token in tx.execute(_sql.PLACES_HELD, (name,)).fetchall():
         if _lapses(tx, workflow, token) is None:
             tx.execute(_sql.LEAVE_ALL, (name, workflow, token))
+    while tx.execute(_sql.PLACES_OVER, (name, tx.now, _PAGE)).rowcount == _PAGE:
+        count, _ = taken(tx, name)
+        if slot.most - count >= _PAGE:
+            break
+
+
+def sweep(tx: Tx, after: Cursor) -> Cursor | None:
+    """Removes the expired slots of a page, also under names that nobody uses any more.
+
+    Returns a cursor, or `None` at the end. [CAT-SWEEP]
+    """
+    page: list[Cursor] = tx.execute(_sql.NEXT_PLACES, (*after, _PAGE)).fetchall()
+    if page:
+        tx.execute(_sql.SWEEP_PLACES, (*page[0], *page[-1], tx.now))
+    return page[-1] if len(page) == _PAGE else None
 
 
 def is_taken(tx: Tx, holder: Pass, slot: Slot) -> bool:
     """Returns whether the step of a pass has its slot."""
-    values = (slot.name, holder.workflow, holder.token, slot.step)
+    values = (slot.name, holder.workflow, holder.token, slot.step, tx.now)
     return bool(tx.execute(_sql.PLACE, values).fetchall())
 
 

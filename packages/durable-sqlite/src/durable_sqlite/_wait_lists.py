@@ -27,7 +27,7 @@ def acquire(
     """Takes the slots, or joins the wait list. [LIM-SLOTS] [LIM-ORDER] [LIM-KEPT] [LIM-NEXT]"""
     _slots.check_holder(tx, holder.workflow, holder.token, slots[0].step)
     for slot in slots:
-        _slots.remove_ended(tx, slot.name)
+        _slots.remove_ended(tx, slot)
     lacking = [slot for slot in slots if not _slots.is_taken(tx, holder, slot)]
     if not lacking:
         return None
@@ -58,7 +58,7 @@ def vacate(tx: Tx, holder: Pass, slots: Sequence[Slot], patience: int) -> None:
         _slots.leave(tx, holder.workflow, holder.token, slot.name, slot.step)
     if tx.execute(_sql.WAITERS, (slots[0].name, -1, 1)).fetchall():
         for slot in slots:
-            _slots.remove_ended(tx, slot.name)
+            _slots.remove_ended(tx, slot)
         _advance(tx, slots, patience)
 
 
@@ -84,10 +84,7 @@ def withdraw(tx: Tx, workflow: str, name: str) -> None:
 
 
 def withdraw_everywhere(tx: Tx, workflow: str) -> None:
-    """Removes a workflow from all lists. [LIM-DELETED]
-
-    No index begins with the workflow, so this looks into each list that has a waiter.
-    """
+    """Removes a workflow from all lists. [LIM-DELETED]"""
     for (name,) in tx.execute(_sql.WAIT_LISTS_OF, (workflow,)).fetchall():
         withdraw(tx, workflow, name)
 

@@ -1,0 +1,41 @@
+"""The senders' ids of messages that a restart has removed, inside an open transaction.
+
+No index has their age. So the first restart in each hour begins a search for the old ones, and
+each restart takes it a page further.
+
+Clauses: [DUR-RESTART-ONCE] [CKP-APPEND-ABOVE]
+"""
+
+from __future__ import annotations
+
+from durable_sqlite import _sql
+from durable_sqlite._transaction import Tx
+
+_HOUR = 3_600_000_000  # microseconds
+_KEPT = 24 * _HOUR  # at least, after the restart
+_PAGE = 1_000  # ids
+_FOR_EACH_NEW = 4  # further ids, so that a search ends however many messages come meanwhile
+
+
+def remember(tx: Tx, workflow: str, last: str) -> None:
+    """Remembers the ids of the messages up to `last` and the highest key, and forgets old ids."""
+    after = _find_start(tx, workflow)
+    added = tx.execute(_sql.SENT, (tx.now, workflow, last)).rowcount
+    tx.execute(_sql.LAST_GONE, (workflow,))
+    if after is not None:
+        _forget_old(tx, workflow, after, _PAGE + _FOR_EACH_NEW * added)
+
+
+def _find_start(tx: Tx, workflow: str) -> str | None:
+    """Returns the id after which to search, or `None` if no search is due."""
+    rows: list[tuple[str]] = tx.execute(_sql.SENT_CHECKED, (workflow,)).fetchall()
+    if rows:
+        return rows[0][0]
+    has_searched = tx.execute(_sql.RESTARTED_SINCE, (workflow, tx.now - tx.now % _HOUR)).fetchall()
+    return None if has_searched else ""
+
+
+def _forget_old(tx: Tx, workflow: str, after: str, most: int) -> None:
+    ((count, last),) = tx.execute(_sql.NEXT_SENT, (workflow, after, most)).fetchall()
+    tx.execute(_sql.FORGET_SENT, (workflow, after, last, tx.now - _KEPT))
+    tx.execute(_sql.NOTE_CHECKED, (workflow, last if count == most else None))
