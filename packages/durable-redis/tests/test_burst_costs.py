@@ -1,10 +1,12 @@
 """After a burst, the next call does not clean up all that the burst has left."""
 
+import asyncio
 from datetime import timedelta
 
 import pytest
 
 from durable_core.contract import Start
+from durable_core.keys import inbox_key
 from durable_redis import _limit_cleaner
 
 NOW, HOUR = timedelta(0), timedelta(hours=1)
@@ -111,3 +113,19 @@ async def test_a_workflow_that_fails_after_its_outcome_counts_as_finished(durabl
     minutes = await durable.ended(turn.holder.at - HOUR)
 
     assert sum(one.failed for one in minutes) == (await durable.counts())["failed"] == 0
+
+
+async def test_a_restart_moves_waiting_messages_in_few_commands(own_redis, durable, holder):
+    """DUR-RESTART"""
+    checkpointer = durable.checkpointer
+    entries = await asyncio.gather(*(checkpointer.append("w", number) for number in range(1_200)))
+    waiting = sorted(entries, key=lambda entry: entry.key)[600:]
+    own_redis.call("CONFIG", "RESETSTAT")
+
+    await checkpointer.restart(holder, 1, after=inbox_key(600))
+
+    stats = own_redis.info("commandstats").values()
+    assert sum(int(one.split(",")[0].removeprefix("calls=")) for one in stats) < 100
+    expected = {entry.key: entry.value for entry in waiting}
+    assert list(await checkpointer.load("w")) == [*expected, "input", "life:"]
+    assert await checkpointer.excerpt("w", [entry.key for entry in entries]) == expected

@@ -1,39 +1,47 @@
 --@include senders
 
--- Removes every record, and returns them.
-local function remove_records()
-  local records = redis.call('LRANGE', L, 0, -1)
-  for _, record in ipairs(records) do
-    local key = string.match(record, '^%Z*')
-    redis.call('HDEL', R, key, TIME_OF .. key)
+-- Calls a command on a key with any number of arguments, of which `unpack` takes only some thousands. A pair is never split.
+local function call_in_parts(command, key, arguments)
+  for first = 1, #arguments, 1000 do
+    redis.call(command, key, unpack(arguments, first, math.min(first + 999, #arguments)))
   end
-  redis.call('UNLINK', L)
-  redis.call('HDEL', R, FIRST, SIZE)
+end
+
+-- Removes every record, except those for whose key `stays` returns true. These move to the front.
+local function remove_records(stays)
+  local staying, positions, old_fields = {}, {}, {}
   size = 0
-  return records
+  for _, record in ipairs(redis.call('LRANGE', L, 0, -1)) do
+    local key, encoding_begins = string.match(record, '^(%Z*)%z%Z*%z()')
+    if stays and stays(key) then
+      table.insert(positions, key)
+      table.insert(positions, #staying)
+      table.insert(staying, record)
+      size = size + #record - encoding_begins + 1
+    else
+      table.insert(old_fields, key)
+      table.insert(old_fields, TIME_OF .. key)
+    end
+  end
+  call_in_parts('HDEL', R, old_fields)
+  redis.call('HDEL', R, FIRST, SIZE)
+  redis.call('UNLINK', L)
+  if staying[1] then
+    call_in_parts('RPUSH', L, staying)
+    call_in_parts('HSET', R, positions)
+    redis.call('HSET', R, FIRST, string.match(staying[1], '^%Z*%z.(%d*)'))
+  end
 end
 
 -- Removes what a restart does not keep. `read` is the number of the last message that was read. [DUR-RESTART] [STA-NOTE]
 local function end_iteration(read)
   local PARENT, STARTED, CANCEL = 'parent:', 'life:start', 'cancel:'
   expire_message_ids(read)
-  local staying, is_told = {}, redis.call('HEXISTS', R, 'cancelled:') == 1
-  for _, record in ipairs(remove_records()) do
-    local key = string.match(record, '^%Z*')
+  local is_told = redis.call('HEXISTS', R, 'cancelled:') == 1
+  remove_records(function(key)
     local message = tonumber(string.match(key, '^inbox:(%d+)$'))
-    if (message and message > read) or key == PARENT or key == STARTED or (key == CANCEL and not is_told) then
-      table.insert(staying, record)
-    end
-  end
-  for place, record in ipairs(staying) do
-    local key, time, encoding = string.match(record, '^(%Z*)%z.(%d*)%Z*%z(.*)$')
-    redis.call('RPUSH', L, record)
-    redis.call('HSET', R, key, place - 1)
-    if place == 1 then
-      redis.call('HSET', R, FIRST, time)
-    end
-    size = size + #encoding
-  end
+    return (message and message > read) or key == PARENT or key == STARTED or (key == CANCEL and not is_told)
+  end)
 end
 
 -- Returns the token of the pass that wrote a record, and the record's time; or nil. By that a call recognizes its repeat. [ANY-REPEAT]
