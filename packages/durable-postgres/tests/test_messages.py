@@ -8,6 +8,7 @@ import pytest
 
 from durable_core.contract import Start
 from durable_core.errors import NotAsked
+from durable_core.keys import inbox_key
 from durable_postgres import _sql
 
 NOW, HOUR = timedelta(0), timedelta(hours=1)
@@ -33,6 +34,11 @@ INSERT INTO workflow_sent (workflow, once, key, at)
 SELECT 'w', 'early ' || n, 'inbox:' || lpad(n::text, 20, '0'), now() - %s
 FROM generate_series(1, {MANY}) AS n
 """
+NAMED_IDS = """
+INSERT INTO workflow_sent (workflow, once, key, at)
+SELECT 'w', %s || n, 'inbox:1', now() - %s FROM generate_series(1, %s) AS n
+"""
+NEW_HOUR = "UPDATE workflow_checkpoint SET at = at - interval '1 hour'"
 STORED = """
 SELECT (SELECT array_agg((position, key, CASE WHEN key <> 'life:' THEN value END, once)
             ORDER BY position)::text FROM workflow_checkpoint WHERE workflow = w),
@@ -85,6 +91,58 @@ async def test_the_first_restart_of_an_hour_forgets_older_ids(durable, operator,
     operator.execute("UPDATE workflow_checkpoint SET at = at - interval '1 hour'")
     await restart(durable)
     assert operator.execute("SELECT count(*) FROM workflow_sent").fetchone() == (kept,)
+
+
+def add_ids(operator, prefix, count, hours):
+    operator.execute(NAMED_IDS, (prefix, hours * HOUR, count))
+    operator.execute(NEW_HOUR)
+
+
+def count_ids(operator, prefix):
+    query = "SELECT count(*) FROM workflow_sent WHERE starts_with(once, %s)"
+    return operator.execute(query, (prefix,)).fetchone()[0]
+
+
+@pytest.mark.parametrize("hours", [1, 25])
+@pytest.mark.parametrize("analyzed", [False, True])
+async def test_the_first_restart_of_an_hour_reads_a_page_of_ids(durable, operator, hours, analyzed):
+    await restart(durable)
+    add_ids(operator, "id ", 20 * MANY, hours)
+    if analyzed:
+        operator.execute("ANALYZE workflow_sent")
+    token = (await durable.checkpointer.claim("w", HOUR, HOUR)).token
+    call = f"SELECT workflow_restart_v1('w', {token}, NULL, NULL, '1', '1', '')"
+    assert MANY < rows_read_by(operator, call) < 5 * MANY
+
+
+async def test_further_restarts_forget_all_old_ids_and_no_others(durable, operator):
+    """DUR-RESTART-ONCE"""
+    await restart(durable)
+    add_ids(operator, "a recent ", 3 * MANY, 23)
+    add_ids(operator, "~~~ old ", 3 * MANY, 25)
+    for _ in range(7):
+        await restart(durable)
+    assert count_ids(operator, "a recent ") == count_ids(operator, "") == 3 * MANY
+
+
+async def test_a_workflow_that_restarts_rarely_forgets_all_ids_too(durable, operator):
+    await restart(durable)
+    add_ids(operator, "a recent ", 2 * MANY, 1)
+    add_ids(operator, "old ", 10, 25)
+    for _ in range(3):
+        await restart(durable)
+        operator.execute(NEW_HOUR)
+    assert count_ids(operator, "old ") == 0
+
+
+async def test_a_restart_after_many_messages_forgets_more_ids_than_it_adds(durable, operator):
+    await durable.arrive("w", "input", 1)
+    operator.execute(BACKLOG)
+    add_ids(operator, "a stale ", 10 * MANY, 25)
+    holder = await durable.checkpointer.claim("w", HOUR, HOUR)
+    await durable.checkpointer.restart(holder, 1, after=inbox_key(MANY))
+    assert count_ids(operator, "a stale ") < 8 * MANY
+    assert count_ids(operator, "early ") == MANY
 
 
 async def end_with(store, turn):

@@ -82,7 +82,7 @@ async def test_the_store_opens_if_it_would_have_to_wait(pool, operator):
 
 
 @pytest.mark.parametrize(("create", "verdicts"), [(False, ["warning"]), (True, [])])
-@pytest.mark.parametrize("number", [14, 15, 17, 18])
+@pytest.mark.parametrize("number", [14, 15, 17, 18, 19])
 async def test_the_diagnosis_says_if_it_is_missing(pool, create, verdicts, number):
     async with PostgresDurable.on(pool, create=create) as store:
         findings = await store.diagnose()

@@ -12,6 +12,8 @@ from durable_postgres._notifications import POLL_WITHOUT_LISTEN, is_pooled
 from durable_postgres._roles import check_roles
 from durable_postgres._snapshots import check_snapshots
 
+_IDS_PAGED_IN = 19  # the migration
+
 
 async def diagnose(connections: Connections) -> list[Finding]:
     """Returns a verdict and a message for each check. It writes nothing."""
@@ -48,6 +50,8 @@ async def diagnose(connections: Connections) -> list[Finding]:
         findings.append(_warn_of_late_records(layout))
     if 0 < connections.version < _sql.FILING_ADDED_IN:
         findings.append(_warn_of_slow_messages(layout))
+    if 0 < connections.version < _IDS_PAGED_IN:
+        findings.append(_warn_of_long_restarts(layout))
     if idle_timeout != "0":
         findings.append(_warn_of_idle_timeout(str(idle_timeout)))
     return findings
@@ -150,6 +154,14 @@ def _warn_of_late_records(layout: Layout) -> Finding:
         f"migration {_crossings.COMPLETED_IN} is missing, so after a failover that loses commits, "
         "a workflow on a busy worker may continue although its child, its message to an entity or "
         f"the message of its undo is lost: have the owner run {layout.command()}"
+    )
+
+
+def _warn_of_long_restarts(layout: Layout) -> Finding:
+    command = layout.command("--layout=citus") if layout.is_distributed else layout.command()
+    return "warning", (
+        f"migration {_IDS_PAGED_IN} is missing, so messages to a busy workflow or entity wait "
+        f"while it reads the ids of all its earlier messages: have the owner run {command}"
     )
 
 
