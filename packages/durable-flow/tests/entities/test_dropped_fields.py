@@ -5,9 +5,21 @@ from dataclasses import dataclass, field
 from typing import Annotated, Literal
 from uuid import UUID, uuid4
 
+import msgspec
 import pytest
 from entity_bench import Bench
-from pydantic import BaseModel, ConfigDict, Field, RootModel, model_validator
+from pydantic import (
+    AliasChoices,
+    AliasPath,
+    BaseModel,
+    ConfigDict,
+    Field,
+    RootModel,
+    computed_field,
+    field_validator,
+    model_serializer,
+    model_validator,
+)
 
 from durable_core import GiveUp, Run, send
 from durable_flow import entity
@@ -69,6 +81,43 @@ class Renamed(BaseModel):
 class Open(BaseModel, extra="allow"): ...
 
 
+class Lowered(BaseModel):
+    seats: int = 1
+
+    @model_validator(mode="wrap")
+    @classmethod
+    def _lower(cls, stored, handler):
+        return handler({name.lower(): part for name, part in stored.items()})
+
+
+class Chosen(BaseModel):
+    seats: int = Field(1, validation_alias=AliasChoices("n", AliasPath("order", "seats")))
+
+
+class Team(BaseModel):
+    deposit: Deposit
+
+    @field_validator("deposit", mode="before")
+    @classmethod
+    def _from_amount(cls, stored):
+        return {"cents": stored["amount"]}
+
+
+class Computed(BaseModel):
+    @computed_field
+    def seats(self) -> int:
+        return 1
+
+
+class Versioned(BaseModel):
+    @model_serializer(mode="wrap")
+    def _with_version(self, handler):
+        return {**handler(self), "version": 2}
+
+
+class Tagged(msgspec.Struct, tag=True): ...
+
+
 class Plan(Bench):
     def __init__(self, annotation):
         @entity
@@ -125,6 +174,7 @@ async def test_a_mistyped_field_runs_no_other_class(annotation, typed, reason):
         (Deposit | Refund, {"cents": 5, "livemode": True}, "Deposit"),
         (Aliased, {"Seats": 1}, "Aliased"),
         (Renamed, {"places": 1}, "Renamed"),
+        (Lowered, {"DAY": 1, "SEATS": 1}, "Lowered"),
         (Open, {"day": 7}, "Open"),
         (dict[str, int], {"day": 7}, "dict"),
         (list[Cancel], [{"day": 7}], "list"),
@@ -176,7 +226,18 @@ async def test_each_class_gets_its_own_warning(caplog):
 
 @pytest.mark.parametrize(
     ("annotation", "message"),
-    [(Aliased, {"Seats": 1}), (Renamed, {"places": 3}), (Open, {"a": 1}), (dict, {"a": {"b": 1}})],
+    [
+        (Aliased, {"Seats": 1}),
+        (Renamed, {"places": 3}),
+        (Open, {"a": 1}),
+        (dict, {"a": {"b": 1}}),
+        (Lowered, {"SEATS": 3}),
+        (Chosen, {"order": {"seats": 3}}),
+        (Team, {"deposit": {"amount": 5}}),
+        (Computed, Computed()),
+        (Versioned, Versioned()),
+        (Tagged, Tagged()),
+    ],
 )
 async def test_twin_a_field_that_is_read_is_not_logged(annotation, message, caplog):
     assert len(await Plan(annotation).handle(message)) == 1
@@ -184,9 +245,43 @@ async def test_twin_a_field_that_is_read_is_not_logged(annotation, message, capl
 
 
 async def test_a_sender_cannot_fill_the_log_with_names_of_fields(caplog, monkeypatch):
-    monkeypatch.setattr("durable_flow.entities._messages._MOST_EXAMINED", 3)
-    await Plan(Cancel).handle(dict.fromkeys("abcdef"))
+    monkeypatch.setattr("durable_flow.entities._messages._MOST_LOGGED", 3)
+    await Plan(Cancel).handle(*({name: 1} for name in "abcdef"))
     assert len(caplog.messages) == 3
+
+
+async def test_the_dropped_fields_of_a_class_share_one_line(caplog):
+    await Plan(Cancel).handle(dict.fromkeys("abcdefg"))
+    (warning,) = caplog.messages
+    assert "ignores the fields 'a', 'b', 'c', 'd', 'e' and 2 more of a message" in warning
+
+
+async def test_a_field_is_logged_beside_one_that_a_validator_reads(caplog):
+    await Plan(Renamed).handle({"places": 3, "tip": 1})
+    (warning,) = caplog.messages
+    assert "ignores the field 'tip' of" in warning
+
+
+@pytest.mark.parametrize("is_typed", [False, True], ids=["from a program", "by hand"])
+async def test_a_validator_gets_only_what_was_sent(is_typed):
+    """RUN-ENTITY-MESSAGE"""
+    seen = []
+
+    class Payment(BaseModel):
+        cents: int
+
+        @model_validator(mode="before")
+        @classmethod
+        def _in_euros(cls, stored):
+            seen.append(stored)
+            if stored["currency"] != "eur":
+                raise GiveUp("only euros")
+            return stored
+
+    bench = Plan(Pause | Payment)
+    sent = {"cents": 5, "currency": "eur", "livemode": True}
+    assert await (bench.handle_typed if is_typed else bench.handle)(sent) == ["Payment"]
+    assert [one for one in seen if one != sent] == []
 
 
 async def test_a_mistyped_kind_is_told_the_classes():
@@ -247,3 +342,18 @@ async def test_a_message_is_not_refused_by_the_check_of_another_class():
 async def test_twin_a_message_is_refused_by_the_check_of_its_own_class(caplog):
     assert await Plan(Tip | Pause).handle_typed({"cents": 0}) == []
     assert "is refused, and leaves the state as it was: a tip is positive" in caplog.text
+
+
+@dataclass
+class Discount:
+    cents: int
+    reason: str
+
+    def __post_init__(self):
+        raise GiveUp("there are no discounts")
+
+
+async def test_the_correction_of_a_typo_does_not_use_up_the_message():
+    bench = Plan(Pause | Deposit | Discount)
+    assert await bench.handle_typed({"cents": 5, "reson": "late"}) == []
+    assert "Did you mean 'reason'" in await bench.failure()

@@ -153,6 +153,13 @@ def _(real, messages, workflow, message):
     return real(messages, workflow, renamed)
 
 
+@breaks("RUN-ENTITY-MESSAGE", f"{MESSAGES}.warn_of_lost_fields", "other values are tried")
+def _(real, messages, message, argument, request):
+    if isinstance(message["value"], dict):
+        messages._understood(message, dict.fromkeys(message["value"]))
+    real(messages, message, argument, request)
+
+
 @breaks("RUN-ENTITY-NEW", f"{STATES}._reread", "a default that varies is not recorded")
 def _(_real, states, records, _stored):
     return _EqualToAll()

@@ -6,6 +6,7 @@ from durable_core._values.classes import annotation_of, cached_by_class, fields_
 from durable_core._values.comparison import Comparison, Path
 from durable_core._values.conversions import unread
 from durable_core._values.hints import class_of, members_of
+from durable_core._values.known_keys import dropped_keys
 from durable_core._values.plain_form import is_plain
 from durable_core._values.plans import comes_back
 from durable_core._values.verification import warn_of_losses
@@ -17,6 +18,7 @@ __all__ = [
     "cached_by_class",
     "class_of",
     "copy_of",
+    "dropped_keys",
     "fields_of",
     "is_plain",
     "is_sure_input",

@@ -65,13 +65,13 @@ def _has_schema(kind: type[object]) -> bool:
 
 def _has_own_code(kind: type[object]) -> bool:
     if _has_schema(kind):
-        return any(map(_calls_application, _nodes_of(kind)))
+        return any(map(_calls_application, nodes_of(kind)))
     if dataclasses.is_dataclass(kind):
         return not has_only_generated_code(kind)
     return classes.is_struct(kind) and hasattr(kind, "__post_init__")
 
 
-def _nodes_of(kind: type[object]) -> Iterator[Mapping[object, object]]:
+def nodes_of(kind: type[object]) -> Iterator[Mapping[object, object]]:
     """Yields each dict in the schema of a pydantic class."""
     pending: list[object] = [getattr(kind, "__pydantic_core_schema__", None)]
     seen: set[int] = set()
@@ -168,6 +168,6 @@ def _serializer_may_undo(read: object, stored: object) -> bool:
     """Returns whether a validator may only reverse what a serializer of pydantic does."""
     if not _has_schema(type(read)):
         return False
-    if any(node.get("type") == "generator" for node in _nodes_of(type(read))):
+    if any(node.get("type") == "generator" for node in nodes_of(type(read))):
         return True  # to write it would use up its iterator
     return difference_from_record(read, stored, may_add_fields=True) is None

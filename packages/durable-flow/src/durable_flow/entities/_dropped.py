@@ -11,26 +11,41 @@ from difflib import get_close_matches
 from functools import lru_cache
 from typing import NamedTuple, cast, get_args, get_type_hints
 
+from durable_core._flow.values import dropped_keys
 from durable_flow.entities._fields import Path
 
 _STORED_AS_LIST = (list, tuple, set, frozenset, deque)
 
 
 class Unknown(NamedTuple):
-    """The keys of a dict in a message that are no fields of the class which has read the dict.
+    """A dict in a message with keys that are no fields of the class which has read the dict.
 
-    The class may still read them, by an alias or in a validator.
+    Attributes:
+        read: The instance of that class.
+        outer: The classes around it.
     """
 
     path: Path
-    kind: type
+    read: object
     stored: Mapping[str, object]
-    names: Collection[str]
+    outer: tuple[type, ...]
+
+    @property
+    def kind(self) -> type:
+        """The class."""
+        return type(self.read)
+
+    def dropped(self) -> list[str]:
+        """Returns those of the keys that no alias or validator reads either."""
+        return dropped_keys(self.read, self.stored, self.outer)
 
 
-def unknown_fields(stored: object, read: object, path: Path = ()) -> Iterator[Unknown]:
+def unknown_fields(
+    stored: object, read: object, path: Path = (), outer: tuple[type, ...] = ()
+) -> Iterator[Unknown]:
     """Walks a stored value beside what a parser has made of it."""
     if getattr(type(read), "__pydantic_root_model__", False):
+        outer = (*outer, type(read))
         read = vars(read)["root"]
     pairs: Iterable[tuple[tuple[str | int, object], object]] = ()
     if isinstance(stored, list) and isinstance(read, _STORED_AS_LIST):
@@ -39,15 +54,16 @@ def unknown_fields(stored: object, read: object, path: Path = ()) -> Iterator[Un
     elif isinstance(stored, dict):
         members = cast("dict[str, object]", stored)
         if (attributes := _attributes_by_key(type(read))) is not None:
-            if names := [name for name in members if name not in attributes]:
-                yield Unknown(path, type(read), members, names)
+            if not members.keys() <= attributes.keys():
+                yield Unknown(path, read, members, outer)
+            outer = (*outer, type(read))
             known = (member for member in members.items() if member[0] in attributes)
             pairs = ((member, getattr(read, attributes[member[0]], None)) for member in known)
         elif isinstance(read, dict):  # whose keys may have become numbers
             pairs = zip(members.items(), cast("dict[object, object]", read).values(), strict=False)
     for (place, part), read_part in pairs:
         if read_part is not part and isinstance(part, (dict, list)):
-            yield from unknown_fields(cast("object", part), read_part, (*path, place))
+            yield from unknown_fields(cast("object", part), read_part, (*path, place), outer)
 
 
 def _find_attributes(kind: type) -> Mapping[object, str] | None:
