@@ -195,7 +195,7 @@ class Shared:
 
 
 async def test_a_change_of_a_list_that_all_keys_share_fails_the_request():
-    """RUN-ENTITY-FIELDS"""
+    """RUN-ENTITY-WHOLE"""
 
     @entity
     async def counter(run: Run, word: str, state: Shared) -> None:
@@ -204,12 +204,12 @@ async def test_a_change_of_a_list_that_all_keys_share_fails_the_request():
     bench = Bench(counter)
     await counter.send(bench.store, 1, "tick", once="e")
     await bench.work()
-    assert "'count' of its state, which is not stored" in await bench.failure()
+    assert "a change of Shared.count, which all keys share" in await bench.failure()
 
 
 @pytest.mark.parametrize("kind", [Unannotated, SetLater, Excluded])
 async def test_a_change_of_an_attribute_that_is_not_stored_fails_the_request(kind):
-    """RUN-ENTITY-FIELDS"""
+    """RUN-ENTITY-WHOLE"""
 
     @entity
     async def counter(run: Run, word: str, state: kind) -> None:
@@ -218,7 +218,7 @@ async def test_a_change_of_an_attribute_that_is_not_stored_fails_the_request(kin
     bench = Bench(counter)
     await counter.send(bench.store, 1, "tick", once="e")
     await bench.work()
-    assert "'count' of its state, which is not stored" in await bench.failure()
+    assert "entity 'counter/1' would lose state.count: " in await bench.failure()
 
 
 @dataclass
@@ -234,7 +234,7 @@ class Derived:
 
 
 async def test_twin_attributes_that_a_state_derives_from_its_fields_are_no_change():
-    """RUN-ENTITY-FIELDS"""
+    """RUN-ENTITY-WHOLE"""
 
     @entity
     async def cart(run: Run, price: int, state: Derived) -> int:

@@ -25,6 +25,7 @@ HELD_UP = f"{ENTITIES}._held_up:HeldUp"
 KEYS = "durable_flow._history.entity_keys"
 HANDLING = f"{ENTITIES}._handling:Handling"
 LINE = f"{ENTITIES}._line:LinePass"
+LOSSES = f"{ENTITIES}._losses:Losses"
 MESSAGES = f"{ENTITIES}._messages:Messages"
 QUESTION = f"{ENTITIES}._questions:OpenQuestion"
 QUEUES = f"{ENTITIES}._queues"
@@ -96,7 +97,13 @@ def _(real, request, state):
 
 @breaks("RUN-ENTITY-END", f"{ENTITIES}._current:CurrentRequest.end_entity", "the state stays")
 @breaks("RUN-ENTITY-MESSAGE", f"{MESSAGES}._refuse_mistyped", "a typo runs another class")
-@breaks("RUN-ENTITY-WARN", f"{ENTITIES}._state:_warn_of_state", "nothing is logged")
+@breaks("RUN-ENTITY-WARN", f"{ENTITIES}._state:_warn_of_size", "nothing is logged")
+@breaks("RUN-ENTITY-WHOLE", f"{LOSSES}._loss_of_attribute", "an excluded field is reset")
+@breaks("RUN-ENTITY-WHOLE", f"{LOSSES}._loss_of_class", "a subclass becomes its base")
+@breaks("RUN-ENTITY-WHOLE", f"{LOSSES}._read_alone", "a part under Any is not looked at")
+@breaks("RUN-ENTITY-WHOLE", f"{LOSSES}._is_from_reading", "a derived attribute is refused")
+@breaks("RUN-ENTITY-WHOLE", f"{ENTITIES}._losses:_loss_of_container", "a default is forgotten")
+@breaks("RUN-ENTITY-WHOLE", f"{ENTITIES}._shared:Shared.find_change", "all keys share a list")
 @breaks("RUN-ENTITY-SPIN", f"{TIMERS}._describe_new", "timers in a row are not counted")
 def _(*_):
     pass

@@ -5,7 +5,7 @@ from durable_core._engine.records.copies import copy_of
 from durable_core._values.classes import annotation_of, cached_by_class, fields_of, real_class
 from durable_core._values.comparison import Comparison, Path
 from durable_core._values.conversions import unread
-from durable_core._values.hints import class_of, members_of
+from durable_core._values.hints import class_of, members_of, written_annotations
 from durable_core._values.known_keys import dropped_keys
 from durable_core._values.plain_form import is_plain
 from durable_core._values.plans import comes_back
@@ -25,6 +25,7 @@ __all__ = [
     "members_of",
     "real_class",
     "warn_of_losses",
+    "written_annotations",
 ]
 
 

@@ -67,6 +67,11 @@ def is_sequence(value: object) -> TypeGuard[Collection[object]]:
     return isinstance(value, (list, tuple, deque))
 
 
+def maxlen_of(value: object) -> int | None:
+    """Returns the `maxlen` of a deque, and `None` for any other value."""
+    return value.maxlen if isinstance(value, deque) else None
+
+
 def is_set(value: object) -> TypeGuard[Collection[object]]:
     """Returns whether a value is stored as a list, in sorted order."""
     return isinstance(value, (set, frozenset))

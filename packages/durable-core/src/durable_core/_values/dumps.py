@@ -19,6 +19,7 @@ from durable_core._values.classes import (
     is_root_model,
     is_sequence,
     is_set,
+    maxlen_of,
 )
 from durable_core._values.declared_forms import is_path_class, rank_in_set
 from durable_core._values.notes import with_metadata
@@ -83,6 +84,8 @@ def _complete(value: object, dumped: object) -> object:
             if type(part) not in SCALARS:
                 parts[place] = _complete(part, parts[place])
         dumped = _in_fixed_order(value, dumped)
+    if (maxlen := maxlen_of(value)) is not None:
+        return with_metadata(dumped, {"maxlen": maxlen})
     if is_model(kind):
         if is_row(kind):
             check_loaded(value)

@@ -1,0 +1,63 @@
+"""Compares two values of an attribute that is not stored, which can be any object.
+
+`==` is not enough: a class may lack it, NaN differs from itself, and a part may link to its parent.
+"""
+
+from collections.abc import Mapping
+from contextlib import suppress
+from types import FunctionType
+from typing import TypeAlias
+
+from durable_core._flow.values import fields_of
+from durable_flow.entities._parts import SEQUENCES, is_instance, parts_of, unstored_of
+
+Counterparts: TypeAlias = Mapping[int, object]
+"""For the id of an instance in one state, the instance that stands for it in another."""
+
+
+def is_alike(one: object, other: object, counterparts: Counterparts) -> bool:
+    """Returns false if two values are seen to differ. A part is like its counterpart."""
+    pairs = [(one, other)]
+    compared: set[tuple[int, int]] = set()
+    for first, second in pairs:  # which grows, and so keeps each id in use
+        ids = id(first), id(second)
+        if first is second or ids in compared:
+            continue
+        compared.add(ids)
+        if id(first) in counterparts and counterparts[id(first)] is second:
+            continue
+        if (inner := _pairs_to_compare(first, second)) is None:
+            return False
+        pairs += inner
+    return True
+
+
+def _pairs_to_compare(one: object, other: object) -> list[tuple[object, object]] | None:
+    """Returns the parts on which the answer depends, or `None` if the values differ."""
+    own, theirs = _members_of(one), _members_of(other)
+    if own is not None and theirs is not None:
+        is_other_class = is_instance(one) and type(one) is not type(other)
+        if is_other_class or own.keys() != theirs.keys():
+            return None
+        return [(part, theirs[place]) for place, part in own.items()]
+    if not is_instance(one):
+        with suppress(Exception):  # as for an array, which has no single answer
+            return [] if one == other or (one != one and other != other) else None
+    if type(one) is not type(other):
+        return None
+    return [(_contents_of(one), _contents_of(other))]
+
+
+def _members_of(value: object) -> Mapping[object, object] | None:
+    if fields_of(type(value)) is not None:
+        return dict[object, object]([*parts_of(value).items(), *unstored_of(value).items()])
+    return parts_of(value) if issubclass(type(value), (Mapping, *SEQUENCES)) else None
+
+
+def _contents_of(value: object) -> object:
+    """Returns what `copy` would take of an object, or `None` if it shows nothing, as a lock."""
+    if isinstance(value, FunctionType):
+        return value.__code__
+    with suppress(Exception):
+        return value.__reduce_ex__(4)
+    return None

@@ -1,0 +1,58 @@
+"""`Shared`: finds a change of a container that belongs to a class, and not to a state.
+
+@dataclass
+class Order:
+    lines = []  # has no annotation, so all keys share it, and none stores it
+"""
+
+from collections.abc import Iterable, Mapping
+from contextlib import suppress
+from copy import deepcopy
+from typing import TypeAlias
+
+from durable_core._flow.values import written_annotations
+from durable_flow.entities._alike import is_alike
+from durable_flow.entities._losses import Loss
+
+Copies: TypeAlias = Mapping[tuple[type, str], object]
+
+_CONTAINERS = (list, dict, set)
+
+
+class Shared:
+    """The containers without an annotation in the classes of one entity's state."""
+
+    def __init__(self, classes: Iterable[type]) -> None:
+        self._places = [
+            (base, name)
+            for kind in classes
+            if not hasattr(kind, "model_fields")  # pydantic refuses such a class
+            for base in kind.__mro__
+            for name in _containers_in(base)
+            if name not in written_annotations(base)
+        ]
+        # The change stays in the class, so another attempt may find nothing left to change.
+        self._refused: dict[str, Loss] = {}
+
+    def copy(self) -> Copies:
+        """Returns the containers as they are now."""
+        copies: dict[tuple[type, str], object] = {}
+        for kind, name in self._places:
+            with suppress(Exception):  # it holds something like a lock
+                copies[kind, name] = deepcopy(getattr(kind, name))
+        return copies
+
+    def find_change(self, request: str, before: Copies) -> Loss | None:
+        """Returns a container that this request has changed, in any of its attempts."""
+        for (kind, name), copied in before.items():
+            if not is_alike(getattr(kind, name), copied, {}):
+                self._refused[request] = Loss(
+                    f"a change of {kind.__name__}.{name}, which all keys share",
+                    "declare it as a field, with an annotation and a default_factory",
+                )
+        return self._refused.get(request)
+
+
+def _containers_in(kind: type) -> list[str]:
+    names = [name for name in vars(kind) if not name.startswith("__")]
+    return [name for name in names if type(vars(kind)[name]) in _CONTAINERS]
