@@ -84,6 +84,8 @@ class Bid:
         (5, "it takes Open or Bid or 'close' or None, and not this int$"),
         ([5], "it takes Open or Bid or 'close' or None, and not this list$"),
         ({"cents": "5"}, "it takes Open or Bid or 'close' or None, and .*cents.*exactly int"),
+        ({"cents": None}, "and this dict is no Bid: at .'cents'.: [^;]*$"),
+        ({"bidder": "ada"}, "or None, and none has the fields of this dict$"),
         (Bid("5"), "cents.*exactly int"),
     ],
 )

@@ -167,6 +167,11 @@ def _(real, messages, message, argument, request):
     real(messages, message, argument, request)
 
 
+@breaks("RUN-ENTITY-MESSAGE", f"{ENTITIES}._address:blaming", "an error shows the envelope")
+def _(*_):
+    return nullcontext()
+
+
 @breaks("RUN-ENTITY-NEW", f"{STATES}._reread", "a default that varies is not recorded")
 def _(_real, states, records, _stored):
     return _EqualToAll()

@@ -18,7 +18,7 @@ import asyncio
 from typing import Never
 
 from durable_core import GiveUp, Retry, Run, errors, keys
-from durable_core._flow import as_stored, attempting
+from durable_core._flow import attempting
 from durable_core._flow.engine import SagaPass, internal_step, policies_of, records_of
 from durable_core._flow.history import command_line, role_of
 from durable_core._flow.introspection import retrieve_error
@@ -30,6 +30,7 @@ from durable_flow._history.answers import question_of, read_answer
 from durable_flow._saga.block import entered
 from durable_flow.entities import _errors
 from durable_flow.entities._address import Address
+from durable_flow.entities._messages import stored_message
 from durable_flow.entities._questions import OpenQuestion, asked_in_request
 from durable_flow.workflows import Key
 
@@ -82,7 +83,7 @@ class WorkflowAsk:
         """The step that sends is exempt from the limit for a value, since it copies the reply."""
         records, letter = self._records, self._letter
         if self._name not in records and question_of(records, self._name) is None:
-            as_stored(records.checkpointer, letter.line, keys.INBOX, letter.message)
+            stored_message(records.checkpointer, letter.line, keys.INBOX, letter.message)
 
     async def reply(self) -> object:
         """Returns the stored form of the reply. Raises: `Refused`, `NoReply`."""

@@ -1,0 +1,26 @@
+"""Keeps our own wrappers out of the path in a `NotEncodable`."""
+
+from collections.abc import Generator, Mapping
+
+from durable_core._introspection.frozen import contextmanager
+from durable_core.codec import coding_of
+from durable_core.errors import NotEncodable, TooLarge
+
+
+@contextmanager
+def blaming(store: object, workflow: str, given: Mapping[str, object]) -> Generator[None]:
+    """Surrounds the write of an envelope. If that is refused, so is the caller's value in it.
+
+    Args:
+        store: The store, checkpointer or joined client that is written to.
+        given: The caller's values, by the key under which an error names each.
+    """
+    try:
+        yield
+    except TooLarge:  # which has no path
+        raise
+    except NotEncodable:
+        if (coding := coding_of(store)) is not None:
+            for key, value in given.items():
+                coding.encode(workflow, key, value)
+        raise
