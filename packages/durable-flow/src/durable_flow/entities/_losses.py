@@ -129,7 +129,7 @@ class Losses:
         opened = self._opened.get(id(part))
         if opened is not None and not is_alike(opened.unstored.get(name, value), value, {}):
             return False
-        copies = self._first_copies if opened else {}
+        copies: Counterparts = self._first_copies if opened else {}
         first = copies.get(id(part)) if opened else self._read_alone(part)
         if is_alike(value, getattr(first, name, _MISSING), copies):
             return True

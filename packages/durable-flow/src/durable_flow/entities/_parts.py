@@ -83,13 +83,13 @@ def _layout_of(kind: type[object]) -> _Layout:
     ]
     managed = {"__orig_class__", "_sa_instance_state"}
     managed.update(getattr(kind, "__sqlmodel_relationships__", ()))
-    managed.update(name for name, member in members.items() if _is_cache(type(member)))
+    managed.update(name for name, member in members.items() if _is_cache(member))
     return _Layout(stored, other_slots, managed)
 
 
-def _is_cache(kind: type) -> bool:
+def _is_cache(member: object) -> bool:
     """Such a descriptor computes a value only while the instance does not hold one."""
-    return hasattr(kind, "__get__") and not hasattr(kind, "__set__")
+    return hasattr(type(member), "__get__") and not hasattr(type(member), "__set__")
 
 
 @cached_by_class
