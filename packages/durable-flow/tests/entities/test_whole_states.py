@@ -123,6 +123,7 @@ def places_of(kind):
         "list": (list[kind], list.append, "[0]"),
         "dict": (dict[int, kind], lambda state, part: state.update({5: part}), "[5]"),
         "Any": (list[Any], list.append, "[0]"),
+        "Any in a model": in_field(model, Any, lambda part: [part], "[0]"),
         "dataclass": in_field(holder, kind, lambda part: part, ""),
         "model": in_field(model, kind, lambda part: part, ""),
         "models": in_field(model, inner, lambda part: inner(part=part), ".part"),
@@ -281,11 +282,12 @@ class Secret(BaseModel):
     value: SecretStr = SecretStr("")
 
 
-async def test_a_secret_fails_the_request_however_deep_it_is():
-    declared, put, _ = places_of(Secret)["deep"]
+@pytest.mark.parametrize("place", ["deep", "Any", "Any in a model"])
+async def test_a_secret_fails_the_request_however_deep_it_is(place):
+    declared, put, _ = places_of(Secret)[place]
     bench = Changes()
     assert await bench.run(declared, lambda state: put(state, Secret(value="lost"))) == []
-    assert re.search("order/7.*value is a SecretStr", await bench.failure())
+    assert re.search("order/7.*value.* asterisks", await bench.failure())
 
 
 class Conditional(BaseModel):
@@ -497,6 +499,7 @@ async def test_twin_a_state_may_index_and_link_its_parts(is_kept_current):
         (Any, Decimal(5), "5"),
         (Any, Entry(5), {"cents": 5}),
         (Entry, {"cents": 5}, Entry(5)),
+        (RootModel[dict[str, int]], {"a": 1}, RootModel[dict[str, int]]({"a": 1})),
         (Entry | Fee, Fee(5), Fee(5)),
         (set[Note], {Note(number=1), Note(number=2)}, {Note(number=1), Note(number=2)}),
     ],

@@ -26,7 +26,7 @@ def dropped_keys(
     key may have been its source.
     """
     kind = type(read)
-    if config_of(kind).get("extra") == "allow":
+    if config_of(kind).get("extra") == "allow" or classes.is_root_model(kind):
         return []
     known = _known_keys(kind)
     unknown = [key for key in stored if key not in known]

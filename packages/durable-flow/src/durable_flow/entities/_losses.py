@@ -71,13 +71,20 @@ class Losses:
         pairs = list(self._pairs(read_back))
         counterparts = {id(part): other for _, part, other in pairs}
         for path, part, other in pairs:
-            if not is_instance(part):
-                loss = _loss_of_container(path, part, other)
-            elif type(part) is type(other) or not (loss := self._loss_of_class(path, part, other)):
-                loss = self._loss_of_attribute(path, part, other, counterparts)
-            if loss is not None:
+            if loss := self._loss_of(path, part, other, counterparts):
                 return loss
         return None
+
+    def _loss_of(
+        self, path: Path, part: object, other: object, counterparts: Counterparts
+    ) -> Loss | None:
+        if not is_instance(part):
+            return _loss_of_container(path, part, other)
+        if other is None:  # only its JSON comes back, and its class does not read that
+            return _loss_of_secret(path, part)
+        if type(part) is not type(other) and (loss := self._loss_of_class(path, part, other)):
+            return loss
+        return self._loss_of_attribute(path, part, other, counterparts)
 
     def _pairs(self, read_back: object) -> Iterator[tuple[Path, object, object]]:
         """Yields each container and instance of the state, with what is read back for it."""
@@ -85,8 +92,6 @@ class Losses:
         for path, part, other in pairs:  # which grows
             if type(part) is not type(other) and is_instance(part) and not is_instance(other):
                 other = self._read_alone(part)  # under `Any`, it may come back as its JSON
-                if other is None:
-                    continue
             yield path, part, other
             if inner := inner_parts_of(part, path):
                 theirs = parts_of(other)
@@ -184,6 +189,14 @@ def _loss_of_key(path: Path, part: object, other: object) -> Loss | None:
         return None
     for key in dropped_keys(other, cast("dict[str, object]", stored), ()):  # a plain form
         return Loss(str(Path(path, key)), f"add that field to {type(other).__name__}")
+    return None
+
+
+def _loss_of_secret(path: Path, instance: object) -> Loss | None:
+    for name, value in parts_of(instance).items():
+        if hasattr(value, "get_secret_value"):
+            what = f"{Path(path, name, type(instance))}, for which pydantic writes asterisks"
+            return Loss(what, "store a reference to the secret")
     return None
 
 
