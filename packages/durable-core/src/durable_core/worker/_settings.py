@@ -3,7 +3,7 @@
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextvars import ContextVar
 from datetime import timedelta
-from typing import Protocol, TypeAlias
+from typing import Never, Protocol, TypeAlias
 
 from durable_core._engine.retry import Retry
 from durable_core.contract import Durable, E, E_contra
@@ -19,6 +19,20 @@ WorkflowFunctions: TypeAlias = (
     Mapping[str, WorkflowFunction[E]] | Sequence[WorkflowFunction[E]] | WorkflowFunction[E]
 )
 """Workflow functions by name, a list of functions with names, or one function for all ids."""
+
+
+class _Job(Protocol):
+    """A `@job` of `durable_flow`, on which this package does not depend."""
+
+    @property
+    def workflow(self) -> WorkflowFunction[Never]: ...
+
+
+_FunctionOrJob: TypeAlias = WorkflowFunction[E] | _Job
+FunctionsOrJobs: TypeAlias = (
+    Mapping[str, _FunctionOrJob[E]] | Sequence[_FunctionOrJob[E]] | _FunctionOrJob[E]
+)
+"""`WorkflowFunctions`, of which any may be a job. Called with a `Run`, a job runs its workflow."""
 
 queue_of_pass: ContextVar[str | None] = ContextVar("durable_queue_of_pass", default=None)
 """The queue of the current turn, if its store says which that is."""
