@@ -15,4 +15,7 @@ Given: TypeAlias = A | _Later[Callable[[], A]]
 
 mypy would widen "on" to `str`, and then refuse a receiver that takes `Literal["on", "off"]`. It
 looks last at a parameter whose type has a callable.
+
+Put the same overload with a plain `A` first. Type checkers would otherwise take this union for the
+parameter of the lambda in an argument such as `max(orders, key=lambda order: order.cents)`.
 """
