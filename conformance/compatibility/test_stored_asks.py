@@ -2,6 +2,8 @@
 
 from datetime import timedelta
 
+import pytest
+
 from conformance.compatibility import asks
 from conformance.compatibility.asks import CENTS, Bank, Booking
 from conformance.compatibility.test_stored_in_flight import cases_of, restored
@@ -60,6 +62,7 @@ async def check_a_cancelled_workflow_undoes_its_debit(store, bank):
     assert await bookings_of(store, bank, key) == [[-CENTS, CENTS], []]
 
 
+@pytest.mark.slow
 @cases_of("asks")
 async def test_each_ask_gets_its_answer_and_books_once(release, fixture):
     bank = Bank()

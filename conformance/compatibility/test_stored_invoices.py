@@ -2,6 +2,8 @@
 
 from datetime import timedelta
 
+import pytest
+
 from conformance.compatibility.invoices import NUMBERS, WITHDRAWN, Office
 from conformance.compatibility.test_stored_in_flight import cases_of, ends_of, restored
 from durable_core import Finished, Worker, result
@@ -9,6 +11,9 @@ from durable_core import Finished, Worker, result
 MINUTE = timedelta(minutes=1)
 
 WANTED = [number for number in NUMBERS if number not in WITHDRAWN]
+
+# The jobs of the other kinds do not name their keys, if 0.14 has enqueued them.
+NAMED_BY_JOB = [number for number in WITHDRAWN if number.startswith(("bare ", "counted "))]
 
 
 async def waiting_jobs(store):
@@ -24,6 +29,7 @@ async def run_to_the_reports(store, office, jobs):
             await result(store, office.invoice.id(number, "result"), wait=MINUTE)
 
 
+@pytest.mark.slow
 @cases_of("invoices")
 async def test_each_job_runs_once_and_reports_to_its_key(release, fixture):
     office = Office()
@@ -33,8 +39,10 @@ async def test_each_job_runs_once_and_reports_to_its_key(release, fixture):
             report = (await office.invoice.state(store, number))[-1]
             assert office.paid.count(number) == {"paid": 1, "not paid": 0}[report], number
     assert set(WANTED) <= set(office.paid)
+    assert set(NAMED_BY_JOB).isdisjoint(office.paid)
 
 
+@pytest.mark.slow
 @cases_of("invoices")
 async def test_no_job_pays_an_invoice_whose_withdrawal_is_handled(release, fixture):
     office = Office()
