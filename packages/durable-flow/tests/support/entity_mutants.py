@@ -448,6 +448,12 @@ def _(*_, **_options):
     return False
 
 
+@breaks("RUN-ENTITY-BACKLOG", f"{LINE}._may_go_on", "the backlog does not count")
+@breaks("RUN-ENTITY-BACKLOG", f"{STORED}:Line.reports", "large reports pile up")
+def _(*_):
+    return []
+
+
 @breaks("RUN-ENTITY-HELD-UP", f"{HELD_UP}._read_if_open", "a report goes unnoticed")
 async def _(_real, _held_up, checkpointer, line, _turn, wanted):
     return await checkpointer.excerpt(line, wanted)

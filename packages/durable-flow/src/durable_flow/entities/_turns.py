@@ -23,7 +23,7 @@ from durable_flow._history.entities import (
 from durable_flow.entities._arrivals import Arrivals
 from durable_flow.entities._messages import digest
 
-MOST_TURNS = 16  # in one iteration, each of whose passes loads the reports so far
+MOST_TURNS = 16  # in one iteration, unless it has a long backlog [RUN-ENTITY-BACKLOG]
 
 
 class Turns:
