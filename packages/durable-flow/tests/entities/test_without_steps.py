@@ -11,7 +11,7 @@ from entity_bench import DAY, HOUR, START, Bench
 from durable_conformance.testing import replay, simulate
 from durable_core import Finished, GiveUp, Retry, Run, revive
 from durable_core.errors import Misconfigured
-from durable_flow import BlockingRun, Refused, current_request, entity, workflow
+from durable_flow import BlockingClient, BlockingRun, Refused, current_request, entity, workflow
 from durable_flow.entities import CurrentRequest, FakeRequest
 
 
@@ -155,6 +155,17 @@ async def test_a_function_that_does_as_if_it_had_a_run_fails_with_advice(body, a
     await confused.send(bench.store, 1, None, once=1)
     await bench.work()
     assert advice in await bench.failure()
+
+
+@pytest.mark.parametrize("steps", [False, True])
+async def test_a_request_that_enqueues_a_job_itself_is_told_to_use_then(steps, tmp_path):
+    @BlockingClient(f"sqlite:///{tmp_path / 'store.db'}").job(name="mail")
+    def mail() -> None: ...
+
+    bench = Bench(signup := entity(lambda first, _: mail.delay(), name="signup", steps=steps))
+    await signup.send(bench.store, 1, None, once=1)
+    await bench.work()
+    assert "write request.then(mail, ...)" in await bench.failure()
 
 
 # A unit test
