@@ -2,6 +2,7 @@
 
 import asyncio
 import itertools
+import threading
 from contextlib import asynccontextmanager
 from datetime import datetime, timedelta
 from functools import partial
@@ -16,7 +17,7 @@ from stalls import Stall
 import durable_core
 from durable_conformance.servers.fixtures import shared_redis  # noqa: F401
 from durable_core import Run, Worker
-from durable_flow import current_request, entity, joined
+from durable_flow import CurrentRequest, current_request, entity, joined
 
 pytestmark = pytest.mark.slow
 LONG = timedelta(minutes=2)
@@ -187,3 +188,65 @@ async def test_a_timer_waits_for_a_transaction_that_has_sent_in_time(postgres_da
             if words is not None:
                 break
     assert words == ["in time", "closed", "late"]
+
+
+async def test_a_hanging_request_is_skipped_while_its_thread_runs(open_store):
+    """RUN-ENTITY-HANG"""
+    hangs, released = threading.Event(), threading.Event()
+
+    @entity(steps=False)
+    def plan(request: CurrentRequest, word: str, words: list[str]) -> list[str]:
+        if word == "bad":
+            assert threading.current_thread() is not threading.main_thread()
+            hangs.set()
+            released.wait()
+        words.append(word)
+        return words
+
+    async with open_store(lease=timedelta(seconds=5)) as store:
+        await plan.send(store, 1, "bad", once="bad")
+        await store.begin(SHORT_LEASE, SHORT_LEASE)  # by a worker that the request blocks
+        async with Worker(store).running([plan]):
+            try:
+                assert await asyncio.to_thread(hangs.wait, LONG.total_seconds())
+                await durable_core.cancel(store, "plan/1/bad", give_up="durable:request")
+                assert await plan.ask(store, 1, "good", once="good", timeout=LONG) == ["good"]
+            finally:
+                released.set()
+
+
+async def test_an_interrupted_step_that_becomes_a_call_of_then_pays_once(open_store):
+    """RUN-ENTITY-MOVED"""
+    paid, has_paid = set(), asyncio.Event()
+
+    async def pay(key: str) -> None:
+        paid.add(key)
+        if not has_paid.is_set():
+            has_paid.set()
+            await asyncio.Event().wait()
+
+    @entity
+    async def outbox(run: Run, key: str) -> None:
+        await run.step("pay", pay, key)
+
+    @entity(name="account")
+    async def old(run: Run, cents: int) -> int:
+        await run.step("pay", pay, "of the step")
+        return cents
+
+    @entity(name="account", steps=False)
+    def new(request: CurrentRequest, cents: int) -> int:
+        request.then(outbox, 1, "of then")
+        return cents
+
+    async with open_store() as store:
+        await old.send(store, 1, 500, once="payout")
+        async with Worker(store, grace=SHORT_LEASE).running([old]):
+            await has_paid.wait()
+        async with Worker(store).running([new, outbox]):
+            failed = await durable_core.result(store, "account/1/payout", wait=LONG)
+        assert "then() could repeat that work" in failed.reason
+        await durable_core.revive(store, "account/1/payout")
+        async with Worker(store).running([old, outbox]):
+            assert await old.ask(store, 1, 500, once="payout", timeout=LONG) == 500
+    assert paid == {"of the step"}

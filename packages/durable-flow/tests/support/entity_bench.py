@@ -26,8 +26,8 @@ class Bench:
         self.store = MemoryDurable(clock=self.clock)
         self.functions = list(functions)
 
-    def worker(self, store=None):
-        return Worker(store or self.store, retry=ONE_ATTEMPT, crashes=100)
+    def worker(self, store=None, **options):
+        return Worker(store or self.store, retry=ONE_ATTEMPT, crashes=100, **options)
 
     async def work(self, after=timedelta(0), queue="default"):
         """Lets time pass, and then runs all that is due."""
@@ -82,6 +82,9 @@ class Mortal:
     @property
     def is_dead(self):
         return self._calls_left < 0
+
+    def die(self):
+        self._calls_left = -1
 
     def _guarded(self, method):
         async def call(*arguments, **options):

@@ -27,12 +27,14 @@ HANDLING = f"{ENTITIES}._handling:Handling"
 LINE = f"{ENTITIES}._line:LinePass"
 LOSSES = f"{ENTITIES}._losses:Losses"
 MESSAGES = f"{ENTITIES}._messages:Messages"
+MOVED = f"{ENTITIES}._moved_steps"
 QUESTION = f"{ENTITIES}._questions:OpenQuestion"
 QUEUES = f"{ENTITIES}._queues"
 REQUEST = f"{ENTITIES}._request:Request"
 STALLS = "durable_core._engine.records.stalls"
 STARTS = f"{ENTITIES}._starts:Starts"
 STATES = f"{ENTITIES}._state:States"
+THREAD = f"{ENTITIES}._request_thread:RequestThread"
 TIMERS = f"{ENTITIES}._timers:Timers"
 TIMER_INDEX = f"{ENTITIES}._timer_index"
 WORKERS_TURN = "durable_core.worker._entities:WorkersTurn"
@@ -448,6 +450,28 @@ def _(*_, **_options):
     return False
 
 
+@breaks("RUN-ENTITY-HANG", f"{REQUEST}._may_hang", "it blocks each worker")
+@breaks("RUN-ENTITY-HANG", f"{THREAD}._warn", "the log does not name it")
+@breaks("RUN-ENTITY-CANCEL", f"{REQUEST}._skip_if_given_up", "it is called again")
+@breaks("RUN-ENTITY-MOVED", f"{MOVED}:MovedSteps._was_lost_with_steps", "a crash hides a step")
+@breaks("RUN-ENTITY-MOVED-HARMLESS", f"{MOVED}:MovedSteps._has_value", "a lookup holds it up")
+def _(*_):
+    return False
+
+
+@breaks("RUN-ENTITY-MOVED", f"{MOVED}:MovedSteps._has_value", "any step passes for a lookup")
+@breaks("RUN-ENTITY-MOVED", f"{MOVED}:_is_entity_without_steps", "a job may follow a value")
+def _(*_):
+    return True
+
+
+@breaks("RUN-ENTITY-MOVED", "durable_core.worker._entities:check_report", "it pays twice")
+@breaks("RUN-ENTITY-MOVED", f"{MOVED}:MovedSteps.note_form", "only the start tells the form")
+async def _(*_):
+    pass
+
+
+@breaks("RUN-ENTITY-MOVED", "durable_core.history._interruptions:read_interruptions", "unseen")
 @breaks("RUN-ENTITY-BACKLOG", f"{LINE}._may_go_on", "the backlog does not count")
 @breaks("RUN-ENTITY-BACKLOG", f"{STORED}:Line.reports", "large reports pile up")
 def _(*_):

@@ -5,6 +5,7 @@ from durable_core import history as history
 from durable_core._log import is_first, log
 from durable_core.errors import Swallowed
 from durable_core.history._cancellation import UNDOING
+from durable_core.history._entities import role_of
 from durable_core.history._revivals import has_failed_before
 from durable_core.keys import is_reserved
 
@@ -24,6 +25,8 @@ def log_unasked(workflow: str, names: tuple[str, ...], records: history.History)
             "it was retried after a failure: check whether that step has compensated, as a refund "
             "does, for work that has now gone on"
         )
+    elif role_of(records) == "request":
+        why = "a step that was renamed, or has become a call of then(), has run again"
     if is_first("unasked", workflow.partition("/")[0], why, *names):
         log.warning(
             "%s: ended, and did not ask for what is saved as %s: %s",

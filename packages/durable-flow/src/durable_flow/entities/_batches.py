@@ -41,7 +41,7 @@ from durable_flow._history.entities import Line, Memory, Saved, Turn, due_at, pe
 from durable_flow.entities._declaration import Declaration
 from durable_flow.entities._inline import Draft, run_inline
 from durable_flow.entities._starts import describe_start
-from durable_flow.entities._turns import MOST_TURNS, Turns, idle_wait
+from durable_flow.entities._turns import MOST_TURNS, Turns, idle_wait, timer_of
 
 if TYPE_CHECKING:  # a client does not load the worker
     from durable_core._flow.worker import WorkersTurn
@@ -96,6 +96,8 @@ class Batches:
         """Commits a batch. Returns false if `first` has to run as a workflow instead."""
         if first["request"] == self._failed:
             return False
+        if "timer" in first and "skipped" in timer_of(first, saved):  # [RUN-ENTITY-HANG]
+            return False
         self._until = min(self._until, self._records.claim.monotonic() + SLICE.total_seconds())
         planned = await self._until_repeat(self._turns.starting_with(line, first, self._size))
         self._unused.discard(first["request"])  # which may be started as a workflow
@@ -145,8 +147,9 @@ class Batches:
                     break
                 await sleep(0)  # heartbeats and the application share the event loop
             began = monotonic()
-            start = describe_start(records, turn, saved)
-            draft = Draft(records, start, self._worker.first_records)
+            start = describe_start(self._declaration, records, turn, saved)
+            started = {keys.STARTED: start.note, keys.INPUT: start.value}
+            draft = Draft(records, start.workflow, started | self._worker.first_records)
             if not await run_inline(self._declaration, draft):
                 self._failed = turn["request"]
                 break
