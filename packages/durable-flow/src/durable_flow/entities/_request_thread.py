@@ -46,7 +46,7 @@ class RequestThread:
         self._thread = threading.Thread(
             target=self._run,
             args=(copy_context(),),
-            name=f"durable request {records.workflow}",
+            name=f"request {records.workflow}",
             daemon=True,  # one that hangs must not keep the process alive
         )
 
