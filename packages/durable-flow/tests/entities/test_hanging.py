@@ -16,6 +16,7 @@ from durable_conformance.testing import simulate
 from durable_core import Fenced, GiveUp, Run, cancel, delete, revive, workflows
 from durable_core.errors import Misconfigured
 from durable_flow import BlockingClient, CurrentRequest, Refused, Retry, entity, workflow
+from durable_flow.jobs._deadlocks import request_waiting_for
 
 A_WHILE = timedelta(seconds=4)  # more than a twentieth of the lease
 WHOLE = "durable:request"
@@ -168,6 +169,20 @@ async def test_it_blocks_no_worker_after_a_shutdown_and_is_not_called_once_given
     await cancel(bench.store, "plan/1/bad", give_up=WHOLE)
     await bench.work(after=HOUR)
     assert await bench.words() == ["a", "b"]
+
+
+async def test_a_job_of_its_key_goes_on_waiting_for_it():
+    """RUN-ENTITY-STATE-DEADLOCK: a function without steps cannot be waiting for the job."""
+    bench = await blocked_once()
+    async with bench.hanging():
+        job = bench.mail.id(1)
+        await bench.mail.start(bench.store, 1, "other")
+        held_until = (await bench.status("plan/1/bad")).held_until
+        bench.clock.advance(MINUTE / 2)
+        while (await bench.status("plan/1/bad")).held_until == held_until:  # noqa: ASYNC110 - a heartbeat
+            await asyncio.sleep(0.005)
+        assert await request_waiting_for(bench.store, job, "plan/1", START) is None
+        await bench.release()
 
 
 async def test_deleting_it_frees_the_key():

@@ -11,7 +11,6 @@
 
 from collections.abc import Collection, Iterator, Sequence
 from functools import partial
-from typing import cast
 
 from durable_core import keys
 from durable_core._flow.engine import Records, list_names
@@ -26,7 +25,7 @@ from durable_core._flow.history import (
 )
 from durable_core.errors import Misconfigured
 from durable_core.history import History, read_attempt
-from durable_flow._history.entities import HAS_STEPS, RequestInput
+from durable_flow._history.entities import HAS_STEPS, has_code_with_steps
 from durable_flow.entities._declaration import Declaration
 
 _OF_LIBRARY = "durable:"  # begins the names of a saga's own calls
@@ -38,15 +37,12 @@ class MovedSteps:
     def __init__(self, records: Records, *, has_steps: bool) -> None:
         self._records = records
         self._has_steps = has_steps
-        given = cast("RequestInput", records[keys.INPUT])  # from the line
-        self._is_started_with_steps = given.get("steps", True)
 
     async def note_form(self) -> None:
         """Notes that this code has the other form than the code that had the request before."""
         records = self._records
-        notes = count_numbered(records, HAS_STEPS)
-        had_steps = records[f"{HAS_STEPS}{notes}"] if notes else self._is_started_with_steps
-        if had_steps != self._has_steps:
+        if has_code_with_steps(records) != self._has_steps:
+            notes = count_numbered(records, HAS_STEPS)
             await records.note(f"{HAS_STEPS}{notes + 1}", self._has_steps)
 
     async def check(self, targets: Sequence[object], called: Collection[str]) -> None:
@@ -85,7 +81,7 @@ class MovedSteps:
         """A pass notes the loss of the pass before it, and only then its own form."""
         earlier = self._records.loaded
         losses = noted_losses(earlier)
-        has_steps = self._is_started_with_steps
+        has_steps = has_code_with_steps({keys.INPUT: earlier[keys.INPUT]})  # at the start
         for key in earlier:
             if key.startswith(HAS_STEPS):
                 has_steps = bool(earlier[key])

@@ -8,7 +8,8 @@ after its job was enqueued, and for such messages the job waits much longer.
 [RUN-ENTITY-STATE-DEADLOCK] A job does not wait for a request that waits for a signal, a message or
     the job's end, also through children and `result_of`. Nor does it wait for one that is known to
     have run without a pause for five minutes, or for ten seconds if nothing newer than the job is
-    unhandled. The request of a dead worker does not count as running.
+    unhandled. The request of a dead worker does not count as running, nor does one with
+    `steps=False`.
 """
 
 from datetime import datetime, timedelta
@@ -18,6 +19,7 @@ from durable_core import client, keys
 from durable_core._flow.history import child_of
 from durable_core.contract import Catalog, Durable, Listed, offers
 from durable_core.history.waiters import awaited_by
+from durable_flow._history.entities import has_code_with_steps
 
 _SHORT_RUN, _LONG_RUN = timedelta(seconds=10), timedelta(minutes=5)
 _MOST_LOOKS = 20  # workflows: a request may have thousands of children
@@ -45,7 +47,8 @@ async def request_waiting_for(
         if listed.state == "running":
             ran = await _known_run_time(store, listed)
             if ran >= _SHORT_RUN and (ran >= _LONG_RUN or await _is_before(catalog, newest, job)):
-                return request
+                records = await store.checkpointer.load(request)
+                return request if has_code_with_steps(records) else None  # or else it hangs
         elif listed.state in ("waiting", "sleeping"):
             if any(wait.kind in ("value", "message") for wait in listed.waiting):
                 return request
