@@ -541,3 +541,8 @@ def _(_real, request):
 @breaks("RUN-ENTITY-ERASE-ASKED", f"{ASKING}._may_have_lost_request", "it is sent again")
 async def _(*_):
     return False
+
+
+@breaks("RUN-ENTITY-UNDO-SEND", f"{ENTITIES}._undo_sends:write_for_undo", "a refund is lost")
+async def _(_real, client, write):
+    return await write(client)

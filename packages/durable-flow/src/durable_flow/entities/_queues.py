@@ -44,7 +44,7 @@ async def queue_for_new_key(client: Client, line: str, wanted: str | None = None
     if not hasattr(client, "roster"):
         return wanted
     store = cast("Durable", client)  # a joined client has no roster
-    own = wanted or _queue_of(store.scheduler)
+    own = wanted or queue_of(client)
     name = line.partition("/")[0]
     queues = _recall(store, name)
     if not queues:
@@ -60,7 +60,9 @@ async def queue_for_new_key(client: Client, line: str, wanted: str | None = None
     return _DEFAULT if _DEFAULT in queues else min(queues)
 
 
-def _queue_of(scheduler: object) -> str:
+def queue_of(client: Client) -> str:
+    """Returns the queue of a store, for a message that names none."""
+    scheduler = cast("object", cast("Durable", client).scheduler)  # it has joined no transaction
     return scheduler.queue if offers(scheduler, NamedQueue) else _DEFAULT
 
 
