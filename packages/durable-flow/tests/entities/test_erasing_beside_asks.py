@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 
 import pytest
-from entity_bench import DAY, HOUR, MINUTE, Bench, Mortal, begun
+from entity_bench import DAY, HOUR, MINUTE, MOMENT, Bench, Mortal, begun
 
 from durable_core import Run
 from durable_flow import NoReply, current_request, entity
@@ -71,7 +71,7 @@ class Accounts(Bench):
 
         caller = Mortal(self.store, before_call=stall).store
         asking = await begun(account.ask(caller, 1, message, once=message, timeout=MINUTE))
-        await self.work()
+        await self.work(MOMENT)
         while not (has_stalled.is_set() or asking.done()):  # noqa: ASYNC110
             await asyncio.sleep(0.001)
         if message in await self.journal():
@@ -186,6 +186,19 @@ async def test_no_call_is_handled_twice_if_its_request_goes_during_a_stall(loss)
             asking.result()
         await bank.work(HOUR)
         assert (await bank.journal(), await bank.requests()) == (["close"], [])
+
+
+async def test_an_ask_for_a_message_that_was_sent_before_does_not_have_it_handled_twice():
+    """RUN-ENTITY-ERASE-ASKED"""
+    for at in itertools.count(2):  # from the call that follows the ask's own write
+        bank = Accounts()
+        await bank.send("close")
+        if (asking := await bank.ask_with_stall("close", Accounts.work, at=at)) is None:
+            return
+        with suppress(NoReply):
+            asking.result()
+        await bank.work(HOUR)
+        assert await bank.journal() == ["close"]
 
 
 @pytest.mark.slow

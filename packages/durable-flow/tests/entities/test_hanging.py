@@ -16,7 +16,7 @@ from durable_conformance.testing import simulate
 from durable_core import Fenced, GiveUp, Run, cancel, delete, revive, workflows
 from durable_core.errors import Misconfigured
 from durable_flow import BlockingClient, CurrentRequest, Refused, Retry, entity, workflow
-from durable_flow.jobs._deadlocks import request_waiting_for
+from durable_flow.jobs._deadlocks import find_suspect
 
 A_WHILE = timedelta(seconds=4)  # more than a twentieth of the lease
 WHOLE = "durable:request"
@@ -181,7 +181,7 @@ async def test_a_job_of_its_key_goes_on_waiting_for_it():
         bench.clock.advance(MINUTE / 2)
         while (await bench.status("plan/1/bad")).held_until == held_until:  # noqa: ASYNC110 - a heartbeat
             await asyncio.sleep(0.005)
-        assert await request_waiting_for(bench.store, job, "plan/1", START) is None
+        assert await find_suspect(bench.store, job, "plan/1", START) is None
         await bench.release()
 
 

@@ -8,8 +8,10 @@ import pytest
 from entity_bench import HOUR, MINUTE, Mortal
 from invoice_bench import SECOND, Invoices, SlowStep
 
+from durable_conformance.memory import MemoryDurable
 from durable_core import Fenced, Run
 from durable_flow import result_of, workflow
+from durable_flow.jobs import _deadlocks
 
 
 @workflow
@@ -123,10 +125,21 @@ async def test_a_job_soon_stops_waiting_for_a_step_whose_message_is_older_than_t
     await shop.send("approved", "slow")
     shop.clock.advance(SECOND)
     async with slow_request(shop):
-        await work_for(shop, 5 * SECOND)
-        assert shop.decided == []
         await work_for(shop, 10 * SECOND)
+        assert shop.decided == []
+        await work_for(shop, 5 * SECOND)
         assert shop.decided == ["paid"]
+
+
+async def test_a_shorter_lease_of_the_job_does_not_make_a_step_seem_long(bench, monkeypatch):
+    shop = Invoices(bench)
+    await shop.send("approved", "slow")
+    shop.clock.advance(SECOND)
+    async with slow_request(shop):
+        monkeypatch.setattr(_deadlocks, "running_requests", set())  # as in another process
+        hasty = MemoryDurable(memory=shop.store.memory, lease=5 * SECOND)
+        await shop.worker(hasty).settle(shop.functions)
+        assert (shop.begun, shop.decided) == (1, [])
 
 
 async def test_the_request_of_a_dead_worker_does_not_count_as_running(bench):

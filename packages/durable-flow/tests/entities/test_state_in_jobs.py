@@ -115,13 +115,70 @@ async def test_a_held_up_key_holds_up_its_job_which_says_so_once_and_costs_nothi
     assert (shop.decided, shop.begun, (await shop.job()).records) == ([], 1, records)
     assert [line.split(": ", 1)[1] for line in caplog.messages] == [
         "waits until the key that has enqueued it has handled its messages: see "
-        "`durable show invoice/7`"
+        "`durable show invoice/7`. If a request there waits for this job, the job must not read "
+        "the state"
     ]
     shop.during.clear()
     await durable_core.revive(shop.store, "invoice/7/2")
     await shop.handle()
     await shop.work(5 * MINUTE)
     assert shop.decided == ["dropped"]
+
+
+async def test_a_waiting_job_leaves_its_limits_to_the_key(bench):
+    """RUN-ENTITY-STATE-IN-JOB"""
+    bank = Limit("bank", at_once=1)
+
+    async def tell_bank() -> None: ...
+
+    shop = Invoices(bench, limit=[bank, Limit("customer", at_once=1)])
+    shop.during["withdrawn"] = lambda run: run.step("tell", tell_bank, limit=bank)
+    await shop.approve()
+    await shop.send("withdrawn")
+    await shop.work()
+    await shop.work(SECOND)
+    await shop.handle()
+    await shop.work(SECOND)
+    assert shop.decided == ["dropped"]
+
+
+async def test_a_job_takes_its_limits_again_after_the_wait(bench):
+    bank = Limit("bank", at_once=1)
+
+    @workflow(limit=bank)
+    async def audit(run: Run) -> None:
+        await run.sleep("audit", HOUR)
+
+    shop = Invoices(bench, limit=[bank, Limit("customer", at_once=1)])
+    shop.functions.append(audit)
+    await shop.approve()
+    await shop.send("withdrawn")
+    await shop.work()
+    await audit.start(shop.store, 1)
+    await shop.work()
+    await shop.handle()
+    await shop.work(MINUTE)
+    assert shop.decided == []
+    await shop.work(HOUR)
+    assert shop.decided == ["dropped"]
+
+
+async def test_a_job_with_count_lost_uses_up_no_quota_to_wait(bench):
+    """RUN-ENTITY-STATE-COUNTED"""
+    shop = Invoices(bench, retry=COUNTED, limit=Limit("quota", per_day=1))
+    await shop.approve()
+    await stay_busy(shop, [SECOND, SECOND])
+    await shop.handle()
+    await shop.work(SECOND)
+    assert shop.decided == ["paid"]
+
+
+async def test_a_job_looks_less_often_behind_a_long_backlog(bench):
+    shop = Invoices(bench)
+    await shop.approve()
+    await shop.send(*200 * ["noted"])
+    await shop.work()
+    assert (await shop.job()).due - shop.clock.now() > SECOND
 
 
 async def catching_exceptions(shop, key):

@@ -9,6 +9,7 @@ breaks = MUTANTS.breaks
 
 CATCH_UP = "durable_flow.jobs._catching_up:CatchUp"
 DEADLOCKS = "durable_flow.jobs._deadlocks"
+HOLDS = "durable_flow.limit._holds"
 STORED = "durable_flow._history.catch_ups"
 UNHANDLED = "durable_flow._history.unhandled"
 
@@ -31,7 +32,8 @@ def _(real, history, moment):
 
 @breaks("RUN-ENTITY-STATE-IN-JOB", f"{CATCH_UP}.resume", "each look takes a slot of a limit")
 @breaks("RUN-ENTITY-STATE-COUNTED", f"{CATCH_UP}._has_to_wait", "the function begins too early")
-@breaks("RUN-ENTITY-STATE-DEADLOCK", f"{DEADLOCKS}:request_waiting_for", "both wait forever")
+@breaks("RUN-ENTITY-STATE-IN-JOB", f"{HOLDS}:free_until_next_call", "it keeps a slot")
+@breaks("RUN-ENTITY-STATE-DEADLOCK", f"{DEADLOCKS}:find_suspect", "both wait forever")
 async def _(*_):
     return None
 

@@ -26,8 +26,9 @@ class Round(TypedDict):
     number: int  # from 1, in each attempt
     line: str
     moment: str
-    newest: str  # as in `Unhandled`
-    entry: str | None  # likewise
+    count: int  # this and the next two are as in `Unhandled`
+    newest: str
+    entry: str | None
     is_logged: NotRequired[bool]
 
 

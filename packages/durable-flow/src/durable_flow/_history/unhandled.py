@@ -19,10 +19,12 @@ class Unhandled:
     """Messages and timers that the state of a key does not show yet.
 
     Attributes:
+        count: How many there are.
         newest: When the last of them has arrived, or was due.
         entry: The key of the last message among them, or `None` if all are timers.
     """
 
+    count: int
     newest: datetime
     entry: str | None
 
@@ -62,7 +64,7 @@ def unhandled_at(history: Mapping[str, Written], moment: datetime) -> Unhandled 
         if history[entry].at <= moment:
             times.append(history[entry].at)
             last_entry = entry
-    return Unhandled(max(times), last_entry) if times else None
+    return Unhandled(len(times), max(times), last_entry) if times else None
 
 
 def values_of(history: Mapping[str, Written]) -> dict[str, object]:

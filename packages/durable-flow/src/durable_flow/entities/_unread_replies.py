@@ -5,9 +5,10 @@ marks the request when it has the reply. An erasure marks the request too, and t
 was first. The later of the two deletes the request. In case the caller has gone, the erasure also
 starts a delayed workflow for that, the request's *cleanup*.
 
-[RUN-ENTITY-ERASE-ASKED] An erasure leaves the request of an `ask` that has not got its reply, until
-    that call or a repeat has it. At the latest the request goes one timeout, or a day, after the
-    erasure. The key goes on meanwhile. No call of `ask` has its message handled twice.
+[RUN-ENTITY-ERASE-ASKED] If an `ask` was the first to send a message, an erasure leaves its request
+    until that call or a repeat has the reply. At the latest the request goes one timeout of that
+    call, or a day, after the erasure. The key goes on meanwhile. Any other `ask` whose request is
+    erased during the call raises `NoReply`, and does not send its message again.
 """
 
 from contextlib import suppress

@@ -4,8 +4,8 @@ The job does not wait in its slot, which the key may need. It snoozes, and begin
 
 [RUN-ENTITY-STATE-IN-JOB] In a job that a key has enqueued with `then`, `state` of that key shows
     each message and timer from before the attempt. Until it can, the job snoozes, which uses up no
-    attempt. Its later looks at the key neither run the function nor take a slot of a limit. A wait
-    of over a minute is logged. The job does not wait for another key, or for a later message.
+    attempt. Meanwhile its function does not run, and it has no slot of a limit. A wait of over five
+    minutes is logged. The job does not wait for another key, or for a later message.
 [RUN-ENTITY-STATE-COUNTED] A job with `count_lost` waits before its function begins, whether or not
     that reads the state, because the function must not begin twice.
 [RUN-ENTITY-STATE-BUSY] If the key has newer messages each time that it has caught up, the job stops
@@ -32,12 +32,15 @@ from durable_flow._history.unhandled import (
     unhandled_at,
     values_of,
 )
-from durable_flow.jobs._deadlocks import request_waiting_for
+from durable_flow.jobs._deadlocks import Suspect, find_suspect
+from durable_flow.limit._holds import free_until_next_call
 
 _ROUNDS, _MOST_ROUNDS = 2, 3
 _QUICK_ROUND = timedelta(seconds=2)
 _SHORTEST_PAUSE, _LONGEST_PAUSE = timedelta(milliseconds=50), timedelta(minutes=5)
-_LONG_WAIT = timedelta(minutes=1)
+_PER_MESSAGE = timedelta(milliseconds=10)  # or many jobs' looks would slow their key down
+_SHORTEST_BESIDE_STEP = timedelta(seconds=1)  # another worker's heartbeats come in steps
+_LONG_WAIT = timedelta(minutes=5)
 
 
 class KeyIsBehind(BaseException):
@@ -59,22 +62,34 @@ class CatchUp:
         self._counts_lost = counts_lost
         self._unchecked: set[str] = set()  # the job's lines that this attempt has yet to wait for
         self._last: Round | None = None  # the round that has led to this attempt
+        self._suspect: Suspect | None = None  # as of the last look at the key
 
     # Before the function
 
     async def resume(self, records: Records) -> None:
-        """Finds out whether the round of an earlier pass goes on."""
-        last, store = open_round(records), _store_of(records)
-        if last is None or store is None:
-            return
-        if await records.claim.insist(None, partial(self._lasts, store, last)):
-            self.awaited = last
-
-    async def begin_attempt(self, records: Records) -> None:
-        """Looks at the keys that the function is known to need, just before it would begin."""
+        """Looks at the keys before the job takes the slot of a limit, which a wait would waste."""
         if (store := _store_of(records)) is None:
             return
-        self.awaited = None
+        last = open_round(records)
+        if last is not None and await records.claim.insist(None, partial(self._lasts, store, last)):
+            self.awaited = last
+        elif last is not None or self._counts_lost:
+            await self._look(records)
+
+    async def begin_attempt(self, records: Records) -> None:
+        """Looks at the keys just before the function would begin."""
+        await self._look(records)
+        if self.awaited is not None:
+            return
+        if self._last is not None:
+            await records.note(next_round_key(records), None)
+        self._warn_of_suspect()
+
+    async def _look(self, records: Records) -> None:
+        """Checks the keys that the function is known to need."""
+        if (store := _store_of(records)) is None:
+            return
+        self.awaited = self._suspect = None
         self._began = records.claim.now()
         self._last = open_round(records)
         self._unchecked = enqueuing_lines(self._job, records)
@@ -82,8 +97,6 @@ class CatchUp:
         for line in sorted(self._unchecked) if self._counts_lost else needed:
             if await records.claim.insist(None, partial(self._has_to_wait, store, line)):
                 return
-        if self._last is not None:
-            await records.note(next_round_key(records), None)
 
     async def _has_to_wait(self, store: Durable[Never], line: str) -> bool:
         await self._check(store, line, await store.checkpointer.load(line))
@@ -96,8 +109,7 @@ class CatchUp:
             history = await store.checkpointer.history(line)
             if unhandled_at(history, datetime.fromisoformat(last["moment"])) is None:
                 return False
-        newest = datetime.fromisoformat(last["newest"])
-        return await request_waiting_for(store, self._job, line, newest) is None
+        return await self._can_wait(store, line, datetime.fromisoformat(last["newest"]))
 
     # In the function, which may run in another thread
 
@@ -110,6 +122,7 @@ class CatchUp:
             return loaded
         if line in self._unchecked:
             loaded = await self._check(store, line, loaded)
+            self._warn_of_suspect()
         self.raise_if_behind()
         return loaded
 
@@ -135,6 +148,7 @@ class CatchUp:
                     number=number,
                     line=line,
                     moment=moment.isoformat(),
+                    count=unhandled.count,
                     newest=unhandled.newest.isoformat(),
                     entry=unhandled.entry,
                 )
@@ -151,15 +165,18 @@ class CatchUp:
         return (number, moment) if number >= most else (number + 1, self._began)
 
     async def _can_wait(self, store: Durable[Never], line: str, newest: datetime) -> bool:
-        request = await request_waiting_for(store, self._job, line, newest)
-        if request is not None:
+        self._suspect = await find_suspect(store, self._job, line, newest)
+        return self._suspect is None or self._suspect.left > timedelta(0)
+
+    def _warn_of_suspect(self) -> None:
+        if self.awaited is None and self._suspect is not None:
             log.warning(
                 "%s: gets the state from before the request %r, because that may be waiting for "
                 "this job. Move what the request waits for into a job or a workflow of then()",
                 self._job,
-                request,
+                self._suspect.request,
             )
-        return request is None
+            self._suspect = None
 
     # After either
 
@@ -170,7 +187,8 @@ class CatchUp:
         waited = records.claim.now() - datetime.fromisoformat(awaited["moment"])
         if waited >= _LONG_WAIT and "is_logged" not in awaited:
             log.warning(
-                "%s: waits until the key that has enqueued it has handled its messages: see `%s`",
+                "%s: waits until the key that has enqueued it has handled its messages: see `%s`. "
+                "If a request there waits for this job, the job must not read the state",
                 records.workflow,
                 command_line("show", awaited["line"]),
             )
@@ -178,8 +196,14 @@ class CatchUp:
             awaited["is_logged"] = True
         if awaited != open_round(records):
             await records.note(next_round_key(records), awaited)
-        pause = min(max(waited / 4, _SHORTEST_PAUSE), _LONGEST_PAUSE)
-        return snooze_until(records.claim.now() + pause)
+        await free_until_next_call(records.claim)  # a request may need the same limit
+        return snooze_until(records.claim.now() + self._pause(awaited, waited))
+
+    def _pause(self, awaited: Round, waited: timedelta) -> timedelta:
+        pause = max(waited / 2, awaited["count"] * _PER_MESSAGE, _SHORTEST_PAUSE)
+        if self._suspect is not None:
+            pause = min(pause, max(self._suspect.left, _SHORTEST_BESIDE_STEP))
+        return min(pause, _LONGEST_PAUSE)
 
 
 def _store_of(records: Records) -> Durable[Never] | None:
