@@ -6,6 +6,7 @@ import re
 import threading
 from collections import Counter, defaultdict, deque
 from dataclasses import dataclass, field, make_dataclass
+from datetime import datetime
 from decimal import Decimal
 from functools import cached_property
 from typing import Annotated, Any, ClassVar, Generic, NamedTuple, TypeVar
@@ -278,6 +279,22 @@ async def test_any_other_loss_fails_the_request(declared, change, path):
     assert re.search(f"'order/7'.* state{path}", await bench.failure())
 
 
+@pytest.mark.parametrize("generate", [uuid4, datetime.now, lambda: {"id": uuid4(), "seen": set()}])
+@pytest.mark.parametrize("is_nested", [False, True])
+async def test_a_generated_value_that_is_not_stored_fails_the_request(generate, is_nested):
+    """RUN-ENTITY-WHOLE: each request would get another, and lose what it has put inside."""
+
+    class Stamped(BaseModel):
+        _stamp: object = PrivateAttr(default_factory=generate)
+
+    bench = Changes()
+    if is_nested:
+        assert await bench.run(list[Stamped], lambda parts: parts.append(Stamped())) == []
+    else:
+        assert await bench.run(Stamped, repr) == []
+    assert "declare Stamped._stamp as a field" in await bench.failure()
+
+
 class Secret(BaseModel):
     value: SecretStr = SecretStr("")
 
@@ -370,6 +387,12 @@ class Plain:
         self.sizes = [1, math.nan]
 
 
+@dataclass
+class Shuffler:
+    def __post_init__(self):
+        self.source = random.Random()
+
+
 @dataclass(eq=False)
 class Line:
     count: int = 1
@@ -381,10 +404,16 @@ class Line:
         self.total, self.totals = self.count * 5, [self.count * 5]
         self.lock, self.plain, self.mean = threading.Lock(), Plain(), float("nan")
         self.source, self.double = random.Random(), lambda: self.count * 2
+        self.handlers, self.shuffler = {"check": self.__post_init__}, Shuffler()
 
     @cached_property
     def label(self):
         return f"{self.count} pieces"
+
+
+class Connection(BaseModel):
+    lock: object = Field(default_factory=threading.Lock)
+    id: UUID = Field(default_factory=uuid4)
 
 
 class Rule(BaseModel, extra="allow"):
@@ -392,7 +421,8 @@ class Rule(BaseModel, extra="allow"):
     total: int = Field(0, exclude=True)
     hits: defaultdict[str, int] = Field(default_factory=lambda: defaultdict(lambda: 0))
     _compiled: re.Pattern[str] | None = None
-    _loaded: UUID = PrivateAttr(default_factory=uuid4)
+    _connection: Connection = PrivateAttr(default_factory=Connection)
+    _source: random.Random = PrivateAttr(default_factory=random.Random)
 
     @model_validator(mode="after")
     def _add_up(self):

@@ -8,17 +8,18 @@ import re
 from collections import defaultdict, deque
 from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import suppress
+from datetime import datetime
 from functools import cached_property
 from typing import NamedTuple, cast
 
 from durable_core._flow import runs_own_code
 from durable_core._flow.values import Path, cached_by_class, dropped_keys, fields_of
 from durable_core.codec import plain
-from durable_core.errors import NotEncodable
 from durable_core.parsing import parsed
 from durable_flow.entities._alike import Counterparts, is_alike
 from durable_flow.entities._parts import (
     ROOT,
+    SEQUENCES,
     inner_parts_of,
     instances_in,
     is_instance,
@@ -138,7 +139,7 @@ class Losses:
         first = copies.get(id(part)) if opened else self._read_alone(part)
         if is_alike(value, getattr(first, name, _MISSING), copies):
             return True
-        if _has_field(type(part), name) and _can_store(value):
+        if _is_data(value):
             return False  # such as a generated id, which has to stay
         second = self._second_copies.get(id(part)) if opened else self._read_alone(part)
         return not is_alike(getattr(first, name, None), getattr(second, name, None), {})
@@ -218,9 +219,18 @@ def _has_field(kind: type, name: str) -> bool:
     return any(field.name == name for field in fields_of(kind) or ())
 
 
+def _is_data(value: object) -> bool:
+    """Returns whether a field could hold a value, unlike a connection or a bound method."""
+    if is_instance(value):
+        return _can_store(value) and not unstored_of(value)
+    if issubclass(type(value), (dict, set, frozenset, *SEQUENCES)):
+        return all(map(_is_data, parts_of(value).values()))
+    return isinstance(value, (bytes, datetime)) or _can_store(value)
+
+
 def _can_store(value: object) -> bool:
     try:
         plain(value)
-    except NotEncodable:
+    except Exception:  # pydantic has an error of its own, and so may a serializer
         return False
     return True
