@@ -200,6 +200,10 @@ class Token(BaseModel):
     token: UUID = Field(default_factory=uuid4, exclude=True)
 
 
+class Required(BaseModel):
+    code: int = Field(exclude=True)
+
+
 @dataclass
 class Dice:
     def __post_init__(self):
@@ -253,6 +257,11 @@ def use_up(quota):
         (set[Note], lambda notes: notes.update([Note(number=1), Note(text="x")]), r"\[.*\]\.text"),
         (model(Log, Log), lambda state: state.part._lines.append("x"), r"\.part\._lines"),
         (model(Note, lambda: Note(text="a default")), repr, r"\.part\.text"),
+        (
+            holder(Any, list),
+            lambda state: state.part.append(Required(code=1)),
+            r"\.part\[0\]\.code",
+        ),
         (list[Token], lambda tokens: tokens.append(Token()), r"\[0\]\.token"),
         (holder(Dice, Dice), lambda state: state.part.source.random(), r"\.part\.source"),
         (list[Quota], lambda quotas: quotas.append(use_up(Quota())), r"\[0\]\.left"),
@@ -307,6 +316,14 @@ async def test_a_secret_fails_the_request_however_deep_it_is(place):
     assert re.search("order/7.*value.* asterisks", await bench.failure())
 
 
+async def test_so_does_a_list_of_secrets_under_any():
+    declared, put, _ = places_of(Secret)["Any in a model"]
+    keys = model(list[SecretStr], lambda: [SecretStr("lost")])()
+    bench = Changes()
+    assert await bench.run(declared, lambda state: put(state, keys)) == []
+    assert re.search(r"state\.part\[0\]\.part\[0\] .* asterisks", await bench.failure())
+
+
 class Conditional(BaseModel):
     value: str = Field("", exclude_if=lambda text: text == "lost")
 
@@ -327,13 +344,44 @@ class Emptied(BaseModel):
         return {}
 
 
-@pytest.mark.parametrize("place", ["list", "models", "deep"])
+@pytest.mark.parametrize("place", ["list", "models", "deep", "Any", "Any in a model"])
 @pytest.mark.parametrize("kind", [Conditional, Shortened, Emptied])
 async def test_a_field_that_its_serializer_changes_fails_the_request(kind, place):
     declared, put, _ = places_of(kind)[place]
     bench = Changes()
     assert await bench.run(declared, lambda state: put(state, kind(value="lost"))) == []
     assert re.search("order/7.*value", await bench.failure())
+
+
+class Revealed(Secret):
+    @field_serializer("value")
+    def _reveal(self, secret):
+        return secret.get_secret_value()
+
+
+class Price(BaseModel):
+    value: int
+
+    @field_serializer("value")
+    def _format(self, cents):
+        return f"{cents} cents"
+
+
+@dataclass
+class InCents:
+    value: int
+
+    def __post_init__(self):
+        self.value *= 100
+
+
+@pytest.mark.parametrize(
+    ("part", "read"), [(Revealed(value="a"), "a"), (Price(value=5), "5 cents"), (InCents(5), 500)]
+)
+async def test_twin_under_any_a_class_need_not_read_what_it_writes(part, read):
+    declared, put, _ = places_of(type(part))["Any in a model"]
+    changes = (lambda state: put(state, part)), (lambda state: state.part)
+    assert await Changes().run(declared, *changes) == [None, [{"value": read}]]
 
 
 async def test_a_list_that_a_nested_class_shares_fails_the_request_at_each_attempt():

@@ -3,26 +3,29 @@
 from durable_core import keys
 from durable_core._engine.records.copies import copy_of
 from durable_core._values.classes import annotation_of, cached_by_class, fields_of, real_class
-from durable_core._values.comparison import Comparison, Path
+from durable_core._values.comparison import Changed, Comparison, Path, difference_from_record
 from durable_core._values.conversions import unread
 from durable_core._values.hints import class_of, members_of, written_annotations
 from durable_core._values.known_keys import dropped_keys
 from durable_core._values.plain_form import is_plain
 from durable_core._values.plans import comes_back
-from durable_core._values.verification import warn_of_losses
+from durable_core._values.verification import read_instance, warn_of_losses
 
 __all__ = [
+    "Changed",
     "Comparison",
     "Path",
     "annotation_of",
     "cached_by_class",
     "class_of",
     "copy_of",
+    "difference_from_record",
     "dropped_keys",
     "fields_of",
     "is_plain",
     "is_sure_input",
     "members_of",
+    "read_instance",
     "real_class",
     "warn_of_losses",
     "written_annotations",

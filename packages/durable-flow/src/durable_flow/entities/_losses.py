@@ -13,9 +13,17 @@ from functools import cached_property
 from typing import NamedTuple, cast
 
 from durable_core._flow import runs_own_code
-from durable_core._flow.values import Path, cached_by_class, dropped_keys, fields_of
+from durable_core._flow.values import (
+    Changed,
+    Comparison,
+    Path,
+    cached_by_class,
+    difference_from_record,
+    dropped_keys,
+    fields_of,
+    read_instance,
+)
 from durable_core.codec import plain
-from durable_core.parsing import parsed
 from durable_flow.entities._alike import Counterparts, is_alike
 from durable_flow.entities._parts import (
     ROOT,
@@ -45,6 +53,20 @@ class _Opened(NamedTuple):
     unstored: Mapping[str, object]
 
 
+class _Pair(NamedTuple):
+    """A container or an instance of the state, and what is read back for it.
+
+    Attributes:
+        is_untyped: Only its JSON comes back, as under `Any`. Then `other` is what its own class
+            makes of that, or `None`.
+    """
+
+    path: Path
+    part: object
+    other: object
+    is_untyped: bool
+
+
 class Losses:
     """Is made before the function gets a state, to tell afterwards what it has changed.
 
@@ -55,12 +77,10 @@ class Losses:
 
     def __init__(
         self,
-        workflow: str,
         state: object,
         classes: Collection[type],
         read_again: Callable[[], object],
     ) -> None:
-        self._workflow = workflow
         self._state = state
         self._classes = classes
         self._read_again = read_again
@@ -70,40 +90,36 @@ class Losses:
     def find(self, read_back: object) -> Loss | None:
         """Returns the outermost part of the state that `read_back` lacks."""
         pairs = list(self._pairs(read_back))
-        counterparts = {id(part): other for _, part, other in pairs}
-        for path, part, other in pairs:
-            if loss := self._loss_of(path, part, other, counterparts):
+        counterparts = {id(pair.part): pair.other for pair in pairs}
+        for pair in pairs:
+            if loss := self._loss_of(pair, counterparts):
                 return loss
         return None
 
-    def _loss_of(
-        self, path: Path, part: object, other: object, counterparts: Counterparts
-    ) -> Loss | None:
+    def _loss_of(self, pair: _Pair, counterparts: Counterparts) -> Loss | None:
+        path, part, other, is_untyped = pair
         if not is_instance(part):
             return _loss_of_container(path, part, other)
-        if other is None:  # only its JSON comes back, and its class does not read that
-            return _loss_of_secret(path, part)
-        if type(part) is not type(other) and (loss := self._loss_of_class(path, part, other)):
+        if is_untyped and fields_of(type(part)) is None:  # only its serializer knows what counts
+            return None
+        if is_untyped and (loss := _loss_in_output(path, part, other)):
+            return loss
+        is_other_class = other is not None and type(part) is not type(other)
+        if is_other_class and (loss := self._loss_of_class(path, part, other)):
             return loss
         return self._loss_of_attribute(path, part, other, counterparts)
 
-    def _pairs(self, read_back: object) -> Iterator[tuple[Path, object, object]]:
+    def _pairs(self, read_back: object) -> Iterator[_Pair]:
         """Yields each container and instance of the state, with what is read back for it."""
         pairs = [(ROOT, self._state, read_back)]
         for path, part, other in pairs:  # which grows
-            if type(part) is not type(other) and is_instance(part) and not is_instance(other):
-                other = self._read_alone(part)  # under `Any`, it may come back as its JSON
-            yield path, part, other
+            is_untyped = is_instance(part) and not is_instance(other)
+            if is_untyped:
+                other = _read_alone(part)
+            yield _Pair(path, part, other, is_untyped)
             if inner := inner_parts_of(part, path):
                 theirs = parts_of(other)
                 pairs += [(place, one, theirs.get(place.name)) for place, one in inner]
-
-    def _read_alone(self, instance: object) -> object:
-        """Returns what its own class makes of an instance's stored form, or `None`."""
-        if fields_of(type(instance)) is not None:
-            with suppress(Exception):  # it may need a custom codec, or the class around it
-                return parsed(self._workflow, "state", type(instance), plain(instance))
-        return None
 
     def _loss_of_class(self, path: Path, part: object, other: object) -> Loss | None:
         """A class that the state does not declare may stand for its fields, as a dict does."""
@@ -136,12 +152,12 @@ class Losses:
         if opened is not None and not is_alike(opened.unstored.get(name, value), value, {}):
             return False
         copies: Counterparts = self._first_copies if opened else {}
-        first = copies.get(id(part)) if opened else self._read_alone(part)
+        first = copies.get(id(part)) if opened else _read_alone(part)
         if is_alike(value, getattr(first, name, _MISSING), copies):
             return True
         if _is_data(value):
             return False  # such as a generated id, which has to stay
-        second = self._second_copies.get(id(part)) if opened else self._read_alone(part)
+        second = self._second_copies.get(id(part)) if opened else _read_alone(part)
         return not is_alike(getattr(first, name, None), getattr(second, name, None), {})
 
     @cached_property
@@ -161,6 +177,14 @@ class Losses:
 def _may_derive(kind: type[object]) -> bool:
     """Returns whether a read can give an instance more than its stored fields."""
     return runs_own_code(kind) or not all(field.is_kept for field in fields_of(kind) or ())
+
+
+def _read_alone(instance: object) -> object:
+    """Returns what its own class makes of an instance's stored form, or `None`."""
+    if fields_of(type(instance)) is not None:
+        with suppress(Exception):  # it may need a custom codec, or the class around it
+            return read_instance(type(instance), plain(instance))
+    return None
 
 
 def _loss_of_container(path: Path, part: object, other: object) -> Loss | None:
@@ -193,11 +217,22 @@ def _loss_of_key(path: Path, part: object, other: object) -> Loss | None:
     return None
 
 
-def _loss_of_secret(path: Path, instance: object) -> Loss | None:
-    for name, value in parts_of(instance).items():
-        if hasattr(value, "get_secret_value"):
-            what = f"{Path(path, name, type(instance))}, for which pydantic writes asterisks"
-            return Loss(what, "store a reference to the secret")
+def _loss_in_output(path: Path, instance: object, read: object) -> Loss | None:
+    """Finds what a serializer drops, in an instance of which only the JSON comes back.
+
+    The class may refuse that JSON, or convert it once more. Neither is a loss, as nobody reads it.
+    """
+    if read is None:
+        return None
+    try:
+        Comparison(type(instance), has_type_arguments=False).check(instance, read, path)
+    except Changed as changed:
+        if difference_from_record(read, plain(instance), may_add_fields=True) is None:
+            name = type(instance).__name__
+            return Loss(
+                f"what {name} does not write, since {changed}",
+                "store a dict with the values that you need",
+            )
     return None
 
 
