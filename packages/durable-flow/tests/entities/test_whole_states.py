@@ -246,6 +246,18 @@ class Money:
 AsCents = Annotated[Money, PlainValidator(Money), PlainSerializer(lambda money: money.cents)]
 
 
+@dataclass
+class Door:
+    def __post_init__(self):
+        self.next_move = self.open
+
+    def open(self):
+        self.next_move = self.close
+        return self
+
+    def close(self): ...
+
+
 def use_up(quota):
     quota.left -= 1
     return quota
@@ -262,6 +274,7 @@ def use_up(quota):
             lambda state: state.part.append(Required(code=1)),
             r"\.part\[0\]\.code",
         ),
+        (list[Door], lambda doors: doors.append(Door().open()), r"\[0\]\.next_move"),
         (list[Token], lambda tokens: tokens.append(Token()), r"\[0\]\.token"),
         (holder(Dice, Dice), lambda state: state.part.source.random(), r"\.part\.source"),
         (list[Quota], lambda quotas: quotas.append(use_up(Quota())), r"\[0\]\.left"),

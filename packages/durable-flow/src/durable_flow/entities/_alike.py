@@ -5,7 +5,7 @@
 
 from collections.abc import Mapping
 from contextlib import suppress
-from types import FunctionType
+from types import FunctionType, MethodType
 from typing import TypeAlias
 
 from durable_core._flow.values import fields_of
@@ -49,6 +49,8 @@ def _pairs_to_compare(one: object, other: object) -> list[tuple[object, object]]
 
 
 def _members_of(value: object) -> Mapping[object, object] | None:
+    if isinstance(value, MethodType):  # whose `==` asks for the very same instance
+        return {"function": value.__func__, "instance": value.__self__}
     if fields_of(type(value)) is not None:
         return dict[object, object]([*parts_of(value).items(), *unstored_of(value).items()])
     return parts_of(value) if issubclass(type(value), (Mapping, *SEQUENCES)) else None
