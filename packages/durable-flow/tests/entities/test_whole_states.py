@@ -9,7 +9,7 @@ from dataclasses import dataclass, field, make_dataclass
 from datetime import datetime
 from decimal import Decimal
 from functools import cached_property
-from typing import Annotated, Any, ClassVar, Generic, NamedTuple, TypeVar
+from typing import Annotated, Any, ClassVar, Generic, NamedTuple, NewType, TypeVar
 from uuid import UUID, uuid4
 
 import msgspec
@@ -323,6 +323,7 @@ class Secret(BaseModel):
 
 @pytest.mark.parametrize("place", ["deep", "Any", "Any in a model"])
 async def test_a_secret_fails_the_request_however_deep_it_is(place):
+    """RUN-ENTITY-WHOLE"""
     declared, put, _ = places_of(Secret)[place]
     bench = Changes()
     assert await bench.run(declared, lambda state: put(state, Secret(value="lost"))) == []
@@ -459,6 +460,7 @@ class Line:
     count: int = 1
     MOST = 99
     NAMES = ["tea"]  # noqa: RUF012
+    CHECKS = {Plain()}  # noqa: RUF012
     memo: ClassVar[dict[int, int]] = {}
 
     def __post_init__(self):
@@ -517,6 +519,14 @@ async def test_twin_a_part_may_cache_and_derive(kind, caplog):
 
     totals = await Changes().run(list[kind], lambda parts: parts.append(kind()), change, change)
     assert (totals, caplog.messages) == ([None, 5, 10], [])
+
+
+async def test_twin_so_may_a_part_behind_a_new_type():
+    def change(lines):
+        lines[0].count += 1
+
+    declared = list[NewType("Ordered", Line)]
+    assert await Changes().run(declared, lambda lines: lines.append(Line()), change) == [None] * 2
 
 
 async def test_twin_the_parts_of_a_new_state_may_do_so_too(caplog):

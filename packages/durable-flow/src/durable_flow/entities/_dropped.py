@@ -105,6 +105,7 @@ def annotations_in(declared: object) -> list[object]:
     found = [declared]
     for annotation in found:  # which grows
         inner = [*get_args(annotation), getattr(annotation, "__value__", None)]
+        inner.append(getattr(annotation, "__supertype__", None))  # of a `NewType`
         if isinstance(annotation, type):
             with suppress(Exception):  # a name that cannot be evaluated is the parser's to report
                 inner += get_type_hints(annotation).values()

@@ -39,7 +39,10 @@ class Shared:
         copies: dict[tuple[type, str], object] = {}
         for kind, name in self._places:
             with suppress(Exception):  # it holds something like a lock
-                copies[kind, name] = deepcopy(getattr(kind, name))
+                container = getattr(kind, name)
+                copied = deepcopy(container)
+                if is_alike(container, copied, {}):  # or its keys are equal only to themselves
+                    copies[kind, name] = copied
         return copies
 
     def find_change(self, request: str, before: Copies) -> Loss | None:
@@ -48,7 +51,8 @@ class Shared:
             if not is_alike(getattr(kind, name), copied, {}):
                 self._refused[request] = Loss(
                     f"a change of {kind.__name__}.{name}, which all keys share",
-                    "declare it as a field, with an annotation and a default_factory",
+                    "declare it as a field, with an annotation and a default_factory. "
+                    "If it is a cache, annotate it as a ClassVar",
                 )
         return self._refused.get(request)
 
