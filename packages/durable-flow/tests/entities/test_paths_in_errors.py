@@ -7,6 +7,7 @@ from datetime import datetime
 
 import pytest
 from entity_bench import START, Bench
+from pydantic import BaseModel
 
 import durable_core
 import durable_flow
@@ -124,3 +125,14 @@ async def test_so_is_a_request(place, wrong):
         reason = reason.replace("the value[", "the value['opened'][")
         reason = reason.replace("Open.", "the value['opened'].")
     assert reason in await bench.failure()
+
+
+async def test_a_model_that_pydantic_cannot_write_is_refused_like_any_other_value():
+    class Note(BaseModel):
+        attached: object
+
+    @entity
+    async def notes(run: Run, note: Note) -> None: ...
+
+    with pytest.raises(NotEncodable, match=r"notes/1.*unknown type"):
+        await notes.send(Bench().store, 1, Note(attached=object()), once="e")
