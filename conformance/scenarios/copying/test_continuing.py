@@ -2,6 +2,8 @@
 
 import asyncio
 import logging
+import sqlite3
+from contextlib import closing
 from datetime import UTC, datetime
 
 import pytest
@@ -20,9 +22,11 @@ from conformance.scenarios.copying.support import (
     sql,
 )
 from durable_core import Again, Finished, GiveUp, JsonCodec, Retry, Run, Worker
+from durable_core.contract import Slot
 from durable_flow import workflow
 from durable_flow.logs import log_once
 from durable_redis._server import Server
+from durable_sqlite._open import path_of
 
 pytestmark = pytest.mark.slow
 
@@ -112,6 +116,23 @@ async def test_a_stream_keeps_its_entries_when_it_grows(old, new, request):
         assert await store.checkpointer.publish(holder, "step", list(range(3, 503))) >= last + 500
         entries = await store.checkpointer.published("order/1")
     assert [entry.value for entry in entries] == list(range(503))
+
+
+async def test_a_slot_that_a_step_took_anew_after_a_burst_is_copied_once(old, new):
+    slots = [Slot("rate", "step", 5_000, HOUR)]
+    await fill(old)
+    async with durable_core.open(old) as store:
+        holder = await store.checkpointer.claim("order/1", HOUR, HOUR)
+        await store.acquire(holder, slots, HOUR)
+        with closing(sqlite3.connect(path_of(old))) as connection, connection:
+            connection.execute("UPDATE workflow_place SET until = 2")
+            burst = "INSERT INTO workflow_place VALUES ('rate', 1, 'other', 1, ?)"
+            connection.executemany(burst, [(str(step),) for step in range(3_000)])
+        await store.acquire(holder, slots, HOUR)
+        await store.checkpointer.release(holder)
+    await copy(old, new)
+    async with durable_core.open(new) as store:
+        assert len(await store.kept("rate")) == 1
 
 
 @from_redis

@@ -96,7 +96,11 @@ def taken(tx: Tx, name: str) -> tuple[int, int]:
 
 def take(tx: Tx, holder: Pass, slot: Slot) -> None:
     """Takes a slot that is known to be free."""
-    until = 0 if slot.keep is None else tx.now + micros(slot.keep)
+    until = 0
+    if slot.keep is not None:
+        until = tx.now + micros(slot.keep)
+        # The step's expired slot may still be stored, and `durable copy` takes only one for a step.
+        tx.execute(_sql.DROP_KEPT, (slot.name, holder.workflow, holder.token, slot.step))
     tx.execute(_sql.ENTER, (slot.name, until, holder.workflow, holder.token, slot.step))
 
 
