@@ -119,6 +119,16 @@ async def test_expired_slots_do_not_fill_a_limit_that_was_lowered(durable, path)
     assert await acquire(durable, holder, "second", 1) is not None
 
 
+async def test_expired_slots_do_not_hold_up_a_step_behind_many_waiters(durable, path):
+    """LIM-ORDER"""
+    await durable.start_many([Start(f"w/{number}") for number in range(1_501)])
+    last, *others = [turn.holder for turn in await durable.begin(NOW, HOUR, limit=1_501)]
+    add_slots(path, 5_000, LIVE)
+    await asyncio.gather(*(acquire(durable, holder, "s", 5_000) for holder in others))
+    execute(path, "UPDATE workflow_place SET until = ?", EXPIRED)
+    assert await acquire(durable, last, "s", 5_000) is None
+
+
 async def test_an_expired_slot_that_is_still_stored_is_taken_anew(durable, path):
     """PLC-REPEAT"""
     holder = await durable.checkpointer.claim("w", HOUR, HOUR)

@@ -56,15 +56,18 @@ def check_holder(tx: Tx, workflow: str, token: int, step: str) -> None:
         raise Fenced(workflow, token, step)
 
 
-def remove_ended(tx: Tx, slot: Slot) -> None:
-    """Removes all expired slots of a limit, or enough to have a page of free ones. [PLC-END]"""
+def remove_ended(tx: Tx, slot: Slot, reserved: int = 0) -> None:
+    """Removes all expired slots of a limit, or enough to free a page beyond `reserved`.
+
+    Clauses: [PLC-END]
+    """
     name = slot.name
     for workflow, token in tx.execute(_sql.PLACES_HELD, (name,)).fetchall():
         if _lapses(tx, workflow, token) is None:
             tx.execute(_sql.LEAVE_ALL, (name, workflow, token))
     while tx.execute(_sql.PLACES_OVER, (name, tx.now, _PAGE)).rowcount == _PAGE:
         count, _ = taken(tx, name)
-        if slot.most - count >= _PAGE:
+        if slot.most - count >= reserved + _PAGE:
             break
 
 

@@ -26,15 +26,17 @@ def acquire(
 ) -> Standing | None:
     """Takes the slots, or joins the wait list. [LIM-SLOTS] [LIM-ORDER] [LIM-KEPT] [LIM-NEXT]"""
     _slots.check_holder(tx, holder.workflow, holder.token, slots[0].step)
+    name = slots[0].name
+    has_line = bool(tx.execute(_sql.WAITERS, (name, -1, 1)).fetchall())
+    ahead = _most_ahead(tx, name, holder.workflow) if has_line else 0
     for slot in slots:
-        _slots.remove_ended(tx, slot)
+        _slots.remove_ended(tx, slot, reserved=ahead)
     lacking = [slot for slot in slots if not _slots.is_taken(tx, holder, slot)]
     if not lacking:
         return None
-    name = slots[0].name
     vacancy = _vacancy(tx, lacking, patience)
-    has_line = bool(tx.execute(_sql.WAITERS, (name, -1, 1)).fetchall())
-    ahead = _count_ahead(tx, name, holder.workflow, vacancy.free, patience) if has_line else 0
+    if has_line and ahead >= vacancy.free:
+        ahead = _count_ahead(tx, name, holder.workflow, vacancy.free, patience)
     standing = None
     if ahead < vacancy.free:
         for slot in lacking:
@@ -123,12 +125,16 @@ def _vacancy(tx: Tx, slots: Sequence[Slot], patience: int) -> Vacancy:
     return Vacancy(min(frees), max(ends_of_full, default=tx.now + patience))
 
 
+def _most_ahead(tx: Tx, name: str, workflow: str) -> int:
+    """Returns an upper bound for the waiters before a workflow, without reading them."""
+    most: int = tx.execute(_sql.MOST_WAITERS_AHEAD, (name, workflow)).fetchall()[0][0]
+    return most
+
+
 def _count_ahead(tx: Tx, name: str, workflow: str, free: int, patience: int) -> int:
     """Returns how many waiters come before a workflow, exactly enough to compare with `free`."""
-    ahead: int = tx.execute(_sql.MOST_WAITERS_AHEAD, (name, workflow)).fetchall()[0][0]
-    if ahead >= free:
-        values = (name, workflow, tx.now - patience, free + 1)
-        ahead = tx.execute(_sql.WAITERS_AHEAD, values).fetchall()[0][0]
+    values = (name, workflow, tx.now - patience, free + 1)
+    ahead: int = tx.execute(_sql.WAITERS_AHEAD, values).fetchall()[0][0]
     return ahead
 
 
