@@ -115,6 +115,27 @@ async def test_a_workflow_that_fails_after_its_outcome_counts_as_finished(durabl
     assert sum(one.failed for one in minutes) == (await durable.counts())["failed"] == 0
 
 
+@pytest.mark.parametrize("is_supplied", [False, True])
+async def test_a_failed_workflow_with_an_outcome_counts_as_finished_after_a_release(
+    durable, is_supplied
+):
+    """CAT-ENDED CAT-COUNTS"""
+    checkpointer = durable.checkpointer
+    await durable.arrive("w", "input", 1)
+    (turn,) = await durable.begin(NOW, HOUR)
+    await durable.fail(turn, "why", None)
+    holder = await checkpointer.claim("w", HOUR, HOUR)
+    if is_supplied:
+        await checkpointer.supply("w", "outcome:", 1)
+    else:
+        await checkpointer.record(holder, "outcome:", 1)
+    await checkpointer.release(holder)
+
+    minutes = await durable.ended(turn.holder.at - HOUR)
+
+    assert sum(one.failed for one in minutes) == (await durable.counts())["failed"] == 0
+
+
 async def test_a_restart_moves_waiting_messages_in_few_commands(own_redis, durable, holder):
     """DUR-RESTART"""
     checkpointer = durable.checkpointer
