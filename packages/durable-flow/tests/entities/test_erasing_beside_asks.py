@@ -188,17 +188,24 @@ async def test_no_call_is_handled_twice_if_its_request_goes_during_a_stall(loss)
         assert (await bank.journal(), await bank.requests()) == (["close"], [])
 
 
-async def test_an_ask_for_a_message_that_was_sent_before_does_not_have_it_handled_twice():
+@pytest.mark.parametrize("later", [[], [7]])
+async def test_an_ask_for_a_message_that_was_sent_before_does_not_have_it_handled_twice(later):
     """RUN-ENTITY-ERASE-ASKED"""
+
+    async def go_on(bank):
+        for cents in later:
+            await bank.send(cents)
+        await bank.work()
+
     for at in itertools.count(2):  # from the call that follows the ask's own write
         bank = Accounts()
         await bank.send("close")
-        if (asking := await bank.ask_with_stall("close", Accounts.work, at=at)) is None:
+        if (asking := await bank.ask_with_stall("close", go_on, at=at)) is None:
             return
         with suppress(NoReply):
             asking.result()
         await bank.work(HOUR)
-        assert await bank.journal() == ["close"]
+        assert await bank.journal() == ["close", *later]
 
 
 @pytest.mark.slow

@@ -12,7 +12,8 @@ from rollbacks import PostgresBackup, RedisBackup
 import durable_core
 from durable_conformance.servers.fixtures import shared_redis  # noqa: F401
 from durable_core import GiveUp, Run, Worker
-from durable_flow import BlockingClient, CurrentRequest, Saga, Undone, entity, workflow
+from durable_flow import BlockingClient, CurrentRequest, JsonCodec, Saga, Undone, entity, workflow
+from durable_flow._bridge import store_thread
 
 LEASE, LONG = timedelta(seconds=2), timedelta(minutes=1)
 
@@ -96,3 +97,44 @@ async def test_a_refund_keeps_the_database_and_the_queue_of_its_client(site, tmp
         await undo_with(refund, store, has_wallet=False)
         assert (await durable_core.status(store, "wallet/ann")).other_queue == "books"
         assert [await booked_in(one) for one in (books, elsewhere)] == [[7], [5]]
+
+
+class Keyed:
+    """Stands for an encryption: only a codec with the same key reads what it has written."""
+
+    def __init__(self, key):
+        self._key = key
+
+    def encode(self, value):
+        return self._key + JsonCodec().encode(value)
+
+    def decode(self, encoded):
+        return JsonCodec().decode(encoded.removeprefix(self._key))
+
+
+async def test_a_refund_keeps_the_codec_of_its_client(site):
+    url, options, _ = site
+
+    async def refund() -> None:
+        await wallet.send(books, "ann", 5, once="refund")
+
+    async with (
+        durable_core.open(url, codec=Keyed("shop"), **options) as store,
+        durable_core.open(url, codec=Keyed("books"), queue="books", **options) as books,
+    ):
+        await undo_with(refund, store, has_wallet=False)
+        assert await booked_in(books) == [5]
+
+
+async def test_a_refund_may_block_the_workers_event_loop(site, monkeypatch):
+    url, options, _ = site
+    monkeypatch.setattr(store_thread, "may_block", lambda: True)  # as in a notebook with Django
+
+    async def refund() -> None:
+        client.send(wallet, "ann", 5, once="refund")
+
+    client = BlockingClient(url, **options)
+    async with durable_core.open(url, **options) as store:
+        await undo_with(refund, store)
+        client.close()
+        assert await booked_in(store) == [5]

@@ -317,6 +317,40 @@ async def test_a_generated_value_that_is_not_stored_fails_the_request(generate, 
     assert "declare Stamped._stamp as a field" in await bench.failure()
 
 
+def fee_of(cents):
+    return lambda: cents
+
+
+class Helper:
+    def __init__(self):
+        self.id, self.count = uuid4(), 0
+
+
+@dataclass
+class Tools:
+    def __post_init__(self):
+        self.fee = fee_of(1)
+        self.helper = Helper()
+        self.dice = {"source": random.Random(), "throws": 0}
+
+
+@pytest.mark.parametrize(
+    ("change", "part"),
+    [
+        (lambda tools: setattr(tools, "fee", fee_of(2)), "state.fee"),
+        (lambda tools: setattr(tools.helper, "count", 1), "state.helper"),
+        (lambda tools: tools.dice.update(throws=1), "state.dice"),
+        (lambda tools: tools.dice.update(last=6), "state.dice"),
+    ],
+)
+async def test_a_change_beside_a_part_that_varies_fails_the_request(change, part):
+    """RUN-ENTITY-WHOLE"""
+    bench = Changes()
+    uses = [lambda tools: tools.fee(), lambda tools: tools.dice["source"].choice([1])]
+    assert await bench.run(Tools, *uses, change) == [1, 1]
+    assert f"would lose {part}" in await bench.failure()
+
+
 class Secret(BaseModel):
     value: SecretStr = SecretStr("")
 

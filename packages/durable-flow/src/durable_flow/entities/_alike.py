@@ -32,6 +32,34 @@ def is_alike(one: object, other: object, counterparts: Counterparts) -> bool:
     return True
 
 
+def differs_only_by_chance(
+    value: object, first: object, second: object, counterparts: Counterparts
+) -> bool:
+    """Returns whether `value` is like `first`, but for the parts in which `second` differs too.
+
+    `first` and `second` were made in the same way, so such a part is new each time, as a lock is.
+    """
+    triples = [(value, first, second)]
+    compared: set[int] = set()
+    for own, one, other in triples:  # which grows, and so keeps each id in use
+        if id(own) in compared or is_alike(own, one, counterparts):
+            continue
+        if is_alike(one, other, {}):
+            return False
+        compared.add(id(own))
+        parts, of_one, of_other = map(_inside_of, (own, one, other))
+        if of_one.keys() == of_other.keys():
+            if parts.keys() != of_one.keys():
+                return False
+            triples += [(part, of_one[place], of_other[place]) for place, part in parts.items()]
+    return True
+
+
+def _inside_of(value: object) -> Mapping[object, object]:
+    members = _members_of(value)
+    return getattr(value, "__dict__", {}) if members is None else members
+
+
 def _pairs_to_compare(one: object, other: object) -> list[tuple[object, object]] | None:
     """Returns the parts on which the answer depends, or `None` if the values differ."""
     own, theirs = _members_of(one), _members_of(other)
@@ -59,7 +87,13 @@ def _members_of(value: object) -> Mapping[object, object] | None:
 def _contents_of(value: object) -> object:
     """Returns what `copy` would take of an object, or `None` if it shows nothing, as a lock."""
     if isinstance(value, FunctionType):
-        return value.__code__
+        return value.__code__, value.__defaults__, value.__kwdefaults__, _closure_of(value)
     with suppress(Exception):
         return value.__reduce_ex__(4)
     return None
+
+
+def _closure_of(function: FunctionType) -> list[object]:
+    with suppress(ValueError):  # a variable has no value yet
+        return [cell.cell_contents for cell in function.__closure__ or ()]
+    return []

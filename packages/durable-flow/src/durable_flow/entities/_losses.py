@@ -24,7 +24,7 @@ from durable_core._flow.values import (
     read_instance,
 )
 from durable_core.codec import plain
-from durable_flow.entities._alike import Counterparts, is_alike
+from durable_flow.entities._alike import Counterparts, differs_only_by_chance, is_alike
 from durable_flow.entities._parts import (
     ROOT,
     SEQUENCES,
@@ -158,7 +158,8 @@ class Losses:
         if _is_data(value):
             return False  # such as a generated id, which has to stay
         second = self._second_copies.get(id(part)) if opened else _read_alone(part)
-        return not is_alike(getattr(first, name, None), getattr(second, name, None), {})
+        made = getattr(first, name, None), getattr(second, name, None)
+        return differs_only_by_chance(value, *made, copies)
 
     @cached_property
     def _first_copies(self) -> Counterparts:

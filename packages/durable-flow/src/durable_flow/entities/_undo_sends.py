@@ -7,7 +7,8 @@ Only the worker's store can make that write a crossing. A URL does not tell whet
 one database, but the start of the undo's own workflow does.
 
 [RUN-ENTITY-UNDO-SEND] An undo's message to an entity is a crossing also through another client on
-    the worker's database, unless that client has joined a transaction.
+    the worker's database and with its codec, unless that client has joined a transaction or blocks
+    an event loop.
 """
 
 import asyncio
@@ -16,9 +17,14 @@ from typing import TypeVar, cast
 
 from durable_core._flow.engine import guarded_step
 from durable_core.client import status
+from durable_core.codec import coding_of
 from durable_core.contract import Catalog, Client, offers
+from durable_core.errors import Fenced
+from durable_flow._bridge.store_thread import blocks_event_loop
 
 T = TypeVar("T")
+
+_SAMPLE = "a message"
 
 
 async def write_for_undo(
@@ -28,13 +34,27 @@ async def write_for_undo(
     step, other = guarded_step(), cast("object", client)
     if step is None or other is step.store or not offers(other, Catalog):
         return await write(client)
-    store = cast("Catalog", step.store)  # as every server is
-    theirs = await status(other, step.workflow)
-    own = await _in_loop(step.loop, status(store, step.workflow))
-    # If a failover has lost the whole workflow, the worker's store refuses the write.
-    if own is None or (theirs is not None and theirs.first == own.first):
-        return await _in_loop(step.loop, write(cast("Client", store)))
-    return await write(client)
+    if blocks_event_loop.get() or not _have_same_codec(step.store, other):
+        return await write(client)
+    store, workflow = cast("Catalog", step.store), step.holder.workflow  # every server has one
+    theirs = await status(other, workflow)
+    own = await _in_loop(step.loop, status(store, workflow))
+    if own is None:  # it was deleted, or a failover has lost it
+        raise Fenced(workflow, step.holder.token)
+    if theirs is None or theirs.first != own.first:
+        return await write(client)
+    return await _in_loop(step.loop, write(cast("Client", store)))
+
+
+def _have_same_codec(store: object, other: object) -> bool:
+    """Two codecs of one class may still have different encryption keys."""
+    own, theirs = coding_of(store), coding_of(other)
+    if own is None or theirs is None or type(own.codec) is not type(theirs.codec):
+        return False
+    try:
+        return theirs.codec.decode(own.codec.encode(_SAMPLE)) == _SAMPLE
+    except Exception:  # each library has its own error for a wrong key
+        return False
 
 
 async def _in_loop(loop: asyncio.AbstractEventLoop, call: Coroutine[object, object, T]) -> T:
