@@ -37,7 +37,7 @@ from durable_flow.limit._holds import free_until_next_call
 
 _ROUNDS, _MOST_ROUNDS = 2, 3
 _QUICK_ROUND = timedelta(seconds=2)
-_SHORTEST_PAUSE, _LONGEST_PAUSE = timedelta(milliseconds=50), timedelta(minutes=5)
+_SHORTEST_PAUSE, _LONGEST_PAUSE = timedelta(milliseconds=50), timedelta(minutes=1)
 _PER_MESSAGE = timedelta(milliseconds=10)  # or many jobs' looks would slow their key down
 _SHORTEST_BESIDE_STEP = timedelta(seconds=1)  # another worker's heartbeats come in steps
 _LONG_WAIT = timedelta(minutes=5)
@@ -171,8 +171,9 @@ class CatchUp:
     def _warn_of_suspect(self) -> None:
         if self.awaited is None and self._suspect is not None:
             log.warning(
-                "%s: gets the state from before the request %r, because that may be waiting for "
-                "this job. Move what the request waits for into a job or a workflow of then()",
+                "%s: gets the state from before the request %r, without its message or any later "
+                "one, because that request may be waiting for this job. Move its wait or its slow "
+                "step into a job or a workflow of then()",
                 self._job,
                 self._suspect.request,
             )
@@ -200,10 +201,11 @@ class CatchUp:
         return snooze_until(records.claim.now() + self._pause(awaited, waited))
 
     def _pause(self, awaited: Round, waited: timedelta) -> timedelta:
-        pause = max(waited / 2, awaited["count"] * _PER_MESSAGE, _SHORTEST_PAUSE)
+        shortest = max(awaited["count"] * _PER_MESSAGE, _SHORTEST_PAUSE)
+        pause = max(min(waited / 2, _LONGEST_PAUSE), shortest)
         if self._suspect is not None:
             pause = min(pause, max(self._suspect.left, _SHORTEST_BESIDE_STEP))
-        return min(pause, _LONGEST_PAUSE)
+        return pause
 
 
 def _store_of(records: Records) -> Durable[Never] | None:
