@@ -300,6 +300,23 @@ async def test_the_handler_of_a_failure_does_not_count_after_a_retry():
     await check_paid_by_then(bench)
 
 
+async def test_an_each_that_a_timeout_has_ended_is_not_left_out():
+    """RUN-ENTITY-MOVED: its replay makes none of its steps."""
+    bench = Payouts()
+
+    async def work(run):
+        with suppress(TimeoutError):
+            async with asyncio.timeout(600):
+                await run.each("reserve", bench.pay, ["of then"])
+        await run.sleep("cool off", HOUR / 2)
+
+    unchanged(bench, work)
+    await bench.send()
+    for _ in range(3):
+        await bench.run("old", "retried")
+    await check_paid_by_then(bench)
+
+
 @pytest.mark.parametrize("ending", ["retried", "interrupted", "killed"])
 @pytest.mark.parametrize("call", ["step", "each", "task"])
 async def test_unchanged_code_goes_on(call, ending):
