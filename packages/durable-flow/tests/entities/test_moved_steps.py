@@ -18,13 +18,14 @@ class Payouts(Bench):
 
     Attributes:
         ending: How the next pass ends that gets to the payment.
+        is_paying: Is set once the step has paid.
         receipt: What the step returns.
     """
 
     def __init__(self, receipt=None):
         super().__init__()
         self.paid, self.ending, self.receipt = set(), None, receipt
-        self._mortal, self._is_paying = None, asyncio.Event()
+        self._mortal, self.is_paying = None, asyncio.Event()
 
         @workflow
         async def payment(run: Run, key: str) -> None:
@@ -73,7 +74,7 @@ class Payouts(Bench):
 
     async def pay(self, key: str) -> str | None:
         self.paid.add(key)
-        self._is_paying.set()
+        self.is_paying.set()
         if self.ending in ("retried", "failed", "raised"):
             raise TimeoutError("the bank has not replied")
         if self.ending == "killed":
@@ -94,7 +95,7 @@ class Payouts(Bench):
         self._mortal = Mortal(self.store)
         working = asyncio.create_task(self.worker(self._mortal.store).settle(self.functions))
         if ending == "interrupted":
-            await self._is_paying.wait()
+            await self.is_paying.wait()
             working.cancel()
         with suppress(Fenced, asyncio.CancelledError):
             await working
@@ -217,6 +218,33 @@ async def test_a_step_whose_result_an_operator_has_supplied_is_refused():
     await bench.store.checkpointer.supply(REQUEST, "pay", None)
     await bench.run("with steps")
     assert "has begun 'pay', which this code leaves out" in await bench.failure()
+
+
+async def test_a_step_that_ran_beside_a_failure_is_refused_after_the_retry():
+    """RUN-ENTITY-MOVED: it is recorded after the failure, and is not its handler."""
+    bench = Payouts()
+
+    async def check() -> bool:
+        if bench.ending:
+            await bench.is_paying.wait()
+            raise ConnectionError
+        return True
+
+    async def pay_slowly() -> None:
+        await bench.pay("of the step")
+        if bench.ending:
+            await asyncio.Event().wait()
+
+    @entity(name="account")
+    async def old(run: Run, cents: int, payouts: list[int]) -> None:
+        checking = run.step("check", check, retry=ONE_ATTEMPT)
+        await asyncio.gather(checking, run.step("pay", pay_slowly))
+        payouts.append(cents)
+
+    bench.versions["old"] = old
+    await bench.send()
+    await bench.run("old", "recorded")
+    await check_refused_until_the_steps_are_back(bench, "with steps")
 
 
 def pays_first(bench):

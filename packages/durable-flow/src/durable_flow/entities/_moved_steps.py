@@ -20,6 +20,7 @@ from durable_core._flow.history import (
     calls_announced_by,
     count_numbered,
     noted_losses,
+    read_caught,
     read_interruptions,
     unnoted_losses,
 )
@@ -97,19 +98,21 @@ def _begun_except(request: History, called: Collection[str]) -> list[str]:
             await run.step("alert", alert)
             raise
 
-    The same code does not get to "alert" again if the retry succeeds.
+    The same code does not get to "alert" again if the retry succeeds. Any other failure that is
+    retried has had no handler, so a step that is recorded after it is of a parallel branch.
     Test: `test_the_handler_of_a_failure_does_not_count_after_a_retry`.
     """
     begun: list[str] = []
-    begun_before: dict[str, int] = {}  # how many of them precede the last record of a call
+    begun_before: dict[str, int] = {}  # how many of them precede the caught exception of a call
     for key in request:
         for name in _calls_shown_by(request, key):
             if name not in called:
                 begun.append(name)
-            elif key.startswith(keys.AGAIN) and read_attempt(request[key]) is None:  # a new round
-                del begun[begun_before.get(name, len(begun)) :]
-            else:
-                begun_before[name] = len(begun)
+            elif key.startswith(keys.AGAIN):
+                if read_caught(request[key]) is not None:
+                    begun_before[name] = len(begun)
+                elif read_attempt(request[key]) is None:  # a new round
+                    del begun[begun_before.pop(name, len(begun)) :]
     return [name for name in dict.fromkeys(begun) if not name.startswith(_OF_LIBRARY)]
 
 
