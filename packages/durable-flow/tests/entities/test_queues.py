@@ -2,6 +2,7 @@
 
 import asyncio
 from datetime import timedelta
+from functools import wraps
 from unittest.mock import patch
 
 import pytest
@@ -116,6 +117,24 @@ async def test_a_worker_that_has_stopped_counts_only_if_there_is_no_other(bench)
         assert await shop.is_handled_in(home)
 
 
+async def test_a_worker_of_one_bare_function_draws_no_key_from_another_queue(bench):
+    """RUN-ENTITY-QUEUE: it announces no names, and cannot run the entity."""
+    shop = Loyalty(bench)
+    await shop.store.in_queue("reports").announce("worker of reports", 1, None, HOUR)
+    await shop.send("default")
+    shop.clock.advance(HOUR)  # the worker without the entity has put the key off
+    assert await shop.is_handled_in("default")
+
+
+async def test_a_worker_of_one_bare_function_keeps_no_key_in_its_queue(bench):
+    """RUN-ENTITY-QUEUE"""
+    shop = Loyalty(bench)
+    await shop.store.in_queue("orders").announce("worker of orders", 1, None, HOUR)
+    await shop.announce("default", "points")
+    await shop.send()
+    assert await shop.is_handled_in("default")
+
+
 @pytest.mark.parametrize("sender", ["send", "run.ask", "then"])
 async def test_a_message_is_refused_and_retried_while_no_worker_has_the_entity(
     bench, caplog, sender
@@ -152,6 +171,24 @@ async def test_the_store_is_asked_for_the_workers_once_a_minute(bench):
             await shop.order.start(shop.store, key)
             await shop.worker().settle(shop.functions)
     assert roster.call_count == 2
+
+
+@pytest.mark.parametrize("queues", [["orders"], ["orders", "reports"]])
+async def test_twin_a_bare_function_may_wrap_the_entity(bench, queues):
+    shop = Loyalty(bench)
+
+    @wraps(shop.points)
+    async def wrapper(run):
+        return await shop.points(run)
+
+    async def is_announced():
+        return len(await shop.store.roster()) == len(queues)
+
+    async with Worker(shop.store, queues=queues).running(wrapper):
+        await until(is_announced)
+    shop.functions.append(shop.points)
+    await shop.send()
+    assert await shop.is_handled_in("orders")
 
 
 async def test_twin_a_key_waits_in_the_default_queue_for_its_first_worker(bench):

@@ -8,6 +8,7 @@ because it was chosen for the workflow or the job that happens to send.
     such a worker, and "default" before any other. If no worker has the entity, and the sender's
     queue has workers and is not "default", the message to a new key is refused. A process asks the
     store for an entity's workers once a minute. That needs `Roster`, which a joined client lacks.
+    A worker of one bare function does not count as having the entity, but prevents the refusal.
 """
 
 from collections.abc import Sequence
@@ -17,6 +18,7 @@ from weakref import WeakKeyDictionary
 
 from durable_core import keys
 from durable_core._flow import load_at_least, monotonic_of
+from durable_core._flow.history import split_mark
 from durable_core.contract import Client, Durable, NamedQueue, Roster, WorkerProfile, offers
 
 _DEFAULT = "default"
@@ -51,7 +53,7 @@ async def queue_for_new_key(client: Client, line: str, wanted: str | None = None
         workers = await cast("Roster", store).roster()
         queues = _queues_with(name, workers)
         if not queues:
-            if own != _DEFAULT and any(worker.queue == own for worker in workers):
+            if own != _DEFAULT and _names_all_functions(own, workers):
                 await _refuse_if_new(store, line, own)
             return wanted
         _remember(store, name, queues)
@@ -68,9 +70,15 @@ def queue_of(client: Client) -> str:
 
 def _queues_with(name: str, workers: Sequence[WorkerProfile]) -> frozenset[str]:
     """Workers that have stopped count only if there is no other: a deploy may be under way."""
-    able = [worker for worker in workers if worker.names is None or name in worker.names]
+    able = [worker for worker in workers if name in (worker.names or ())]
     active = [worker for worker in able if worker.is_active]
     return frozenset(worker.queue for worker in active or able)
+
+
+def _names_all_functions(queue: str, workers: Sequence[WorkerProfile]) -> bool:
+    """A worker of one bare function announces no name, and that function may wrap an entity."""
+    profiles = [split_mark(worker)[1] for worker in workers if worker.queue == queue]
+    return bool(profiles) and all(profile.names is not None for profile in profiles)
 
 
 def _recall(store: object, name: str) -> frozenset[str]:
