@@ -192,6 +192,8 @@ async def test_a_request_whose_worker_was_killed_in_its_first_step_is_refused():
     bench.versions["old"] = pays_first(bench)
     await bench.send()
     await bench.run("old", "killed")
+    await bench.run("without steps")
+    assert f"`durable cancel {REQUEST} --give-up durable:request`" in await bench.failure()
     await check_refused_until_the_steps_are_back(bench, "without steps")
 
 
@@ -324,6 +326,30 @@ async def test_the_handler_of_a_failure_does_not_count_after_a_retry():
     unchanged(bench, work)
     await bench.send()
     await bench.run("old", "failed")
+    await bench.run("old")
+    await check_paid_by_then(bench)
+
+
+async def test_a_step_that_does_nothing_stands_in_for_the_handler_of_a_fixed_bug():
+    """RUN-ENTITY-MOVED: the old code would only fail again."""
+    bench = Payouts()
+
+    async def alert() -> None: ...
+
+    async def work(run):
+        try:
+            if bench.ending:
+                raise KeyError("a bug")
+        except KeyError:
+            await run.step("alert", alert)
+            raise
+
+    unchanged(bench, work)
+    await bench.send()
+    await bench.run("old", "raised")
+    await bench.run("old")
+    assert "call steps of those names that do nothing" in await bench.failure()
+    unchanged(bench, lambda run: run.step("alert", alert))
     await bench.run("old")
     await check_paid_by_then(bench)
 

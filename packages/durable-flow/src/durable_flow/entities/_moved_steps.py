@@ -18,6 +18,7 @@ from durable_core._flow.history import (
     CALLED,
     call_at_work,
     calls_announced_by,
+    command_line,
     count_numbered,
     noted_losses,
     read_caught,
@@ -26,7 +27,7 @@ from durable_core._flow.history import (
 )
 from durable_core.errors import Misconfigured
 from durable_core.history import History, read_attempt
-from durable_flow._history.entities import HAS_STEPS, has_code_with_steps
+from durable_flow._history.entities import HAS_STEPS, WHOLE_REQUEST, has_code_with_steps
 from durable_flow.entities._declaration import Declaration
 
 _OF_LIBRARY = "durable:"  # begins the names of a saga's own calls
@@ -48,19 +49,22 @@ class MovedSteps:
 
     async def check(self, targets: Sequence[object], called: Collection[str]) -> None:
         """Raises `Misconfigured` unless the pass may make its calls of `then` to `targets`."""
+        workflow = self._records.workflow
         steps = await self._left_out(called)
         are_lookups = all(map(self._has_value, steps))
         if steps and not (are_lookups and all(map(_is_entity_without_steps, targets))):
             raise Misconfigured(
-                f"{self._records.workflow!r} has begun {list_names(steps)}, which this code leaves "
-                "out, so then() could repeat that work: deploy the code with those steps again, "
-                "and retry this request"
+                f"{workflow!r} has begun {list_names(steps)}, which this code leaves out, so "
+                "then() could repeat that work: deploy the code with those steps again, and retry "
+                "this request. If no call of then() replaces them, it is enough to call steps of "
+                "those names that do nothing"
             )
         if not self._has_steps and self._was_lost_with_steps():
+            skip = command_line("cancel", workflow, options=["--give-up", WHOLE_REQUEST])
             raise Misconfigured(
-                f"{self._records.workflow!r} has lost its worker while it may have run a step, so "
-                "then() could repeat that work: deploy the entity with its steps again, and retry "
-                "this request. If it never had steps, skip it, and send it with a new once="
+                f"{workflow!r} has lost its worker while it may have run a step, so then() could "
+                "repeat that work: deploy the entity with its steps again, and retry this request. "
+                f"If it never had steps, skip it with `{skip}`, and send it with a new once="
             )
 
     async def _left_out(self, called: Collection[str]) -> list[str]:
