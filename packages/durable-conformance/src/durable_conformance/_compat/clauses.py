@@ -54,7 +54,7 @@
     `transact` MUST NOT run its effect. `release` and `hand_back` MUST work. This holds for each
     turn of a batch, for a loss during the call, and after a call of the pass has raised.
 [CKP-FOOTING-KEPT] A pass MUST NOT be fenced for this reason while the store has all that it has
-    seen, whichever server answers.
+    seen, whichever server answers. After its release, CKP-RELEASE-FINAL applies instead.
 [AFF-FIRST] Despite DUR-BEGIN-ALL, a `begin` of another store object that waits SHOULD leave
     the wakeup to the keeper, whose own `begin` then wakes for it.
 [AFF-GRACE] The wakeup MUST be left for half a second at most. Then a `begin` that has left
