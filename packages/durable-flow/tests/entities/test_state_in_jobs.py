@@ -111,6 +111,7 @@ async def test_a_held_up_key_holds_up_its_job_which_says_so_once_and_costs_nothi
     for _ in range(5):
         await shop.work(HOUR)
     records = (await shop.job()).records
+    assert (await shop.job()).due == shop.clock.now() + MINUTE
     await shop.work(HOUR)
     assert (shop.decided, shop.begun, (await shop.job()).records) == ([], 1, records)
     assert [line.split(": ", 1)[1] for line in caplog.messages] == [

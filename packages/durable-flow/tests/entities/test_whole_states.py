@@ -9,6 +9,7 @@ from dataclasses import dataclass, field, make_dataclass
 from datetime import datetime
 from decimal import Decimal
 from functools import cached_property
+from types import SimpleNamespace
 from typing import Annotated, Any, ClassVar, Generic, NamedTuple, NewType, TypeVar
 from uuid import UUID, uuid4
 
@@ -322,6 +323,8 @@ def fee_of(cents):
 
 
 class Helper:
+    __slots__ = ("count", "id")
+
     def __init__(self):
         self.id, self.count = uuid4(), 0
 
@@ -331,6 +334,7 @@ class Tools:
     def __post_init__(self):
         self.fee = fee_of(1)
         self.helper = Helper()
+        self.notes = SimpleNamespace(id=uuid4(), count=0)
         self.dice = {"source": random.Random(), "throws": 0}
 
 
@@ -339,6 +343,7 @@ class Tools:
     [
         (lambda tools: setattr(tools, "fee", fee_of(2)), "state.fee"),
         (lambda tools: setattr(tools.helper, "count", 1), "state.helper"),
+        (lambda tools: setattr(tools.notes, "count", 1), "state.notes"),
         (lambda tools: tools.dice.update(throws=1), "state.dice"),
         (lambda tools: tools.dice.update(last=6), "state.dice"),
     ],
@@ -346,7 +351,7 @@ class Tools:
 async def test_a_change_beside_a_part_that_varies_fails_the_request(change, part):
     """RUN-ENTITY-WHOLE"""
     bench = Changes()
-    uses = [lambda tools: tools.fee(), lambda tools: tools.dice["source"].choice([1])]
+    uses = [lambda tools: tools.fee(), lambda tools: round(tools.dice["source"].gauss(1, 0))]
     assert await bench.run(Tools, *uses, change) == [1, 1]
     assert f"would lose {part}" in await bench.failure()
 

@@ -4,7 +4,9 @@
 """
 
 from collections.abc import Mapping
+from concurrent.futures import Executor
 from contextlib import suppress
+from random import Random
 from types import FunctionType, MethodType
 from typing import TypeAlias
 
@@ -56,8 +58,12 @@ def differs_only_by_chance(
 
 
 def _inside_of(value: object) -> Mapping[object, object]:
-    members = _members_of(value)
-    return getattr(value, "__dict__", {}) if members is None else members
+    """The attributes of a `Random` or an executor are its own bookkeeping."""
+    if (members := _members_of(value)) is not None:
+        return members
+    if isinstance(value, Random | Executor):
+        return {}
+    return dict[object, object](unstored_of(value).items())
 
 
 def _pairs_to_compare(one: object, other: object) -> list[tuple[object, object]] | None:

@@ -201,8 +201,8 @@ class CatchUp:
         return snooze_until(records.claim.now() + self._pause(awaited, waited))
 
     def _pause(self, awaited: Round, waited: timedelta) -> timedelta:
-        shortest = max(awaited["count"] * _PER_MESSAGE, _SHORTEST_PAUSE)
-        pause = max(min(waited / 2, _LONGEST_PAUSE), shortest)
+        for_backlog = min(awaited["count"] * _PER_MESSAGE, _LONG_WAIT)
+        pause = max(min(waited / 2, _LONGEST_PAUSE), for_backlog, _SHORTEST_PAUSE)
         if self._suspect is not None:
             pause = min(pause, max(self._suspect.left, _SHORTEST_BESIDE_STEP))
         return pause
