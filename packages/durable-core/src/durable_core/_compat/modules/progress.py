@@ -1,5 +1,0 @@
-"""`durable_core.progress` of release 0.2."""
-
-from durable_core._compat.moved import forward
-
-forward(__name__, "durable_core.run._progress")
