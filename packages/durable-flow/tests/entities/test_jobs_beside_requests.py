@@ -7,9 +7,11 @@ from contextlib import asynccontextmanager, suppress
 import pytest
 from entity_bench import HOUR, MINUTE, Mortal
 from invoice_bench import SECOND, Invoices, SlowStep
+from polling import until
 
 from durable_conformance.memory import MemoryDurable
 from durable_core import Fenced, Run
+from durable_core.client import workflows
 from durable_flow import result_of, workflow
 from durable_flow.jobs import _deadlocks
 
@@ -95,8 +97,14 @@ async def slow_request(shop, *events):
 
 
 async def work_for(shop, time):
-    """Runs the job, in steps that are short enough for the key's worker to keep its lease."""
+    """Runs the job, and waits for the heartbeats of the key's worker, which tick by real time."""
+
+    async def is_renewed():
+        running = await workflows(shop.store, state="running")
+        return all(one.held_until > shop.clock.now() + 10 * SECOND for one in running)
+
     for _ in range(time // (5 * SECOND)):
+        await until(is_renewed)
         await shop.work(5 * SECOND)
 
 
@@ -153,5 +161,6 @@ async def test_the_request_of_a_dead_worker_does_not_count_as_running(bench):
             await shop.worker(dying.store).settle(shop.functions)
         if await shop.ids("invoice/7/2", "running"):
             break
-    await work_for(shop, 30 * SECOND)
+    for _ in range(6):
+        await shop.work(5 * SECOND)
     assert (shop.begun, shop.decided) == (1, [])
