@@ -7,13 +7,13 @@ import pytest
 
 import durable_core
 from conformance.compatibility import dumps, large_records
-from conformance.compatibility.cases import case_in_turn
+from conformance.compatibility.cases import case
 from conformance.compatibility.large_records import HOUR, LARGE
 from conformance.compatibility.releases import RELEASES, ROOT
 from durable_conformance import servers
 from durable_core.errors import Fenced
 
-pytestmark = pytest.mark.parametrize("release", [case_in_turn(RELEASES["829cb439"], "redis")])
+pytestmark = pytest.mark.parametrize("release", [case(RELEASES["829cb439"], "redis")])
 
 
 async def run_module(*arguments, environment):

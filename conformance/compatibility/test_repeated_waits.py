@@ -10,14 +10,14 @@ import pytest
 
 import durable_core
 from conformance.compatibility import repeated_waits
-from conformance.compatibility.cases import case_in_turn
+from conformance.compatibility.cases import case
 from conformance.compatibility.releases import OF_CURRENT_FORMAT, ROOT
 from durable_core import Finished, Worker, result, signal, start
 
 W = "dunning/1"
 WORKFLOWS = {"dunning": repeated_waits.dunning}
 RELEASES = [one for one in OF_CURRENT_FORMAT if one.version.startswith("0.5.")]
-pytestmark = pytest.mark.parametrize("release", [case_in_turn(one, "sqlite") for one in RELEASES])
+pytestmark = pytest.mark.parametrize("release", [case(one, "sqlite") for one in RELEASES])
 
 
 @pytest.fixture

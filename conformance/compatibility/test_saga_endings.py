@@ -8,7 +8,7 @@ from subprocess import PIPE
 import pytest
 
 from conformance.compatibility import dumps, saga_endings
-from conformance.compatibility.cases import case_in_turn
+from conformance.compatibility.cases import case
 from conformance.compatibility.layouts import LAYOUTS
 from conformance.compatibility.releases import OF_CURRENT_FORMAT, ROOT
 from conformance.compatibility.saga_endings import ONCE, Shop
@@ -18,7 +18,7 @@ from durable_flow._history.sagas import left_out_in, open_undos
 
 PATIENCE = timedelta(minutes=2)
 CASES = [
-    case_in_turn(release, store, store)
+    case(release, store, store)
     for release in OF_CURRENT_FORMAT
     if release.version.startswith("0.9.")
     for store in ("sqlite", "postgres", "redis")

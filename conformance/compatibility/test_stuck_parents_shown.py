@@ -8,14 +8,14 @@ from click.testing import CliRunner
 
 import durable_core
 from conformance.compatibility import dumps
-from conformance.compatibility.cases import case_in_turn
+from conformance.compatibility.cases import case
 from conformance.compatibility.late_ends import FUNCTIONS, STUCK
 from conformance.compatibility.releases import RELEASES, ROOT
 from durable_console._cli import main
 from durable_core import Worker
 
 CASES = [
-    case_in_turn(RELEASES["2129ce7d"], f"stuck-parents-{store}", store)
+    case(RELEASES["2129ce7d"], f"stuck-parents-{store}", store)
     for store in ("sqlite", "postgres", "redis")
 ]
 
