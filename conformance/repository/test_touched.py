@@ -35,7 +35,7 @@ def test_an_integration_selects_its_folder_and_not_the_whole_package():
             ["conformance/test_redis.py", "packages/durable-redis/tests"],
         ),
         (
-            "packages/durable-split/src/durable_split/durable.py",
+            "packages/durable-split/src/durable_split/_durable.py",
             ["conformance/test_memory.py", "packages/durable-split/tests"],
         ),
         ("conformance/faults/worker.py", ["conformance/faults"]),

@@ -21,7 +21,8 @@ from psycopg_pool import AsyncConnectionPool
 from durable_conformance import servers
 from durable_conformance.proxy import Proxy
 from durable_core.errors import Misconfigured, SchemaMismatch
-from durable_postgres import PostgresDurable, _catalog, _connection, _schema, _writer, checkpointer
+from durable_postgres import PostgresDurable, _catalog, _connection, _schema, _writer
+from durable_postgres import _checkpointer as checkpointer
 
 Pool = AsyncConnectionPool[AsyncConnection[TupleRow]]
 MakePool = Callable[..., AbstractAsyncContextManager[Pool]]

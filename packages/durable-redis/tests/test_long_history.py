@@ -9,7 +9,7 @@ pytestmark = pytest.mark.slow
 
 
 async def test_the_parts_of_a_history_keep_their_order(monkeypatch):
-    monkeypatch.setattr("durable_redis.checkpointer._DECODED_AT_ONCE", 2)
+    monkeypatch.setattr("durable_redis._checkpointer._DECODED_AT_ONCE", 2)
     records = [(f"step {number}", number) for number in range(5)]
     with servers.redis() as server:
         async with durable_core.open(server.url) as store:

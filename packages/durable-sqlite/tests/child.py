@@ -11,7 +11,7 @@ from datetime import timedelta
 from durable_core.contract import Pass
 from durable_core.errors import Fenced
 from durable_sqlite import SqliteDurable
-from durable_sqlite.effect import EffectCursor
+from durable_sqlite._effect import EffectCursor
 
 MINUTE = timedelta(minutes=1)
 

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from durable_core.contract import Start
 from durable_sqlite import _sql
-from durable_sqlite.effect import Guard
+from durable_sqlite._effect import Guard
 
 NOW, HOUR = timedelta(0), timedelta(hours=1)
 

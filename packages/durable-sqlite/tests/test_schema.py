@@ -14,7 +14,7 @@ import pytest
 from durable_core.errors import SchemaMismatch
 from durable_core.keys import inbox_key
 from durable_sqlite import SqliteDurable, _schema, open
-from durable_sqlite.effect import Guard
+from durable_sqlite._effect import Guard
 
 NOW = timedelta(0)
 

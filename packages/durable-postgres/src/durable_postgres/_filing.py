@@ -13,10 +13,10 @@ from durable_core.backend.footing import Footing
 from durable_core.contract import Pass, Wait
 from durable_core.keys import INPUT, LIFE, check_after, check_moment
 from durable_postgres import _sql
+from durable_postgres._checkpointer import PostgresCheckpointer
 from durable_postgres._marks import marks_as_json, raise_if_fenced
 from durable_postgres._statements import Call
 from durable_postgres._wakeups import waits_as_json
-from durable_postgres.checkpointer import PostgresCheckpointer
 
 _MOST = 120_000_000  # characters of JSON in one call: a jsonb holds 256 MB
 

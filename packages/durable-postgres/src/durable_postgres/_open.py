@@ -14,12 +14,12 @@ from durable_core.backend.urls import StoreUrl
 from durable_core.contract import CheckpointCodec
 from durable_core.errors import Misconfigured
 from durable_postgres._addresses import StoreConnection
+from durable_postgres._durable import PostgresDurable
 from durable_postgres._layout import LayoutName
 from durable_postgres._pool import WarmPool
+from durable_postgres._scheduler import LEASE
 from durable_postgres._url_checks import ENCODE, Parts, check_is_readable
 from durable_postgres._urls import for_libpq, take_parameter
-from durable_postgres.durable import PostgresDurable
-from durable_postgres.scheduler import LEASE
 
 log = logging.getLogger("durable_postgres")
 

@@ -2,6 +2,6 @@
 
 from __future__ import annotations
 
-from durable_split.durable import SplitDurable
+from durable_split._durable import SplitDurable
 
 __all__ = ["SplitDurable"]

@@ -21,9 +21,9 @@ from typing import TypeAlias, cast
 
 from durable_core.errors import SchemaMismatch
 from durable_sqlite import _access, _open, _sql
+from durable_sqlite._durable import SqliteDurable
 from durable_sqlite._schema import VERSION, VIEWS_ADDED_IN
 from durable_sqlite._transaction import micros_at
-from durable_sqlite.durable import SqliteDurable
 
 ROWS_VERSION = 1
 

@@ -15,13 +15,13 @@ from typing import TypeVar, TypeVarTuple
 
 from durable_core.errors import DurableError
 from durable_sqlite import _access, _lost_log, _schema, _sql
+from durable_sqlite._effect import GuardedConnection, codes
 from durable_sqlite._file import Options, is_busy, open_file, unless_busy
 from durable_sqlite._forks import Gate
 from durable_sqlite._log_hold import LogHolds, may_still_be_held
 from durable_sqlite._open_files import FileLost, OpenFiles, StoreFile
 from durable_sqlite._process_lock import Alive
 from durable_sqlite._transaction import Changes, Clock, Tx
-from durable_sqlite.effect import GuardedConnection, codes
 
 T = TypeVar("T")
 Ts = TypeVarTuple("Ts")

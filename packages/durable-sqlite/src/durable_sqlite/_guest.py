@@ -21,9 +21,9 @@ from durable_sqlite._borrowed import Borrowed
 from durable_sqlite._client import ClientHalf
 from durable_sqlite._coding import SqliteCoding, Stored
 from durable_sqlite._connection import SqliteConnection
+from durable_sqlite._effect import codes
 from durable_sqlite._process_lock import Alive
 from durable_sqlite._transaction import Tx
-from durable_sqlite.effect import codes
 
 T = TypeVar("T")
 Ts = TypeVarTuple("Ts")

@@ -10,8 +10,8 @@ from durable_core.backend.urls import StoreUrl, normalize
 from durable_core.errors import Misconfigured
 from durable_sqlite._coding import SqliteCodec
 from durable_sqlite._connection import BUSY_TIMEOUT, Synchronous
-from durable_sqlite.durable import SqliteDurable
-from durable_sqlite.scheduler import LEASE
+from durable_sqlite._durable import SqliteDurable
+from durable_sqlite._scheduler import LEASE
 
 log = logging.getLogger("durable_sqlite")
 

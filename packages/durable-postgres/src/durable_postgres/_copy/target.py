@@ -15,9 +15,9 @@ from durable_postgres._coding import number, text
 from durable_postgres._connection import READING, Connections
 from durable_postgres._copy.tables import TABLES, Batch
 from durable_postgres._copy.transaction import Transaction, begin
+from durable_postgres._durable import PostgresDurable
 from durable_postgres._layout import check_layout
 from durable_postgres._urls import for_libpq, take_parameter
-from durable_postgres.durable import PostgresDurable
 
 _WRITTEN = [*(table.name for table in TABLES.values()), "workflow_waiting", "workflow_place_count"]
 # An empty store may have rows here: the tokens of deleted workflows, and the note of a codec.

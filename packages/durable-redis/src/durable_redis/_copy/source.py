@@ -16,11 +16,11 @@ from durable_redis._coding import number, parts, text
 from durable_redis._connection import Reply
 from durable_redis._copy import keys
 from durable_redis._copy.workflows import AHEAD, Row, Rows, StoredWorkflow, optional_number, score
+from durable_redis._durable import RedisDurable
 from durable_redis._format import FormatProbe
 from durable_redis._open import client_of
 from durable_redis._schema import Layout
 from durable_redis._server import Server, together
-from durable_redis.durable import RedisDurable
 
 Batch: TypeAlias = tuple[str, list[Row], bool]
 _Page: TypeAlias = dict[str, int]  # members of a sorted set, with their scores

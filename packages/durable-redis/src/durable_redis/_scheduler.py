@@ -40,7 +40,7 @@ class RedisScheduler:
     retried for ten seconds, and returns the same result. [ANY-REPEAT]
     """
 
-    has_stream: ClassVar[bool] = False
+    _has_stream: ClassVar[bool] = False
 
     def __init__(
         self,
@@ -56,7 +56,7 @@ class RedisScheduler:
             namespace,
             partitions,
             queue,
-            stream=self.has_stream,
+            stream=self._has_stream,
         )
         server = Server(client)
         server.check_first(FormatCheck(server, layout, RedisCoding(None)).run)
@@ -200,7 +200,7 @@ class RedisStreamScheduler(RedisScheduler):
     `durable`. The stream is only a mirror: trimming it loses no workflow.
     """
 
-    has_stream = True
+    _has_stream = True
 
 
 def receipt_of(delivery: Delivery) -> str:

@@ -54,6 +54,7 @@ from durable_core.keys import (
 from durable_redis import _crossings, _filing, _footing
 from durable_redis._capacity import LargeValue
 from durable_redis._catalog import RedisCatalog
+from durable_redis._checkpointer import RedisCheckpointer, entry, message_id
 from durable_redis._coding import (
     RedisCodec,
     RedisCoding,
@@ -68,21 +69,20 @@ from durable_redis._coding import (
 from durable_redis._connection import Argument, Reply
 from durable_redis._describe import check_layout, describe, prepare
 from durable_redis._diagnosis import Finding, diagnose
+from durable_redis._effect import LuaEffect
 from durable_redis._footing import FENCED, LOST
 from durable_redis._keeper import Keeper
 from durable_redis._limit_cleaner import LimitCleaner
 from durable_redis._listed import check_asked, encode_report, listed
 from durable_redis._queues import RedisQueues
 from durable_redis._roster import RedisRoster
+from durable_redis._scheduler import LEASE, RedisScheduler, receipt_of, seconds_of
 from durable_redis._schema import Layout
 from durable_redis._server import Client, Server, nonce, together
 from durable_redis._starts import EncodedStart, batches, encoded_start
 from durable_redis._tasks import close_all
 from durable_redis._wait_lists import RedisWaitLists
 from durable_redis._watchers import Watchers
-from durable_redis.checkpointer import RedisCheckpointer, entry, message_id
-from durable_redis.effect import LuaEffect
-from durable_redis.scheduler import LEASE, RedisScheduler, receipt_of, seconds_of
 
 _MOST_ROOM = 1_000_000  # that a keeper reports: a script counts with floats
 _UNREAD = -2  # a refusal of `finish.lua`
@@ -160,7 +160,8 @@ class RedisDurable(Opened, RedisCatalog, RedisQueues, RedisRoster, RedisWaitList
         self._server = Server(
             client, replicas, flushed=flushed, longest_wait=min(1.0, lease.total_seconds() / 4)
         )
-        self._layout = Layout(client, namespace, partitions, queue, stream=scheduler.has_stream)
+        has_stream = scheduler._has_stream  # pyright: ignore[reportPrivateUsage]
+        self._layout = Layout(client, namespace, partitions, queue, stream=has_stream)
         super().__init__(self._server, self._layout, retention)
         self._coding, self._evictions = RedisCoding(codec), evictions
         self._checkpointer = RedisCheckpointer.within(self._server, self._layout, self._coding)

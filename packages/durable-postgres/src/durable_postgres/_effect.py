@@ -51,6 +51,8 @@ _COMMIT = 30.0
 class _Ended(psycopg.ProgrammingError):
     """The step function used its connection after it had ended the transaction."""
 
+    __module__ = "durable_postgres.effect"  # the name under which records have it
+
 
 class _StepConnection(AsyncConnection[TupleRow]):
     """A connection as a step function sees it.

@@ -36,6 +36,10 @@ class PostgresScheduler:
     A wakeup made in this process is seen immediately. One made elsewhere is seen when its NOTIFY
     arrives, or else at the next poll; `describe()` states the interval. For `configure` see
     `PostgresCheckpointer`. Every method may raise `psycopg.Error`.
+
+    Attributes:
+        pool: The pool that it was given.
+        schema: The schema that it was given.
     """
 
     def __init__(

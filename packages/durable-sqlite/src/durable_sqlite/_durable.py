@@ -86,17 +86,17 @@ from durable_sqlite import (
     _wakeups,
     _write_lock,
 )
+from durable_sqlite._checkpointer import SqliteCheckpointer
 from durable_sqlite._claims import PassReport
 from durable_sqlite._client import ClientHalf
 from durable_sqlite._coding import SqliteCodec, Stored
 from durable_sqlite._connection import BUSY_TIMEOUT, SqliteConnection, Synchronous
+from durable_sqlite._effect import SqliteEffect
 from durable_sqlite._guest import SqliteGuest
 from durable_sqlite._queue_name import checked_queue
 from durable_sqlite._retention import Retention
+from durable_sqlite._scheduler import LEASE, SqliteScheduler
 from durable_sqlite._transaction import Tx, micros, micros_at
-from durable_sqlite.checkpointer import SqliteCheckpointer
-from durable_sqlite.effect import SqliteEffect
-from durable_sqlite.scheduler import LEASE, SqliteScheduler
 
 T = TypeVar("T")
 Ts = TypeVarTuple("Ts")

@@ -31,6 +31,9 @@ class SqliteScheduler:
     A wakeup made in this process is seen immediately, one made in another process after some tens
     of milliseconds. `queue` divides wakeups only. Every method may raise `sqlite3.Error` for a
     problem with the file, and `Misconfigured` once the store is closed.
+
+    Attributes:
+        connection: The connection that it was given.
     """
 
     def __init__(

@@ -41,19 +41,12 @@ from durable_core.keys import (
     check_workflow,
     storable,
 )
-from durable_sqlite import (
-    _catalog,
-    _claims,
-    _records,
-    _search,
-    _slots,
-    _streams,
-    effect,
-)
+from durable_sqlite import _catalog, _claims, _records, _search, _slots, _streams
+from durable_sqlite import _effect as effect
 from durable_sqlite._coding import SqliteCodec, SqliteCoding, Stored
 from durable_sqlite._connection import SqliteConnection
+from durable_sqlite._effect import SqliteEffect
 from durable_sqlite._transaction import Tx, duration, micros, micros_at, moment
-from durable_sqlite.effect import SqliteEffect
 
 
 class SqliteCheckpointer:
@@ -68,6 +61,7 @@ class SqliteCheckpointer:
     and `Misconfigured` once the store is closed.
 
     Attributes:
+        connection: The connection that it was given.
         senders: Implements `Guarded.senders`. [RUN-CROSSING]
     """
 

@@ -47,18 +47,19 @@ from durable_core.keys import (
     check_workflow,
     storable,
 )
-from durable_postgres import _sql, effect
+from durable_postgres import _effect as effect
+from durable_postgres import _sql
 from durable_postgres._catalog import find_newest
 from durable_postgres._coding import by_key, instant, number, span, text
 from durable_postgres._connection import READING, Connections
 from durable_postgres._describe import describe
 from durable_postgres._driver import Configure, Pool, Rows
+from durable_postgres._effect import SqlEffect
 from durable_postgres._marks import note_found, raise_if_fenced
 from durable_postgres._notifications import Notifier, Probe, stream_of
 from durable_postgres._tasks import close_all
 from durable_postgres._wakeups import Wakeups
 from durable_postgres._writer import Writer
-from durable_postgres.effect import SqlEffect
 
 _CAPACITY = 1_000_000_000  # bytes of a value: a field and a message hold just under 1 GiB
 _PART = 2_000  # records that are read in one statement
@@ -75,6 +76,12 @@ class PostgresCheckpointer:
     default where the search path finds them first. `configure` is the function of that name that
     the pool has, if any: the store calls it for the connection that it opens for itself. Every
     method may raise `psycopg.Error`.
+
+    Members that the reference does not show are private.
+
+    Attributes:
+        pool: The pool that it was given.
+        schema: The schema that it was given.
     """
 
     def __init__(

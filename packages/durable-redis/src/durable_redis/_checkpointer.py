@@ -50,7 +50,8 @@ from durable_core.keys import (
     inbox_number,
     storable,
 )
-from durable_redis import _footing, _slots, effect
+from durable_redis import _effect as effect
+from durable_redis import _footing, _slots
 from durable_redis._capacity import named
 from durable_redis._coding import (
     RedisCodec,
@@ -63,6 +64,7 @@ from durable_redis._coding import (
 )
 from durable_redis._connection import Argument, Reply, as_bytes
 from durable_redis._describe import describe, prepare
+from durable_redis._effect import LuaEffect
 from durable_redis._footing import FENCED, LOST
 from durable_redis._format import with_readable_format
 from durable_redis._newest import find_newest
@@ -70,7 +72,6 @@ from durable_redis._readers import Readers
 from durable_redis._schema import OF_WORKFLOW, Layout
 from durable_redis._server import LISTENING, Client, Server, nonce
 from durable_redis._upgrade import FormatCheck
-from durable_redis.effect import LuaEffect
 
 _SEARCHED_AT_ONCE = 50  # records in one script; each may be large
 _DECODED_AT_ONCE = 10_000  # records; other tasks run in between

@@ -51,12 +51,14 @@ from durable_core.keys import (
 from durable_core.keys import check_queue as check_queue  # a release had it here
 from durable_postgres import _crossings, _marks, _schema, _sql
 from durable_postgres._catalog import PostgresCatalog
+from durable_postgres._checkpointer import PostgresCheckpointer
 from durable_postgres._citus_diagnosis import Finding
 from durable_postgres._client import PostgresClient
 from durable_postgres._codec_note import CodecNote
 from durable_postgres._coding import by_key, instant, number, span, tags_as_json, text
 from durable_postgres._consumers import PollResult, seconds_until
 from durable_postgres._driver import Configure, Pool, Rows
+from durable_postgres._effect import SqlEffect
 from durable_postgres._filing import Filing
 from durable_postgres._guest import JoinedClient, PostgresGuest, PostgresHost
 from durable_postgres._keeper import Keeper
@@ -65,14 +67,12 @@ from durable_postgres._queue_name import checked_queue
 from durable_postgres._ranks import Ranks
 from durable_postgres._results import Results, Watcher
 from durable_postgres._retention import Retention
+from durable_postgres._scheduler import LEASE, PostgresScheduler
 from durable_postgres._search_start import SearchStart
 from durable_postgres._searches import MOST_TAKEN, Search, Searches
 from durable_postgres._tasks import close_all
 from durable_postgres._wait_lists import PostgresWaitLists
 from durable_postgres._wakeups import waits_as_json
-from durable_postgres.checkpointer import PostgresCheckpointer
-from durable_postgres.effect import SqlEffect
-from durable_postgres.scheduler import LEASE, PostgresScheduler
 
 _UNREAD = "DU006"
 _SAID = 50.0  # seconds between two heartbeats of a polling worker [CAT-WORKERS]

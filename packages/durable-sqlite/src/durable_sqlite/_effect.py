@@ -56,6 +56,9 @@ class EffectCursor(sqlite3.Cursor):
     back, savepoint, attach or detach, a PRAGMA, and writes to the store's own tables raise
     `sqlite3.DatabaseError`; `connection` and `executescript` are refused. Once a statement has
     raised, the step fails with that error (`failed`) even if it catches it. [CKP-TRANSACT-OWN]
+
+    Attributes:
+        failed: The error that the step will fail with, or `None`.
     """
 
     def __init__(self, connection: sqlite3.Connection) -> None:
