@@ -3,8 +3,8 @@
 from collections.abc import Callable, Generator
 from contextlib import AbstractContextManager, suppress
 
-from durable_core._flow import contextmanager
 from durable_core._flow.engine import step_factories
+from durable_core.frozen import contextmanager
 
 
 def add_step_context(factory: Callable[[], AbstractContextManager[object]]) -> None:

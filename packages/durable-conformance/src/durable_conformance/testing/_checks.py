@@ -7,7 +7,6 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Generic, TypeVar, cast
 
-from durable_conformance._frozen import add_note
 from durable_conformance.passes import Completed
 from durable_conformance.testing._driver import Ending, Stuck
 from durable_conformance.testing._entities import replies_in
@@ -15,6 +14,7 @@ from durable_conformance.testing._history import finished_children
 from durable_core import keys
 from durable_core.contract import Failed, Finished, HasDetails
 from durable_core.errors import Cancelled, with_details
+from durable_core.frozen import add_note
 
 T = TypeVar("T")
 T_co = TypeVar("T_co", covariant=True)

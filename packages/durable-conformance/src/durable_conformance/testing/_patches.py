@@ -8,7 +8,7 @@ from collections import Counter
 from collections.abc import Generator, Hashable
 from contextlib import AbstractContextManager, ExitStack
 
-from durable_conformance._frozen import contextmanager
+from durable_core.frozen import contextmanager
 
 _lock = threading.RLock()  # the garbage collector may close an abandoned test at any point
 _users: Counter[Hashable] = Counter()

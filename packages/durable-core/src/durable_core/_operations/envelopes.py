@@ -2,9 +2,9 @@
 
 from collections.abc import Generator, Mapping
 
-from durable_core._introspection.frozen import contextmanager
 from durable_core.codec import coding_of
 from durable_core.errors import NotEncodable, TooLarge
+from durable_core.frozen import contextmanager
 
 
 @contextmanager

@@ -16,7 +16,7 @@ from importlib import import_module
 from typing import Generic, Protocol, TypeVar, cast
 from weakref import ref
 
-from durable_core._introspection.frozen import contextmanager
+from durable_core.frozen import contextmanager
 
 T = TypeVar("T")
 

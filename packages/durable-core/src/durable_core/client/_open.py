@@ -4,7 +4,6 @@ from collections.abc import AsyncGenerator, Callable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext
 from typing import Protocol, cast
 
-from durable_core._introspection.frozen import AsyncTransparent
 from durable_core._operations.simulated import refuse_real_store
 from durable_core._operations.size_limits import set_limits
 from durable_core._values.subclasses import as_queue
@@ -12,6 +11,7 @@ from durable_core.backend import urls
 from durable_core.backend.sizes import SizeLimits
 from durable_core.contract import Catalog, Client, Durable, E, Joiner, offers
 from durable_core.errors import Misconfigured
+from durable_core.frozen import AsyncTransparent
 from durable_core.parsing import signature_of
 from durable_core.simulation import Simulator
 

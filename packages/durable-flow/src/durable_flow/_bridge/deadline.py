@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from datetime import timedelta
 from typing import TypeVar
 
-from durable_core._flow import contextmanager
+from durable_core.frozen import contextmanager
 from durable_flow._bridge.os_threads import Outcome
 
 T = TypeVar("T")

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Never
 
 from django.db import transaction
 
-from durable_core._flow import contextmanager
+from durable_core.frozen import contextmanager
 
 if TYPE_CHECKING:
     from django.db.backends.base.base import BaseDatabaseWrapper

@@ -8,10 +8,10 @@ from datetime import timedelta
 from typing import Generic, ParamSpec, TypeAlias, TypeGuard, TypeVar, cast, overload
 
 from durable_core import Run, keys
-from durable_core._flow import add_note
 from durable_core.contract import Checkpointer, Pass
 from durable_core.errors import Contended, DurableError, shortened
 from durable_core.execution import ALIVE, BUDGET, resume
+from durable_core.frozen import add_note
 from durable_flow.graph._verifying import VerifyingCheckpointer
 
 E = TypeVar("E")

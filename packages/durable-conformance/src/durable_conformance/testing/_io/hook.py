@@ -15,10 +15,10 @@ from types import BuiltinFunctionType, FrameType
 from typing import TypeAlias, cast
 from weakref import WeakKeyDictionary
 
-from durable_conformance._frozen import contextmanager
 from durable_conformance.testing._io import kinds
 from durable_conformance.testing._io.origins import Found, Origin, Watch, module_of
 from durable_conformance.testing._patches import shared
+from durable_core.frozen import contextmanager
 
 Function: TypeAlias = Callable[..., object]
 

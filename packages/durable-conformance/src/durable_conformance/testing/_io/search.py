@@ -3,13 +3,13 @@
 import inspect
 from collections.abc import Callable, Generator, Hashable, Sequence
 
-from durable_conformance._frozen import contextmanager
 from durable_conformance.testing._fake_clock import globals_of
 from durable_conformance.testing._io import hook
 from durable_conformance.testing._io.excuses import is_excused
 from durable_conformance.testing._io.kinds import Kind
 from durable_conformance.testing._io.origins import Lines, Watch
 from durable_core.errors import Misconfigured
+from durable_core.frozen import contextmanager
 
 
 class IoSearch:

@@ -17,7 +17,7 @@ from contextlib import (
 )
 from typing import Never, TypeAlias, cast
 
-from durable_conformance._frozen import AsyncTransparent, Transparent
+from durable_core.frozen import AsyncTransparent, Transparent
 
 _Failing: TypeAlias = Callable[[], AbstractContextManager[None]]
 

@@ -11,7 +11,7 @@ from contextlib import suppress
 from functools import partial
 from pathlib import Path
 
-from durable_conformance._frozen import contextmanager
+from durable_core.frozen import contextmanager
 
 _PROGRESS_EVERY = 10.0  # seconds
 _TERMINAL = Path("CON" if sys.platform == "win32" else "/dev/tty")

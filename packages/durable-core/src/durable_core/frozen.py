@@ -3,8 +3,6 @@
 `contextlib` assigns to the exceptions that pass through its generators and exit stacks, and so
 replaces a frozen one with a `FrozenInstanceError`. Around an application's code, use this module's
 `contextmanager`, and put `Transparent` around a manager that may be built on `contextlib`.
-
-durable-core and durable-conformance each have this file, because the kit also runs on older cores.
 """
 
 import contextlib
@@ -21,7 +19,7 @@ R = TypeVar("R")
 
 
 def add_note(error: BaseException, note: str) -> None:
-    """Is `error.add_note`, which would assign the list of notes."""
+    """Works like `error.add_note`, which would fail to assign the list of notes."""
     if not hasattr(error, "__notes__"):
         vars(error)["__notes__"] = []
     error.add_note(note)
@@ -73,7 +71,7 @@ class Transparent(Generic[T]):
 
 
 class AsyncTransparent(Generic[T]):
-    """Is `Transparent` for `async with`."""
+    """Works like `Transparent`, for `async with`."""
 
     def __init__(self, manager: contextlib.AbstractAsyncContextManager[T]) -> None:
         self._manager = manager
@@ -104,6 +102,8 @@ class Decorating(Transparent[T]):
         self._make = make
 
     def __call__(self, function: Callable[P, R]) -> Callable[P, R]:
+        """Returns the function, with a manager around each call."""
+
         @wraps(function)
         def surrounded(*args: P.args, **kwargs: P.kwargs) -> R:
             with Transparent(self._make()):
@@ -113,7 +113,7 @@ class Decorating(Transparent[T]):
 
 
 def contextmanager(function: Callable[P, Generator[T]]) -> Callable[P, Decorating[T]]:
-    """Is `contextlib.contextmanager`, with `Transparent` around each manager."""
+    """Works like `contextlib.contextmanager`, with `Transparent` around each manager."""
     make = contextlib.contextmanager(function)
 
     @wraps(function)
