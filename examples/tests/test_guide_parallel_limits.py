@@ -30,7 +30,7 @@ class Agency:
 
     def __init__(self, store, clock):
         self.store, self.clock = store, clock
-        self.page = Page("parallel", "../reference/upgrading-older")
+        self.page = Page("parallel", "../reference/upgrading")
         self.reservation = held_room
         self.down = {"flight"}
         self.done = []
@@ -142,7 +142,7 @@ async def test_the_saga_takes_such_a_branch(agency, branch, capsys):
 @pytest.mark.parametrize("form", ["package", "large_package"])
 async def test_no_retry_confirms_an_item_while_the_saga_cannot_release(durable, clock, form, error):
     page, done, down = (
-        Page("parallel", "../reference/upgrading-older"),
+        Page("parallel", "../reference/upgrading"),
         [],
         {"confirm car", "release boat"},
     )

@@ -11,7 +11,7 @@ from examples.tests.pages import Page, settled
 class Shop:
     def __init__(self, store, clock):
         self.store, self.clock = store, clock
-        self.page = Page("parallel", "../reference/upgrading-older")
+        self.page = Page("parallel", "../reference/upgrading")
         self.page.update(arrange=self.arrange, release=self.release)
         self.package = self.page["large_package"]
         self.released = []
@@ -99,7 +99,7 @@ async def test_a_tour_is_undone_once_however_it_ends(durable, clock, end):
 
 
 async def test_runs_in_flight_keep_their_own_refund(durable, clock):
-    page = Page("sagas", "../reference/upgrading-older")
+    page = Page("sagas", "../reference/upgrading")
     purchase, refund = page["purchase"], page["refund"]
 
     async def hang_up(key: str) -> None:
