@@ -1,4 +1,4 @@
-"""Children with a deadline and tags. `conformance/compatibility` has the older workers."""
+"""Children with a deadline and tags."""
 
 import asyncio
 from datetime import datetime, timedelta
@@ -88,10 +88,9 @@ async def test_twin_a_group_without_options_is_stored_as_before():
     assert set(await depot.head_of_a_group()) == {"key", "prefix", "queue", "return_failures"}
 
 
-async def test_an_older_worker_finds_no_settings_in_a_group_with_options():
-    """RUN-CHILDREN-OPTIONS-KEPT"""
+async def test_a_group_with_options_has_them_under_the_stored_key():
     await (depot := Depot()).begin(ship_all([1] * GROUPED, at_once=1, **OPTIONS))
-    assert "key" not in await depot.head_of_a_group()
+    assert set(await depot.head_of_a_group()) == {"needs a worker of 0.8 or later"}
 
 
 async def test_the_parent_goes_on_after_the_cleanup_of_a_late_child():

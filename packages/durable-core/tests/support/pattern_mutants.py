@@ -121,12 +121,6 @@ def _(real, batch):
     return real(replace(batch, options=None))
 
 
-@breaks("RUN-CHILDREN-OPTIONS-KEPT", AS_INPUT, "any worker reads the settings")
-def _(real, batch):
-    head, *others = real(batch)
-    return [head | batch.settings, *others]
-
-
 @breaks("RUN-ASK", "durable_core.client._message:_recorded_reply", "retention loses a reply")
 async def _(*_):
     return None

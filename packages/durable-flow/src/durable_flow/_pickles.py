@@ -1,4 +1,4 @@
-"""Reads the pickles of earlier releases."""
+"""Reads stored pickles that have fewer fields than their class has now."""
 
 from dataclasses import fields, is_dataclass
 from typing import TypeVar

@@ -9,13 +9,10 @@ import pytest
 from shop import HOUR, Shop
 
 from durable_core import Run, workflows
-from durable_core.errors import Misconfigured, NotEncodable, NotParsed
-from durable_core.keys import INBOX, INPUT
-from durable_core.parsing import parsed
+from durable_core.errors import Misconfigured, NotEncodable
 from durable_flow import workflow
 from durable_flow.schedule import backfill, pause, schedule, schedules, trigger
 from durable_flow.schedule._plan import Plan, times
-from durable_flow.schedule._round import Change
 
 SECOND = timedelta(seconds=1)
 BERLIN = ZoneInfo("Europe/Berlin")
@@ -148,27 +145,3 @@ async def test_a_mistake_is_refused_before_anything_is_written(cron, options, er
     with pytest.raises(error, match=message):
         await schedule(office.store, office.report, cron, **options)
     assert not await workflows(office.store)
-
-
-@pytest.mark.parametrize("options", [{"every": HOUR}, {"input": 1}])
-async def test_the_reads_of_an_older_worker_raise(options):
-    """RUN-SCHEDULE-OLDER: `conformance/compatibility` runs the real one."""
-    office = Office()
-    await schedule(office.store, "poll", None if "every" in options else "@daily", **options)
-    records = await office.store.checkpointer.load("schedule:poll")
-    with pytest.raises(NotParsed, match=r"needs a worker of 0\.5"):
-        parsed("schedule:poll", INPUT, object, records[INPUT])
-    (key,) = (key for key in records if key.startswith(INBOX))
-    change = parsed("schedule:poll", key, Change, records[key])
-    assert change.plan is None
-    with pytest.raises(OverflowError):
-        _ = change.backfill[0] - timedelta.resolution
-
-
-async def test_a_schedule_without_either_stays_readable_for_an_older_worker():
-    office = Office()
-    await schedule(office.store, "poll", every=HOUR)
-    await schedule(office.store, "poll", "@daily")
-    await office.pass_by(SECOND)
-    records = await office.store.checkpointer.load("schedule:poll")
-    assert parsed("schedule:poll", INPUT, object, records[INPUT])["plan"]["cron"] == "0 0 * * *"

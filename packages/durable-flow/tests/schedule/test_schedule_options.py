@@ -1,4 +1,4 @@
-"""Schedules with a queue, tags or a deadline. `conformance/compatibility` has the older workers."""
+"""Schedules with a queue, tags or a deadline."""
 
 import asyncio
 from datetime import UTC, datetime, timedelta
@@ -6,7 +6,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 from shop import HOUR, Without
 
-from durable_core import Failed, Finished, JsonCodec, Run, keys
+from durable_core import Failed, Finished, Run, keys
 from durable_core.errors import Misconfigured
 from durable_flow import workflow
 from durable_flow.schedule import schedule
@@ -29,8 +29,7 @@ def stored_input(bench):
     return bench.call(lambda store: store.checkpointer.load("schedule:health"))[keys.INPUT]
 
 
-def test_twin_a_schedule_without_options_is_stored_as_before(bench, caplog):
-    """RUN-SCHEDULE-OPTIONS-KEPT"""
+def test_only_options_are_packed_into_the_input_of_a_plan(bench, caplog):
     bench.schedule(health, "@hourly")
     assert stored_input(bench)["plan"] == {
         "cron": "0 * * * *",
@@ -57,13 +56,6 @@ def test_twin_a_schedule_from_the_store_of_another_queue_stays_there(bench, capl
     bench.settle(health, queue="checks")
     assert bench.status(run).other_queue == "checks"
     assert not caplog.messages
-
-
-def test_an_older_worker_cannot_decode_the_input_of_a_run(bench):
-    """RUN-SCHEDULE-OPTIONS-KEPT"""
-    bench.schedule(health, "@hourly", **OPTIONS)
-    with pytest.raises(ValueError, match="Expecting value"):
-        JsonCodec().decode(stored_input(bench)["state"]["plan"]["input"])
 
 
 def test_every_run_gets_the_options_from_the_workers_of_that_queue_alone(bench, caplog):

@@ -95,11 +95,6 @@ def _(_real: object, _plan: object, default: object) -> object:
     return default
 
 
-@breaks("RUN-SCHEDULE-OLDER", "durable_flow.schedule._round:sealed", "any worker reads the plan")
-def _(_real: object, state: object, _due: datetime, **_options: object) -> object:
-    return state
-
-
 @breaks(
     "RUN-SCHEDULE-MISSED",
     "durable_flow.schedule._round:runs_to_start",
@@ -136,7 +131,9 @@ def _(real: Callable[..., object], claim, checkpointer: object) -> object:
     return real(claim, checkpointer)
 
 
-@breaks("RUN-FORK", "durable_flow.fork:_is_copied", "everything is copied, the outcome as well")
+@breaks(
+    "RUN-FORK", "durable_flow.fork._fork:_is_copied", "everything is copied, the outcome as well"
+)
 def _(_real: object, *_arguments: object) -> bool:
     return True
 
@@ -152,7 +149,7 @@ def _(_real: object, *_arguments: object) -> list[str]:
 
 @breaks(
     "RUN-FORK-ORDER",
-    "durable_flow.fork:_end_of_order",
+    "durable_flow.fork._fork:_end_of_order",
     "the copied order reaches beyond the fork point",
 )
 def _(_real: object, *_arguments: object) -> dict[str, object]:
@@ -180,7 +177,7 @@ def _(real, run, key, returns, *, timeout=None, **options):
     return real(run, key, returns, timeout=timeout and timeout / 10, **options)
 
 
-@breaks("RUN-FORK-OPTIONS", "durable_flow.fork:_copy_tags", "a fork has no tags")
+@breaks("RUN-FORK-OPTIONS", "durable_flow.fork._fork:_copy_tags", "a fork has no tags")
 async def _(real, durable, new, tags) -> None:
     return None
 

@@ -31,11 +31,6 @@ def _(_real, _plan):
     return None
 
 
-@breaks("RUN-SCHEDULE-OPTIONS-KEPT", f"{DECLARING}:pack_input", "every plan needs a new worker")
-def _(real, text, options):
-    return real(text, replace(options, tags=options.tags or {}))
-
-
 @breaks("RUN-TYPED-KEY", "durable_flow.blocking:id_from", "a key after an id is ignored")
 def _(real, call, workflow, key):
     return workflow if isinstance(workflow, str) else real(call, workflow, key)
