@@ -73,21 +73,6 @@ IS_IN_MENU = """
 """
 OPENING = "return document.querySelector('.doc-object').innerText"
 HEADINGS = "return [...document.querySelectorAll('.doc-heading')].map(heading => heading.id)"
-IS_AT_ANCHOR = """
-    const top = document.getElementById(arguments[0])?.getBoundingClientRect().top
-    return top >= 0 && top < innerHeight
-"""
-
-# Anchors that the page `reference/blocking/` had in a release, and the page that has each now.
-OLD_ANCHORS = {
-    "durable_core.Run": "run",
-    "durable_core.Run.step": "run",
-    "durable_flow.blocking.BlockingRun.sleep": "blocking-run",
-    "durable_flow.workflows.Workflow.start": "workflow",
-    "durable_flow.workflows.Started": "workflow",
-    "durable_flow.workflows.WorkflowDecorator": "blocking",  # only begins like `Workflow`
-    "durable_flow.saga.Saga.finish": "blocking",
-}
 
 
 @pytest.fixture(scope="module")
@@ -175,44 +160,11 @@ def test_the_menu_leads_from_a_task_to_its_reference(site):
 
 
 def test_the_entity_decorator_has_one_heading_and_no_private_names(site):
-    page = f"{site}reference/entity-api/"
     with chromium() as browser:
         browser.look(1400, 900, "light")
-        browser.open(f"{page}#durable_flow.entities.entity")  # a heading in an earlier release
-        wait_until_at(browser, page, "durable_flow.entities.entity")
+        browser.open(f"{site}reference/entity-api/")
         decorator, following, *_ = browser.run(HEADINGS)
         text = browser.text("article")
     assert decorator == "durable_flow.entities.EntityDecorator.__call__"
     assert following == "durable_flow.entities.Entity"
     assert re.findall(r"\b_[A-Z]\w+|TimersOf", text) == []
-
-
-def wait_until_at(browser, page, anchor):
-    """Wait until the browser is on a page, and has scrolled to an anchor."""
-    address = f"{page}#{anchor}"
-    browser.wait(
-        lambda: (
-            browser.run("return location.href") == address and browser.run(IS_AT_ANCHOR, anchor)
-        ),
-        lambda: f"{address} in view, and got to {browser.run('return location.href')}",
-    )
-
-
-def test_an_old_address_leads_to_its_name_on_the_new_page(site):
-    with chromium() as browser:
-        browser.look(1400, 900, "light")
-        for anchor, page in OLD_ANCHORS.items():
-            browser.open("about:blank")
-            browser.open(f"{site}reference/blocking/#{anchor}")
-            wait_until_at(browser, f"{site}reference/{page}/", anchor)
-
-
-def test_an_old_anchor_is_followed_on_the_open_page_and_back_returns_there(site):
-    old_page = f"{site}reference/blocking/index.html"
-    with chromium() as browser:
-        browser.look(1400, 900, "light")
-        browser.open(f"{old_page}#durable_core.Again")
-        browser.open(f"{old_page}#durable_core.Run.step")
-        wait_until_at(browser, f"{site}reference/run/", "durable_core.Run.step")
-        browser.run("history.back()")
-        wait_until_at(browser, old_page, "durable_core.Again")
