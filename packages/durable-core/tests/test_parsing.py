@@ -31,10 +31,11 @@ import pydantic
 import pytest
 
 from durable_core import in_thread
+from durable_core._values.readers import moment
 from durable_core.codec import JsonCodec
 from durable_core.contract import Entry
 from durable_core.errors import DurableError, GiveUp, Misconfigured, NotEncodable, NotParsed
-from durable_core.parsing import Parser, check_parser, moment, optional, parsed, returned_by
+from durable_core.parsing import Parser, check_parser, optional, parsed, returned_by
 from durable_core.run import Run
 
 if TYPE_CHECKING:

@@ -63,8 +63,14 @@ class Fenced(WithAttributes, Interruption):
     """This worker no longer owns the workflow, so the function has to stop. Let it propagate.
 
     Either the workflow has been taken over with a newer fencing token, or the worker's ownership
-    has ended in another way. If the function stopped because the store was closed, or was
-    unavailable for a whole lease duration, `reason` is the store's last error.
+    has ended in another way.
+
+    Attributes:
+        workflow: The workflow's id.
+        token: The fencing token that no longer holds.
+        key: The name of the call, if any.
+        reason: The store's last error, if the function stopped because the store was closed, or was
+            unavailable for a whole lease duration.
     """
 
     # Clauses: [RUN-STORE]
@@ -98,6 +104,10 @@ class Suspended(_AtKey, Interruption):
     A call such as `run.sleep` or `run.awaiting` raises it to stop your function, so that the
     workflow does not hold a worker while it waits. It is not a failure, and `except Exception` does
     not catch it.
+
+    Attributes:
+        workflow: The workflow's id.
+        key: The name of the call.
     """
 
     _text = "workflow {workflow!r} waits for {key!r}"
@@ -112,7 +122,11 @@ class AwaitingMessage(Suspended):
 
 
 class AwaitingTime(Suspended):
-    """The workflow is suspended until the time `due`."""
+    """The workflow is suspended until a time.
+
+    Attributes:
+        due: That time.
+    """
 
     due: datetime
 
@@ -134,6 +148,8 @@ class Cancelled(_AtKey):
     `except Exception` does not catch `Cancelled`.
 
     Attributes:
+        workflow: The workflow's id.
+        key: The name of the call.
         reason: Why the workflow was cancelled, such as the reason that was given to `cancel`.
 
     Example:
@@ -166,7 +182,11 @@ class DurableError(Exception):
 
 
 class Unread(WithAttributes, DurableError):
-    """The workflow cannot finish yet, because its inbox has messages that it has not seen."""
+    """The workflow cannot finish yet, because its inbox has messages that it has not seen.
+
+    Attributes:
+        workflow: The workflow's id.
+    """
 
     # Clauses: [DUR-FINISH-UNREAD]
 
@@ -252,7 +272,10 @@ class NoReply(WithAttributes, DurableError):
 class Swallowed(WithAttributes, DurableError):
     """The workflow function caught `Suspended` and returned, instead of letting it propagate.
 
-    `keys` has the names of all calls that the workflow waits for.
+    Attributes:
+        workflow: The workflow's id.
+        keys: The names of all calls that the workflow waits for.
+        hidden: What was swallowed, in the words of the message.
     """
 
     # Clauses: [RUN-RESUME-SWALLOWED]
@@ -312,6 +335,11 @@ class NotEncodable(WithAttributes, DurableError):
     """A value cannot be stored, because the store's codec cannot encode it. Nothing was written.
 
     `JsonCodec` lists the types that the default codec supports.
+
+    Attributes:
+        reason: What is wrong with the value.
+        workflow: The workflow's id, if known.
+        key: The key of the value, if known.
     """
 
     # Clauses: [CDC-REFUSE] [CKP-RECORD-REFUSED]
@@ -384,6 +412,8 @@ class StepFailed(_AtKey, DurableError, HasDetails):
     The failure may have happened just now or, if the call is being replayed, earlier.
 
     Attributes:
+        workflow: The workflow's id.
+        key: The name of the call.
         kind: The name of the class of the step's exception, such as "Declined". For a child it is
             "Failed", "Cancelled" or "Deleted".
         message: The text of the failure, such as the message of that exception.
@@ -436,7 +466,11 @@ class AttemptLost(Exception):
 
 
 class EffectTorn(_AtKey, DurableError):
-    """A transactional step failed after a write that cannot be rolled back."""
+    """A transactional step failed after a write that cannot be rolled back.
+
+    Attributes:
+        reason: Why the step failed.
+    """
 
     # Clauses: [CKP-TRANSACT-TORN]
 
@@ -453,6 +487,9 @@ class Nondeterministic(_AtKey, DurableError):
     """A replay cannot repeat a decision made outside the run, as by a thread or a removed timer.
 
     The workflow stops before it begins anything on the other path.
+
+    Attributes:
+        reason: What the replay cannot repeat.
     """
 
     # Clauses: [RUN-ORDER-TIMER]

@@ -13,6 +13,7 @@ LIBRARY_PACKAGES = tuple(
 
 # no handler: Python prints warnings and errors where none is set up
 log: logging.Logger = logging.getLogger("durable_core")
+"""The library's logger, `durable_core`."""
 
 # Nothing logs here. If it is disabled, a configuration has disabled all loggers that it does not
 # name, as `dictConfig` and `fileConfig` do by default: nobody meant this library in particular.

@@ -13,14 +13,23 @@ class Event(Value):
 
 
 class OfPass(Event):
-    """An event about one pass of a workflow."""
+    """An event about one pass of a workflow.
+
+    Attributes:
+        workflow: The workflow's id.
+        token: The fencing token of the pass.
+    """
 
     workflow: str
     token: int
 
 
 class OfStep(OfPass):
-    """An event about a step, or another call of a workflow; `key` is the call's name."""
+    """An event about a step, or another call of a workflow.
+
+    Attributes:
+        key: The call's name.
+    """
 
     key: str
 
@@ -28,7 +37,9 @@ class OfStep(OfPass):
 class PassBegan(OfPass):
     """A pass is about to call the workflow function.
 
-    `lapses` counts the preceding passes that were never acknowledged, such as killed passes.
+    Attributes:
+        attempt: The workflow's attempt, from one.
+        lapses: Counts the preceding passes that were never acknowledged, such as killed passes.
     """
 
     attempt: int
@@ -38,8 +49,9 @@ class PassBegan(OfPass):
 class PassEnded(OfPass):
     """A pass ended.
 
-    `ending` is "completed", "cancelled", "began again", "sleeping", "waiting", "failed", "lost" or
-    "handed back".
+    Attributes:
+        ending: "completed", "cancelled", "began again", "sleeping", "waiting", "failed", "lost" or
+            "handed back".
     """
 
     ending: str
@@ -61,7 +73,11 @@ class StepBegan(OfStep):
 
 
 class StepRaised(OfStep):
-    """A step function raised; `error` is the name of the exception's type."""
+    """A step function raised.
+
+    Attributes:
+        error: The name of the exception's type.
+    """
 
     error: str
 
@@ -71,7 +87,11 @@ class JobSnoozed(StepRaised):
 
 
 class StepRecorded(OfStep):
-    """A call of the pass wrote the call's record; `first` as in `Recorded`."""
+    """A call of the pass wrote the call's record.
+
+    Attributes:
+        first: As in `Recorded`.
+    """
 
     first: bool
 
@@ -81,7 +101,13 @@ class StepReplayed(OfStep):
 
 
 class PutBack(Event):
-    """The workflow was requeued, and the attempt does not count."""
+    """The workflow was requeued, and the attempt does not count.
+
+    Attributes:
+        workflow: The workflow's id.
+        reason: Why it was requeued.
+        again_in: How long until it runs again.
+    """
 
     workflow: str
     reason: str
@@ -89,7 +115,14 @@ class PutBack(Event):
 
 
 class Retried(Event):
-    """The attempt failed, and the workflow will be retried."""
+    """The attempt failed, and the workflow will be retried.
+
+    Attributes:
+        workflow: The workflow's id.
+        reason: Why it failed.
+        attempt: The attempt that failed.
+        again_in: How long until it runs again.
+    """
 
     workflow: str
     reason: str
@@ -98,7 +131,13 @@ class Retried(Event):
 
 
 class GaveUp(Event):
-    """The workflow has failed permanently, and does not run again until revived."""
+    """The workflow has failed permanently, and does not run again until revived.
+
+    Attributes:
+        workflow: The workflow's id.
+        reason: Why it failed.
+        attempt: The attempt that failed.
+    """
 
     workflow: str
     reason: str
@@ -144,6 +183,7 @@ class Unstalled(Event):
 
 
 Observer: TypeAlias = Callable[[Event], object]
+"""A function that receives each event."""
 
 
 def notify(observer: Observer | None, event: Event) -> None:

@@ -32,7 +32,7 @@ from durable_core import (
     signal,
     start,
 )
-from durable_core.backend import sizes
+from durable_core.backend import _sizes, sizes
 from durable_core.codec import Coding, JsonCodec
 from probe import Effect
 
@@ -82,7 +82,7 @@ def test_a_value_that_repeats_a_part_is_refused_before_it_is_encoded(wrap):
 
 @pytest.mark.parametrize("value", ["", 0, [], {}, [[], {}], {"a": {"b": [1, "c", None]}}, ["é"]])
 def test_the_estimate_is_never_above_the_size(value):
-    assert sizes.least_size(value) <= len(JsonCodec().encode(value))
+    assert _sizes.least_size(value) <= len(JsonCodec().encode(value))
 
 
 def test_no_limit_raises_what_the_server_holds():
@@ -241,13 +241,13 @@ async def test_large_things_get_one_warning_each(monkeypatch, caplog):
     assert isinstance(
         await ended(store, lambda run: run.each("a", Effect("x" * 60), range(4))), Finished
     )
-    for remedy in sizes.VALUE_REMEDY, sizes.HISTORY_REMEDY, sizes.INBOX_REMEDY:
+    for remedy in sizes.VALUE_REMEDY, _sizes.HISTORY_REMEDY, _sizes.INBOX_REMEDY:
         assert caplog.text.count(remedy) == 1
 
 
 @pytest.mark.parametrize(("key", "name"), [("outcome:", "the result"), ("inbox:1", "a message")])
 def test_a_warning_names_no_reserved_key(monkeypatch, caplog, key, name):
-    monkeypatch.setattr(sizes, "LARGE_VALUE", 50)
+    monkeypatch.setattr(_sizes, "LARGE_VALUE", 50)
     Coding(None, str).encode("w/1", key, "x" * 60)
     assert f"w/1: {name} has 62 bytes" in caplog.text
 

@@ -25,7 +25,7 @@ from durable_core import (
     signal,
     start,
 )
-from durable_core.parsing import type_stored
+from durable_core._values.wait_types import type_stored
 
 
 @dataclass

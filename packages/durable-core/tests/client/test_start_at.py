@@ -8,7 +8,7 @@ from shop import HOUR, SECOND, Shop
 
 from durable_conformance.testing import ManualClock, MemoryDurable
 from durable_core import Failed, Finished, Run, send, start, start_many, status
-from durable_core.history.starts import describe_start
+from durable_core.history._start_checks import describe_start
 
 STARTS = {
     "start": lambda store, **options: start(store, "w", **options),

@@ -24,7 +24,9 @@ def _(real, records):
     return replace(real(records), ahead=timedelta(0))
 
 
-@breaks("RUN-START-OPTIONS", "durable_core.history.starts:_checked_time", "any deadline is taken")
+@breaks(
+    "RUN-START-OPTIONS", "durable_core.history._start_checks:_checked_time", "any deadline is taken"
+)
 def _(real, given, what):
     return None if "deadline" in what else real(given, what)
 

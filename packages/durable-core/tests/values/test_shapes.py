@@ -7,8 +7,7 @@ import pydantic
 import pytest
 
 from durable_core._values.shape_checks import problems
-from durable_core._values.wait_types import split_type
-from durable_core.parsing import type_stored
+from durable_core._values.wait_types import split_type, type_stored
 
 
 class Root(Enum):

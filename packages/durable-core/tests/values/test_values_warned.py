@@ -14,7 +14,8 @@ import pytest
 
 from durable_conformance.memory import MemoryDurable
 from durable_core import Again, JsonCodec, Worker, answer, result, send, signal, start
-from durable_core.parsing import moment, optional, parsed
+from durable_core._values.readers import moment
+from durable_core.parsing import optional, parsed
 
 NINE = datetime(2027, 3, 24, 9, tzinfo=ZoneInfo("Europe/Berlin"))
 T = TypeVar("T")

@@ -139,7 +139,7 @@ def _(real, request):
     return real(request).partition("/")[0]
 
 
-@breaks("RUN-ENTITY-LINE", "durable_core.backend.sizes:copying", "copies have a size limit")
+@breaks("RUN-ENTITY-LINE", "durable_core.backend._sizes:copying", "copies have a size limit")
 def _(*_):
     return nullcontext()
 

@@ -23,9 +23,10 @@ from pydantic import BaseModel
 import durable_core
 from durable_conformance.testing import MemoryDurable, Messages, crash_everywhere
 from durable_core import Again, Finished, Run, Worker
+from durable_core._values.wait_types import type_stored
 from durable_core.codec import JsonCodec
 from durable_core.errors import Misconfigured, NotAsked, NotEncodable, NotParsed
-from durable_core.parsing import as_declared, check_parser, parsed, type_stored
+from durable_core.parsing import as_declared, check_parser, parsed
 from durable_flow import workflow
 from durable_flow.inputs import parse_answer
 

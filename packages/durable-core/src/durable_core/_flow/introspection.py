@@ -16,6 +16,7 @@ from durable_core._introspection.threads import (
     futures_in_executors,
     values_on_stack,
 )
+from durable_core._introspection.uncancellable import until_done
 from durable_core._introspection.unwinding import obstacle_among
 from durable_core._introspection.variables import calls_on_target, captured_by, mentions
 
@@ -37,6 +38,7 @@ __all__ = [
     "suspended_frames",
     "tasks_awaited_by",
     "tasks_in_cleanups",
+    "until_done",
     "values_on_stack",
     "waits_for_peer",
 ]

@@ -5,6 +5,7 @@ from durable_core._engine.records.copies import copy_of
 from durable_core._values.classes import annotation_of, cached_by_class, fields_of, real_class
 from durable_core._values.comparison import Changed, Comparison, Path, difference_from_record
 from durable_core._values.conversions import unread
+from durable_core._values.hints import annotation_of as parameter_annotation
 from durable_core._values.hints import class_of, members_of, written_annotations
 from durable_core._values.known_keys import dropped_keys
 from durable_core._values.plain_form import is_plain
@@ -25,6 +26,7 @@ __all__ = [
     "is_plain",
     "is_sure_input",
     "members_of",
+    "parameter_annotation",
     "read_instance",
     "real_class",
     "warn_of_losses",

@@ -5,22 +5,7 @@ from collections.abc import Mapping, Sequence
 from typing import Protocol, TypeAlias, cast
 
 from durable_core._exceptions import Misconfigured
-
-ENTRY_POINTS = "durable.stores"
-
-# The schemes of our own stores, each with the store that takes it.
-STORES = {
-    "sqlite": "sqlite",
-    "postgresql": "postgres",
-    "postgres": "postgres",
-    "redis": "redis",
-    "rediss": "redis",
-    "redis+cluster": "redis",
-    "rediss+cluster": "redis",
-    "redis+sentinel": "redis",
-    "rediss+sentinel": "redis",
-    "unix": "redis",
-}
+from durable_core.backend._schemes import ENTRY_POINTS, STORES
 
 _POSTGRES_DRIVERS = ("psycopg", "psycopg_async", "psycopg2", "asyncpg", "pg8000")
 _ALIASES = {

@@ -8,14 +8,13 @@ from durable_core._operations.simulated import refuse_real_store
 from durable_core._operations.size_limits import set_limits
 from durable_core._values.subclasses import as_queue
 from durable_core.backend import urls
+from durable_core.backend._schemes import ENTRY_POINTS, STORES
 from durable_core.backend.sizes import SizeLimits
 from durable_core.contract import Catalog, Client, Durable, E, Joiner, offers
 from durable_core.errors import Misconfigured
 from durable_core.frozen import AsyncTransparent
 from durable_core.parsing import signature_of
 from durable_core.simulation import Simulator
-
-ENTRY_POINTS = urls.ENTRY_POINTS
 
 
 class Store(Durable, Catalog, Protocol):
@@ -65,10 +64,10 @@ def open(url: urls.StoreUrl, /, **options: object) -> AbstractAsyncContextManage
         points = entry_points(group=ENTRY_POINTS, name="redis")
     found = {point.value: point for point in points}
     if not found:
-        if scheme in urls.STORES:
-            what = f"install durable-{urls.STORES[scheme]} from the repository, not from PyPI"
+        if scheme in STORES:
+            what = f"install durable-{STORES[scheme]} from the repository, not from PyPI"
         else:
-            what = f"the known schemes are {', '.join(urls.STORES)}"
+            what = f"the known schemes are {', '.join(STORES)}"
         raise Misconfigured(f"no store for {scheme}:// is installed: {what}")
     if len(found) > 1:
         raise Misconfigured(

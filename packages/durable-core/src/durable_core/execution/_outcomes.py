@@ -10,17 +10,21 @@ from durable_core.contract import T, T_co, Value, Wait
 class Completed(Value, Generic[T_co]):
     """The workflow is finished.
 
-    `value` is the workflow function's result, as read back from the store.
+    Attributes:
+        value: The workflow function's result, as read back from the store.
     """
 
     value: T_co
 
 
 class Sleeping(Value):
-    """The workflow waits, until `due` at the latest; `key` is the wait that is due then.
+    """The workflow waits, with a deadline.
 
-    `waiting` are the sorted keys of all awaited values and sleeps, `listening` the keys of all
-    receives.
+    Attributes:
+        key: The wait that is due first.
+        due: When that wait is due.
+        waiting: The sorted keys of all awaited values and sleeps.
+        listening: The keys of all receives.
     """
 
     key: str
@@ -32,7 +36,9 @@ class Sleeping(Value):
 class Blocked(Value):
     """The workflow waits for a value or a message, without a deadline.
 
-    The keys are as in `Sleeping`.
+    Attributes:
+        waiting: As in `Sleeping`.
+        listening: As in `Sleeping`.
     """
 
     waiting: tuple[str, ...]

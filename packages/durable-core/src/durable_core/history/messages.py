@@ -37,7 +37,13 @@ NO_START: Final[object] = _NoStart()
 
 
 class Envelope(Value):
-    """A message, the input of the run that it starts if need be, and the id of its request."""
+    """A message, as it is stored in an inbox.
+
+    Attributes:
+        message: What was sent.
+        start: The input of the run that the message starts if need be.
+        request: The id of its request, if the sender waits for a reply.
+    """
 
     message: object
     start: object = NO_START

@@ -10,8 +10,9 @@ import pytest
 
 from durable_conformance.memory import MemoryEffect
 from durable_conformance.passes import Completed, Waiting
+from durable_core._engine.suspension import Ended
 from durable_core.errors import Fenced, StepFailed
-from durable_core.run import Ended, Run
+from durable_core.run import Run
 from probe import Effect, Held, Probe
 
 

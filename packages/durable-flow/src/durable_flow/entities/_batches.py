@@ -31,10 +31,9 @@ from functools import partial
 from typing import TYPE_CHECKING, cast
 
 from durable_core import keys
-from durable_core._flow import SLICE, agrees_with_load, load_at_least
+from durable_core._flow import SLICE, agrees_with_load, copying, load_at_least
 from durable_core._flow.engine import Records
 from durable_core._flow.history import REPORT
-from durable_core.backend import sizes
 from durable_core.contract import Filer, RecordSearch, Wait
 from durable_core.errors import NotEncodable
 from durable_flow._history.entities import Line, Memory, Saved, Turn, due_at, pending_timers
@@ -170,7 +169,7 @@ class Batches:
         has_due_timer = _is_timer_due(saved, self._records.claim.now())
         has_more = "then" in report or has_due_timer or bool(self._records.entries(handled))
         try:
-            with sizes.copying():
+            with copying():
                 if saved is None or has_more:
                     own = self._turns.records_of(turn)
                     own[REPORT + turn["ticket"]] = {**report, "saved": saved}

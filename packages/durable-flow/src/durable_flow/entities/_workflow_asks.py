@@ -18,11 +18,10 @@ import asyncio
 from typing import Never
 
 from durable_core import GiveUp, Retry, Run, errors, keys
-from durable_core._flow import attempting
+from durable_core._flow import attempting, copying
 from durable_core._flow.engine import SagaPass, internal_step, policies_of, records_of
 from durable_core._flow.history import command_line, role_of
 from durable_core._flow.introspection import retrieve_error
-from durable_core.backend import sizes
 from durable_core.contract import Finished
 from durable_core.errors import DuplicateStep, Misconfigured
 from durable_core.events import log
@@ -121,7 +120,7 @@ class WorkflowAsk:
         async def ask() -> object:
             return await question.attempt()
 
-        with sizes.copying():
+        with copying():
             await run.step(name, ask, retry=Retry.forever())
 
     def _spare_from_sagas(self) -> None:

@@ -4,8 +4,9 @@ from collections.abc import Iterable, Mapping
 from functools import partial
 from typing import Self, Unpack, cast
 
+from durable_core._flow import describe_start, pairs_in
 from durable_core.contract import Recorded
-from durable_core.history.starts import StartOptions, describe_start, pairs_in
+from durable_core.history.starts import StartOptions
 from durable_flow._history.ids import with_number
 from durable_flow.jobs._eager_mode import eager_run
 from durable_flow.jobs._eager_runs import EagerRun, EagerRuns, current_runs

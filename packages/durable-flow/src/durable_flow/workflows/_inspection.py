@@ -19,9 +19,10 @@ from typing import (
     get_type_hints,
 )
 
+from durable_core._flow.values import parameter_annotation
 from durable_core.errors import Misconfigured
 from durable_core.events import log
-from durable_core.parsing import annotation_of, signature_of
+from durable_core.parsing import signature_of
 from durable_core.run import Run
 from durable_flow.workflows._blocking_run import BlockingRun
 
@@ -65,7 +66,7 @@ class RunParameter:
             return
         annotation: object = object
         with suppress(Exception):  # nothing else needs it, so it may be anything
-            annotation = annotation_of(self._function, self._parameter.name)
+            annotation = parameter_annotation(self._function, self._parameter.name)
         self._check(annotation)
 
     def _check(self, annotation: object) -> None:

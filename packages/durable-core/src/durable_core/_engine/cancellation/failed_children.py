@@ -31,7 +31,7 @@ from durable_core import history, keys
 from durable_core._engine.records.records import Records
 from durable_core._log import log
 from durable_core._operations.store_calls import listed_in
-from durable_core.backend import sizes
+from durable_core.backend import _sizes
 from durable_core.contract import Catalog, Durable, Finished, Listed, offers
 from durable_core.errors import NotParsed
 from durable_core.history._cancellation import give_up_command
@@ -186,7 +186,7 @@ class FailedChildren:
         return after is not None and (_is_active(after) or after.moved != before.moved)
 
     async def _take_result(self, durable: Durable, call: str, child: str) -> None:
-        with suppress(NotParsed), sizes.copying():  # the child's queue may have another codec
+        with suppress(NotParsed), _sizes.copying():  # the child's queue may have another codec
             ended = await durable.result(child)
             if ended is not None and "value" in (end := history.child_end_record(ended)):
                 await self._records.record(call, end["value"])

@@ -3,7 +3,8 @@
 from collections.abc import Mapping
 from typing import TypedDict
 
-from durable_core.history.starts import StartOptions, describe_start
+from durable_core.history._start_checks import describe_start
+from durable_core.history.starts import StartOptions
 
 
 class ChildOptions(TypedDict, total=False):

@@ -16,7 +16,7 @@ from typing import Self
 from durable_core import keys
 from durable_core._engine.records.copies import is_json
 from durable_core._engine.records.memory import memory_of
-from durable_core.backend import sizes
+from durable_core.backend import _sizes
 from durable_core.history.signals import is_signal
 
 
@@ -51,7 +51,7 @@ class Backlog:
             is_message = key.startswith(keys.INBOX) and not is_signal(value)
             (messages if is_message else others).append(key)
         messages.sort()
-        value_bytes = self.value_bytes + sum(map(sizes.least_size, added.values()))
+        value_bytes = self.value_bytes + sum(map(_sizes.least_size, added.values()))
         return type(self)(self.records | added, messages, others, value_bytes)
 
     def after(self, last_read: str) -> Self:
@@ -60,7 +60,7 @@ class Backlog:
         signals = {key for key in self.others if key.startswith(keys.INBOX) and key <= last_read}
         records = self.records.copy()
         removed = map(records.pop, [*self.messages[:read], *signals])
-        value_bytes = self.value_bytes - sum(map(sizes.least_size, removed))
+        value_bytes = self.value_bytes - sum(map(_sizes.least_size, removed))
         others = [key for key in self.others if key not in signals]
         return type(self)(records, self.messages[read:], others, value_bytes)
 

@@ -50,6 +50,11 @@ class Claim:
     Both count from when a call was *sent*: the store granted no later than the reply and no earlier
     than the request. `arrived` is when the claim's reply came, so that `now()` is never ahead of
     the store.
+
+    Members that the reference does not show are private.
+
+    Attributes:
+        holder: The pass, with which a limit calls the store.
     """
 
     def __init__(
@@ -79,15 +84,6 @@ class Claim:
         self.shutdown: Shutdown | None = None
         """Stops the pass between two steps if its worker shuts down. `None` without a worker."""
         self.store: object = None  # the whole store, where the pass has more than a checkpointer
-
-    @property
-    def gate(self) -> Shutdown | None:
-        """The former name of `shutdown`."""
-        return self.shutdown
-
-    @gate.setter
-    def gate(self, shutdown: Shutdown | None) -> None:
-        self.shutdown = shutdown
 
     def continue_as(self, later: "Claim") -> None:
         """Becomes a later claim of the same workflow, for all that refer to this claim."""

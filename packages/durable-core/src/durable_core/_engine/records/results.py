@@ -24,7 +24,7 @@ from durable_core._values.plain_form import is_plain
 from durable_core._values.plans import planned_form
 from durable_core._values.readers import declared_type, form_of
 from durable_core._values.verification import warn_of_losses
-from durable_core.backend import sizes
+from durable_core.backend import _sizes
 from durable_core.codec import as_sent
 from durable_core.contract import Checkpointer, Recorded
 from durable_core.errors import NotEncodable, NotParsed, shortened
@@ -137,7 +137,7 @@ def _may_plan(records: Destination, key: str, value: object) -> bool:
     """
     return (
         has_json_codec(records.checkpointer)
-        and sizes.least_size(value) <= sizes.LARGE_VALUE
+        and _sizes.least_size(value) <= _sizes.LARGE_VALUE
         and not keys.is_reserved(key)
     )
 

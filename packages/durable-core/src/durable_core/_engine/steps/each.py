@@ -14,7 +14,7 @@ from typing import Generic
 
 from durable_core import keys
 from durable_core._engine.records.records import Records
-from durable_core.backend import sizes
+from durable_core.backend import _sizes, sizes
 from durable_core.contract import T
 from durable_core.errors import Misconfigured
 
@@ -46,7 +46,7 @@ def items_of(records: Records, key: str, items: Iterable[T]) -> list[T]:
         return [*listed, *rest]  # it began under a higher limit
     count = f"{len(items):,}" if isinstance(items, Sized) else f"at least {len(listed):,}"
     workflow = records.workflow
-    raise sizes.refusal(workflow, key, f"it has {count} items", limit, "items", sizes.ITEMS_REMEDY)
+    raise sizes.refusal(workflow, key, f"it has {count} items", limit, "items", _sizes.ITEMS_REMEDY)
 
 
 class Window(Generic[T]):

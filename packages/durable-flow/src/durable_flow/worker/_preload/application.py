@@ -9,6 +9,7 @@ from collections.abc import Mapping
 from contextlib import suppress
 from importlib import import_module
 
+from durable_core._flow import ENTRY_POINTS
 from durable_core.backend import urls
 from durable_core.errors import Misconfigured
 from durable_core.events import log
@@ -160,7 +161,7 @@ def _import_store(url: str) -> None:
     from importlib.metadata import entry_points, version  # slow to import
 
     scheme = urls.normalize(url).partition(":")[0]
-    for point in entry_points(group=urls.ENTRY_POINTS, name=scheme):
+    for point in entry_points(group=ENTRY_POINTS, name=scheme):
         point.load()
     # Python would import these late, in each process: for the worker's name, and the store's files.
     version("durable-core")
