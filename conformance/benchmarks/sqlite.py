@@ -24,7 +24,7 @@ from datetime import timedelta
 from pathlib import Path
 from typing import Literal
 
-from durable_conformance.passes import resume
+from durable_conformance._passes import resume
 from durable_core import Run
 from durable_sqlite import SqliteDurable, SqliteEffect
 

@@ -21,7 +21,6 @@ from durable_conformance.servers import (
     Disk,
     PostgresServer,
     RedisServer,
-    Reply,
     Server,
     citus,
     pgbouncer,
@@ -30,6 +29,7 @@ from durable_conformance.servers import (
     redis,
     redis_cluster,
 )
+from durable_conformance.servers._resp import Reply
 from durable_conformance.servers._server import wait_until
 
 TABLE: Final = "CREATE TABLE ledger (id {} PRIMARY KEY, name text, account text, cents integer)"

@@ -22,7 +22,8 @@ import durable_core
 from conformance.harnesses.wires import LossyWire
 from durable_conformance import Effects, Harness, Hook, Meter, Opening, Wire
 from durable_conformance.proxy import Proxy
-from durable_conformance.servers import Flavour, RedisServer, redis, redis_cluster, sentinel
+from durable_conformance.servers import RedisServer, redis, redis_cluster, sentinel
+from durable_conformance.servers._redis import Flavour
 from durable_core.contract import Durable
 from durable_redis import (
     LuaEffect,

@@ -6,6 +6,10 @@ the methods and attributes of such a class, also inherited ones. A place is writ
 `module:name` or `module:Class.member`. An object that is on a page under one of its places is
 documented, and so is a member that implements a documented protocol.
 
+A type variable is not a public name: no caller has to spell it. A class whose members other modules
+of its distribution use, where an underscore would fail the type checker, can instead tell its
+readers so, with the sentence `REST_IS_PRIVATE` in its docstring.
+
 The source is read with griffe, as mkdocstrings reads it, and is not run. So a name that only
 `__getattr__` or `setattr` provides is not seen. Nor is an attribute that neither the class body
 nor a plain `self.name = …` in `__init__` defines.
@@ -16,9 +20,7 @@ from __future__ import annotations
 import ast
 import re
 from collections import defaultdict
-from collections.abc import Collection, Iterator
-from importlib import import_module
-from operator import attrgetter
+from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple, TypeAlias
 
@@ -48,6 +50,8 @@ _ONLY_CLAUSES = '--8<-- ".ci/clauses.yml"'  # includes options that hide the hea
 _DECORATOR = re.compile(r'heading: "@(\w+)"')
 # An entry of `Args:` or `Attributes:`
 _DESCRIBED = re.compile(r"^    (\w+): ", re.MULTILINE)
+_TYPE_VARIABLE = re.compile(r"\w*(TypeVar|TypeVarTuple|ParamSpec)\(")
+REST_IS_PRIVATE = "Members that the reference does not show are private."
 
 
 class Definition(NamedTuple):
@@ -57,60 +61,33 @@ class Definition(NamedTuple):
     name: str
 
 
-class Gaps(NamedTuple):
-    """What `gaps` finds.
+class Reference:
+    """What the reference pages of a repository show of its packages."""
 
-    Attributes:
-        undocumented: A place of each module and name that is on no page, and was not released.
-        needless: The released places that excuse nothing: they are documented, or private.
-    """
+    def __init__(self, root: Path) -> None:
+        self._source = Source(root)
+        self._documented = set(_documented(self._source, root / "docs" / "reference"))
+        self._documented.update(_implementations(self._source, self._documented))
 
-    undocumented: list[str]
-    needless: list[str]
+    def undocumented(self) -> list[str]:
+        """Returns a place of each public module and name that is on no page."""
+        return sorted(
+            min(places, key=len)
+            for definition, places in self._source.places.items()
+            if definition not in self._documented
+            and not self._source.is_declared_private(definition)
+        )
 
-
-def released_places() -> set[str]:
-    """Returns the places that were released without a page, and so cannot be hidden."""
-    lines = Path(__file__).with_name("released_names.txt").read_text("utf-8").splitlines()
-    return {line for line in lines if not line.startswith("#")}
-
-
-def gaps(root: Path, released: Collection[str]) -> Gaps:
-    """Compares the packages of a repository with its reference pages."""
-    source = Source(root)
-    documented = set(_documented(source, root / "docs" / "reference"))
-    documented.update(_implementations(source, documented))
-    undocumented: list[str] = []
-    needed: set[str] = set()
-    for definition, places in source.places.items():
-        if definition in documented:
-            continue
-        excuses = {place for place in places if place in released}
-        excuses = excuses or set(_former_places(places, released))
-        needed |= excuses
-        if not excuses:
-            undocumented.append(min(places, key=len))
-    return Gaps(sorted(undocumented), sorted(set(released) - needed))
-
-
-def _former_places(places: list[str], released: Collection[str]) -> Iterator[str]:
-    """Yields the released places from which an object has moved: they import the same one."""
-    for place in places:
-        module, _, name = place.partition(":")
-        for former in released:
-            former_module, _, former_name = former.partition(":")
-            if name and name == former_name and _is_same(former_module, module, name):
-                yield former
-
-
-def _is_same(one_module: str, other_module: str, name: str) -> bool:
-    if one_module.partition(".")[0] != other_module.partition(".")[0]:
-        return False  # and no other distribution is imported
-    outermost = attrgetter(name.partition(".")[0])
-    try:
-        return outermost(import_module(one_module)) is outermost(import_module(other_module))
-    except (ImportError, AttributeError):
-        return False
+    def shows(self, module: str, name: str) -> bool:
+        """Returns whether a module offers a name that is on a page, or has such a submodule."""
+        if Definition(f"{module}.{name}", "") in self._documented:
+            return True
+        member = self._source.find(f"{module}.{name}")
+        if member is None:
+            return False
+        is_offered = f"{module}:{name}" in self._source.places.get(_definition(member), ())
+        is_variable = _is_type_variable(member) and not member.is_alias
+        return (is_offered or is_variable) and _definition(member) in self._documented
 
 
 class Source:
@@ -137,6 +114,13 @@ class Source:
             return None
         return found
 
+    def is_declared_private(self, definition: Definition) -> bool:
+        """Returns whether a member's class says that only its documented members are public."""
+        owner = self.find(definition.path.rpartition(".")[0]) if definition.name else None
+        if not isinstance(owner, griffe.Class) or owner.docstring is None:
+            return False
+        return REST_IS_PRIVATE in " ".join(owner.docstring.value.split())
+
     def _public_places(self) -> dict[Definition, list[str]]:
         places: dict[Definition, list[str]] = defaultdict(list)
         for module, file in self._public_modules():
@@ -145,6 +129,8 @@ class Source:
                 member = self.find(f"{module}.{name}")
                 if member is None:
                     places[Definition(f"{module}.{name}", name)].append(f"{module}:{name}")
+                elif _is_type_variable(member):
+                    continue
                 elif member.is_alias or not member.is_module:
                     for qualified, definition in _with_members(member):
                         places[definition].append(f"{module}:{qualified}")
@@ -185,6 +171,11 @@ def _target(member: Member) -> griffe.Object | None:
         return member.final_target if isinstance(member, griffe.Alias) else member
     except griffe.AliasResolutionError:
         return None
+
+
+def _is_type_variable(member: Member) -> bool:
+    target = _target(member)
+    return isinstance(target, griffe.Attribute) and bool(_TYPE_VARIABLE.match(str(target.value)))
 
 
 def _definition(member: Member) -> Definition:
@@ -303,7 +294,11 @@ def _interface(kind: griffe.Class) -> dict[str, Definition]:
         key = name
         if isinstance(function := _target(member), griffe.Function):
             keyword = "async def" if "async" in function.labels else "def"
-            parameters = ", ".join(parameter.name for parameter in function.parameters)
+            parameters = ", ".join(  # an implementation may take more keywords
+                parameter.name
+                for parameter in function.parameters
+                if parameter.kind is not griffe.ParameterKind.keyword_only
+            )
             key = f"{keyword} {name}({parameters})"
         members[key] = _definition(member)
     return members

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import TypeVar
 
 from durable_conformance import Effects, Harness, Opening
-from durable_conformance.passes import Outcome, resume
+from durable_conformance._passes import Outcome, resume
 from durable_core.contract import Durable, Pass
 from durable_core.keys import ORDER
 from durable_core.run import Run

@@ -9,7 +9,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from conformance.scenarios.place import MINUTE, Effect, Place, advance, claimed, recorded, same
-from durable_conformance.passes import Completed, Sleeping, Waiting, resume
+from durable_conformance._passes import Completed, Sleeping, Waiting, resume
 from durable_core.contract import Durable, Finished
 from durable_core.errors import DuplicateStep, Fenced, NotParsed
 from durable_core.keys import INBOX

@@ -12,7 +12,8 @@ import pytest
 import durable_postgres
 import durable_redis
 from conformance.scenarios.place import MINUTE, Effect, claimed
-from durable_conformance.memory import MemoryCheckpointer, MemoryDurable
+from durable_conformance.memory import MemoryDurable
+from durable_conformance.memory._checkpointer import MemoryCheckpointer
 from durable_conformance.servers.fixtures import (  # noqa: F401
     postgres_database,
     shared_postgres,

@@ -8,7 +8,7 @@ from typing import NamedTuple
 import pytest
 
 from conformance.scenarios.place import Effect, Place, advance, claimed, recorded, same
-from durable_conformance.passes import Completed, Waiting
+from durable_conformance._passes import Completed, Waiting
 from durable_core.contract import Durable, Recorded
 from durable_core.errors import NotEncodable
 from durable_core.keys import MAX_BYTES

@@ -5,7 +5,8 @@ from datetime import UTC, datetime, timedelta, timezone
 
 import pytest
 
-from durable_conformance.clock import ManualClock, SystemClock, later
+from durable_conformance._instants import later
+from durable_conformance.clock import ManualClock, SystemClock
 
 START = datetime(2024, 3, 30, 23, 30, tzinfo=timezone(timedelta(hours=2)))
 

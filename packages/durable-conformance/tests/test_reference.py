@@ -5,9 +5,9 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from durable_conformance import reference
+from durable_conformance import _reference as reference
+from durable_conformance._reference import FENCED, State, Wakeup
 from durable_conformance._reference_records import Record, Records
-from durable_conformance.reference import FENCED, State, Wakeup
 from durable_core.contract import Delivery, Entry, Failed, Finished, Pass, Recorded, Torn, Turn
 from durable_core.keys import MAX_INBOX, OUTCOME, inbox_key
 

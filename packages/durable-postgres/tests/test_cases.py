@@ -12,7 +12,7 @@ from psycopg import AsyncConnection, AsyncCursor
 from psycopg.rows import TupleRow
 from psycopg_pool import AsyncConnectionPool
 
-from durable_conformance.passes import Completed, resume
+from durable_conformance._passes import Completed, resume
 from durable_core.codec import JsonCodec
 from durable_core.contract import Entry, Recorded
 from durable_core.errors import NotEncodable, NotParsed

@@ -14,7 +14,7 @@ from psycopg_pool import AsyncConnectionPool, PoolClosed
 
 import durable_postgres
 from durable_conformance import servers
-from durable_conformance.passes import resume
+from durable_conformance._passes import resume
 from durable_core.contract import Recorded
 from durable_core.errors import Misconfigured
 from durable_core.run import Run

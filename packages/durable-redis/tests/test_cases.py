@@ -9,7 +9,7 @@ from datetime import timedelta
 import pytest
 from redis.asyncio import Redis
 
-from durable_conformance.passes import resume
+from durable_conformance._passes import resume
 from durable_conformance.servers import Address, RedisServer
 from durable_core import Run
 from durable_core.codec import JsonCodec

@@ -12,7 +12,8 @@ from redis.asyncio import Redis
 from redis.exceptions import ResponseError
 
 import durable_redis
-from durable_conformance.servers import Address, Fsync, RedisServer, redis
+from durable_conformance.servers import Address, RedisServer, redis
+from durable_conformance.servers._redis import Fsync
 from durable_core.client import open as open_any
 from durable_core.client import start
 from durable_core.errors import Misconfigured

@@ -8,13 +8,9 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from durable_conformance.clock import ManualClock
-from durable_conformance.memory import (
-    Memory,
-    MemoryCheckpointer,
-    MemoryDurable,
-    MemoryEffect,
-    MemoryScheduler,
-)
+from durable_conformance.memory import Memory, MemoryDurable, MemoryEffect
+from durable_conformance.memory._checkpointer import MemoryCheckpointer
+from durable_conformance.memory._scheduler import MemoryScheduler
 from durable_core import Retry, Run, Worker
 from durable_core.codec import JsonCodec
 from durable_core.contract import (

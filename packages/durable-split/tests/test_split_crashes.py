@@ -11,7 +11,9 @@ from typing import TypeVar
 import pytest
 
 from durable_conformance.clock import ManualClock
-from durable_conformance.memory import Memory, MemoryCheckpointer, MemoryEffect, MemoryScheduler
+from durable_conformance.memory import Memory, MemoryEffect
+from durable_conformance.memory._checkpointer import MemoryCheckpointer
+from durable_conformance.memory._scheduler import MemoryScheduler
 from durable_core.contract import (
     Checkpointer,
     Delivery,

@@ -9,7 +9,7 @@ from datetime import timedelta
 
 import pytest
 
-from durable_conformance.passes import Completed, resume
+from durable_conformance._passes import Completed, resume
 from durable_core import Run, start
 from durable_core.contract import Pass, Turn
 from durable_sqlite import SqliteDurable

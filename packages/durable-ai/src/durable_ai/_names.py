@@ -27,7 +27,13 @@ Task: TypeAlias = "asyncio.Task[object]"
 
 
 class StepOptions(TypedDict, total=False):
-    """The `run.step` options for the steps of a tool."""
+    """The `run.step` options for the steps of a tool.
+
+    Attributes:
+        within: As in `Run.step`.
+        timeout: As in `Run.step`.
+        at_most_once: As in `Run.step`.
+    """
 
     within: timedelta
     timeout: timedelta

@@ -8,6 +8,9 @@ approvals, so resolve them as the SDK documents.
 
 Sentry's integration counts the tokens of replayed calls again, unless you list it in
 `disabled_integrations=`.
+
+Attributes:
+    Runner: The SDK's own `Runner`.
 """
 
 from __future__ import annotations

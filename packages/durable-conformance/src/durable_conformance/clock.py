@@ -8,10 +8,9 @@ from collections.abc import Callable
 from datetime import UTC, datetime, timedelta
 from typing import Protocol
 
+from durable_conformance._instants import later
 from durable_core.keys import check_duration, check_moment
 
-_LATEST = datetime.max.replace(tzinfo=UTC)
-_FIRST = datetime.min.replace(tzinfo=UTC)
 _LONGEST_TIMER = 3_600.0  # some event loops count a timer in 32 bits of milliseconds
 
 
@@ -39,22 +38,6 @@ class Clock(Protocol):
         Returns the function that unsubscribes.
         """
         ...
-
-
-def later(now: datetime, duration: timedelta) -> datetime:
-    """Returns `now + duration`, or the last instant there is."""
-    try:
-        return now + duration
-    except OverflowError:
-        return _LATEST
-
-
-def earlier(now: datetime, duration: timedelta) -> datetime:
-    """Returns `now - duration`, or the first instant there is."""
-    try:
-        return now - duration
-    except OverflowError:
-        return _FIRST
 
 
 class SystemClock:

@@ -12,7 +12,9 @@ from typing import cast
 import pytest
 
 from durable_conformance.clock import ManualClock
-from durable_conformance.memory import Memory, MemoryCheckpointer, MemoryDurable, MemoryScheduler
+from durable_conformance.memory import Memory, MemoryDurable
+from durable_conformance.memory._checkpointer import MemoryCheckpointer
+from durable_conformance.memory._scheduler import MemoryScheduler
 from durable_core import Run, Worker, send
 from durable_core.codec import JsonCodec
 from durable_core.contract import Delivery, Finished, Pass, Recorded, Start, Turn

@@ -2,9 +2,9 @@
 
 from datetime import timedelta
 
+from durable_conformance._reference import Place
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable
-from durable_conformance.reference import Place
 from durable_core.contract import Slot
 
 MINUTE = timedelta(minutes=1)

@@ -13,8 +13,8 @@ from durable_conformance._models.linearizability import (
     until,
 )
 from durable_conformance._models.races import judge
+from durable_conformance._reference import FENCED
 from durable_conformance._support.expect import Broken
-from durable_conformance.reference import FENCED
 from durable_core.contract import Entry, Pass, Recorded
 from durable_core.keys import inbox_key
 

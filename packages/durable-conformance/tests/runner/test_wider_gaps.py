@@ -3,10 +3,10 @@
 import pytest
 
 from durable_conformance import check
+from durable_conformance._clauses import clauses
 from durable_conformance._runner.discovery import cases
 from durable_conformance._runner.engine import Result
 from durable_conformance._runner.gaps import _BUILDS_ON, _WITH_A_SECOND_PROCESS, Gaps
-from durable_conformance.clauses import clauses
 from mutants.harness import LabHarness
 from mutants.tables import MUTANTS
 

@@ -8,8 +8,8 @@ from datetime import timedelta
 import pytest
 
 from durable_conformance import check
+from durable_conformance._clauses import clause
 from durable_conformance._support.context import Bench
-from durable_conformance.clauses import clause
 from durable_conformance.memory import _starts
 from durable_core.contract import Entry
 from durable_core.keys import inbox_key, inbox_number

@@ -2,10 +2,10 @@
 
 from typing import Protocol, get_args
 
+from durable_conformance._clauses import clauses
 from durable_conformance._models.programs import table
 from durable_conformance._models.programs.examples import WITH_A_VALUE, Own, Scene
 from durable_conformance._suite._scenes import SCENES
-from durable_conformance.clauses import clauses
 from durable_core import contract
 
 ROWS = {*table.WRITE_ROWS}.union(*((*mix.reads, *mix.lists) for mix in table.MIXES.values()))

@@ -6,13 +6,13 @@ from datetime import timedelta
 
 import pytest
 
+from durable_conformance._clauses import clause
 from durable_conformance._runner.engine import Session
 from durable_conformance._suite._common import for_each
 from durable_conformance._support import progress
 from durable_conformance._support.case import Case
 from durable_conformance._support.context import NOW
 from durable_conformance._support.expect import answers, holds
-from durable_conformance.clauses import clause
 from mutants.harness import LabHarness
 
 PATIENCE = 1.2  # seconds; a call gets a sixth of it

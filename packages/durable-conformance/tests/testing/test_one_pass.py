@@ -7,8 +7,9 @@ from datetime import timedelta
 
 import pytest
 
-from durable_conformance.memory import MemoryCheckpointer, MemoryDurable, MemoryEffect
-from durable_conformance.passes import Completed, Sleeping, Waiting
+from durable_conformance._passes import Completed, Sleeping, Waiting
+from durable_conformance.memory import MemoryDurable, MemoryEffect
+from durable_conformance.memory._checkpointer import MemoryCheckpointer
 from durable_conformance.testing import ManualClock, one_pass
 from durable_core import DurableError, Run
 

@@ -8,7 +8,7 @@ import pytest
 from desk import text_of
 
 import durable_core
-from durable_conformance.memory import MemoryCheckpointer
+from durable_conformance.memory._checkpointer import MemoryCheckpointer
 from durable_console._service.reading import long_retries
 from durable_console._store_gauges import StoreGauges
 from durable_console.doctor import examined

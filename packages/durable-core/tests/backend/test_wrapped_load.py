@@ -2,7 +2,8 @@
 
 import pytest
 
-from durable_conformance.memory import MemoryCheckpointer, MemoryDurable
+from durable_conformance.memory import MemoryDurable
+from durable_conformance.memory._checkpointer import MemoryCheckpointer
 from durable_core.backend._excerpts import load_at_least
 
 

@@ -4,7 +4,8 @@ import pytest
 from counting import counting_calls
 
 from durable_conformance.clock import ManualClock
-from durable_conformance.memory import MemoryCheckpointer, MemoryDurable
+from durable_conformance.memory import MemoryDurable
+from durable_conformance.memory._checkpointer import MemoryCheckpointer
 from durable_core import Finished, Worker, result, signal, start
 from durable_core.backend import _excerpts
 from durable_core.contract import Recorded

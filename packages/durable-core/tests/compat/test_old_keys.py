@@ -2,7 +2,7 @@
 
 from datetime import timedelta
 
-from durable_conformance.passes import Completed
+from durable_conformance._passes import Completed
 from durable_core import keys
 from probe import Effect
 

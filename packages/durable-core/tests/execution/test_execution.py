@@ -6,7 +6,7 @@ from datetime import timedelta
 
 import pytest
 
-from durable_conformance import passes
+from durable_conformance import _passes as passes
 from durable_conformance.testing import ManualClock, MemoryDurable
 from durable_core import (
     Again,

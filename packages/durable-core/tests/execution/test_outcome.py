@@ -7,7 +7,7 @@ from datetime import UTC, datetime, timedelta
 from hypothesis import given
 from hypothesis import strategies as st
 
-from durable_conformance.passes import Sleeping, Waiting, folded
+from durable_conformance._passes import Sleeping, Waiting, folded
 from durable_core.contract import Wait
 
 NOW = datetime(2024, 5, 1, 12, tzinfo=UTC)

@@ -7,8 +7,8 @@ from functools import partial
 
 import pytest
 
+from durable_conformance._passes import Completed, Waiting
 from durable_conformance.memory import MemoryEffect
-from durable_conformance.passes import Completed, Waiting
 from durable_core.errors import DurableError, Fenced, Misconfigured
 from durable_core.run import Run
 from probe import Effect, Held, Probe

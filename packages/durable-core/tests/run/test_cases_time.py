@@ -10,8 +10,8 @@ from itertools import pairwise
 
 import pytest
 
+from durable_conformance._passes import Completed, Sleeping, Waiting
 from durable_conformance.memory import MemoryEffect
-from durable_conformance.passes import Completed, Sleeping, Waiting
 from durable_core.errors import (
     DurableError,
     NotParsed,

@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from durable_conformance.passes import Completed, Waiting
+from durable_conformance._passes import Completed, Waiting
 from durable_core.errors import Fenced
 from durable_core.run import Run
 from probe import Effect, Held, Probe

@@ -9,8 +9,8 @@ from datetime import date, timedelta
 
 import pytest
 
+from durable_conformance._passes import Completed
 from durable_conformance.memory import MemoryDurable
-from durable_conformance.passes import Completed
 from durable_core import Finished, Retry, Run, StepFailed, Worker, result, start, tell, told
 from durable_core.errors import Misconfigured
 from durable_core.execution import step_executor

@@ -8,9 +8,9 @@ from datetime import timedelta
 
 import pytest
 
+from durable_conformance._passes import Completed, Sleeping
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable
-from durable_conformance.passes import Completed, Sleeping
 from durable_conformance.testing import crash_everywhere
 from durable_core import Failed, Finished, Run, result, start
 from durable_core.contract import Pass, Recorded

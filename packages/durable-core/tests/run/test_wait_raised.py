@@ -6,7 +6,7 @@ from functools import partial
 
 import pytest
 
-from durable_conformance.passes import Completed
+from durable_conformance._passes import Completed
 from durable_core.errors import Fenced, Interruption, Misconfigured, Suspended
 from durable_core.run import Run
 from probe import Effect, Probe

@@ -4,7 +4,8 @@ import asyncio
 from dataclasses import replace
 from datetime import timedelta
 
-from durable_conformance.memory import MemoryCheckpointer, MemoryDurable
+from durable_conformance.memory import MemoryDurable
+from durable_conformance.memory._checkpointer import MemoryCheckpointer
 from durable_core.backend.footing import Footings
 from durable_core.events import ClaimLost, PassEnded
 

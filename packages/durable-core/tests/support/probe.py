@@ -12,9 +12,10 @@ from contextlib import asynccontextmanager
 from datetime import timedelta
 from typing import TypeVar
 
+from durable_conformance._passes import Outcome, resume
 from durable_conformance.clock import ManualClock
-from durable_conformance.memory import MemoryCheckpointer, MemoryDurable, MemoryEffect
-from durable_conformance.passes import Outcome, resume
+from durable_conformance.memory import MemoryDurable, MemoryEffect
+from durable_conformance.memory._checkpointer import MemoryCheckpointer
 from durable_core.contract import Checkpointer, Description, Entry, Pass, Recorded, Written
 from durable_core.keys import ORDER
 from durable_core.run import Run

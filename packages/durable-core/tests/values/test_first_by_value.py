@@ -5,7 +5,8 @@ from dataclasses import replace
 
 import pytest
 
-from durable_conformance.memory import MemoryCheckpointer, MemoryDurable
+from durable_conformance.memory import MemoryDurable
+from durable_conformance.memory._checkpointer import MemoryCheckpointer
 from durable_core import Finished, JsonCodec, Worker, answer, open, result, start
 from durable_core.codec import first_by_value
 from durable_core.contract import Recorded

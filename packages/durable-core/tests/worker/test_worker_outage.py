@@ -15,7 +15,8 @@ import pytest
 from polling import until
 
 from durable_conformance.clock import ManualClock
-from durable_conformance.memory import MemoryCheckpointer, MemoryDurable
+from durable_conformance.memory import MemoryDurable
+from durable_conformance.memory._checkpointer import MemoryCheckpointer
 from durable_core import Failed, Finished, Run, answer, result, start, status
 from durable_core._flow.worker import end_for_restart
 from durable_core.contract import Recorded, Turn, Wait

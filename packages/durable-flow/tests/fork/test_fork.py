@@ -7,10 +7,12 @@ from datetime import timedelta
 import pytest
 
 from durable_conformance.clock import ManualClock
-from durable_conformance.memory import MemoryCheckpointer, MemoryDurable
+from durable_conformance.memory import MemoryDurable
+from durable_conformance.memory._checkpointer import MemoryCheckpointer
 from durable_core.contract import Recorded, Torn, Turn
 from durable_core.errors import EffectTorn
-from durable_flow.fork import copied_before, fork
+from durable_flow.fork import fork
+from durable_flow.fork._fork import copied_before
 
 ZERO = timedelta(0)
 MINUTE = timedelta(minutes=1)

@@ -9,7 +9,8 @@ from orders import Orders
 
 from durable_core import Finished, Run, result, revive, send, signal, start
 from durable_core._engine.waits.early_answers import EarlyAnswers
-from durable_flow.fork import copied_before, fork
+from durable_flow.fork import fork
+from durable_flow.fork._fork import copied_before
 
 DAY = timedelta(days=1)
 

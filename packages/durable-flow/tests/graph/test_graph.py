@@ -6,7 +6,7 @@ from typing import NamedTuple, assert_type
 
 import pytest
 
-from durable_conformance.passes import Completed, Waiting
+from durable_conformance._passes import Completed, Waiting
 from durable_core.errors import DuplicateStep, Misconfigured
 from durable_core.run import Run
 from durable_flow.graph import Node, compute

@@ -9,7 +9,7 @@ from decimal import Decimal
 
 import pytest
 
-from durable_conformance.memory import MemoryCheckpointer
+from durable_conformance.memory._checkpointer import MemoryCheckpointer
 from durable_core import Contended, DurableError, Fenced, NotEncodable, in_thread
 from durable_core.execution import ALIVE, BUDGET
 from durable_flow.graph import Node, run_durably

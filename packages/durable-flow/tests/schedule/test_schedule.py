@@ -12,7 +12,8 @@ from durable_conformance.memory import MemoryDurable
 from durable_conformance.testing import ManualClock, crash_everywhere
 from durable_core import Again, Run, cancel, start
 from durable_core.worker import Worker
-from durable_flow.schedule import Missed, Plan, State, pause, schedule, turns_of
+from durable_flow.schedule import Missed, Plan, State, pause, schedule
+from durable_flow.schedule._operations import turns_of
 
 BERLIN = ZoneInfo("Europe/Berlin")
 HOUR = timedelta(hours=1)

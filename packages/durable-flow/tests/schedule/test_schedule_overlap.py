@@ -7,17 +7,8 @@ from shop import HOUR, Shop
 
 from durable_conformance.testing import Messages, crash_everywhere
 from durable_core import Cancelled, NotAsked, Run, workflows
-from durable_flow.schedule import (
-    Plan,
-    State,
-    backfill,
-    pause,
-    resume,
-    schedule,
-    schedules,
-    trigger,
-    turns_of,
-)
+from durable_flow.schedule import Plan, State, backfill, pause, resume, schedule, schedules, trigger
+from durable_flow.schedule._operations import turns_of
 from durable_flow.schedule._round import Change
 
 MINUTE = timedelta(minutes=1)

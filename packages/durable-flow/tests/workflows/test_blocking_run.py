@@ -8,8 +8,8 @@ from datetime import timedelta
 
 import pytest
 
+from durable_conformance._passes import Completed, Waiting
 from durable_conformance.memory import MemoryDurable
-from durable_conformance.passes import Completed, Waiting
 from durable_conformance.testing import Messages, crash_everywhere, one_pass, replay
 from durable_core import (
     Again,

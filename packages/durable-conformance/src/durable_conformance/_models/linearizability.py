@@ -7,9 +7,9 @@ from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
 from typing import Final
 
-from durable_conformance import reference
+from durable_conformance import _reference as reference
+from durable_conformance._reference import FENCED, State
 from durable_conformance._support.expect import mapping
-from durable_conformance.reference import FENCED, State
 from durable_core.contract import Delivery, Entry, Pass, Recorded
 
 EPOCH: Final = datetime(2024, 1, 1, tzinfo=UTC)

@@ -10,10 +10,10 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Protocol
 
 from durable_conformance._models.linearizability import NEVER, UNKNOWN, Call, explained, shortest
+from durable_conformance._reference import FENCED
 from durable_conformance._support.context import LONG, NOW
 from durable_conformance._support.expect import Broken
 from durable_conformance._support.processes import Died
-from durable_conformance.reference import FENCED
 from durable_core.contract import Checkpointer, Delivery, Pass, Scheduler
 from durable_core.errors import Fenced
 

@@ -8,7 +8,7 @@ from datetime import datetime, timedelta
 from inspect import iscoroutinefunction
 from typing import cast
 
-from durable_conformance import reference
+from durable_conformance import _reference as reference
 from durable_conformance._reference_records import Record, Records
 from durable_conformance.memory._store import Memory, MemoryEffect, description, entered
 from durable_core.backend.loop_guard import Home

@@ -9,8 +9,8 @@ from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from typing import TypeAlias
 
-from durable_conformance import reference
-from durable_conformance.reference import FENCED, Claim, Refusal, Said, State
+from durable_conformance import _reference as reference
+from durable_conformance._reference import FENCED, Claim, Refusal, Said, State
 from durable_core.contract import Pass, Turn, Wait
 
 Histories: TypeAlias = Mapping[str, Mapping[str, object]]

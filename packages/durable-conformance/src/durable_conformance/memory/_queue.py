@@ -7,8 +7,8 @@ import heapq
 from datetime import datetime, timedelta
 from typing import NamedTuple
 
-from durable_conformance.clock import earlier
-from durable_conformance.reference import Wakeup
+from durable_conformance._instants import earlier
+from durable_conformance._reference import Wakeup
 
 
 class Sleeper:

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from datetime import datetime
 from typing import TypeAlias
 
-from durable_conformance.reference import Place
+from durable_conformance._reference import Place
 from durable_core.contract import KeptSlot
 
 _Owner: TypeAlias = tuple[str, int, str]  # the workflow, the token of its pass, and the step

@@ -14,24 +14,13 @@ For Linux and macOS. No client library is needed.
 from durable_conformance.servers._citus import CitusCluster, citus
 from durable_conformance.servers._cluster import Cluster, redis_cluster
 from durable_conformance.servers._disk import Disk, NoDisk, disk
-from durable_conformance.servers._find import (
-    KINDS,
-    Binary,
-    Image,
-    Kind,
-    NoServer,
-    Program,
-    find,
-    may_be_missing,
-)
+from durable_conformance.servers._find import Binary, Image, NoServer, find, may_be_missing
 from durable_conformance.servers._fresh import fresh_database, fresh_namespace
-from durable_conformance.servers._pgbouncer import PgBouncerServer, PoolMode, pgbouncer
+from durable_conformance.servers._pgbouncer import PgBouncerServer, pgbouncer
 from durable_conformance.servers._pgwire import QueryError
 from durable_conformance.servers._ports import free_port, free_ports
 from durable_conformance.servers._postgres import PostgresServer, postgres, postgres_standby
 from durable_conformance.servers._redis import (
-    Flavour,
-    Fsync,
     RedisServer,
     Replicated,
     Watched,
@@ -39,38 +28,29 @@ from durable_conformance.servers._redis import (
     redis_replica,
     sentinel,
 )
-from durable_conformance.servers._resp import Reply, ReplyError, Resp
+from durable_conformance.servers._resp import ReplyError, Resp
 from durable_conformance.servers._server import Address, Server
-from durable_conformance.servers._share import SHAREABLE, Shareable, given, shared
+from durable_conformance.servers._share import given, shared
 from durable_conformance.servers._units import DidNotStart
 
 __all__ = [
-    "KINDS",
-    "SHAREABLE",
     "Address",
     "Binary",
     "CitusCluster",
     "Cluster",
     "DidNotStart",
     "Disk",
-    "Flavour",
-    "Fsync",
     "Image",
-    "Kind",
     "NoDisk",
     "NoServer",
     "PgBouncerServer",
-    "PoolMode",
     "PostgresServer",
-    "Program",
     "QueryError",
     "RedisServer",
     "Replicated",
-    "Reply",
     "ReplyError",
     "Resp",
     "Server",
-    "Shareable",
     "Watched",
     "citus",
     "disk",

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Generic, TypeVar, cast
 
-from durable_conformance.passes import Completed
+from durable_conformance._passes import Completed
 from durable_conformance.testing._driver import Ending, Stuck
 from durable_conformance.testing._entities import replies_in
 from durable_conformance.testing._history import finished_children

@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable
 from datetime import timedelta
 from typing import TypeVar, cast
 
-from durable_conformance.passes import ALIVE, Outcome, resume
+from durable_conformance._passes import ALIVE, Outcome, resume
 from durable_conformance.testing._entities import refuse_entity
 from durable_core.client import monotonic_of
 from durable_core.contract import Checkpointer, Durable

@@ -9,7 +9,7 @@ import json
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 
-from durable_conformance.reference import FENCED, Ledger
+from durable_conformance._reference import FENCED, Ledger
 from durable_core.contract import Recorded
 from durable_core.errors import Fenced, Misconfigured
 from mutants.harness import HandEffects, LabHarness, NeverHarness, TearingHarness

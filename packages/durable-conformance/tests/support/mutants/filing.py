@@ -4,7 +4,7 @@
 from dataclasses import replace
 from functools import partial
 
-from durable_conformance import reference
+from durable_conformance import _reference as reference
 from durable_conformance.memory import _filing
 from durable_core.backend import filing
 from durable_core.errors import NotEncodable

@@ -13,10 +13,10 @@ from datetime import timedelta
 from functools import partial
 from typing import ClassVar
 
+from durable_conformance._reference import State
 from durable_conformance.clock import SystemClock
 from durable_conformance.harness import Application, Effects, Harness, Hook, Meter, Opening, Wire
 from durable_conformance.memory import _starts
-from durable_conformance.reference import State
 from durable_core.codec import JsonCodec
 from durable_core.contract import Entry, Recorded
 from durable_core.errors import Misconfigured

@@ -9,7 +9,7 @@ import heapq
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 
-from durable_conformance.clock import earlier
+from durable_conformance._instants import earlier
 from durable_conformance.memory import _store
 from durable_conformance.memory._queue import Hint
 from durable_core.contract import Turn

@@ -7,7 +7,7 @@ import asyncio
 from dataclasses import replace
 from datetime import timedelta
 
-from durable_conformance import reference
+from durable_conformance import _reference as reference
 from durable_conformance.memory import _starts
 from durable_conformance.memory._queue import Queue
 from durable_core.keys import INPUT, OUTCOME, STARTED

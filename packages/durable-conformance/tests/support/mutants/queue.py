@@ -7,8 +7,8 @@ import asyncio
 from dataclasses import replace
 from datetime import timedelta
 
+from durable_conformance._reference import Wakeup
 from durable_conformance.memory._queue import Queue, Sleeper
-from durable_conformance.reference import Wakeup
 from mutants.harness import LabHarness
 from mutants.records import each, ignores_the_nonce
 from mutants.registry import mutant, woken

@@ -9,7 +9,7 @@ import unicodedata
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta, timezone
 
-from durable_conformance.reference import FENCED, Ledger
+from durable_conformance._reference import FENCED, Ledger
 from durable_core.contract import Entry, Pass, Recorded
 from durable_core.errors import Fenced, NotEncodable
 from durable_core.keys import inbox_key

@@ -9,10 +9,10 @@ from collections.abc import Callable, Generator
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 
+from durable_conformance._clauses import Clause, clause
+from durable_conformance._reference import Ledger, Record, State
 from durable_conformance._runner.discovery import cases
 from durable_conformance._support.case import Case
-from durable_conformance.clauses import Clause, clause
-from durable_conformance.reference import Ledger, Record, State
 from mutants.harness import LabHarness
 
 MUTANTS: list[Mutant] = []

@@ -7,7 +7,7 @@ import asyncio
 from dataclasses import replace
 from datetime import timedelta
 
-from durable_conformance.reference import FENCED
+from durable_conformance._reference import FENCED
 from durable_core.contract import Minute
 from durable_core.errors import NotEncodable
 from durable_core.keys import LIFE, OUTCOME

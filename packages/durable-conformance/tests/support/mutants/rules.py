@@ -13,7 +13,7 @@ import time
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 
-from durable_conformance.memory import MemoryCheckpointer
+from durable_conformance.memory._checkpointer import MemoryCheckpointer
 from durable_core import contract
 from durable_core.backend.loop_guard import Home
 from durable_core.contract import Pass, Recorded

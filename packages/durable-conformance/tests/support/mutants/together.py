@@ -6,7 +6,7 @@ from dataclasses import replace
 from datetime import timedelta
 from itertools import islice
 
-from durable_conformance.memory import MemoryCheckpointer
+from durable_conformance.memory._checkpointer import MemoryCheckpointer
 from durable_core.contract import Finished, Recorded
 from durable_core.keys import INPUT, LIFE
 from mutants.harness import LabHarness

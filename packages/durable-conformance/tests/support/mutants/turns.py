@@ -8,8 +8,8 @@ import re
 from dataclasses import replace
 from datetime import timedelta
 
+from durable_conformance._reference import FENCED, Said, Wakeup
 from durable_conformance.memory._queue import Queue
-from durable_conformance.reference import FENCED, Said, Wakeup
 from durable_core.contract import Failed, Finished, Listed, Turn
 from durable_core.errors import NotEncodable, Unread
 from durable_core.keys import OUTCOME

@@ -10,8 +10,8 @@ import pytest
 from orders import ORDER, Orders, cancel_and_work
 from workbench import Workbench
 
+from durable_conformance._passes import Sleeping
 from durable_conformance.memory import MemoryDurable
-from durable_conformance.passes import Sleeping
 from durable_conformance.testing import ManualClock, crash_everywhere
 from durable_core import (
     Cancelled,

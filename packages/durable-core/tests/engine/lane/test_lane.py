@@ -10,8 +10,8 @@ from contextlib import suppress
 import pytest
 from wrapping import wrap_eagerly, wrap_in_blocks
 
+from durable_conformance._passes import Completed, Waiting
 from durable_conformance.memory import MemoryDurable
-from durable_conformance.passes import Completed, Waiting
 from durable_core import Worker, WorkflowCache, start
 from durable_core._engine.lane.host import LoopHost
 from durable_core._introspection import owners

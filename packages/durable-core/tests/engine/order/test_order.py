@@ -9,7 +9,7 @@ from datetime import timedelta
 
 import pytest
 
-from durable_conformance.passes import Completed, Sleeping
+from durable_conformance._passes import Completed, Sleeping
 from durable_core import Cancelled, GiveUp, NotParsed, keys
 from probe import Effect, Held
 

@@ -6,7 +6,7 @@ from datetime import timedelta
 
 import pytest
 
-from durable_conformance.passes import Completed
+from durable_conformance._passes import Completed
 from durable_core import Retry
 from probe import Effect, Held
 

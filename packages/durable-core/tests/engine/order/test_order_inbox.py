@@ -6,8 +6,8 @@ from itertools import permutations
 
 import pytest
 
+from durable_conformance._passes import Completed
 from durable_conformance.memory import MemoryDurable
-from durable_conformance.passes import Completed
 from durable_core import Finished, Worker, keys, result, send, signal, start
 
 HOUR = timedelta(hours=1)

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from durable_conformance.passes import Completed, Sleeping
+from durable_conformance._passes import Completed, Sleeping
 from durable_core._engine.suspension import outside
 from durable_core._introspection import heap
 from probe import Effect, Held

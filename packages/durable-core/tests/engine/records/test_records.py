@@ -6,8 +6,8 @@ from dataclasses import asdict, dataclass
 
 import pytest
 
+from durable_conformance._passes import Completed
 from durable_conformance.memory import MemoryDurable
-from durable_conformance.passes import Completed
 from durable_core import Finished, StepFailed, history, keys
 from durable_core._engine.records.claim import Claim
 from durable_core._engine.records.copies import copy_of

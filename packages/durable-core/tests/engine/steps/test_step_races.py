@@ -11,7 +11,7 @@ from types import SimpleNamespace
 import pytest
 from orders import ORDER, Orders
 
-from durable_conformance.passes import Completed
+from durable_conformance._passes import Completed
 from durable_core import (
     Cancelled,
     Failed,

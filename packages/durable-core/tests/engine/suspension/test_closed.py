@@ -8,8 +8,8 @@ from datetime import timedelta
 
 import pytest
 
+from durable_conformance._passes import Completed, Waiting
 from durable_conformance.memory import MemoryEffect
-from durable_conformance.passes import Completed, Waiting
 from durable_core._engine.suspension import Ended
 from durable_core.errors import Fenced, StepFailed
 from durable_core.run import Run

@@ -9,8 +9,8 @@ from types import SimpleNamespace
 
 import pytest
 
+from durable_conformance._passes import Sleeping, Waiting
 from durable_conformance.memory import MemoryDurable
-from durable_conformance.passes import Sleeping, Waiting
 from durable_conformance.testing import one_pass
 from durable_core import tell
 from durable_core._engine.suspension import outside

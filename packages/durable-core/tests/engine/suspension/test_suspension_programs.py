@@ -11,7 +11,7 @@ from datetime import timedelta
 
 import pytest
 
-from durable_conformance.passes import Completed, Outcome, Sleeping, Waiting
+from durable_conformance._passes import Completed, Outcome, Sleeping, Waiting
 from durable_core.errors import StepFailed
 from durable_core.run import Run
 from probe import Probe

@@ -5,14 +5,13 @@ Add "durable_flow.django" to `INSTALLED_APPS`. The app needs the extra `django`.
 
 # A package comes before its modules, or two threads that import them can deadlock.
 from durable_flow import jobs as _jobs_package  # noqa: F401  # pyright: ignore[reportUnusedImport]
-from durable_flow.django._atomic import Atomic, atomic
+from durable_flow.django._atomic import atomic
 from durable_flow.django._client import DjangoClient, client
 from durable_flow.django._jobs import job
 from durable_flow.django._settings import store_options, store_url
 from durable_flow.django._threads import worker_context
 
 __all__ = [
-    "Atomic",
     "DjangoClient",
     "atomic",
     "client",

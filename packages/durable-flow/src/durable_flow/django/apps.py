@@ -34,7 +34,12 @@ if sys.argv[1:2] == ["durable_worker"]:  # Django imports the whole project befo
 
 
 class DurableConfig(AppConfig):
-    """The app "durable_flow.django"."""
+    """The app "durable_flow.django".
+
+    Attributes:
+        name: Its entry in `INSTALLED_APPS`.
+        label: `"durable"`.
+    """
 
     name = "durable_flow.django"
     label = "durable"

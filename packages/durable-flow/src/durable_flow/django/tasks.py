@@ -100,6 +100,10 @@ class DurableBackend(BaseTaskBackend):
     task is `FAILED` too, with the reason in `errors`, but `task_finished` is not sent.
 
     Attributes:
+        supports_defer: `True`.
+        supports_async_task: `True`.
+        supports_get_result: `True`.
+        supports_priority: `True`.
         within: How long a task may take before counting as stuck, and possibly running again: the
             option `WITHIN`, as a `timedelta` or in seconds. By default a day.
 

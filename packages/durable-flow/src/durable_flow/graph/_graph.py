@@ -33,6 +33,10 @@ class Node(Generic[T_co]):
         *arguments: The function's arguments. A node stands for the node's value.
         after: Nodes that have to finish first, and whose values the function does not take.
 
+    Attributes:
+        effect: The step function.
+        arguments: Its arguments.
+
     Example:
         flight = Node("flight", book_flight, city)
         hotel = Node("hotel", book_hotel, city)

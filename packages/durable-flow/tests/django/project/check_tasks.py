@@ -14,7 +14,7 @@ from ledger import tasks
 from ledger.models import Entry
 
 import durable_core
-from durable_conformance.memory import MemoryCheckpointer
+from durable_conformance.memory._checkpointer import MemoryCheckpointer
 from durable_core import SizeLimits
 from durable_core.errors import Cancelled, Misconfigured
 from durable_flow.context import current_step

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from random import Random
 
-from durable_conformance import reference
+from durable_conformance import _reference as reference
 from durable_conformance._models.programs import table
 from durable_conformance._models.programs.calls import DRAWN_IDS, RIVAL, Call, Draw, Ref, Row
 from durable_conformance._models.programs.machine import Machine

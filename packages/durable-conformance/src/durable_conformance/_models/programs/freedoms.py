@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from datetime import datetime, timedelta
 
-from durable_conformance import reference
+from durable_conformance import _reference as reference
 from durable_conformance._models.programs.calls import IDS, Call
 from durable_conformance._models.programs.model import CLIENTS, Abilities, Model
 from durable_conformance._models.programs.table import BRIEF, DAY, LATE, SLEEP, WRITES
+from durable_conformance._reference import Claim
 from durable_conformance._support.marking import REFUSED, UNREADABLE
-from durable_conformance.reference import Claim
 from durable_core.keys import INPUT, LIFE, OUTCOME
 
 _ENDS = ("finish", "restart", "file_and_restart", "pause", "fail", "hand_back", "put_back")

@@ -9,8 +9,8 @@ from durable_conformance._models.programs.asking import REFUSALS
 from durable_conformance._models.programs.calls import Call, Dynamic
 from durable_conformance._models.programs.model import Model
 from durable_conformance._models.programs.table import AFTER_A_LOSS, LOSE, NAME, RELEASES
+from durable_conformance._reference import State
 from durable_conformance._reference_records import Records
-from durable_conformance.reference import State
 from durable_core.contract import Pass
 from durable_core.keys import OUTCOME
 

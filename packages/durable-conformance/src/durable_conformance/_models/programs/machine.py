@@ -10,7 +10,7 @@ from datetime import datetime, timedelta
 from functools import partial
 from typing import NamedTuple
 
-from durable_conformance import reference
+from durable_conformance import _reference as reference
 from durable_conformance._models.programs.asking import REFUSALS, ask
 from durable_conformance._models.programs.calls import IDS, Call, Dynamic, FromNow, Ref
 from durable_conformance._models.programs.freedoms import Freedoms

@@ -7,14 +7,14 @@ from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from typing import NamedTuple, TypeVar
 
-from durable_conformance import reference
+from durable_conformance import _reference as reference
 from durable_conformance._models.programs.calls import IDS, Call, Dynamic
 from durable_conformance._models.programs.table import BRIEF, FILINGS, LEASE, Mix
+from durable_conformance._reference import State
 from durable_conformance._support.context import Bench
 from durable_conformance._support.protocols import can_file
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import Memory
-from durable_conformance.reference import State
 from durable_core.contract import KeptSlots, Queues, Roster, Tags, WaitList, offers
 
 T = TypeVar("T")

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 from typing import NamedTuple
 
-from durable_conformance import reference
+from durable_conformance import _reference as reference
 from durable_conformance._models.programs.calls import Call, Row, options_of
 from durable_conformance._models.programs.model import Model
 from durable_conformance._models.programs.table import BRIEF

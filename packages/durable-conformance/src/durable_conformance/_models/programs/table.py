@@ -13,8 +13,8 @@ from datetime import timedelta
 
 from durable_conformance._models.programs.calls import DRAWN_IDS, Draw, FromNow, Pool, Ref, Row
 from durable_conformance._models.programs.examples import AT_ONCE, Own
+from durable_conformance._reference import STATES
 from durable_conformance._support.marking import REFUSED, UNREADABLE, UNUSUAL
-from durable_conformance.reference import STATES
 from durable_core.contract import Slot, Start, Wait
 from durable_core.errors import Fenced
 

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from datetime import datetime, timedelta
 
-from durable_conformance import reference
+from durable_conformance import _reference as reference
 from durable_conformance._models.programs.calls import IDS, Call, Dynamic
 from durable_conformance._models.programs.freedoms import Freedoms
 from durable_conformance._models.programs.table import WAIT_LISTS, ZERO

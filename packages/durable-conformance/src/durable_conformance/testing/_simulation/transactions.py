@@ -8,8 +8,8 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import TYPE_CHECKING, Protocol, TypeVar, cast, runtime_checkable
 
+from durable_conformance._reference import State
 from durable_conformance.memory import Memory
-from durable_conformance.reference import State
 from durable_conformance.testing._simulation.trial import OwnStore, Refused
 from durable_core.contract import Client
 

@@ -12,8 +12,6 @@ from durable_conformance._store_clauses import CONTRACT, Clause, stated_in, stor
 
 __all__ = ["ENGINE", "Clause", "clause", "clauses", "stated_in"]
 
-Clause.__module__ = stated_in.__module__ = __name__
-
 _TESTING = "durable_conformance.testing"
 
 

@@ -21,8 +21,8 @@ from datetime import datetime, timedelta
 from enum import Enum
 from typing import Final, TypeAlias, get_args
 
+from durable_conformance._instants import earlier, later
 from durable_conformance._reference_records import Record, Records
-from durable_conformance.clock import earlier, later
 from durable_core.contract import (
     Delivery,
     Entry,
