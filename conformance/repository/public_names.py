@@ -65,27 +65,41 @@ class Reference:
     """What the reference pages of a repository show of its packages."""
 
     def __init__(self, root: Path) -> None:
-        self._source = Source(root)
-        self._documented = set(_documented(self._source, root / "docs" / "reference"))
-        self._documented.update(_implementations(self._source, self._documented))
+        self.source = Source(root)
+        self._documented = set(_documented(self.source, root / "docs" / "reference"))
+        self._documented.update(_implementations(self.source, self._documented))
 
     def undocumented(self) -> list[str]:
         """Returns a place of each public module and name that is on no page."""
         return sorted(
             min(places, key=len)
-            for definition, places in self._source.places.items()
+            for definition, places in self.source.places.items()
             if definition not in self._documented
-            and not self._source.is_declared_private(definition)
+            and not self.source.is_declared_private(definition)
         )
+
+    def documented(self) -> Iterator[str]:
+        """Yields where users import each name on a page: from a package or a documented module.
+
+        A name that a public module defines does not count in another module that re-exports it.
+        """
+        for definition in self._documented:
+            places = self.source.places.get(definition, [])
+            homes = [place for place in places if place.replace(":", ".") == definition.path]
+            for place in places:
+                module = place.partition(":")[0]
+                is_taught = "." not in module or place in (homes or places)
+                if is_taught and Definition(module, "") in self._documented:
+                    yield place
 
     def shows(self, module: str, name: str) -> bool:
         """Returns whether a module offers a name that is on a page, or has such a submodule."""
         if Definition(f"{module}.{name}", "") in self._documented:
             return True
-        member = self._source.find(f"{module}.{name}")
+        member = self.source.find(f"{module}.{name}")
         if member is None:
             return False
-        is_offered = f"{module}:{name}" in self._source.places.get(_definition(member), ())
+        is_offered = f"{module}:{name}" in self.source.places.get(_definition(member), ())
         is_variable = _is_type_variable(member) and not member.is_alias
         return (is_offered or is_variable) and _definition(member) in self._documented
 

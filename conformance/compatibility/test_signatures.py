@@ -1,0 +1,94 @@
+"""No name that the last release documents, or that its pinned packages use, is gone or changed."""
+
+import os
+import subprocess
+import sys
+
+import pytest
+
+from conformance.compatibility import interfaces
+from conformance.compatibility.releases import LAST, ROOT
+from conformance.compatibility.signatures import breaks, promised_names
+from conformance.repository.public_names import Reference, Source
+
+# Each has an upgrade step in the changelog. The list is emptied with the next release.
+ACCEPTED = [
+    "durable_core.backend.deprecation.former_argument: is gone",
+    "durable_core.backend.deprecation.forward_names: is gone",
+    "durable_core.backend.deprecation.rename_argument: is gone",
+]
+
+
+@pytest.mark.slow
+def test_the_promised_names_keep_their_signatures(checkout):
+    tree = checkout(LAST).tree
+    release = Reference(tree)
+    names = promised_names(release, tree)
+    assert {"durable_flow.Run.step", "durable_core.backend.deprecation.warn"} <= names
+    assert list(breaks(names, release.source, Source(ROOT))) == ACCEPTED
+
+
+@pytest.mark.slow
+def test_no_command_flag_route_or_extra_is_gone(checkout):
+    def listed(tree, environment):
+        command = [sys.executable, "-m", interfaces.__name__, tree]
+        printed = subprocess.check_output(command, cwd=ROOT, env=environment, text=True)
+        return set(printed.splitlines())
+
+    released = checkout(LAST)
+    before = listed(released.tree, released.environment())
+    assert {"durable list --json", "durable worker --processes", "console /overview"} <= before
+    assert before - listed(ROOT, os.environ) == set()
+
+
+SHOP = '''
+class _Base:
+    def pay(self, amount, *, wait=0):
+        """Pays."""
+
+class Shop(_Base):
+    """Sells."""
+    def __init__(self, name): ...
+    def undocumented(self): ...
+
+class Closed(LookupError):
+    """Is raised at night."""
+
+def helper(): ...
+'''
+
+
+def tree_with(folder, code):
+    files = {
+        "packages/durable-core/src/durable_core/__init__.py": code,
+        "packages/durable-split/src/durable_split/__init__.py": "from durable_core import helper",
+        "docs/reference/shop.md": (
+            "::: durable_core.Shop\n    options:\n      inherited_members: true\n\n"
+            "::: durable_core.Closed\n"
+        ),
+    }
+    for name, text in files.items():
+        (folder / name).parent.mkdir(parents=True)
+        (folder / name).write_text(text)
+    return folder
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "expected"),
+    [
+        ("def pay", "def _pay", "Shop.pay: is gone"),
+        ("def helper", "def _helper", "helper: is gone"),
+        ("wait=0", "timeout=0", "Shop.pay: parameter was removed (wait)"),
+        ("wait=0", "wait=1", "Shop.pay: parameter default was changed (wait)"),
+        ("self, name", "self, name, city", "Shop: parameter was added as required (city)"),
+        ("LookupError", "Exception", "Closed: base class was removed"),
+        ("wait=0", "wait=0, tip=0", None),
+        ("def undocumented", "def _undocumented", None),
+    ],
+)
+def test_what_counts_as_a_break(tmp_path, old, new, expected):
+    before = tree_with(tmp_path / "before", SHOP)
+    after = tree_with(tmp_path / "after", SHOP.replace(old, new))
+    release = Reference(before)
+    found = list(breaks(promised_names(release, before), release.source, Source(after)))
+    assert found == ([f"durable_core.{expected}"] if expected else [])
