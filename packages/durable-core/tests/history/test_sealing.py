@@ -122,6 +122,30 @@ async def test_only_the_type_of_an_error_is_stored_logged_and_observed(body, lab
     assert "Traceback" in Sealer.of(store).reveal(await store.failure("payout/1")).trace
 
 
+async def test_the_traceback_is_sealed_behind_a_wrapper_with_its_own_roundtrip():
+    """RUN-SEAL: such a wrapper declares no `coding`, and is asked through `roundtrip`."""
+
+    class Wrapper:
+        def __init__(self, inner):
+            self._inner = inner
+
+        def __getattr__(self, name):
+            return getattr(self._inner, name)
+
+    class CheckpointerWrapper(Wrapper):
+        def roundtrip(self, value):
+            return self._inner.roundtrip(value)
+
+    store = Spied(Encrypting())
+    wrapped = Wrapper(store)
+    wrapped.checkpointer = CheckpointerWrapper(store.checkpointer)
+    await start(wrapped, "payout/1", SECRET)
+    await Worker(wrapped).settle(payout)
+    [(_, rest)] = store.given
+    assert is_sealed(rest["trace"])
+    assert SECRET not in repr(store.given)
+
+
 async def test_result_and_parents_get_the_whole_reason():
     """RUN-SEAL: also a parent that is revived, and lets its child fail again."""
 

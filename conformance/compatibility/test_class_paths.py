@@ -1,0 +1,80 @@
+"""Pickles and recorded exceptions name a class by its module, so these paths are stored data."""
+
+import asyncio
+import base64
+import pkgutil
+import sys
+
+import pytest
+
+import durable_core
+from conformance.compatibility import dumps, pickles
+from conformance.compatibility.format1_process import Pickle
+from conformance.compatibility.releases import RELEASES, ROOT
+from durable_core import Finished, Worker, result
+from durable_flow.schedule import schedules, trigger
+
+# The exceptions that a workflow or a step can raise, as a record names them.
+RECORDED = {
+    "durable_core.errors": (
+        "AttemptLost Cancelled Contended DetailedError DuplicateStep DurableError EffectTorn "
+        "Fenced GiveUp Misconfigured NoReply Nondeterministic NotAsked NotEncodable NotParsed "
+        "OutcomeUnknown ReservedKey SchemaMismatch StepFailed Swallowed TooLarge Unread"
+    ),
+    "durable_flow._bridge.deadline": "CallTimedOut",
+    "durable_flow._saga.decisions": "NondeterministicSaga",
+    "durable_flow._saga.sagas": "DuplicateUndo",
+    "durable_flow.entities._errors": "BadKey NoSuchMethod OnceReused Refused UnknownToThisCode",
+    "durable_flow.entities._workflow_asks": "NoReply Refused",
+    "durable_flow.jobs._snooze": "Snooze",
+    "durable_flow.saga": "Undone",
+}
+
+
+def test_each_exception_has_the_name_that_records_give_it():
+    stored = [f"{module}:{name}" for module, names in RECORDED.items() for name in names.split()]
+    classes = map(pkgutil.resolve_name, stored)
+    assert [f"{kind.__module__}:{kind.__qualname__}" for kind in classes] == stored
+
+
+async def report(run):
+    return "written"
+
+
+class Spy(Pickle):
+    def __init__(self):
+        self.read = b""
+
+    def decode(self, encoded, /):
+        self.read += base64.b64decode(encoded)
+        return super().decode(encoded)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("release", "modules"),
+    [
+        (RELEASES["a24a3ba"], [b"durable_flow.schedule", b"durable_core._backoff"]),
+        (RELEASES["bb46f06d"], [b"durable_flow._plan", b"durable_core._backoff"]),
+        (RELEASES["be014b3b"], [b"durable_flow.schedule._plan", b"durable_core._engine.retry"]),
+    ],
+    ids=["late 0.1", "0.2", "0.14"],
+)
+async def test_a_pickled_schedule_continues_and_a_pickled_retry_loads(release, modules, checkout):
+    codec = Spy()
+    with dumps.empty("sqlite") as url:
+        old = await asyncio.create_subprocess_exec(
+            *(sys.executable, "-m", pickles.__name__, url),
+            cwd=ROOT,
+            env=checkout(release).environment("durable-core", "durable-flow", "durable-sqlite"),
+        )
+        assert await old.wait() == 0
+        async with durable_core.open(url, codec=codec) as store:
+            assert (await store.checkpointer.load("policy/1"))["input"] == pickles.RETRY
+            await Worker(store).settle([report])
+            (listed,) = await schedules(store)
+            assert (listed.cron, listed.zone, listed.paused) == (pickles.CRON, pickles.ZONE, True)
+            run = await trigger(store, "report")
+            await Worker(store).settle([report])
+            assert await result(store, run) == Finished("written")
+    assert all(module in codec.read for module in modules)
