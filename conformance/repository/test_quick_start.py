@@ -1,0 +1,58 @@
+"""The README's first program runs in an empty environment, however durable was installed."""
+
+import os
+import re
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+ROOT = Path(__file__).parents[2]
+PACKAGES = ("core", "sqlite", "flow", "console")
+
+pytestmark = pytest.mark.slow
+
+
+def first_block(page: str, language: str, containing: str = "") -> str:
+    text = (ROOT / page).read_text("utf-8")
+    blocks = re.findall(rf"^```{language}\n(.*?)^```", text, re.DOTALL | re.MULTILINE)
+    return next(block for block in blocks if containing in block)
+
+
+@pytest.fixture
+def programs(tmp_path: Path) -> Path:
+    """The folder `bin` of an environment that has only pip."""
+    subprocess.run([sys.executable, "-m", "venv", tmp_path / "env"], check=True)
+    return tmp_path / "env" / "bin"
+
+
+def check_quick_start(programs: Path, folder: Path) -> None:
+    program = first_block("README.md", "python").replace("seconds=5", "seconds=1")
+    (folder / "shop.py").write_text(program)
+    printed = subprocess.check_output([programs / "python", "-I", "shop.py"], cwd=folder, text=True)
+    assert printed.splitlines() == re.findall(
+        r"^[^$].*", first_block("README.md", "console"), re.MULTILINE
+    )
+    listing = [programs / "durable", "list", "--store", "shop.db"]
+    assert "order/42" in subprocess.check_output(listing, cwd=folder, text=True)
+
+
+def test_it_runs_from_wheels(programs: Path, tmp_path: Path) -> None:
+    for name in PACKAGES:
+        build = ["uv", "build", "--quiet", "--wheel", "--package", f"durable-{name}"]
+        subprocess.run([*build, "--out-dir", tmp_path / "dist"], cwd=ROOT, check=True)
+    wheels = (tmp_path / "dist").glob("*.whl")
+    subprocess.run([programs / "pip", "install", "--quiet", *wheels], check=True)
+    check_quick_start(programs, tmp_path)
+
+
+def test_it_runs_from_a_git_url(programs: Path, tmp_path: Path) -> None:
+    """With the command of the page on installation, which installs the last commit."""
+    command = first_block("docs/installation.md", "sh", containing="pip install")
+    environment = os.environ | {
+        "DURABLE_REPO": f"file://localhost{ROOT}",
+        "PATH": f"{programs}{os.pathsep}{os.environ['PATH']}",
+    }
+    subprocess.run(["bash", "-c", command], cwd=tmp_path, env=environment, check=True)
+    check_quick_start(programs, tmp_path)
