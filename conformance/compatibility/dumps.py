@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import atexit
 import json
 import sqlite3
 import tempfile
 from collections.abc import Generator, Iterator
-from contextlib import closing, contextmanager
+from contextlib import ExitStack, closing, contextmanager
+from functools import cache
 from typing import TypeAlias, cast
 
 import psycopg
@@ -24,12 +26,20 @@ def empty(store: str) -> Generator[str]:
         with tempfile.TemporaryDirectory() as folder:
             yield f"sqlite:///{folder}/workflows.db"
     elif store == "postgres":
-        with servers.shared("postgres") as address, servers.fresh_database(address) as url:
+        with servers.fresh_database(_postgres()) as url:
             yield url
     else:
         # of its own, because the keys of a fixture have fixed names
         with servers.redis() as server:
             yield server.url
+
+
+@cache
+def _postgres() -> servers.Address:
+    """Keeps the shared server until this process ends, or it would start anew for each store."""
+    held = ExitStack()
+    atexit.register(held.close)
+    return held.enter_context(servers.shared("postgres"))
 
 
 def dump(store: str, url: str) -> str:
@@ -50,8 +60,10 @@ def restore(store: str, url: str, text: str) -> None:
             connection.execute(text.encode())
     else:
         with servers.Resp(url) as server:
+            server.call("MULTI")  # or the server flushes its log after each command
             for line in text.splitlines():
                 server.call(*(word.encode("latin-1") for word in json.loads(line)))
+            server.call("EXEC")
 
 
 def _sqlite(url: str) -> closing[sqlite3.Connection]:

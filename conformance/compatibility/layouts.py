@@ -35,6 +35,11 @@ class Layout:
     printed: tuple[str, ...] = ()
     split: bool = False
 
+    @property
+    def is_plain(self) -> bool:
+        """Whether it is the store without options."""
+        return self.name == self.store
+
     @asynccontextmanager
     async def open(
         self, url: str, queue: str = "default", lease: timedelta = timedelta(minutes=1)

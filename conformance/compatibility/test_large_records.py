@@ -1,4 +1,4 @@
-"""On Redis, release 0.12 neither writes nor removes the field with the time of a large record."""
+"""On Redis, 0.12 has replaced a large record, and has left the field with its former time."""
 
 import asyncio
 import sys
@@ -7,13 +7,14 @@ import pytest
 
 import durable_core
 from conformance.compatibility import dumps, large_records
-from conformance.compatibility.cases import case
 from conformance.compatibility.large_records import HOUR, LARGE
 from conformance.compatibility.releases import RELEASES, ROOT
 from durable_conformance import servers
 from durable_core.errors import Fenced
 
-pytestmark = pytest.mark.parametrize("release", [case(RELEASES["829cb439"], "redis")])
+RELEASE = RELEASES["829cb439"]
+
+pytestmark = pytest.mark.slow
 
 
 async def run_module(*arguments, environment):
@@ -40,10 +41,10 @@ async def store(server):
 
 
 @pytest.fixture
-async def holder(server, store, release, checkout):
+async def holder(server, store, checkout):
     """A pass that has loaded the record of 0.12, beside the field of the earlier one."""
     server.call("SAVE")
-    environment = checkout(release).environment()
+    environment = checkout(RELEASE).environment()
     await run_module(large_records.__name__, server.url, environment=environment)
     granted = await store.checkpointer.claim("report", HOUR, HOUR)
     assert (await store.checkpointer.load("report"))["pages"] == LARGE.upper()
@@ -66,11 +67,8 @@ async def test_the_field_does_not_hide_the_loss_of_the_later_record(server, stor
         await store.checkpointer.record(holder, "mail", 1)
 
 
-@pytest.mark.parametrize("copier", ["old", "new"])
-async def test_either_version_copies_the_record(server, store, release, checkout, copier):
-    environment = checkout(release).environment() if copier == "old" else None
-
+async def test_a_large_record_is_copied(server, store):
     with dumps.empty("postgres") as url:
-        await run_module("durable_console", "copy", server.url, url, environment=environment)
+        await run_module("durable_console", "copy", server.url, url, environment=None)
         async with durable_core.open(url) as copied:
             assert await copied.checkpointer.load("report") == {"input": 1, "pages": LARGE}

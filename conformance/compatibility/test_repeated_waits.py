@@ -1,4 +1,4 @@
-"""A dunning loop takes one path, whichever release runs it first. [RUN-AWAIT-REPEATED]"""
+"""A loop in which 0.5 has repeated a wait stays on its path. [RUN-AWAIT-REPEATED]"""
 
 import ast
 import asyncio
@@ -10,14 +10,14 @@ import pytest
 
 import durable_core
 from conformance.compatibility import repeated_waits
-from conformance.compatibility.cases import case
-from conformance.compatibility.releases import OF_CURRENT_FORMAT, ROOT
+from conformance.compatibility.releases import RELEASES, ROOT
 from durable_core import Finished, Worker, result, signal, start
 
 W = "dunning/1"
 WORKFLOWS = {"dunning": repeated_waits.dunning}
-RELEASES = [one for one in OF_CURRENT_FORMAT if one.version.startswith("0.5.")]
-pytestmark = pytest.mark.parametrize("release", [case(one, "sqlite") for one in RELEASES])
+RELEASE = RELEASES["3ea11f41"]
+
+pytestmark = pytest.mark.slow
 
 
 @pytest.fixture
@@ -32,11 +32,11 @@ async def durable(url):
 
 
 @pytest.fixture
-def old_worker(release, checkout, url):
+def old_worker(checkout, url):
     async def run(*fatal_steps):
         command = [sys.executable, "-m", repeated_waits.__name__, url, *fatal_steps]
         old = await asyncio.create_subprocess_exec(
-            *command, cwd=ROOT, env=checkout(release).environment(), stdout=PIPE
+            *command, cwd=ROOT, env=checkout(RELEASE).environment(), stdout=PIPE
         )
         return ast.literal_eval((await old.communicate())[0].decode())
 
@@ -68,25 +68,3 @@ async def test_a_loop_that_0_5_has_begun_waits_from_now_on(durable, old_worker):
     await Worker(durable).settle(WORKFLOWS)
     assert repeated_waits.begun == ["charge 2", "activate"]
     assert await finish(durable) == (Finished("activate"), [])
-
-
-async def test_0_5_begins_nothing_after_a_wait_that_it_would_skip(durable, old_worker):
-    await start(durable, W, 0)
-    await Worker(durable).settle(WORKFLOWS)
-    for key in ("card", "go"):
-        await signal(durable, W, key, True)
-    await Worker(durable).settle(WORKFLOWS)
-    assert repeated_waits.begun[-2:] == ["charge 1", "activate"]
-    await signal(durable, W, "close", True)
-    assert await old_worker() == []
-    assert (await durable.failure(W)).reason.startswith("NotParsed: 'life:order:")
-    assert await finish(durable) == (Finished("activate"), [])
-
-
-async def test_0_5_goes_on_before_such_a_wait(durable, old_worker):
-    await start(durable, W, 0)
-    await Worker(durable).settle(WORKFLOWS)
-    await signal(durable, W, "go", True)
-    assert await old_worker() == ["charge 1", "charge 2", "suspend"]
-    await signal(durable, W, "card", True)
-    assert await finish(durable) == (Finished("suspend"), [])

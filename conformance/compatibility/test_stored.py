@@ -10,11 +10,8 @@ import pytest
 
 import durable_core
 from conformance.compatibility import dumps
-from conformance.compatibility.cases import case
+from conformance.compatibility.cases import cases_of
 from conformance.compatibility.features import TAGS, WAITERS, Features
-from conformance.compatibility.fixture import Fixture, fixtures
-from conformance.compatibility.layouts import LAYOUTS
-from conformance.compatibility.releases import RELEASES
 from conformance.compatibility.workflows import Workflows
 from conformance.compatibility.write import FINISHED, INPUT, observe
 from durable_core import Finished, Worker, ask, signal
@@ -54,16 +51,11 @@ ANSWERS = [
         for workflow in ("inbox/1", "caught/1", "plain/open-child", "each/1", "cancelled/1")
     ),
 ]
-CASES = [
-    case(release, name, layout, slow=layout.store != "sqlite")
-    for release in RELEASES.values()
-    for name, layout in LAYOUTS.items()
-]
 
 
-@pytest.mark.parametrize(("release", "layout"), CASES)
-async def test_a_store_of_a_release_opens_whole_and_runs_to_the_end(release, layout):
-    fixture = Fixture(release, layout)
+@cases_of("write")
+async def test_a_store_of_a_release_opens_whole_and_runs_to_the_end(fixture):
+    release, layout = fixture.release, fixture.layout
     seen = json.loads(fixture.seen.read_text())
     with dumps.empty(layout.store) as url:
         fixture.restore(url)
@@ -207,16 +199,9 @@ WAITING_FOR_GO = [
 ]
 
 
-@pytest.mark.parametrize(
-    ("release", "fixture"),
-    [
-        case(release, fixture.name, fixture, slow=fixture.layout.store != "sqlite")
-        for release in RELEASES.values()
-        for fixture in fixtures(release, "features")
-    ],
-)
-async def test_the_features_of_a_release_continue_where_they_were(release, fixture):
-    layout = fixture.layout
+@cases_of("features")
+async def test_the_features_of_a_release_continue_where_they_were(fixture):
+    release, layout = fixture.release, fixture.layout
     seen = json.loads(fixture.seen.read_text())["workflows"]
     with dumps.empty(layout.store) as url:
         fixture.restore(url)
@@ -295,13 +280,6 @@ async def check_pause_and_priority(paused):
     assert features.ran == ["simple/ahead only", "simple/behind only"]
 
 
-ORM_CASES = [
-    case(release, f"orm-{fixture.layout.name}", fixture)
-    for release in RELEASES.values()
-    for fixture in fixtures(release, "orm")
-]
-
-
 def continued(fixture, command):
     """Django is configured once in a process, so the program gets its own."""
     with dumps.empty(fixture.layout.store) as url:
@@ -309,8 +287,8 @@ def continued(fixture, command):
         return json.loads(fixture.run(os.environ, command, url))
 
 
-@pytest.mark.parametrize(("release", "fixture"), ORM_CASES)
-def test_the_orm_steps_of_a_release_write_their_rows_once(release, fixture):
+@cases_of("orm", is_slow=True)
+def test_the_orm_steps_of_a_release_write_their_rows_once(fixture):
     orders = ["alchemy/waiting", "django/killed", "django/waiting"]
     assert continued(fixture, "steps") == {
         "results": {workflow: ["old", "new"] for workflow in orders},
@@ -319,8 +297,8 @@ def test_the_orm_steps_of_a_release_write_their_rows_once(release, fixture):
 
 
 @pytest.mark.skipif(not find_spec("django.tasks"), reason="needs Django 6, and so Python 3.12")
-@pytest.mark.parametrize(("release", "fixture"), ORM_CASES)
-def test_the_django_tasks_of_a_release_keep_their_results_and_run(release, fixture):
+@cases_of("orm", is_slow=True)
+def test_the_django_tasks_of_a_release_keep_their_results_and_run(fixture):
     """Each task has its status, return value, errors and priority."""
     errors = ["builtins.ConnectionError"]
     untouched = {"done": ["SUCCESSFUL", "old done!", [], 0], "distant": ["READY", None, [], 0]}

@@ -9,12 +9,13 @@ from conformance.compatibility.alarms import (
     PASSED,
     Reminders,
 )
-from conformance.compatibility.test_stored_in_flight import cases_of, restored
+from conformance.compatibility.cases import cases_of
+from conformance.compatibility.test_stored_in_flight import restored
 from durable_core import Finished, result, signal, status
 
 
 @cases_of("alarms")
-async def test_sleeps_end_at_their_recorded_times(release, fixture):
+async def test_sleeps_end_at_their_recorded_times(fixture):
     reminders = Reminders({PASSED: FAR_AHEAD, OVERDUE: FAR_AHEAD, DISTANT: LONG_AGO})
     async with restored(fixture) as (store, _):
         await reminders.settle(store)

@@ -4,7 +4,8 @@ from datetime import timedelta
 
 from conformance.compatibility import arrivals
 from conformance.compatibility.arrivals import Billing, send_receipt
-from conformance.compatibility.test_stored_in_flight import cases_of, restored
+from conformance.compatibility.cases import cases_of
+from conformance.compatibility.test_stored_in_flight import restored
 from durable_core import Finished, result, send, signal, status
 from durable_core.worker import _throttling
 
@@ -31,7 +32,7 @@ async def check_runs_to_the_end(store, billing):
 
 
 @cases_of("arrivals")
-async def test_noted_backoffs_keep_their_meaning(release, fixture, monkeypatch):
+async def test_noted_backoffs_keep_their_meaning(fixture, monkeypatch):
     # From 0.12 on, `FLOODED` is stored with a throttle: see `test_stored_throttles.py`.
     monkeypatch.setattr(_throttling, "_INTERVAL", timedelta(0))
     billing = Billing()

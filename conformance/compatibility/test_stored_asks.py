@@ -6,7 +6,8 @@ import pytest
 
 from conformance.compatibility import asks
 from conformance.compatibility.asks import CENTS, Bank, Booking
-from conformance.compatibility.test_stored_in_flight import cases_of, restored
+from conformance.compatibility.cases import cases_of
+from conformance.compatibility.test_stored_in_flight import restored
 from durable_core import Finished, GiveUp, Worker, result, revive
 
 MINUTE = timedelta(minutes=1)
@@ -64,7 +65,7 @@ async def check_a_cancelled_workflow_undoes_its_debit(store, bank):
 
 @pytest.mark.slow
 @cases_of("asks")
-async def test_each_ask_gets_its_answer_and_books_once(release, fixture):
+async def test_each_ask_gets_its_answer_and_books_once(fixture):
     bank = Bank()
     async with restored(fixture) as (store, _):
         await check_stages(store, bank)

@@ -6,7 +6,8 @@ import pytest
 
 from conformance.compatibility import baskets
 from conformance.compatibility.baskets import BEHIND, MANY, STUCK_AT, Add, Remove, Shop
-from conformance.compatibility.test_stored_in_flight import cases_of, restored
+from conformance.compatibility.cases import cases_of
+from conformance.compatibility.test_stored_in_flight import restored
 from durable_core import Failed, Worker, cancel, result, revive
 from durable_flow import OnceReused, Refused
 
@@ -119,7 +120,7 @@ async def check_skipped_request_frees_its_key(store, shop, key, give_up=""):
 
 
 @cases_of("baskets")
-async def test_the_keys_of_an_entity_continue_where_they_were(release, fixture):
+async def test_the_keys_of_an_entity_continue_where_they_were(fixture):
     shop = Shop()
     async with restored(fixture) as (store, _):
         await check_states(store, shop)

@@ -6,7 +6,8 @@ import pytest
 
 from conformance.compatibility import batches
 from conformance.compatibility.batches import FIRST, MANY, Till
-from conformance.compatibility.test_stored_in_flight import cases_of, restored
+from conformance.compatibility.cases import cases_of
+from conformance.compatibility.test_stored_in_flight import restored
 from durable_core import Finished, Worker, result, revive, status
 from durable_flow import OnceReused, Refused
 
@@ -60,7 +61,7 @@ async def check_repeats_and_timers_run_nothing(store, till):
 
 
 @cases_of("batches")
-async def test_keys_without_steps_continue_after_their_batches(release, fixture):
+async def test_keys_without_steps_continue_after_their_batches(fixture):
     till = Till()
     async with restored(fixture) as (store, _):
         await check_states(store, till)

@@ -3,8 +3,9 @@
 from datetime import timedelta
 
 from conformance.compatibility import erasures
+from conformance.compatibility.cases import cases_of
 from conformance.compatibility.erasures import SECRETS, Club
-from conformance.compatibility.test_stored_in_flight import cases_of, ends_of, restored
+from conformance.compatibility.test_stored_in_flight import ends_of, restored
 from durable_core import Finished, Worker, result
 
 MINUTE = timedelta(minutes=1)
@@ -48,7 +49,7 @@ async def check_a_repeated_ask_runs_again(store, entity):
 
 
 @cases_of("erasures")
-async def test_each_erasure_is_completed_and_takes_no_later_message(release, fixture):
+async def test_each_erasure_is_completed_and_takes_no_later_message(fixture):
     club = Club()
     async with restored(fixture, rerun=ERASED_REQUESTS) as (store, _):
         await check_stages(store, club)

@@ -3,8 +3,9 @@
 import asyncio
 
 from conformance.compatibility import families
+from conformance.compatibility.cases import cases_of
 from conformance.compatibility.families import Families
-from conformance.compatibility.test_stored_in_flight import cases_of, restored
+from conformance.compatibility.test_stored_in_flight import restored
 from durable_core import Failed, Finished, Worker, result, revive, send, signal, status, workflows
 from durable_core.history.starts import start_note
 from durable_flow.runs._calls import calls
@@ -51,7 +52,7 @@ async def check_revivals(store, application):
 
 
 @cases_of("families")
-async def test_options_revivals_and_timeouts_keep_their_meaning(release, fixture):
+async def test_options_revivals_and_timeouts_keep_their_meaning(fixture):
     application = Families()
     async with (
         restored(fixture) as (store, url),
@@ -63,7 +64,7 @@ async def test_options_revivals_and_timeouts_keep_their_meaning(release, fixture
 
 
 @cases_of("families")
-async def test_a_family_that_loops_after_give_up_ends_by_itself(release, fixture):
+async def test_a_family_that_loops_after_give_up_ends_by_itself(fixture):
     """Only a child that the old worker has already revived makes one more attempt."""
     async with restored(fixture) as (_, url):
         for key in families.CHILD_FAILED, families.NEW_ROUND, families.CHILD_DUE:

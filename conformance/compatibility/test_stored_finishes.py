@@ -1,8 +1,9 @@
 """A saga that a release stored stays on its side of `Saga.finish`."""
 
 from conformance.compatibility import finishes
+from conformance.compatibility.cases import cases_of
 from conformance.compatibility.finishes import Shop
-from conformance.compatibility.test_stored_in_flight import cases_of, ends_of, restored
+from conformance.compatibility.test_stored_in_flight import ends_of, restored
 from durable_core import Finished, Worker, cancel, signal
 from durable_flow._history.finishes import finishes_in
 from durable_flow._history.sagas import noted_open
@@ -37,7 +38,7 @@ async def check_what_operators_see(store):
 
 
 @cases_of("finishes")
-async def test_a_cancellation_undoes_only_the_sagas_before_their_finish(release, fixture):
+async def test_a_cancellation_undoes_only_the_sagas_before_their_finish(fixture):
     shop = Shop()
     shop.errors[REJECTED, "ship"] = LookupError("no such address")
     async with restored(fixture) as (store, _):

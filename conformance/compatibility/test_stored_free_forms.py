@@ -1,12 +1,13 @@
 """A job with `free_form=True` gets the arguments that a release stored, with their types."""
 
+from conformance.compatibility.cases import cases_of
 from conformance.compatibility.free_forms import FAILED, FORM, UNSEEN, Exports
-from conformance.compatibility.test_stored_in_flight import cases_of, restored
+from conformance.compatibility.test_stored_in_flight import restored
 from durable_core import Finished, Worker, result, revive
 
 
 @cases_of("free_forms")
-async def test_free_arguments_keep_their_types(release, fixture):
+async def test_free_arguments_keep_their_types(fixture):
     async with restored(fixture) as (store, _):
         assert await revive(store, FAILED)
         await Worker(store).settle([Exports().workflow])

@@ -5,14 +5,10 @@ import json
 from contextlib import asynccontextmanager
 from datetime import timedelta
 
-import pytest
-
 import durable_core
 from conformance.compatibility import dumps, recovery, timers
-from conformance.compatibility.cases import case
-from conformance.compatibility.fixture import fixtures
+from conformance.compatibility.cases import cases_of
 from conformance.compatibility.jobs import EVERY_MINUTE, INVOICE, WAITERS, Jobs, client_of
-from conformance.compatibility.releases import RELEASES
 from conformance.compatibility.test_stored import check_unchanged
 from conformance.compatibility.write import observe
 from durable_core import Failed, Finished, Worker
@@ -21,17 +17,6 @@ from durable_flow.jobs._cron import apply_crons
 from durable_flow.schedule import schedules
 
 MINUTE = timedelta(minutes=1)
-
-
-def cases_of(writer):
-    return pytest.mark.parametrize(
-        ("release", "fixture"),
-        [
-            case(release, fixture.name, fixture, slow=fixture.layout.store != "sqlite")
-            for release in RELEASES.values()
-            for fixture in fixtures(release, writer)
-        ],
-    )
 
 
 @asynccontextmanager
@@ -74,7 +59,7 @@ BRANCHES = {
 
 
 @cases_of("timers")
-async def test_a_timer_that_fired_under_a_release_fires_again_on_replay(release, fixture):
+async def test_a_timer_that_fired_under_a_release_fires_again_on_replay(fixture):
     workflows = timers.Timers(old=False)
     async with restored(fixture) as (durable, _):
         for workflow in timers.STARTED:
@@ -103,7 +88,7 @@ RECOVERIES = {
 
 
 @cases_of("recovery")
-async def test_an_except_block_that_a_release_began_runs_to_its_end(release, fixture, monkeypatch):
+async def test_an_except_block_that_a_release_began_runs_to_its_end(fixture, monkeypatch):
     # The release ran the module as a script, and other tests load classes of the same name.
     monkeypatch.setattr("__main__.Declined", recovery.Declined, raising=False)
     workflows = recovery.Recovery(old=False)
@@ -125,7 +110,7 @@ async def test_an_except_block_that_a_release_began_runs_to_its_end(release, fix
 
 
 @cases_of("jobs")
-async def test_the_jobs_of_a_release_run_once(release, fixture):
+async def test_the_jobs_of_a_release_run_once(fixture):
     async with restored(fixture) as (durable, url):
         with client_of(fixture.layout, url) as client:
             jobs = Jobs(client, old=False)

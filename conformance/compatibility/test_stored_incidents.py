@@ -1,8 +1,9 @@
 """What a release stored about failures, and about Django's schedules, keeps its meaning."""
 
 from conformance.compatibility import incidents, repeated_waits
+from conformance.compatibility.cases import cases_of
 from conformance.compatibility.jobs import client_of
-from conformance.compatibility.test_stored_in_flight import cases_of, ends_of, restored
+from conformance.compatibility.test_stored_in_flight import ends_of, restored
 from durable_core import Finished, Worker, revive, signal, status
 from durable_flow._timeline.lost_workers import losses
 from durable_flow.schedule import schedules
@@ -25,7 +26,7 @@ async def check_schedules(store):
 
 
 @cases_of("incidents")
-async def test_the_incidents_of_a_release_are_shown_and_continue(release, fixture):
+async def test_the_incidents_of_a_release_are_shown_and_continue(fixture):
     dunnings = [incidents.REPEATED, incidents.TO_REPEAT]
     async with restored(fixture) as (store, url):
         await check_failures_are_shown(store)

@@ -25,7 +25,7 @@ ENDS_OF_DEADLINES = {
 
 
 @cases_of("deadlines")
-async def test_the_late_signals_and_pending_timers_of_a_release_count_once(release, fixture):
+async def test_the_late_signals_and_pending_timers_of_a_release_count_once(fixture):
     """Nothing wakes the workflows with an overdue timer but the wakeups that the release stored."""
     workflows = deadlines.Deadlines(old=False)
     async with restored(fixture, rerun=deadlines.MONTHLY) as (store, _):
@@ -61,7 +61,7 @@ LEFT_OF_SHIELDS = {
 
 
 @cases_of("shields")
-async def test_a_cancellation_spares_and_stops_what_it_did_under_a_release(release, fixture):
+async def test_a_cancellation_spares_and_stops_what_it_did_under_a_release(fixture):
     workflows = shields.Shields(old=False)
     racing = [shields.DECIDED, shields.UNDECIDED]
     async with restored(fixture) as (store, _):
@@ -88,7 +88,7 @@ async def test_a_cancellation_spares_and_stops_what_it_did_under_a_release(relea
 
 
 @cases_of("contexts")
-async def test_the_contexts_and_the_interval_of_a_release_reach_later_runs(release, fixture):
+async def test_the_contexts_and_the_interval_of_a_release_reach_later_runs(fixture):
     events = []
     async with restored(fixture, rerun=("request/", "schedule:")) as (store, _):
         for workflow in contexts.STARTED:

@@ -4,8 +4,9 @@ from datetime import timedelta
 
 import pytest
 
+from conformance.compatibility.cases import cases_of
 from conformance.compatibility.invoices import NUMBERS, WITHDRAWN, Office
-from conformance.compatibility.test_stored_in_flight import cases_of, ends_of, restored
+from conformance.compatibility.test_stored_in_flight import ends_of, restored
 from durable_core import Finished, Worker, result
 
 MINUTE = timedelta(minutes=1)
@@ -31,7 +32,7 @@ async def run_to_the_reports(store, office, jobs):
 
 @pytest.mark.slow
 @cases_of("invoices")
-async def test_each_job_runs_once_and_reports_to_its_key(release, fixture):
+async def test_each_job_runs_once_and_reports_to_its_key(fixture):
     office = Office()
     async with restored(fixture) as (store, _):
         await run_to_the_reports(store, office, await waiting_jobs(store))
@@ -44,7 +45,7 @@ async def test_each_job_runs_once_and_reports_to_its_key(release, fixture):
 
 @pytest.mark.slow
 @cases_of("invoices")
-async def test_no_job_pays_an_invoice_whose_withdrawal_is_handled(release, fixture):
+async def test_no_job_pays_an_invoice_whose_withdrawal_is_handled(fixture):
     office = Office()
     async with restored(fixture) as (store, _):
         jobs = await waiting_jobs(store)

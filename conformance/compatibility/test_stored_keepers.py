@@ -1,8 +1,9 @@
 """Kept wakeups, owed and left-out undos and a supplied child of a release keep their meaning."""
 
 from conformance.compatibility import keepers
+from conformance.compatibility.cases import cases_of
 from conformance.compatibility.keepers import Shop
-from conformance.compatibility.test_stored_in_flight import cases_of, ends_of, restored
+from conformance.compatibility.test_stored_in_flight import ends_of, restored
 from durable_core import Finished, Worker, cancel, result, revive, send, signal
 from durable_flow._history.sagas import left_out_in, open_undos
 
@@ -44,7 +45,7 @@ async def check_supplied_child(store, shop):
 
 
 @cases_of("keepers")
-async def test_hints_undos_and_supplied_children_keep_their_meaning(release, fixture):
+async def test_hints_undos_and_supplied_children_keep_their_meaning(fixture):
     shop = Shop()
     async with restored(fixture) as (store, _):
         await check_kept_wakeups(store, shop)

@@ -1,8 +1,9 @@
 """The copy of a child's link, and a request to repeat a lost start, keep their meaning."""
 
 from conformance.compatibility import links
+from conformance.compatibility.cases import cases_of
 from conformance.compatibility.links import child_of, order, shipment
-from conformance.compatibility.test_stored_in_flight import cases_of, restored
+from conformance.compatibility.test_stored_in_flight import restored
 from durable_core import Finished, Worker, cancel, result, signal, status
 
 
@@ -34,7 +35,7 @@ async def check_used_request_starts_nothing(store):
 
 
 @cases_of("links")
-async def test_parted_families_continue_where_they_were(release, fixture):
+async def test_parted_families_continue_where_they_were(fixture):
     async with restored(fixture) as (store, _):
         await check_cancellation_reaches_the_child(store)
         await check_children_report(store)

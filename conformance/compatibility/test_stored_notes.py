@@ -38,7 +38,7 @@ async def check_families(store, release):
 
 
 @cases_of("notes")
-async def test_the_notes_of_a_release_keep_their_meaning(release, fixture, caplog):
+async def test_the_notes_of_a_release_keep_their_meaning(fixture, caplog):
     workflows = notes.Notes(old=False)
     async with restored(fixture, rerun=notes.WITH_OPTIONS) as (store, _):
         assert (await notes.deploy.start_next(store, notes.SITE)).key == "shop#3"
@@ -49,7 +49,7 @@ async def test_the_notes_of_a_release_keep_their_meaning(release, fixture, caplo
         await Worker(store).settle(workflows.bodies)
         async with Worker(store).running(workflows.bodies):
             await check_attempts(store)
-            await check_families(store, release)
+            await check_families(store, fixture.release)
             assert (await end_of(store, notes.COLLECTED)).cancelled
             assert await end_of(store, notes.AUCTION) == Finished([5, 7, 6])
             assert await end_of(store, notes.WITHOUT_DEADLINE) == Finished("Grace")

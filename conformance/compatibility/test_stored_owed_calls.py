@@ -1,8 +1,9 @@
 """The calls of `then` that a release has left are made once each, before the next message."""
 
+from conformance.compatibility.cases import cases_of
 from conformance.compatibility.contexts import CONTEXT
 from conformance.compatibility.owed_calls import ENTRIES, MADE, OWED, PARTLY, PRICE, Sales
-from conformance.compatibility.test_stored_in_flight import cases_of, restored
+from conformance.compatibility.test_stored_in_flight import restored
 from durable_core import revive
 
 DONE_WORK = f"receipt/customer/{PARTLY}/", f"shipment/customer/{PARTLY}/"
@@ -53,7 +54,7 @@ async def check_a_repeat_makes_no_call(store, sales):
 
 
 @cases_of("owed_calls")
-async def test_owed_calls_are_made_once(release, fixture):
+async def test_owed_calls_are_made_once(fixture):
     sales = Sales()
     async with restored(fixture, rerun=DONE_WORK) as (store, _):
         await delete_done_work(store)

@@ -3,8 +3,9 @@
 from datetime import UTC, datetime, timedelta
 
 from conformance.compatibility.ages import aged
+from conformance.compatibility.cases import cases_of
 from conformance.compatibility.quotas import MAIL_WAITERS, TEXT_WAITER, Outbox
-from conformance.compatibility.test_stored_in_flight import cases_of, restored
+from conformance.compatibility.test_stored_in_flight import restored
 from durable_conformance import servers
 from durable_core import start, status
 
@@ -54,7 +55,7 @@ async def check_new_slot_outlives_old_keys(store, url):
 
 
 @cases_of("quotas")
-async def test_a_quota_still_counts_after_23_hours(release, fixture):
+async def test_a_quota_still_counts_after_23_hours(fixture):
     outbox = Outbox()
     with aged(fixture, 23 * HOUR) as recent:
         async with restored(recent) as (store, url):
@@ -65,7 +66,7 @@ async def test_a_quota_still_counts_after_23_hours(release, fixture):
 
 
 @cases_of("quotas")
-async def test_a_quota_is_free_again_after_25_hours(release, fixture):
+async def test_a_quota_is_free_again_after_25_hours(fixture):
     """Nothing wakes the waiters but what the release has stored.
 
     They are all late, so one may be passed over as absent. [RUN-STEP-ABSENT]

@@ -4,9 +4,10 @@ from datetime import timedelta
 
 from conformance.compatibility import reminders
 from conformance.compatibility.ages import aged
+from conformance.compatibility.cases import cases_of
 from conformance.compatibility.contexts import CONTEXT
 from conformance.compatibility.reminders import Clocks
-from conformance.compatibility.test_stored_in_flight import cases_of, restored
+from conformance.compatibility.test_stored_in_flight import restored
 from durable_core import revive, status
 
 HOUR = timedelta(hours=1)
@@ -45,7 +46,7 @@ async def check_retried_timer_frees_its_key(store, clocks):
 
 
 @cases_of("reminders")
-async def test_timers_continue_where_they_were_after_23_hours(release, fixture):
+async def test_timers_continue_where_they_were_after_23_hours(fixture):
     clocks = Clocks()
     with aged(fixture, 23 * HOUR) as recent:
         async with restored(recent) as (store, _):
@@ -55,7 +56,7 @@ async def test_timers_continue_where_they_were_after_23_hours(release, fixture):
 
 
 @cases_of("reminders")
-async def test_a_skipped_timer_fires_with_its_idempotency_key_after_25_hours(release, fixture):
+async def test_a_skipped_timer_fires_with_its_idempotency_key_after_25_hours(fixture):
     clocks = Clocks()
     with aged(fixture, 25 * HOUR) as old:
         async with restored(old, rerun=SKIPPED_REQUEST) as (store, _):

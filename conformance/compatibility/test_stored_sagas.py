@@ -3,8 +3,9 @@
 import pytest
 
 from conformance.compatibility import sagas
+from conformance.compatibility.cases import cases_of
 from conformance.compatibility.sagas import Shop
-from conformance.compatibility.test_stored_in_flight import cases_of, ends_of, restored
+from conformance.compatibility.test_stored_in_flight import ends_of, restored
 from durable_console._service.recovery.supplying import find_target, supply
 from durable_core import Failed, Finished, Worker, cancel, result, revive, signal, status
 
@@ -61,7 +62,7 @@ async def check_cut_off_steps(store, shop):
 
 
 @cases_of("sagas")
-async def test_sagas_attempts_and_markers_keep_their_meaning(release, fixture):
+async def test_sagas_attempts_and_markers_keep_their_meaning(fixture):
     shop = Shop()
     async with restored(fixture) as (store, _):
         await check_parents(store, shop)

@@ -3,8 +3,9 @@
 from datetime import timedelta
 
 from conformance.compatibility import snoozes
+from conformance.compatibility.cases import cases_of
 from conformance.compatibility.snoozes import DECADES, Polls, run_now
-from conformance.compatibility.test_stored_in_flight import cases_of, restored
+from conformance.compatibility.test_stored_in_flight import restored
 from durable_core import Finished, Worker, result, revive, status
 from durable_flow import Snooze
 
@@ -43,7 +44,7 @@ async def check_give_up_after(store, polls):
 
 
 @cases_of("snoozes")
-async def test_snoozed_jobs_continue_where_they_were(release, fixture):
+async def test_snoozed_jobs_continue_where_they_were(fixture):
     polls = Polls()
     async with restored(fixture) as (store, _):
         await check_due_jobs_run(store, polls)

@@ -1,12 +1,13 @@
 """The stamps that a release's crossings have left in a claim fence no later pass."""
 
+from conformance.compatibility.cases import cases_of
 from conformance.compatibility.stamps import HELD, RELEASED, Depot
-from conformance.compatibility.test_stored_in_flight import cases_of, ends_of, restored
+from conformance.compatibility.test_stored_in_flight import ends_of, restored
 from durable_core import Finished, Worker, signal
 
 
 @cases_of("stamps")
-async def test_a_parent_with_stamps_starts_each_child_once(release, fixture):
+async def test_a_parent_with_stamps_starts_each_child_once(fixture):
     depot = Depot()
     async with restored(fixture) as (store, _):
         for key in RELEASED, HELD:

@@ -1,7 +1,8 @@
 """Workflows that a release has started together run once, with their inputs and options."""
 
 from conformance.compatibility import starts
-from conformance.compatibility.test_stored_in_flight import cases_of, restored
+from conformance.compatibility.cases import cases_of
+from conformance.compatibility.test_stored_in_flight import restored
 from durable_core import Finished, Worker, result, start_many, status, workflows
 
 DUE = [
@@ -59,7 +60,7 @@ async def check_repeats_change_nothing(store, parcels):
 
 
 @cases_of("starts")
-async def test_shared_starts_keep_their_meaning(release, fixture):
+async def test_shared_starts_keep_their_meaning(fixture):
     parcels = Parcels()
     async with restored(fixture) as (store, url):
         await check_tags(store)

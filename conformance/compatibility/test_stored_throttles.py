@@ -2,8 +2,9 @@
 
 from datetime import timedelta
 
+from conformance.compatibility.cases import cases_of
 from conformance.compatibility.snoozes import run_now
-from conformance.compatibility.test_stored_in_flight import cases_of, restored
+from conformance.compatibility.test_stored_in_flight import restored
 from conformance.compatibility.throttles import (
     HELD,
     NEARLY,
@@ -44,7 +45,7 @@ async def check_answer_and_operator_do_not_wait(store, orders):
 
 
 @cases_of("throttles")
-async def test_wakeups_wait_within_the_minute(release, fixture, monkeypatch):
+async def test_wakeups_wait_within_the_minute(fixture, monkeypatch):
     monkeypatch.setattr(_throttling, "_INTERVAL", DECADES)
     async with restored(fixture) as (store, _):
         orders = Orders(store)
@@ -54,7 +55,7 @@ async def test_wakeups_wait_within_the_minute(release, fixture, monkeypatch):
 
 
 @cases_of("throttles")
-async def test_a_held_wakeup_runs_after_the_minute(release, fixture):
+async def test_a_held_wakeup_runs_after_the_minute(fixture):
     async with restored(fixture) as (store, _):
         orders = Orders(store)
         before = await status(store, HELD)

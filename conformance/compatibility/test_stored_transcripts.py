@@ -1,6 +1,7 @@
 """A large record of a release counts as intact, and its stream goes on behind the last number."""
 
-from conformance.compatibility.test_stored_in_flight import cases_of, restored
+from conformance.compatibility.cases import cases_of
+from conformance.compatibility.test_stored_in_flight import restored
 from conformance.compatibility.transcripts import PAGES, READER, WORKFLOW, Typist, text_of
 from durable_core import Finished, Worker, result, signal, told
 from durable_core.events import ClaimLost, WritesLost
@@ -11,7 +12,7 @@ def entries_of(part):
 
 
 @cases_of("transcripts")
-async def test_a_large_record_and_a_stream_continue(release, fixture):
+async def test_a_large_record_and_a_stream_continue(fixture):
     typist = Typist()
     events = []
     async with restored(fixture, rerun=WORKFLOW) as (store, _):

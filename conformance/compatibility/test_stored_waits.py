@@ -35,7 +35,7 @@ def steps_by_workflow(ran):
 
 
 @cases_of("cleanups")
-async def test_a_cancelled_workflow_of_a_release_completes_its_cleanup(release, fixture):
+async def test_a_cancelled_workflow_of_a_release_completes_its_cleanup(fixture):
     workflows = cleanups.Cleanups(old=False)
     async with restored(fixture) as (store, _):
         await store.scheduler.make_due(cleanups.RETRYING)
@@ -49,7 +49,7 @@ async def test_a_cancelled_workflow_of_a_release_completes_its_cleanup(release, 
 
 
 @cases_of("waiters")
-async def test_the_holds_and_waiters_of_a_release_keep_their_turns(release, fixture):
+async def test_the_holds_and_waiters_of_a_release_keep_their_turns(fixture):
     workflows = waiters.Waiters(old=False)
     async with restored(fixture) as (store, url), fixture.layout.open(url, "other") as other:
         await check_holders_exclude_their_waiters(store, workflows)
@@ -121,7 +121,7 @@ RUNS_OF_REINDEX = {
 
 
 @cases_of("reruns")
-async def test_the_queued_runs_and_failure_handlers_of_a_release_run_once(release, fixture):
+async def test_the_queued_runs_and_failure_handlers_of_a_release_run_once(fixture):
     async with restored(fixture, rerun="reindex/") as (store, url):
         with client_of(fixture.layout, url) as client:
             jobs = Reruns(client, old=False)
@@ -142,7 +142,7 @@ async def test_the_queued_runs_and_failure_handlers_of_a_release_run_once(releas
 
 
 @cases_of("triggers")
-async def test_what_sql_has_started_under_a_release_runs_once(release, fixture):
+async def test_what_sql_has_started_under_a_release_runs_once(fixture):
     async with restored(fixture) as (store, url):
         with triggers.connect(fixture.layout, url) as caller:
             assert not triggers.start_mail(caller, "waiting")

@@ -8,28 +8,25 @@ from click.testing import CliRunner
 
 import durable_core
 from conformance.compatibility import dumps
-from conformance.compatibility.cases import case
 from conformance.compatibility.late_ends import FUNCTIONS, STUCK
 from conformance.compatibility.releases import RELEASES, ROOT
 from durable_console._cli import main
 from durable_core import Worker
 
-CASES = [
-    case(RELEASES["2129ce7d"], f"stuck-parents-{store}", store)
-    for store in ("sqlite", "postgres", "redis")
-]
+RELEASE = RELEASES["2129ce7d"]
 
 
 async def cli(url, *words):
     return await asyncio.to_thread(CliRunner().invoke, main, [*words, "--store", url])
 
 
-@pytest.mark.parametrize(("release", "store"), CASES)
-async def test_they_are_named_until_they_are_woken(release, store, checkout):
+@pytest.mark.slow
+@pytest.mark.parametrize("store", ["sqlite", "postgres", "redis"])
+async def test_they_are_named_until_they_are_woken(store, checkout):
     with dumps.empty(store) as url:
         command = ["-m", "conformance.compatibility.late_ends", url]
         old = await asyncio.create_subprocess_exec(
-            sys.executable, *command, cwd=ROOT, env=checkout(release).environment()
+            sys.executable, *command, cwd=ROOT, env=checkout(RELEASE).environment()
         )
         assert await old.wait() == 0
         async with asyncio.timeout(60):  # a child that has only just ended does not count

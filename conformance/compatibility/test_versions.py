@@ -5,7 +5,6 @@ import tomllib
 import pytest
 from packaging.version import Version
 
-from conformance.compatibility.cases import case
 from conformance.compatibility.releases import LAST, RELEASES, ROOT
 
 
@@ -25,7 +24,8 @@ def contents_of(package):
     return sources, project
 
 
-@pytest.mark.parametrize("release", [case(release, "versions") for release in RELEASES.values()])
+@pytest.mark.slow
+@pytest.mark.parametrize("release", RELEASES.values(), ids=RELEASES)
 def test_the_entry_of_a_release_has_the_version_of_each_distribution(release, checkout):
     released = checkout(release)
     assert set(release.versions) <= set(released.distributions)
@@ -33,14 +33,14 @@ def test_the_entry_of_a_release_has_the_version_of_each_distribution(release, ch
         assert release.version_of(name) == version_in(released.tree / "packages" / name), name
 
 
-@pytest.mark.parametrize("release", [case(LAST, "changed")])
-def test_a_distribution_that_has_changed_has_a_higher_version(release, checkout):
-    released = checkout(release)
+@pytest.mark.slow
+def test_a_distribution_that_has_changed_has_a_higher_version(checkout):
+    released = checkout(LAST)
     for name in released.distributions:
         before, now = released.tree / "packages" / name, ROOT / "packages" / name
         if version_in(now) == version_in(before):
             is_unchanged = contents_of(now) == contents_of(before)
-            assert is_unchanged, f"{name} differs from {release.commit}: raise its version"
+            assert is_unchanged, f"{name} differs from {LAST.commit}: raise its version"
         else:
             assert Version(version_in(now)) > Version(version_in(before)), name
 

@@ -240,9 +240,6 @@ async def late(durable):
 
 
 async def main(scenario, url, options):
-    if scenario == "check":
-        await check_some(url, options)
-        return
     async with opened(url, **options) as durable:
         if options.get("prepared", True) and isinstance(durable, RedisDurable):
             await durable.prepare()

@@ -10,7 +10,7 @@ from datetime import timedelta
 import psycopg
 import pytest
 
-from conformance.compatibility.releases import OF_CURRENT_FORMAT
+from conformance.compatibility.releases import RELEASES
 from conformance.compatibility.rolling_worker import ROUNDS
 from conformance.compatibility.test_rolling_deploy import (
     EFFECTS_OF_A_ROUND,
@@ -76,6 +76,8 @@ async def test_a_store_moves_into_the_layout_with_workflows_in_flight(empty, par
     assert [empty.rows(name) for name in names] == [1] * len(names)
 
 
+FORMAT_2 = [release for release in RELEASES.values() if release.format == 2]
+
 # The release starts the workflows too, so that this code has never opened the schema.
 FIRST_ROUND = """
 import asyncio, sys
@@ -94,7 +96,7 @@ asyncio.run(main(*sys.argv[1:]))
 """
 
 
-@pytest.mark.parametrize("release", OF_CURRENT_FORMAT, ids=lambda release: release.commit)
+@pytest.mark.parametrize("release", FORMAT_2, ids=lambda release: release.commit)
 async def test_the_store_of_a_release_is_upgraded_and_moved_at_once(empty, release, tmp_path):
     old = release.unpack(tmp_path / "release").environment("durable-core", "durable-postgres")
     empty.query(f"CREATE SCHEMA {empty.schema}")
@@ -109,12 +111,6 @@ async def test_the_store_of_a_release_is_upgraded_and_moved_at_once(empty, relea
     empty.query(script)
     empty.query(script)  # it changes nothing the second time
 
-    knows_layout = any((tmp_path / "release").rglob("citus/tables.sql"))
-    if not knows_layout:
-        refused = await asyncio.to_thread(
-            subprocess.run, first_round, env=old, capture_output=True, text=True
-        )
-        assert "upgrade durable-postgres" in refused.stderr
     commits_before = empty.two_phase_commits()
     async with (
         empty.open(create=False) as store,

@@ -9,10 +9,12 @@ import psycopg
 import pytest
 
 import durable_postgres
-from conformance.compatibility.releases import OF_CURRENT_FORMAT
+from conformance.compatibility.releases import LAST, RELEASES
 from conformance.settings.citus.shop import begun
 
 pytestmark = pytest.mark.nightly
+
+FORMAT_2 = [release for release in RELEASES.values() if release.format == 2]
 
 START = """
 import asyncio, sys
@@ -53,11 +55,10 @@ async def insert(cursor):
     await cursor.execute("INSERT INTO public.orders VALUES ('one')")
 
 
-@pytest.mark.parametrize("release", OF_CURRENT_FORMAT, ids=lambda release: release.commit)
+@pytest.mark.parametrize("release", FORMAT_2, ids=lambda release: release.commit)
 @pytest.mark.parametrize("schema", ["shop", "My-Shop"])
 @pytest.mark.parametrize("upgrader", ["owner", "superuser"])
 async def test_the_store_of_a_release_keeps_working(cluster, release, schema, upgrader, tmp_path):
-    old = release.unpack(tmp_path / "release").environment("durable-core", "durable-postgres")
     coordinator = cluster.coordinator
     database = owner = f"shop_{secrets.token_hex(4)}"
     coordinator.query(f"CREATE ROLE {owner} LOGIN")
@@ -65,7 +66,10 @@ async def test_the_store_of_a_release_keeps_working(cluster, release, schema, up
     as_superuser = cluster.url.removesuffix("postgres") + database
     as_owner = as_superuser.replace("postgres@", f"{owner}@")
 
-    async def start_with_the_release(workflow):
+    async def start_with(release, workflow):
+        old = release.unpack(tmp_path / release.commit).environment(
+            "durable-core", "durable-postgres"
+        )
         command = [sys.executable, "-c", START, as_owner, schema, workflow]
         await asyncio.to_thread(subprocess.run, command, env=old, check=True)
 
@@ -74,7 +78,7 @@ async def test_the_store_of_a_release_keeps_working(cluster, release, schema, up
         await store.checkpointer.transact(turn.holder, "effect", insert)
         await store.finish(turn, "done")
 
-    await start_with_the_release("before")
+    await start_with(release, "before")
     add_citus(cluster, database)
     async with durable_postgres.open(
         as_owner if upgrader == "owner" else as_superuser, schema=schema
@@ -82,7 +86,7 @@ async def test_the_store_of_a_release_keeps_working(cluster, release, schema, up
         pass
     async with durable_postgres.open(as_owner, schema=schema, create=False) as store:
         await run_the_next(store)
-        await start_with_the_release("after")
+        await start_with(LAST, "after")
         await run_the_next(store)
         assert [listed.state for listed in await store.workflows()] == ["finished"] * 2
     assert execute(coordinator, database, "SELECT count(*) FROM public.orders") == [(2,)]
