@@ -7,6 +7,6 @@ F = TypeVar("F", bound=Callable[..., Awaitable[object]])
 
 
 def internal_step(function: F) -> F:
-    """Marks a step function that runs no code of the application. An older core ignores that."""
+    """Marks a step function that runs no code of the application."""
     vars(function)["__durable_internal__"] = True
     return function

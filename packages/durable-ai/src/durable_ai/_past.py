@@ -58,5 +58,5 @@ async def make_note(run: Run[Never], call: str, note: Note) -> None:
 
 @internal_step
 async def _nothing() -> None:
-    # Only a step without a result can be skipped where a cancelled history of 0.4 lacks it.
+    # Only a step without a result can be skipped where a cancelled history lacks it.
     return None

@@ -420,7 +420,7 @@ async def test_the_calls_of_a_tool_node_survive_every_crash():
     assert (await crash_everywhere(desk, answers)).value == ["5: True", "500: False"]
 
 
-async def test_questions_that_0_4_recorded_keep_their_answers():
+async def test_questions_that_were_recorded_without_a_time_keep_their_answers():
     """Their records name neither the call nor the time."""
     paid = []
 

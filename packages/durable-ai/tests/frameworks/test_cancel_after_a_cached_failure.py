@@ -152,7 +152,7 @@ async def test_the_fallback_of_a_recorded_failure_is_released(options):
     await Shop(node, "error", **options).assert_fallback_is_released()
 
 
-async def test_twin_a_revival_on_0_6_has_got_past_a_failure_through_a_hit():
+async def test_twin_an_unmarked_revival_has_got_past_a_failure_through_a_hit():
     shop = Shop(node, failures=(ConnectionError,))
     await shop.load(UNMARKED_FAILURE | {"automatic": None})
     await shop.fill_cache_and_cancel()
@@ -182,7 +182,7 @@ async def test_a_fallback_beside_an_unread_result_is_released_once_the_entry_is_
     assert shop.done == ["by hand", "release by hand"]
 
 
-async def test_twin_a_hit_of_0_6_counts_after_a_replay_that_could_not_record_it():
+async def test_twin_an_unmarked_hit_counts_after_a_replay_that_could_not_record_it():
     shop = Shop(task_of_function, "cache error")
     await shop.load({"input": None, "automatic": None})
     await Worker(shop.store).settle({"order": lambda run: run_graph(shop.graph, {"shop": "a"})})

@@ -24,7 +24,7 @@ NOW = timedelta(0)
 
 
 class WithoutProtocols:
-    """A store of 0.3: it neither counts by name nor has a roster."""
+    """A store that neither counts by name nor has a roster."""
 
     def __init__(self, store):
         for name in (
@@ -174,18 +174,6 @@ async def test_a_limit_with_free_slots_points_to_its_rate(office, cli):
     assert "with 1 waiting. The limit also has a rate" in await cli("names")
 
 
-async def test_a_worker_of_0_3_that_takes_over_a_name_is_not_stopping(office, cli):
-    mail = office.stores["mail"]
-    await mail.announce("mail-1", 1, ["send"], NOW)
-    office.clock.advance(2 * MINUTE)
-    await office.enqueue("mail", "convert/1", "convert/2")
-    assert await mail.begin(NOW, HOUR, limit=1, worker="mail-1")
-    office.clock.advance(3 * MINUTE)  # a busy worker does not poll
-    assert await reasons_of(office.store, "convert/2") == []
-    (worker,) = await cli("workers --json")
-    assert (worker["status"], worker["concurrency"]) == ("active", None)
-
-
 async def test_a_name_that_only_another_queue_knows(office, cli):
     await office.start_worker("default", "web-1", 2)
     await office.start_worker("mail", "mail-1", 2, only=["send"])
@@ -212,7 +200,7 @@ async def test_what_a_worker_runs_without_listing_its_name_is_not_unknown(office
     assert await reasons_of(office.store, workflow) == []
 
 
-async def test_beside_a_worker_of_0_3_no_reason_is_guessed(office):
+async def test_beside_a_worker_without_a_profile_no_reason_is_guessed(office):
     mail = office.stores["mail"]
     await mail.announce("mail-new", 1, ["send"], HOUR)
     assert not await mail.begin(NOW, HOUR, worker="mail-old")

@@ -19,7 +19,7 @@ NOW = timedelta(0)
 
 
 class WithoutProtocols:
-    """A store of 0.3: it neither counts by name nor has a roster."""
+    """A store that neither counts by name nor has a roster."""
 
     def __init__(self, store):
         for name in (

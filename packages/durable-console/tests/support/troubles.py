@@ -66,7 +66,7 @@ class Office:
             await start(self.stores[queue], workflow)
 
     async def settle(self, queue):
-        """Runs what is due, as a worker that announces nothing: so does one of 0.3."""
+        """Runs what is due, as a worker that announces nothing."""
         await self._worker(queue, f"old-{queue}").settle(self.functions)
 
     async def start_worker(self, queue, name, slots, only=None):

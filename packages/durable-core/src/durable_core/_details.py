@@ -96,6 +96,6 @@ class _FailedWithDetails(Failed):
         return repr(Failed(self.reason, self.cancelled))
 
 
-# the path in a pickle, which earlier releases have to know
+# stored pickles name this path
 for _pickled in _Carried, _FailedWithDetails, _Undecoded:
     _pickled.__module__ = "durable_core.history._details"

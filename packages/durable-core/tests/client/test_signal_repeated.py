@@ -1,4 +1,4 @@
-"""Histories in which version 0.5 has returned the default of a wait again without waiting."""
+"""Histories in which a wait has returned its default again without waiting."""
 
 import asyncio
 from contextlib import suppress
@@ -69,7 +69,7 @@ async def wait_then_step(run, _errors):
 
 
 @pytest.mark.parametrize("loop", [dunning, beside_a_rival, retry_loop, wait_then_step])
-async def test_what_0_5_has_repeated_is_repeated(monkeypatch, loop):
+async def test_what_a_history_has_repeated_is_repeated(monkeypatch, loop):
     """RUN-AWAIT-REPEATED: and the next wait is a new one, on every pass."""
     errors = [ConnectionError()]
 

@@ -1,27 +1,20 @@
 """What a library may ask about the workflow that calls it."""
 
-import pytest
-
 from durable_conformance.testing import MemoryDurable
 from durable_core import Finished, Worker, answer, result, start
 from durable_core.run.current import is_recorded
 
 
-def as_durable_ai_0_2_asks(run, key):
-    return key in run._records
-
-
-@pytest.mark.parametrize("ask", [is_recorded, as_durable_ai_0_2_asks])
-async def test_a_library_sees_which_calls_have_a_result_and_takes_no_key(ask):
+async def test_a_library_sees_which_calls_have_a_result_and_takes_no_key():
     passes = []
 
     async def one() -> int:
         return 1
 
     async def body(run):
-        before = ask(run, "step")
+        before = is_recorded(run, "step")
         await run.step("step", one)
-        passes.append((before, ask(run, "step"), ask(run, "approval")))
+        passes.append((before, is_recorded(run, "step"), is_recorded(run, "approval")))
         return await run.awaiting("approval", bool)
 
     store = MemoryDurable()

@@ -81,7 +81,7 @@ async def test_a_fork_keeps_a_signal_unless_it_is_for_the_fork_point(shop, befor
 
 
 async def test_without_a_recorded_position_a_fork_names_the_steps_at_risk(shop, monkeypatch):
-    """RUN-FORK-WAIT: as after a worker of version 0.1. One more pass records it."""
+    """RUN-FORK-WAIT: as in a history without an order. One more pass records it."""
 
     async def order(run: Run):
         await run.step("charge", shop.do, "charge")

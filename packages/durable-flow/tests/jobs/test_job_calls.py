@@ -71,7 +71,6 @@ def test_the_parameters_can_change_while_it_waits(bench, after, call):
 
 
 def test_the_input_has_only_the_arguments_by_name(bench):
-    """A worker of 0.3 refuses any other key, or passes it to the function."""
     handle = bench.job(spied(usual), name="job").delay(7, tenant="acme")
     records = bench.call(lambda store: store.checkpointer.load(handle.id))
     assert records["input"] == {"user": 7, "tenant": "acme"}

@@ -183,7 +183,7 @@ async def test_jobs_that_await_admission_go_on_when_the_later_limit_is_removed(s
     assert await shop.waiters() == []
 
 
-async def test_jobs_that_version_0_4_has_left_at_either_limit_go_on(shop):
+async def test_jobs_stored_with_a_hold_for_the_rate_go_on_at_either_limit(shop):
     """Its block for the rate has let two of them through."""
 
     async def as_before(run: Run) -> None:

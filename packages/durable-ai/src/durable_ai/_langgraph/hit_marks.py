@@ -1,11 +1,11 @@
 """Marks the histories in which each hit of LangGraph's cache has a record.
 
-Release 0.6 recorded no hit. Its history of a node that failed and then got a hit looks like that of
-a node that failed and was replaced by a fallback. Only a mark tells them apart. Workers of 0.9
-ignore both kinds of mark, since neither is a call. Tests: `test_cancel_after_a_cached_failure.py`.
+A stored history may have no record of its hits. There, a node that failed and then got a hit looks
+like a node that failed and was replaced by a fallback. Only a mark tells them apart. Neither kind
+of mark is a call. Tests: `test_cancel_after_a_cached_failure.py`.
 """
 
-from typing import Never
+from typing import Never, Protocol, cast
 
 from durable_ai._exact import METADATA
 from durable_ai._past import record_of
@@ -19,6 +19,12 @@ GRAPH_MARK = [METADATA, "hits", "recorded"]
 # the one record that a step function may add, without a crash test missing it on replay. No step
 # is named as the input is, and tools hide the checkpoints of a name that has its record.
 _HISTORY_MARK = f"{keys.CHECKPOINT}1:{keys.INPUT}"
+
+
+class _Noting(Protocol):
+    """What core's records have beyond `History`."""
+
+    async def note(self, key: str, value: object, /) -> object: ...
 
 
 class HitMarks:
@@ -39,8 +45,6 @@ class HitMarks:
         """From inside a step, marks the history unless a hit may have led to a result ahead."""
         if self._is_marking or self.covers(graph) or self._run.unasked:
             return
-        # No public function writes a marker. Each core since 0.5 has this method.
-        note = getattr(history_of(self._run), "note", None)
-        if note is not None:
-            self._is_marking = True
-            await note(_HISTORY_MARK, GRAPH_MARK)
+        self._is_marking = True
+        # No public function writes a marker.
+        await cast("_Noting", history_of(self._run)).note(_HISTORY_MARK, GRAPH_MARK)

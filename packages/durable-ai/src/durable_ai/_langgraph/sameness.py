@@ -61,7 +61,7 @@ class Comparison:
     """Compares a question with one that was shown.
 
     Attributes:
-        shown_at: When that one was asked, in seconds since the epoch. 0.4 did not record it.
+        shown_at: When that one was asked, in seconds since the epoch. A record may lack it.
         now: The same for this one.
     """
 

@@ -593,7 +593,7 @@ class AgentRun:
         elif self.waits:
             return verdict and not has_run_unasked
         elif has_run_unasked:
-            return verdict  # 0.4 made no notes, so the application may have approved it
+            return verdict  # in a history without notes, the application may have approved it
         if current_run() is not None:
             note: Note = "needed" if verdict else "waived"
             await make_note(run, call, note)

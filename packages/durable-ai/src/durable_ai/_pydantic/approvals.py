@@ -94,7 +94,7 @@ class Approvals:
         step = None if self._was_deferred(ctx, call) else self._step_of(ctx, call)
         if step is None or not self.has_handlers:
             return step is not None
-        # 0.4 made no notes, so a handler may have approved it, and has to replay its own waits
+        # in a history without notes a handler may have approved it, and has to replay its waits
         record = cast("dict[str, dict[str, object]]", record_of(self._run, step) or {})
         return UNASKED in record.get(METADATA, {})
 

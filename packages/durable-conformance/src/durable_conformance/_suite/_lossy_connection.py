@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator
 from contextlib import asynccontextmanager, suppress
-from typing import TypeVar
+from typing import TypeVar, cast
 
 from durable_conformance._support.context import Bench
 from durable_conformance._support.expect import Broken, NotApplicable, NotShown, answers
 from durable_conformance._support.suspensions import MOST_WAITS, act_at
-from durable_conformance.harness import Wire, durable_of
+from durable_conformance.harness import Wire
 from durable_core.contract import Durable
 from durable_core.parsing import signature_of
 
@@ -142,7 +142,9 @@ async def line(bench: Bench) -> AsyncGenerator[Line]:
     """
     absent = bench.harness.absent
     async with bench.harness.wire(bench.at) as wire:
-        opened = Line(durable_of(wire.stores, bench.at), wire, must_repeat="repeat" not in absent)
+        opened = Line(
+            cast("Durable[object]", wire.stores), wire, must_repeat="repeat" not in absent
+        )
         try:
             yield opened
         except Unanswered:

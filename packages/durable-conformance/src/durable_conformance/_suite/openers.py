@@ -5,13 +5,14 @@ from __future__ import annotations
 from collections.abc import AsyncGenerator
 from contextlib import asynccontextmanager
 from dataclasses import replace
+from typing import cast
 
 from durable_conformance._suite._common import require
 from durable_conformance._support.case import shows
 from durable_conformance._support.context import LONG, Bench
 from durable_conformance._support.expect import NotApplicable, answers, raises, same
 from durable_conformance._support.marking import UNUSUAL, Marking
-from durable_conformance.harness import Opening, durable_of
+from durable_conformance.harness import Opening
 from durable_core.contract import Durable
 
 
@@ -21,7 +22,7 @@ async def _by_url(
 ) -> AsyncGenerator[Durable[object]]:
     require(bench, "opener")
     async with bench.harness.opener(at or bench.at)(**options) as opened:
-        yield durable_of(opened, bench.at)
+        yield cast("Durable[object]", opened)
 
 
 @shows("ANY-OPENER", real=True)

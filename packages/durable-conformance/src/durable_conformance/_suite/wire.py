@@ -7,8 +7,6 @@ from dataclasses import replace
 
 from durable_conformance._models.programs.model import has_method
 from durable_conformance._suite._common import started, transacts
-from durable_conformance._suite._lossy_connection import Line as Line  # releases had the name here
-from durable_conformance._suite._lossy_connection import T as T  # releases had the name here
 from durable_conformance._suite._lossy_connection import Unanswered, line
 from durable_conformance._suite._lost_replies import (
     lose_each_reply,
@@ -20,9 +18,6 @@ from durable_conformance._suite._writes import writes_of
 from durable_conformance._support.case import shows
 from durable_conformance._support.context import LONG, NOW, Bench
 from durable_conformance._support.expect import answers, holds, same
-from durable_conformance.harness import Wire as Wire  # releases had the name here
-from durable_conformance.harness import durable_of as durable_of  # releases had the name here
-from durable_core.contract import Durable as Durable  # releases had the name here
 from durable_core.contract import Recorded, Streams
 
 

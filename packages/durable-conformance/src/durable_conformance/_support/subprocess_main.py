@@ -24,7 +24,8 @@ from pathlib import Path
 from typing import BinaryIO, NoReturn, cast
 
 from durable_conformance._support.portable import portable
-from durable_conformance.harness import AnyHarness, Effects, Opening, durable_of
+from durable_conformance.harness import AnyHarness, Effects, Opening
+from durable_core.contract import Durable
 
 
 @dataclass(frozen=True, slots=True)
@@ -147,7 +148,7 @@ class Child:
         """Opens the datastore and carries out requests until there are no more."""
         async with AsyncExitStack() as exits:
             opened = await exits.enter_async_context(self._harness.open(self._at))
-            durable = durable_of(opened, self._at)
+            durable = cast("Durable[object]", opened)
             parts: dict[str, object] = {
                 "durable": durable,
                 "checkpointer": durable.checkpointer,

@@ -54,7 +54,7 @@ class Setters:
     Attributes:
         inner: The innermost of asyncio.
         outer: The innermost of the application.
-        former_outer: The `outer` of version 0.3, which may be a wrapper of the task.
+        former_outer: As `outer`, but it may be a wrapper of the task. Stored orders name it.
     """
 
     inner: str

@@ -1,4 +1,4 @@
-"""Where an exception was raised or a warning belongs, without the frames of this library."""
+"""Where an exception was raised, without the frames of this library."""
 
 import os
 import sys
@@ -12,7 +12,6 @@ from durable_core._log import LIBRARY_PACKAGES
 _PYTHON = os.path.dirname(os.__file__)
 _BUILDING_VALUES = frozenset({*LIBRARY_PACKAGES, *sys.stdlib_module_names, "pydantic", "msgspec"})
 _MONITORING = frozenset({"sentry_sdk", "opentelemetry", "ddtrace"})
-_NOT_THE_APPLICATION = frozenset(["importlib", "contextlib", "durable_console", *LIBRARY_PACKAGES])
 
 
 def entries_of(trace: TracebackType | None) -> Iterator[TracebackType]:
@@ -94,15 +93,3 @@ def _origin_of(frame: FrameType) -> _Origin:
     if file.startswith(_PYTHON):
         return _Origin.STANDARD_LIBRARY
     return _Origin.APPLICATION
-
-
-def stacklevel_of_application() -> int:
-    """Returns the `stacklevel` with which the caller warns at the application's nearest frame."""
-    frame: FrameType | None = sys._getframe(1)  # pyright: ignore[reportPrivateUsage]
-    level = 1
-    while frame is not None and _package_of(frame) in _NOT_THE_APPLICATION:
-        # `warnings` does not count these frames
-        if "importlib._bootstrap" not in frame.f_code.co_filename:
-            level += 1
-        frame = frame.f_back
-    return level

@@ -1,7 +1,7 @@
 """Frees the slots that ended holders have left taken.
 
 [RUN-HOLD-ABANDONED] A workflow that has waited for half a minute frees the slots that ended holders
-    have left taken, as under an older worker or after the store's own `delete`.
+    have left taken, as after the store's own `delete`.
 """
 
 from collections.abc import Mapping, Sequence

@@ -3,7 +3,7 @@
 Clauses: [RUN-VALUE-NOTES]
 
 In the store the metadata is white space after the JSON text. JSON allows white space there, so
-every other reader, earlier releases included, sees the plain value alone. Value and metadata are
+every other reader, in any language, sees the plain value alone. Value and metadata are
 one record, and are written, compared, copied and encrypted together. A separate record could not be
 written atomically with a message or with the input of `Again`.
 

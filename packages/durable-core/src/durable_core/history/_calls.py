@@ -26,8 +26,7 @@ from durable_core.history.waiters import read_end
 WAITING_PREFIX = "waiting:"  # so that it is not the job of an equal `key=`
 JOINED = "joined"
 JOINED_READ = keys.READ + JOINED
-# `durable-flow` 0.4, which installs beside this core, reads the calls that came while the job
-# waited for its limit under a second key.
+# A stored job may have read the calls that came while it waited for its limit under a second key.
 _JOINED_LATER = "joined at the limit"
 
 

@@ -31,7 +31,7 @@ class HandlerInput(TypedDict, Generic[_Details]):
     workflow: str
     reason: str
     cancelled: bool
-    error: NotRequired[HandledError | None]  # workers of 0.4 write none
+    error: NotRequired[HandledError | None]  # a stored input may lack it
     details: _Details  # what the job's function keeps of its records
     carried: NotRequired[object]  # the details of the exception
 

@@ -59,7 +59,7 @@ def noted_result_type(records: Mapping[str, object], step: str) -> str:
     match marker:
         case {"returns": str(result_type)}:
             return result_type
-        case _:  # of a worker before 0.9
+        case _:  # a bare token
             return ""
 
 

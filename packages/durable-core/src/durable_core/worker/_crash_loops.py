@@ -24,7 +24,7 @@ that dies by itself.
 [RUN-WORK-KILLED] A pass that is running when a signal stops the worker is no crash, also if the
     process is then killed: the count of crashes starts over.
 [RUN-WORK-LOST] From the first expiry on, the next pass logs and records that a worker was lost.
-    That record is for operators, and changes no count of crashes, also for an older worker.
+    That record is for operators, and changes no count of crashes.
 """
 
 import asyncio

@@ -271,7 +271,7 @@ async def test_a_branch_that_spins_does_not_keep_a_step_from_returning(probe):
     assert await probe.advance(body) == Completed("returned")
 
 
-async def test_a_race_of_sleeps_that_0_3_named_after_a_wrapper_keeps_its_winner(probe, monkeypatch):
+async def test_a_race_of_sleeps_named_after_a_wrapper_keeps_its_winner(probe, monkeypatch):
     """RUN-LOOP-WRAPPED: no call is open, so nothing looks for a timer that has another name."""
 
     async def race(first, second):

@@ -85,7 +85,7 @@ async def test_timers_have_the_same_names(switch_on):
         ("before the loop", "sleep in monitored/monitored#2", "sleep in wait/monitored#3"),
     ],
 )
-async def test_timers_that_0_3_named_after_a_wrapper_fire_again(
+async def test_timers_that_were_named_after_a_wrapper_fire_again(
     probe, monkeypatch, caplog, tool, first, second
 ):
     """RUN-LOOP-WRAPPED: at their positions, and without the wait."""

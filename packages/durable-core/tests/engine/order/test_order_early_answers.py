@@ -128,7 +128,7 @@ async def test_an_added_step_that_retries_keeps_such_a_race(probe, place):
 
 
 async def test_a_sleep_beside_a_step_does_not_end_the_replay_of_an_old_history(probe):
-    """RUN-ORDER-OLD: version 0.1 had both answers after the sleep."""
+    """RUN-ORDER-OLD: the history without an order had both answers after the sleep."""
 
     async def body(run):
         watching = asyncio.create_task(run.step("watch", Held(1), returns=int))

@@ -1,4 +1,4 @@
-"""Timeouts and cancellations in the histories of versions 0.1 and 0.2."""
+"""Timeouts and cancellations in histories without an order, or without names of timers."""
 
 import asyncio
 
@@ -9,7 +9,7 @@ from probe import Effect
 NEVER = 3600
 
 
-async def test_a_timeout_that_cancelled_a_step_in_0_2_fires_again(probe):
+async def test_an_unnamed_timeout_that_cancelled_a_step_fires_again(probe):
     """RUN-ORDER-TIMER: the order says which of the timeouts around the step it was."""
 
     async def body(run):
@@ -26,7 +26,7 @@ async def test_a_timeout_that_cancelled_a_step_in_0_2_fires_again(probe):
     assert await probe.advance(body) == Completed("late")
 
 
-async def test_a_timeout_that_began_a_step_in_0_2_fires_again(probe):
+async def test_an_unnamed_timeout_that_began_a_step_fires_again(probe):
     """RUN-ORDER-TIMER: the order names no timer, but the workflow has only one."""
 
     async def body(run):

@@ -34,7 +34,7 @@ def step(run, name):
     return run.step(name, Effect(1), returns=int)
 
 
-async def test_a_timeout_that_cancelled_the_step_of_another_task_in_0_2_fires_again(probe):
+async def test_an_unnamed_timeout_that_cancelled_another_tasks_step_fires_again(probe):
     """RUN-ORDER-TIMER"""
 
     async def body(run):
@@ -47,7 +47,7 @@ async def test_a_timeout_that_cancelled_the_step_of_another_task_in_0_2_fires_ag
     assert await probe.advance(body) == Completed("late")
 
 
-async def test_removed_timeouts_of_0_2_are_skipped_and_logged_once(probe, caplog):
+async def test_removed_unnamed_timeouts_are_skipped_and_logged_once(probe, caplog):
     """RUN-ORDER-CHANGED"""
     await recorded(probe, [*TIMED_OUT_IN_0_2, *TIMED_OUT_IN_0_2, "a"], a=1)
     assert await probe.advance(lambda run: step(run, "a")) == Completed(1)

@@ -57,7 +57,7 @@ async def test_the_cancellations_of_a_failed_pass_do_not_hold_up_its_retry(probe
             approval.cancel()
         return exported
 
-    # as version 0.2 leaves it if `export` ends while the failure of `pay` is on its way out
+    # as a stored order may be if `export` ends while the failure of `pay` is on its way out
     order = ["pay", {"event": "cancelled", "call": call}, "export"]
     await probe.supply_now("life:order:1", {"order": order})
     await probe.supply_now("export", "exported")

@@ -125,7 +125,7 @@ async def count_winners(run, *names):
 
 
 async def test_a_loser_that_ends_inline_lets_the_next_race_return_inline(probe):
-    """RUN-ORDER-OLD: version 0.1 had both answers of the second race."""
+    """RUN-ORDER-OLD: the history without an order had both answers of the second race."""
 
     async def body(run):
         return [await count_winners(run, "loser", "a"), await count_winners(run, "b", "c")]

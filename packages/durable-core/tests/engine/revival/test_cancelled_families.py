@@ -508,7 +508,7 @@ async def test_a_shielded_child_is_given_up_before_cancelled_is_raised(has_other
 @in_virtual_time
 async def test_a_call_beside_the_chosen_one_is_given_up_after_an_older_worker(monkeypatch):
     """RUN-REVIVED-GIVE-UP"""
-    monkeypatch.setattr(Cancellation, "_is_beside_chosen", lambda *_: False)  # as on 0.8
+    monkeypatch.setattr(Cancellation, "_is_beside_chosen", lambda *_: False)
     family = branches_that_clean_up()
     async with family.worker():
         await family.start()

@@ -2,8 +2,7 @@
 
 A decorator below `@job` sees which arguments come by position, and which are left out. The input
 has the arguments by name. The names of the arguments that came by position are in the note of the
-start, which workers of earlier releases ignore: these workers would refuse another key in the
-input.
+start.
 
 A job without that note, as from SQL, `start` or `run.child`, is called as `keywords=` says.
 """

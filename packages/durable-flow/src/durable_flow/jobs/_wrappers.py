@@ -47,7 +47,7 @@ class Outside:
         leading = wrapper.count_leading() if self.passes_positional else 0
         if wrapper.may_take_positional():
             self.passes_positional = False
-        # Before `*args`, the caller's arguments only shift, and earlier releases store them so.
+        # Before `*args`, the caller's arguments only shift, and are stored so.
         positional = sum(kind in _BY_POSITION for kind in kinds)
         if Parameter.VAR_POSITIONAL not in kinds and leading <= positional:
             del self.parameters[:leading]

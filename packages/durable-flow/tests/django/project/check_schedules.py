@@ -46,7 +46,7 @@ def names():
 
 @pytest.mark.parametrize("rest", [{}, {"cron": "@yearly"}, {"cron": "disable"}])
 def test_an_entry_can_be_switched_off_and_on(deploy, rest):
-    client.schedule(purge, "@yearly")  # without the mark of the settings, as under 0.5
+    client.schedule(purge, "@yearly")  # without the mark of the settings
     off = {"purge": {"enabled": False, **rest}}
     assert (deploy(off, queue="other"), names()) == ([], ["purge"])
     (warning,) = deploy(off)

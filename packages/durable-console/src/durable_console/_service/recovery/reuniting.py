@@ -92,7 +92,7 @@ async def _repeat_write(
             return f"its child {one.child} was retried or deleted just now: check again later"
         case Loss.CHILD | Loss.INPUT:
             await store.checkpointer.supply(parent, start_request_key(records, one.call), None)
-            said = f"a worker of 0.13 or later will start its child {one.child}"
+            said = f"a worker will start its child {one.child}"
             if one.loss is Loss.INPUT:
                 return f"{said}, whose start was lost"
             return f"{said}, which the store does not have. {MAY_RUN_AGAIN}"

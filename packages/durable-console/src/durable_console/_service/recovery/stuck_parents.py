@@ -1,8 +1,7 @@
 """Finds the parents that wait in vain for a child.
 
-One cause is a lost write: see `parted_children`. The other concerns revived parents. Before 0.8, a
-revived child woke its parent before the store had the child's end. A parent that looked in between
-was never woken again.
+One cause is a lost write: see `parted_children`. The other concerns revived parents. A store may
+hold a parent that looked just before the end of its revived child was stored, and has no wakeup.
 """
 
 from __future__ import annotations
@@ -51,7 +50,7 @@ class RevivedParent(NamedTuple):
         wake = command_line("wake", self.parent)
         return (
             f"{self.parent} is stuck: it waits for its child {self.child}, which {self.end}. "
-            f"With workers of 0.8 or later, `{wake}` frees it. {CAUTION}"
+            f"`{wake}` frees it. {CAUTION}"
         )
 
 

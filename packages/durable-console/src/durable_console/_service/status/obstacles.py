@@ -1,8 +1,8 @@
 """Why a workflow does not run, and what an operator can do about it.
 
-An obstacle is named only where the store shows it. A worker of 0.3 reports neither its slots nor
-its functions, so a queue that it may serve is never said to lack a function, nor one in which it
-works to be full.
+An obstacle is named only where the store shows it. A worker whose store lacks `Roster` reports
+neither its slots nor its functions. So a queue that it may serve is never said to lack a function,
+nor one in which it works to be full.
 """
 
 from __future__ import annotations
@@ -93,7 +93,7 @@ class Conditions:
         able = [one for one in serving if workflow is None or one.may_know(workflow)]
         if workflow is not None and serving and not able and not self.fleet.has_unplaced:
             return _unknown(queries.body_of(workflow), queue)
-        # An idle worker of 0.3 does not count: in this queue it would have taken what is due.
+        # An idle worker without a profile does not count: it would have taken what is due here.
         if is_due and able and all(one.is_full for one in able):
             return _full(queue, able, are_all=len(able) == len(serving))
         return None

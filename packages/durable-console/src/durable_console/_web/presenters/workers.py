@@ -79,7 +79,7 @@ class WorkersPage:
         self.has_unplaced = has_unplaced
         self.present = Shortlist(present, MOST_WORKERS)
         self.gone = Shortlist(gone, _MOST_GONE)
-        self.has_old_workers = any(one.report.concurrency is None for one in present)
+        self.has_unannounced = any(one.report.concurrency is None for one in present)
 
     def work_of(self, one: Listed) -> Work:
         """Describes a run that a worker has."""

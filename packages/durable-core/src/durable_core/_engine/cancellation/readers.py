@@ -94,8 +94,8 @@ class Readers:
     def is_seen(self, task: Future) -> bool:
         """Returns whether the workflow can know how a task has ended.
 
-        A worker before 0.4 let the program at the top of this module go on. If such a worker has
-        chosen the call, a replay has to go on too, and `trusts_flag` is set.
+        Under the first `rules`, the program at the top of this module went on. If the stored choice
+        has those, a replay has to go on too, and `trusts_flag` is set.
         Test: `test_a_choice_that_an_older_worker_has_recorded_replays_as_it_did`.
         """
         if has_unretrieved_error(task):

@@ -15,4 +15,4 @@ __all__ = [
     "prepare_restart",
 ]
 
-PassResult.__module__ = __name__  # the path in a pickle, which release 0.3 has to know
+PassResult.__module__ = __name__  # stored pickles name this path

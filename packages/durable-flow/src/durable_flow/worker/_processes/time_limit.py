@@ -116,9 +116,8 @@ class TimeLimit:
         return Deadline(first + grace), self._as_message(limited[0])
 
     def _as_message(self, step: RunningStep) -> Overdue:
-        label = label_of(step) if self._channel.takes_labels else ""
         return Overdue(
-            step.workflow, step.key, step.token, step.lapses, self._limit_of(step), label
+            step.workflow, step.key, step.token, step.lapses, self._limit_of(step), label_of(step)
         )
 
 
