@@ -45,7 +45,9 @@ async def work_until_over(client, store, story):
             await asyncio.sleep(0.05)  # for a claim that the rollback has brought back
 
 
-@pytest.mark.parametrize("count", [1, 2, pytest.param(4, marks=pytest.mark.nightly)])
+@pytest.mark.parametrize(
+    "count", [1, *(pytest.param(n, marks=pytest.mark.nightly) for n in (2, 4))]
+)
 @pytest.mark.parametrize("make_story", STORIES)
 async def test_what_one_workflow_hands_to_another_survives_a_rollback(site, make_story, count):
     """RUN-CROSSING, RUN-CROSSING-NOTICE"""

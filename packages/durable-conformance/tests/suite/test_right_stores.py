@@ -206,7 +206,13 @@ def test_twin_a_slow_store_passes_with_fewer_cancellations(monkeypatch):
     assert all("the later cancellations" in one.left_out for one in results)
 
 
-@pytest.mark.parametrize("name", ["ANY-DICT", "ANY-UTC", "ANY-RECOVER"])
+@pytest.mark.parametrize(
+    "name",
+    [
+        "ANY-DICT",
+        *(pytest.param(one, marks=pytest.mark.nightly) for one in ("ANY-UTC", "ANY-RECOVER")),
+    ],
+)
 def test_one_gap_excuses_the_design(name, tmp_path):
     gaps = tmp_path / "gaps.toml"
     gaps.write_text(f'[lab]\n{name} = "by design"')

@@ -160,7 +160,9 @@ async def test_a_value_that_would_change_is_refused_by_name():
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("first", range(100, 1100, 100))
+@pytest.mark.parametrize(
+    "first", [100, *(pytest.param(n, marks=pytest.mark.nightly) for n in range(200, 1100, 100))]
+)
 @pytest.mark.parametrize("hazards", [False, True])
 async def test_many_generated_values(first, hazards):
     """RUN-VALUE"""

@@ -11,7 +11,7 @@ from uuid import uuid4
 import psycopg
 import pytest
 from entity_bench import Agenda, Alarm, Diary
-from stall_stories import QUEUE, STORIES, Shop, stall_everywhere
+from stall_stories import QUEUE, STORIES, Deposit, Shop, stall_everywhere
 from stalls import Stall
 
 import durable_core
@@ -80,8 +80,9 @@ async def past(store, moment):
 
 
 def case(story):
-    """Each point waits for a lease to end, so a long story takes minutes."""
-    return pytest.param(story, id=str(story), marks=[pytest.mark.nightly] if story.is_long else [])
+    """Each point waits for a lease to end. `test_stalls.py` runs every story in memory."""
+    marks = [] if type(story) is Deposit else [pytest.mark.nightly]
+    return pytest.param(story, id=str(story), marks=marks)
 
 
 @pytest.mark.parametrize("story", [case(story) for story in STORIES])

@@ -215,6 +215,8 @@ def test_type_checkers_refuse_exactly_the_wrong_lines(checker, name, tmp_path):
     (tmp_path / "program.py").write_text(source)
     if checker == ["pyright"]:
         checker = [*checker, "--pythonpath", sys.executable]
+    else:  # one cache for all cases, so that mypy reads the library once
+        checker = [*checker, "--cache-dir", tmp_path.parent / "mypy"]
     command = [sys.executable, "-m", *checker, "program.py"]
     report = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True).stdout
     errors = [line for line in report.splitlines() if "program.py:" in line and " error" in line]
