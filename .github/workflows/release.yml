@@ -45,7 +45,7 @@ jobs:
 
   compatibility:
     runs-on: ubuntu-latest
-    timeout-minutes: 60
+    timeout-minutes: 180
     steps:
       - uses: actions/checkout@v7.0.1
         with:
@@ -53,7 +53,7 @@ jobs:
       - uses: astral-sh/setup-uv@v8.2.0
         with:
           python-version: "3.11"
-      - run: .ci/compatibility # without `--turn`: every release
+      - run: .ci/compatibility -m "" # with the nightly tests
 
   publish:
     needs: [plan, build, compatibility]

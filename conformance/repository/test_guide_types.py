@@ -64,7 +64,6 @@ main()  # planted
 
 
 @pytest.mark.slow
-@pytest.mark.every_turn
 def test_both_checkers_find_each_planted_error(tmp_path):
     texts = {"guide.md": PLANTED, "other.md": OTHER, "prose.md": "# No code\n"}
     for name, text in texts.items():

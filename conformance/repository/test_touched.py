@@ -112,8 +112,23 @@ def test_a_run_that_would_test_nothing_fails(branch, argv, said):
         touched.main(argv)
 
 
+def test_a_change_that_touches_no_test_can_be_allowed(branch):
+    assert touched.main(["--allow-empty"]) == 0
+
+
+@pytest.mark.slow
+def test_so_can_one_that_touches_only_nightly_tests(branch):
+    write("pytest.ini", "[pytest]\nmarkers = nightly")
+    write(
+        "packages/shop/tests/orders/test_orders.py",
+        "import pytest\n@pytest.mark.nightly\ndef test_total(): assert False",
+    )
+    assert touched.main(["-n", "0"]) == pytest.ExitCode.NO_TESTS_COLLECTED
+    assert touched.main(["-n", "0", "--allow-empty"]) == 0
+
+
 @pytest.mark.slow
 def test_a_slow_test_of_the_changed_folder_fails_the_run(branch, capfd):
     write("packages/shop/src/shop/orders.py")
-    assert touched.main(["-n", "0"]) == 1
+    assert touched.main(["-n", "0", "--allow-empty"]) == 1
     assert "1 failed" in capfd.readouterr().out

@@ -1,4 +1,4 @@
-"""Runs all tests of the folders that a change touches, with the slow ones of every turn."""
+"""Runs all tests of the folders that a change touches, also the slow ones."""
 
 import argparse
 import re
@@ -6,6 +6,8 @@ import subprocess
 import sys
 from collections.abc import Iterable
 from pathlib import Path
+
+import pytest
 
 ROOT = Path(__file__).parents[2]
 
@@ -101,17 +103,23 @@ def main(argv: list[str]) -> int:
     )
     parser.add_argument("--since", metavar="COMMIT", help="default: origin/main, or else main")
     parser.add_argument("--list", action="store_true", help="only print the paths of the tests")
+    parser.add_argument("--allow-empty", action="store_true", help="pass if no test is touched")
     options, for_pytest = parser.parse_known_args(argv)
 
     base = options.since or default_base()
     paths = [path.as_posix() for path in select(changed_since(base))]
+    if not paths and options.allow_empty:
+        print(f"No test is touched since {base}.")
+        return 0
     if not paths:
         sys.exit(f"No test is touched since {base}. For the last commit, add --since=HEAD~1.")
     print(*paths, sep="\n", flush=True)
     if options.list:
         return 0
-    pytest = [sys.executable, "-m", "pytest", "-m", "not nightly", "-n", "4"]
-    return subprocess.call([*pytest, *paths, *for_pytest], cwd=ROOT)
+    command = [sys.executable, "-m", "pytest", "-m", "not nightly", "-n", "4"]
+    status = subprocess.call([*command, *paths, *for_pytest], cwd=ROOT)
+    has_only_nightly_tests = status == pytest.ExitCode.NO_TESTS_COLLECTED
+    return 0 if has_only_nightly_tests and options.allow_empty else status
 
 
 if __name__ == "__main__":

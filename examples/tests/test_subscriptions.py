@@ -221,9 +221,7 @@ async def check_books(story, customer):
 
 @pytest.mark.slow
 @pytest.mark.timeout(300)
-@pytest.mark.parametrize(
-    "kind", [pytest.param("sqlite", marks=pytest.mark.every_turn), "postgres", "redis"]
-)
+@pytest.mark.parametrize("kind", ["sqlite", "postgres", "redis"])
 async def test_each_charge_and_mail_happens_once_while_workers_are_killed(
     request, kind, store, tmp_path, monkeypatch
 ):

@@ -25,7 +25,6 @@ def acknowledged_rows(child):
     return [*names, "last"]
 
 
-@pytest.mark.every_turn
 async def test_a_busy_lockless_child_loses_no_row_in_60_forks(path, durable):
     with lockless(path) as child:
         child.call("insert", "first")
