@@ -15,6 +15,7 @@ import psycopg
 from psycopg.sql import SQL, Identifier, Literal
 
 from durable_conformance import servers
+from durable_conformance.servers._resp import Reply
 
 Command: TypeAlias = list[bytes]
 
@@ -168,18 +169,18 @@ def _stream_commands(server: servers.Resp, key: bytes) -> Iterator[Command]:
     yield [b"XSETID", key, _word(_pairs(server.call("XINFO", "STREAM", key))[b"last-generated-id"])]
 
 
-def _word(reply: servers.Reply) -> bytes:
+def _word(reply: Reply) -> bytes:
     return reply if isinstance(reply, bytes) else str(reply).encode()
 
 
-def _items(reply: servers.Reply) -> list[servers.Reply]:
-    return cast("list[servers.Reply]", reply)
+def _items(reply: Reply) -> list[Reply]:
+    return cast("list[Reply]", reply)
 
 
-def _words(reply: servers.Reply) -> list[bytes]:
+def _words(reply: Reply) -> list[bytes]:
     return [_word(item) for item in _items(reply)]
 
 
-def _pairs(reply: servers.Reply) -> dict[bytes, servers.Reply]:
+def _pairs(reply: Reply) -> dict[bytes, Reply]:
     items = _items(reply)
     return dict(zip(map(_word, items[::2]), items[1::2], strict=True))

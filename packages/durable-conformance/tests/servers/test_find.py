@@ -16,6 +16,7 @@ from durable_conformance import servers
 from durable_conformance.servers import _find
 from durable_conformance.servers.__main__ import main
 from durable_conformance.servers._docker import version_of_testcontainers
+from durable_conformance.servers._find import KINDS
 
 
 def _program(folder: Path, name: str, says: str) -> Path:
@@ -246,7 +247,7 @@ def test_the_command_shows_what_would_be_used(
     assert main(["pgbouncer"]) == 0
 
     shown = capsys.readouterr().out.splitlines()
-    assert [line.split()[0] for line in shown[:5]] == list(servers.KINDS)
+    assert [line.split()[0] for line in shown[:5]] == list(KINDS)
     assert shown[3].split()[:3] == ["pgbouncer", "1.22.0", "DURABLE_TEST_PGBOUNCER_BIN:"]
 
 

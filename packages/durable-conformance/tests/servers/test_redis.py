@@ -11,7 +11,7 @@ import pytest
 
 from durable_conformance import servers
 from durable_conformance.servers import _resp
-from durable_conformance.servers._redis import find_redis, make_redis
+from durable_conformance.servers._redis import Flavour, find_redis, make_redis
 from durable_conformance.servers._server import start_on_free_port, wait_until
 from durable_conformance.servers._units import own_keeper
 
@@ -35,7 +35,7 @@ def _setting(server: servers.RedisServer, name: str) -> str:
 
 
 @pytest.mark.parametrize("flavour", ["redis", "valkey"])
-def test_both_flavours_are_there(flavour: servers.Flavour) -> None:
+def test_both_flavours_are_there(flavour: Flavour) -> None:
     """A flavour that is asked for is the one that runs, or the test says what to install."""
     try:
         servers.find(flavour)

@@ -357,7 +357,7 @@ def install(folder: Path, name: str, scheme: str, opener: str) -> None:
     info = folder / f"{name.replace('-', '_')}-1.0.dist-info"
     info.mkdir()
     (info / "METADATA").write_text(f"Metadata-Version: 2.1\nName: {name}\nVersion: 1.0\n")
-    (info / "entry_points.txt").write_text(f"[{client.ENTRY_POINTS}]\n{scheme} = {opener}\n")
+    (info / "entry_points.txt").write_text(f"[durable.stores]\n{scheme} = {opener}\n")
 
 
 STORE = """
