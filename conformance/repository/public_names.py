@@ -49,7 +49,7 @@ _NO_DUNDERS = 'filters: ["!^_"]'  # hides no public name
 _ONLY_CLAUSES = '--8<-- ".ci/clauses.yml"'  # includes options that hide the heading
 _DECORATOR = re.compile(r'heading: "@(\w+)"')
 # An entry of `Args:` or `Attributes:`
-_DESCRIBED = re.compile(r"^    (\w+): ", re.MULTILINE)
+_DESCRIBED = re.compile(r"^    (\w+)(?: \(\w+\))?: ", re.MULTILINE)
 _TYPE_VARIABLE = re.compile(r"\w*(TypeVar|TypeVarTuple|ParamSpec)\(")
 REST_IS_PRIVATE = "Members that the reference does not show are private."
 

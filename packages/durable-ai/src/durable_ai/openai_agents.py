@@ -10,7 +10,7 @@ Sentry's integration counts the tokens of replayed calls again, unless you list 
 `disabled_integrations=`.
 
 Attributes:
-    Runner: The SDK's own `Runner`.
+    Runner (type): The SDK's own `Runner`.
 """
 
 from __future__ import annotations

@@ -233,7 +233,7 @@ async def test_a_full_inbox_takes_messages_again_once_they_are_read():
 async def test_large_things_get_one_warning_each(monkeypatch, caplog):
     """RUN-SIZE: and are accepted."""
     for name, number in ("LARGE_VALUE", 50), ("LONG_HISTORY", 5), ("FULL_INBOX", 3):
-        monkeypatch.setattr(sizes, name, number)
+        monkeypatch.setattr(_sizes, name, number)
     store = MemoryDurable()
     await start(store, "w/1")
     for number in range(4):
