@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from durable_core.errors import Misconfigured, NotEncodable
+from durable_core.errors import Misconfigured, NotEncodable, SchemaMismatch
 from durable_sqlite import SqliteDurable, _access, _coding, _mounts, _schema
 
 APPLICATION, OPERATOR, GROUP = 65534, 65533, 65532
@@ -120,9 +120,16 @@ async def test_a_read_without_locks_is_repeated_when_a_writer_comes(path, read_o
     assert counts == [1, 0]
 
 
-async def test_a_read_only_file_of_schema_version_1_is_read(path, read_only):
+async def test_a_read_only_file_of_schema_version_3_is_refused(path, read_only):
     with closing(sqlite3.connect(path)) as connection:
-        connection.executescript(_schema.migrations()[0])
+        connection.executescript("".join(_schema.migrations()[:3]))
+    with read_only(), pytest.raises(SchemaMismatch, match=r"migrate .* as a user who may write"):
+        await SqliteDurable.at(path).prepare()
+
+
+async def test_a_read_only_file_of_schema_version_4_is_read(path, read_only):
+    with closing(sqlite3.connect(path)) as connection:
+        connection.executescript("".join(_schema.migrations()[:4]))
     async with SqliteDurable.at(path, create=False) as store:
         await store.arrive("w", "input", 1)
     with read_only():

@@ -9,7 +9,7 @@ from datetime import timedelta
 
 import pytest
 
-from durable_sqlite import SqliteDurable, _schema
+from durable_sqlite import SqliteDurable
 
 NOW, MOMENT, HOUR = timedelta(0), timedelta(microseconds=1), timedelta(hours=1)
 
@@ -40,23 +40,6 @@ def rows_in(path):
     counts = "SELECT count(*), (SELECT count(*) FROM workflow_keeper) FROM workflow_cached"
     with closing(sqlite3.connect(path)) as connection:
         return connection.execute(counts).fetchone()
-
-
-async def test_a_file_without_the_tables_works_without_hints_until_it_is_migrated(tmp_path):
-    path = tmp_path / "old.db"
-    with closing(sqlite3.connect(path)) as connection:
-        connection.executescript("".join(_schema.migrations()[:3]))
-    async with (
-        SqliteDurable.at(path, create=False) as keeper,
-        SqliteDurable.at(path, create=False) as other,
-    ):
-        await keep(keeper, "w", HOUR)
-        await other.deliver("w", 1)
-        assert len(await other.begin(MOMENT, HOUR, worker="other")) == 1
-        assert any("cached workflow" in message for _, message in await other.diagnose())
-        async with SqliteDurable.at(path):
-            await keep(keeper, "later", HOUR)
-    assert rows_in(path) == (1, 1)
 
 
 async def test_workers_delete_what_has_expired(tmp_path):

@@ -60,13 +60,12 @@ async def test_a_step_costs_the_same_behind_many_waiters_who_have_a_slot(durable
 async def test_the_migration_counts_the_slots_that_are_taken(path):
     with closing(sqlite3.connect(path)) as connection:
         connection.executescript("".join(_schema.migrations()[:2]))
-    async with SqliteDurable.at(path, create=False) as old:
-        holder = await old.checkpointer.claim("w", HOUR, HOUR)
-        assert await acquire(old, holder, 1, 2) is None
-        async with SqliteDurable.at(path) as new:
-            assert await acquire(new, holder, 2, 2) is None
-            assert await acquire(new, holder, 3, 2) is not None
-        assert await acquire(old, holder, 3, 2) is not None
+        with connection:
+            connection.execute("INSERT INTO workflow_place VALUES ('rate', ?, 'a', 1, 's')", [LIVE])
+    async with SqliteDurable.at(path) as store:
+        holder = await store.checkpointer.claim("w", HOUR, HOUR)
+        assert await acquire(store, holder, 2, 2) is None
+        assert await acquire(store, holder, 3, 2) is not None
 
 
 async def test_retention_removes_the_slots_of_a_name_that_is_not_used_again(path):

@@ -104,7 +104,7 @@ async def test_a_release_that_needs_its_schema(path: Path, monkeypatch: pytest.M
     await made(path)
     with monkeypatch.context() as patch:
         next_release(patch, oldest=FOLLOWING)
-        with pytest.raises(SchemaMismatch, match="lacks tables"):
+        with pytest.raises(SchemaMismatch, match=f"needs at least {FOLLOWING}"):
             await made_elsewhere(path)
         await made(path)
     with pytest.raises(

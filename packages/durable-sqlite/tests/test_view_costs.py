@@ -73,14 +73,20 @@ async def test_wakeups_that_do_not_tell_the_state_are_checked_and_then_forgotten
         assert connection.execute("SELECT * FROM workflow_irregular").fetchall() == [("twice",)]
 
 
-async def test_they_are_found_before_and_by_the_migration(path):
+async def test_the_migration_finds_them(path, tmp_path):
+    filled = tmp_path / "filled.db"
+    async with SqliteDurable.at(filled) as store:
+        await make_irregular(store, filled)
     with closing(sqlite3.connect(path)) as connection:
         connection.executescript("".join(_schema.migrations()[:2]))
-    async with SqliteDurable.at(path, create=False) as old:
-        await make_irregular(old, path)
-        await check_views(old)
-    async with SqliteDurable.at(path) as new:
-        await check_views(new)
+        connection.execute("ATTACH ? AS filled", [str(filled)])
+        for table in ("workflow_checkpoint", "workflow_open", "workflow_queue"):
+            described = connection.execute(f"PRAGMA main.table_info({table})")
+            columns = ", ".join(name for _, name, *_ in described)
+            connection.execute(f"INSERT INTO main.{table} SELECT {columns} FROM filled.{table}")
+        connection.commit()
+    async with SqliteDurable.at(path) as migrated:
+        await check_views(migrated)
 
 
 @pytest.mark.parametrize("state", ["due", "sleeping"])

@@ -10,7 +10,7 @@ from itertools import islice
 from typing import get_args
 
 from durable_core.contract import Failure, Listed, Minute, QueueSeen, State, Wait, WorkerSeen
-from durable_sqlite import _claims, _keepers, _records, _schema, _sql
+from durable_sqlite import _claims, _keepers, _records, _sql
 from durable_sqlite._transaction import Tx, moment, moment_or_none
 
 _PART = 200  # workflows that are discarded in one commit
@@ -157,9 +157,8 @@ def asked(tx: Tx, worker: str, queue: str) -> None:
     """Records that a worker polled a queue. [CAT-WORKERS] [QUE-LIST]"""
     tx.execute(_sql.FORGET_WORKERS, (tx.now - LATELY,))
     tx.execute(_sql.WORKER_ASKED, (worker, tx.now))
-    if _schema.has_added_tables(tx):
-        tx.execute(_sql.FORGET_QUEUES, (tx.now - LATELY,))
-        tx.execute(_sql.QUEUE_ASKED, (queue, tx.now))
+    tx.execute(_sql.FORGET_QUEUES, (tx.now - LATELY,))
+    tx.execute(_sql.QUEUE_ASKED, (queue, tx.now))
     _keepers.expire(tx)
 
 
@@ -203,12 +202,10 @@ def queues(tx: Tx) -> list[QueueSeen]:
 
 def pause_queue(tx: Tx, queue: str) -> None:
     """Stops delivering the workflows of a queue. [QUE-PAUSE]"""
-    _schema.require(tx, "pausing a queue")
     tx.execute(_sql.PAUSE_QUEUE, (queue,))
 
 
 def resume_queue(tx: Tx, queue: str) -> None:
     """Resumes delivering the workflows of a queue. [QUE-RESUME]"""
-    if _schema.has_added_tables(tx):
-        tx.execute(_sql.RESUME_QUEUE, (queue,))
-        tx.changes.due.add(queue)
+    tx.execute(_sql.RESUME_QUEUE, (queue,))
+    tx.changes.due.add(queue)

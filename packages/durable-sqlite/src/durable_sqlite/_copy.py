@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import os
-import shlex
 import sqlite3
 from asyncio.tasks import sleep
 from collections.abc import AsyncGenerator, Callable, Generator
@@ -22,7 +21,7 @@ from typing import TypeAlias, cast
 from durable_core.errors import SchemaMismatch
 from durable_sqlite import _access, _open, _sql
 from durable_sqlite._durable import SqliteDurable
-from durable_sqlite._schema import VERSION, VIEWS_ADDED_IN
+from durable_sqlite._schema import VERSION
 from durable_sqlite._transaction import micros_at
 
 ROWS_VERSION = 1
@@ -137,11 +136,10 @@ def _snapshot(path: str) -> Generator[sqlite3.Connection]:
 def _check_version(connection: sqlite3.Connection, path: str) -> None:
     """A later schema may hold what this code would leave behind."""
     version = connection.execute(_sql.SCHEMA_VERSION).fetchone()[0]
-    if not VIEWS_ADDED_IN <= version <= VERSION:
-        migrate = f"run `python -m durable_sqlite migrate {shlex.quote(path)}`"
-        remedy = migrate if version < VERSION else "upgrade durable-sqlite"
+    if version > VERSION:
         raise SchemaMismatch(
-            f"{path!r} has schema version {version}, and a copy needs {VERSION}: {remedy}"
+            f"{path!r} has schema version {version}, and a copy knows only {VERSION}: upgrade "
+            "durable-sqlite"
         )
 
 

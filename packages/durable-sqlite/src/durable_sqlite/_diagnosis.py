@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shlex
 import shutil
 import sqlite3
 from typing import Literal, TypeAlias
@@ -88,15 +87,7 @@ def _check_log(path: str) -> Check | None:
 def _check_schema(tx: Tx, path: str) -> Check | None:
     if _schema.is_current(tx):
         return None
-    if _schema.has_keepers(tx):
-        consequence = "a busy workflow holds up all writes once an hour, to forget old message ids"
-    elif _schema.has_views(tx):
-        consequence = "several workers take turns at a cached workflow, and replay it"
-    elif _schema.has_added_tables(tx):
-        consequence = "limits and the operators' views are slow beside a backlog"
-    else:
-        consequence = "tags, priorities and pausing a queue are refused"
     return "warning", (
-        f"the schema is older than version {_schema.VERSION}, so {consequence}: run "
-        f"`python -m durable_sqlite migrate {shlex.quote(path)}`"
+        f"the schema is older than version {_schema.VERSION}, so a busy workflow holds up all "
+        f"writes once an hour, to forget old message ids: run `{_schema.migrate_command(path)}`"
     )

@@ -11,7 +11,7 @@ from typing import NamedTuple
 from weakref import WeakKeyDictionary
 
 from durable_core.contract import Pass
-from durable_sqlite import _schema, _sql
+from durable_sqlite import _sql
 from durable_sqlite._transaction import Tx
 
 
@@ -41,10 +41,9 @@ class Keeper:
 
 def add(tx: Tx, queue: str, holder: Pass, hint: Hint) -> None:
     """Makes the worker of a pass the keeper. Its turn ends, so it has room. [AFF-FIRST]"""
-    if _schema.has_keepers(tx):
-        digest = zlib.crc32(holder.workflow.encode())
-        tx.execute(_sql.ADD_CACHED, (holder.token, digest, hint.keeper, tx.now + hint.period))
-        tx.execute(_sql.ADD_KEEPER, (hint.keeper, queue, tx.alive.name))
+    digest = zlib.crc32(holder.workflow.encode())
+    tx.execute(_sql.ADD_CACHED, (holder.token, digest, hint.keeper, tx.now + hint.period))
+    tx.execute(_sql.ADD_KEEPER, (hint.keeper, queue, tx.alive.name))
 
 
 class LeftWakeups:
@@ -81,19 +80,16 @@ def _call(tx: Tx, queue: str, keeper: str) -> int:
 
 def answer(tx: Tx, keeper: str, room: int) -> None:
     """Notes that a keeper has polled. [AFF-ABSENT]"""
-    if _schema.has_keepers(tx):
-        tx.execute(_sql.SET_ROOM, (keeper, room))
+    tx.execute(_sql.SET_ROOM, (keeper, room))
 
 
 def stop(tx: Tx, queue: str, keeper: str) -> None:
     """Leaves the wakeups of a keeper to others. [AFF-ABSENT]"""
-    if _schema.has_keepers(tx):
-        tx.execute(_sql.REMOVE_KEEPER, (keeper,))
-        tx.changes.due.add(queue)
+    tx.execute(_sql.REMOVE_KEEPER, (keeper,))
+    tx.changes.due.add(queue)
 
 
 def expire(tx: Tx) -> None:
     """Deletes the hints that have ended, and the keepers that have none left."""
-    if _schema.has_keepers(tx):
-        tx.execute(_sql.EXPIRE_CACHED, (tx.now,))
-        tx.execute(_sql.EXPIRE_KEEPERS)
+    tx.execute(_sql.EXPIRE_CACHED, (tx.now,))
+    tx.execute(_sql.EXPIRE_KEEPERS)

@@ -1,4 +1,4 @@
-"""What workers announce about themselves. A file with an older schema keeps nothing of it."""
+"""What workers announce about themselves."""
 
 from __future__ import annotations
 

@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from durable_core.contract import Start
 from durable_core.keys import ENDING, INPUT, LIFE, OUTCOME, STARTED, check_start
-from durable_sqlite import _catalog, _claims, _records, _schema, _sql, _tags, _turns, _wakeups
+from durable_sqlite import _catalog, _claims, _records, _sql, _tags, _turns, _wakeups
 from durable_sqlite._coding import SqliteCoding, Stored
 from durable_sqlite._transaction import Tx, micros
 
@@ -53,7 +53,6 @@ def start_many(tx: Tx, starts: Sequence[Encoded]) -> list[Stored | None]:
 
     Clauses: [STA-ATOMIC] [STA-ONCE]
     """
-    _check_schema(tx, starts)
     others: list[Stored | None] = []
     for start in starts:
         stored = _start_once(tx, start)
@@ -64,7 +63,6 @@ def start_many(tx: Tx, starts: Sequence[Encoded]) -> list[Stored | None]:
 
 def start_if_new(tx: Tx, start: Encoded) -> bool:
     """Starts a workflow unless it has an input, and returns whether it had none."""
-    _check_schema(tx, [start])
     return _start_once(tx, start) is None
 
 
@@ -98,7 +96,6 @@ def deliver_or_start(
 
     Clauses: [STA-DELIVER] [STA-AGAIN] [STA-REPEAT]
     """
-    _check_schema(tx, [start])
     workflow = start.workflow
     if once is not None and _records.sent(tx, workflow, once):
         return _records.append(tx, workflow, message, once)
@@ -118,9 +115,8 @@ def prioritize(tx: Tx, workflow: str, ahead: int) -> None:
     if not has_input or _records.recorded(tx, workflow, OUTCOME) is not None:
         return
     if ahead:
-        _schema.require(tx, "a priority")
         tx.execute(_sql.CHANGE_PRIORITY, (workflow, ahead))
-    elif _schema.has_added_tables(tx):
+    else:
         tx.execute(_sql.REMOVE_PRIORITY, (workflow,))
 
 
@@ -131,11 +127,6 @@ def _stop_ending_pass(tx: Tx, workflow: str) -> None:
         return
     if _records.recorded(tx, workflow, f"{ENDING}{claim.token}") is not None:
         _claims.released(tx, workflow, claim, None)
-
-
-def _check_schema(tx: Tx, starts: Sequence[Encoded]) -> None:
-    if any(start.tags or start.ahead for start in starts):
-        _schema.require(tx, "a start with tags or a priority")
 
 
 def _begin_anew(tx: Tx, start: Encoded, coding: SqliteCoding) -> None:

@@ -6,13 +6,12 @@ from collections.abc import Mapping
 
 from durable_core.contract import Pass
 from durable_core.errors import Fenced
-from durable_sqlite import _claims, _schema, _sql
+from durable_sqlite import _claims, _sql
 from durable_sqlite._transaction import Tx
 
 
 def tag(tx: Tx, holder: Pass, tags: Mapping[str, str | None]) -> None:
     """Changes tags as the holder. [TAG-SET]"""
-    _schema.require(tx, "a tag")
     claim = _claims.unless_fenced(tx, holder.workflow, holder.token)
     if claim is None:
         raise Fenced(holder.workflow, holder.token, next(iter(tags), ""))

@@ -96,7 +96,6 @@ class Tx:
         self.connection: sqlite3.Connection = connection
         self.execute: Callable[..., sqlite3.Cursor] = cursor.execute
         self.alive: Alive = alive
-        self.had_old_schema: bool = False  # when it was opened: see `schema.adapt`
         self._clock = clock
         self.now: int = 0
         self.changes: Changes = Changes()

@@ -8,10 +8,8 @@ from typing import NamedTuple
 
 from durable_core.contract import LimitSeen, Pass, Slot, Standing
 from durable_core.keys import FORGOTTEN_AFTER, MOST_SHOWN, MOST_WOKEN, WAKE_SLACK
-from durable_sqlite import _schema, _slots, _sql, _wakeups
+from durable_sqlite import _slots, _sql, _wakeups
 from durable_sqlite._transaction import Tx, micros, moment
-
-_POLL = timedelta(seconds=1)  # how often a waiter polls where the schema has no wait lists
 
 
 class Vacancy(NamedTuple):
@@ -43,12 +41,10 @@ def acquire(
             _slots.take(tx, holder, slot)
         if has_line:
             tx.execute(_sql.DROP_WAITER, (name, holder.workflow))
-    elif _schema.has_added_tables(tx):
+    else:
         asks = vacancy.soon if ahead == vacancy.free else None
         standing = _join(tx, name, holder.workflow, queue, asks)
         _wakeups.keep_position(tx, holder.workflow, queue)
-    else:
-        return Standing(0, timedelta(0), _POLL)
     if has_line:
         _advance(tx, slots, patience)
     return standing
