@@ -71,7 +71,7 @@ async def features_of(place, store):
         "Lists of runs": await accepts(order.runs(store)),
         "Start a key again": await accepts(order.start_next(store, "shop")),
         "CLI and web console": offers(store, contract.Catalog),
-        "Copy to Postgres": find_spec(f"{package}._copy") is not None,
+        "Copy to Postgres": find_spec(f"{package}.copying") is not None,
     }
 
 

@@ -11,9 +11,9 @@ import pytest
 
 import durable_redis
 from conformance.scenarios.copying.support import fill, sql
-from durable_postgres._copy.tables import TABLES
-from durable_redis._copy import keys
-from durable_sqlite import _copy
+from durable_postgres.copying._tables import TABLES
+from durable_redis.copying import _keys
+from durable_sqlite import copying
 
 pytestmark = pytest.mark.slow
 
@@ -78,10 +78,10 @@ async def test_each_column_of_sqlite_is_read_or_known_not_to_matter(old):
             read.add((table, column))
         return sqlite3.SQLITE_OK
 
-    with _copy._snapshot(old.removeprefix("sqlite:///")) as file:
+    with copying._snapshot(old.removeprefix("sqlite:///")) as file:
         columns = set(file.execute(query))
         file.set_authorizer(note)
-        for statement in _copy._ROWS.values():
+        for statement in copying._ROWS.values():
             file.execute(statement)
     assert columns - read == columns_of(SQLITE_LEAVES)
 
@@ -93,5 +93,5 @@ def test_each_key_that_the_code_of_redis_names_is_known():
     layout = (package / "_schema.py").read_text("utf-8")
     names = re.findall(r"of_partition\('([^']+)'", scripts)
     names += re.findall(r'(?:\{(?:tag|self\._tags\[\w+\])\}|base \+ b"):([\w:-]+)', layout)
-    kinds = {keys.parse(f"{{ns}}:{name}".encode()).kind for name in names if name != "q:"}
-    assert {"watched", "swept:*", "r:*"} <= kinds <= keys.KNOWN
+    kinds = {_keys.parse(f"{{ns}}:{name}".encode()).kind for name in names if name != "q:"}
+    assert {"watched", "swept:*", "r:*"} <= kinds <= _keys.KNOWN

@@ -139,10 +139,10 @@ async def test_an_empty_source_is_refused(old, new):
 @pytest.mark.parametrize("backend", ["sqlite", "postgres"])
 async def test_a_package_that_is_too_old_is_named(old, new, backend, monkeypatch):
     await fill(old)
-    monkeypatch.setattr(f"durable_{backend}._copy.ROWS_VERSION", 99)
+    monkeypatch.setattr(f"durable_{backend}.copying.ROWS_VERSION", 99)
     assert re.search(r"durable-console \S+ is too old", await refusal(old, new))
-    monkeypatch.setitem(sys.modules, f"durable_{backend}._copy", None)
-    assert re.search(rf"durable-{backend} \S+ is too old", await refusal(old, new))
+    monkeypatch.setitem(sys.modules, f"durable_{backend}.copying", None)
+    assert re.search(rf"durable-{backend} \S+ is too old.*: upgrade it", await refusal(old, new))
     assert not has_schema(new)
 
 
@@ -150,7 +150,7 @@ async def test_a_package_that_is_too_old_is_named(old, new, backend, monkeypatch
     ("old", "change", "cause"),
     [
         ("sqlite", "INSERT INTO workflow_schema VALUES (99, 1)", "upgrade durable-sqlite"),
-        ("sqlite", "DELETE FROM workflow_schema WHERE version > 2", "durable_sqlite migrate"),
+        ("sqlite", "DELETE FROM workflow_schema WHERE version > 3", "durable_sqlite migrate"),
         (
             "sqlite",
             "UPDATE workflow_counter SET at = (strftime('%s') + 3600) * 1000000",

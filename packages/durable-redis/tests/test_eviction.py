@@ -13,7 +13,7 @@ from durable_conformance import servers
 from durable_conformance.servers.fixtures import or_say_so
 from durable_core.contract import Finished, KeptSlot, Slot
 from durable_core.errors import Fenced
-from durable_redis._copy.keys import parse
+from durable_redis.copying._keys import parse
 
 NOW, HOUR, DAY = timedelta(0), timedelta(hours=1), timedelta(days=1)
 CENTURY = 36_500 * DAY

@@ -8,7 +8,7 @@ import pytest
 import durable_redis
 from durable_core.contract import Start
 from durable_core.keys import inbox_key
-from durable_redis._copy.source import Source
+from durable_redis.copying._source import Source
 
 NOW, HOUR, DAY = timedelta(0), timedelta(hours=1), timedelta(days=1)
 KEPT = DAY

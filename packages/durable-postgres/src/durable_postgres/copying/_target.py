@@ -13,11 +13,11 @@ from durable_core.errors import Misconfigured
 from durable_postgres import _open, _schema
 from durable_postgres._coding import number, text
 from durable_postgres._connection import READING, Connections
-from durable_postgres._copy.tables import TABLES, Batch
-from durable_postgres._copy.transaction import Transaction, begin
 from durable_postgres._durable import PostgresDurable
 from durable_postgres._layout import check_layout
 from durable_postgres._urls import for_libpq, take_parameter
+from durable_postgres.copying._tables import TABLES, Batch
+from durable_postgres.copying._transaction import Transaction, begin
 
 _WRITTEN = [*(table.name for table in TABLES.values()), "workflow_waiting", "workflow_place_count"]
 # An empty store may have rows here: the tokens of deleted workflows, and the note of a codec.

@@ -9,9 +9,9 @@ from typing import cast
 
 from durable_postgres import _open
 from durable_postgres._coding import number
-from durable_postgres._copy.tables import TABLES, Batch
-from durable_postgres._copy.transaction import begin
 from durable_postgres._durable import PostgresDurable
+from durable_postgres.copying._tables import TABLES, Batch
+from durable_postgres.copying._transaction import begin
 
 # Citus fetches the whole result of each subquery, which therefore needs a column and a limit.
 _HAS_DATA = """

@@ -14,8 +14,8 @@ from durable_core.errors import Misconfigured, SchemaMismatch
 from durable_core.keys import OUTCOME, inbox_key
 from durable_redis._coding import entry_number, micros_at, parts, tags_in, text
 from durable_redis._connection import Reply
-from durable_redis._copy import keys
 from durable_redis._listed import APART, decode_report
+from durable_redis.copying import _keys
 
 Row: TypeAlias = tuple[object, ...]
 Rows: TypeAlias = dict[str, list[Row]]  # by kind
@@ -45,7 +45,7 @@ class StoredWorkflow:
         self._moved = int(float(text(moved))) % APART if moved else 0
         self._pending = score(pending) if pending else None
         self._last_write = int(self._notes.get(_LAST, 0))
-        self._queue = keys.parse(self._claim.get(b"z", b"")).name or None
+        self._queue = _keys.parse(self._claim.get(b"z", b"")).name or None
         self._keys = {record.partition(b"\0")[0].decode() for record in self._records}
         self._senders = {
             inbox_key(int(number)): field.removeprefix(_SENT_ONCE).decode()

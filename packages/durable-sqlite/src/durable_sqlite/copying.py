@@ -1,4 +1,4 @@
-"""SQLite as the source of `durable copy`, which imports this module by name."""
+"""SQLite as the source of `durable copy`."""
 
 from __future__ import annotations
 
@@ -25,9 +25,10 @@ from durable_sqlite._schema import VERSION
 from durable_sqlite._transaction import micros_at
 
 ROWS_VERSION = 1
+"""The version of the rows, which `durable copy` compares with its own."""
 
-Row: TypeAlias = tuple[object, ...]
-Batch: TypeAlias = tuple[str, list[Row], bool]
+_Row: TypeAlias = tuple[object, ...]
+_Batch: TypeAlias = tuple[str, list[_Row], bool]
 
 _MOST_ROWS, _MOST_SIZE = 5_000, 4_000_000  # of a batch
 
@@ -71,7 +72,7 @@ _ROWS = {
 
 
 @dataclass(frozen=True, slots=True)
-class Source:
+class _Source:
     """The source of a copy. It reads on the event loop, which has nothing else to do."""
 
     store: SqliteDurable
@@ -86,7 +87,7 @@ class Source:
             }
         return sum(counts.values()) if counts["record"] or counts["entry"] else 0
 
-    async def read(self) -> AsyncGenerator[Batch]:
+    async def read(self) -> AsyncGenerator[_Batch]:
         """Yields the rows."""
         with _snapshot(self.path) as connection:
             for kind, query in _ROWS.items():
@@ -97,7 +98,7 @@ class Source:
 
 
 @asynccontextmanager
-async def open_source(url: str, **options: object) -> AsyncGenerator[Source]:
+async def open_source(url: str, **options: object) -> AsyncGenerator[_Source]:
     """Opens a file without creating or migrating it."""
     path = _open.path_of(url)
     _check_has_store(path)
@@ -105,7 +106,7 @@ async def open_source(url: str, **options: object) -> AsyncGenerator[Source]:
     # The options come from the command line, and the store checks them.
     open_store = cast("Callable[..., AbstractAsyncContextManager[SqliteDurable]]", _open.open)
     async with open_store(url, **options) as store:
-        yield Source(store, path)
+        yield _Source(store, path)
 
 
 def _check_has_store(path: str) -> None:
@@ -143,8 +144,8 @@ def _check_version(connection: sqlite3.Connection, path: str) -> None:
         )
 
 
-def _next_rows(cursor: sqlite3.Cursor) -> list[Row]:
-    rows, size = list[Row](), 0
+def _next_rows(cursor: sqlite3.Cursor) -> list[_Row]:
+    rows, size = list[_Row](), 0
     for row in cursor:
         rows.append(row)
         size += sum([len(one) for one in row if isinstance(one, str | bytes)])

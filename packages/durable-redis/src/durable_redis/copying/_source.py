@@ -14,13 +14,20 @@ from typing import TypeAlias, cast
 from durable_core.errors import SchemaMismatch
 from durable_redis._coding import number, parts, text
 from durable_redis._connection import Reply
-from durable_redis._copy import keys
-from durable_redis._copy.workflows import AHEAD, Row, Rows, StoredWorkflow, optional_number, score
 from durable_redis._durable import RedisDurable
 from durable_redis._format import FormatProbe
 from durable_redis._open import client_of
 from durable_redis._schema import Layout
 from durable_redis._server import Server, together
+from durable_redis.copying import _keys
+from durable_redis.copying._workflows import (
+    AHEAD,
+    Row,
+    Rows,
+    StoredWorkflow,
+    optional_number,
+    score,
+)
 
 Batch: TypeAlias = tuple[str, list[Row], bool]
 _Page: TypeAlias = dict[str, int]  # members of a sorted set, with their scores
@@ -40,7 +47,7 @@ class Source:
 
     async def estimate_rows(self) -> int:
         """Checks all keys, and extrapolates from the first workflows of each partition."""
-        async for _ in keys.scan(self._server, self._layout):
+        async for _ in _keys.scan(self._server, self._layout):
             pass
         partitions = range(self._layout.partitions)
         return sum([await self._estimate_partition(partition) for partition in partitions])
@@ -65,7 +72,7 @@ class Source:
 
         # Many limits have one row each, so a batch has the rows of several keys.
         found, size = list[Rows](), 0
-        async with aclosing(keys.scan(self._server, self._layout)) as scanned:
+        async with aclosing(_keys.scan(self._server, self._layout)) as scanned:
             async for key in scanned:
                 async for rows in self._rows_of(key):
                     found.append(rows)
@@ -95,7 +102,7 @@ class Source:
             notes += parts(more)
         return StoredWorkflow([name, records, notes, *others])
 
-    async def _rows_of(self, key: keys.Key) -> AsyncGenerator[Rows]:
+    async def _rows_of(self, key: _keys.Key) -> AsyncGenerator[Rows]:
         if key.kind == "q:*:x":
             # Each partition has the pause, and the first one stands for all.
             is_first = key.whole in self._layout.of_queue(0, key.name)
@@ -120,7 +127,7 @@ class Source:
             if len(page) < _PAGE:
                 return
 
-    async def _wakeups(self, key: keys.Key, page: _Page) -> list[Row]:
+    async def _wakeups(self, key: _keys.Key, page: _Page) -> list[Row]:
         states = parts(await self._server.read("HMGET", key.whole[:-1] + b"d", *page))
         rows = list[Row]()
         for (workflow, time), state in zip(page.items(), states, strict=True):

@@ -10,10 +10,10 @@ from psycopg.errors import DataError, ProgramLimitExceeded
 
 from durable_core.errors import Misconfigured, SchemaMismatch
 from durable_postgres._connection import Connections
-from durable_postgres._copy.tables import TABLES, Batch, Row, Table
 from durable_postgres._driver import Connection
 from durable_postgres._migrations import OLDEST_USABLE, latest_version
 from durable_postgres._statements import quoted
+from durable_postgres.copying._tables import TABLES, Batch, Row, Table
 
 _MOST_ROWS, _MOST_SIZE = 5_000, 4_000_000  # of a batch
 _BAD_ROW = DataError, ProgramLimitExceeded, OverflowError
