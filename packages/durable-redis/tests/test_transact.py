@@ -9,10 +9,10 @@ from redis.asyncio import Redis
 from redis.exceptions import OutOfMemoryError, ResponseError
 
 from durable_conformance.servers import RedisServer
+from durable_core.backend.microseconds import micros_at
 from durable_core.contract import Pass, Torn
 from durable_core.errors import EffectTorn, Misconfigured, NotEncodable, NotParsed
 from durable_redis import LuaEffect, RedisDurable, open
-from durable_redis._coding import micros_at
 
 HOUR = timedelta(hours=1)
 COUNT = "redis.call('HINCRBY', KEYS[1], 'n', ARGV[1]) return redis.call('HGET', KEYS[1], 'n')"

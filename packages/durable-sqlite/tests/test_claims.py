@@ -6,6 +6,7 @@ from datetime import timedelta
 import pytest
 from claiming import claim_when_free
 
+from durable_core.backend.microseconds import micros, moment
 from durable_core.contract import Pass
 from durable_sqlite import SqliteCheckpointer, SqliteDurable, _transaction
 
@@ -30,7 +31,7 @@ class Clock:
         return self.now
 
     def advance(self, duration: timedelta) -> None:
-        self.now += _transaction.micros(duration)
+        self.now += micros(duration)
 
 
 @pytest.fixture
@@ -78,7 +79,7 @@ async def test_record_live_counts_from_a_third_of_the_window(
         rows = await checkpointer.connection.read(
             lambda tx: tx.execute("SELECT seen FROM workflow_claim").fetchall()
         )
-        signs.append(_transaction.moment(clock.now) - _transaction.moment(rows[0][0]))
+        signs.append(moment(clock.now) - moment(rows[0][0]))
     assert max(signs) < LONG / 3
     assert sum(sign < timedelta(seconds=1) for sign in signs) == 7
 

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from durable_core.backend.microseconds import micros
 from durable_sqlite import SqliteDurable, _transaction
 
 NOW = timedelta(0)
@@ -16,9 +17,7 @@ MOMENT = timedelta(milliseconds=20)
 
 def set_back(monkeypatch: pytest.MonkeyPatch, by: timedelta) -> None:
     """Sets the machine's clock back, or forward with less than nothing; it goes on from there."""
-    monkeypatch.setattr(
-        _transaction, "clock", lambda: time.time_ns() // 1_000 - _transaction.micros(by)
-    )
+    monkeypatch.setattr(_transaction, "clock", lambda: time.time_ns() // 1_000 - micros(by))
 
 
 @pytest.mark.parametrize("by", [timedelta(seconds=10), LONG])

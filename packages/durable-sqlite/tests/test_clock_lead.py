@@ -6,6 +6,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from durable_core import Worker, start
+from durable_core.backend.microseconds import micros
 from durable_sqlite import _transaction, open
 
 HOUR = timedelta(hours=1)
@@ -21,7 +22,7 @@ def url(tmp_path):
 
 async def work_with_lead(store, lead):
     with pytest.MonkeyPatch.context() as patch:
-        ahead = _transaction.micros(lead)
+        ahead = micros(lead)
         patch.setattr(_transaction, "clock", lambda: time.time_ns() // 1000 + ahead)
         await start(store, "ping/1")
         await Worker(store).settle({"ping": ping})

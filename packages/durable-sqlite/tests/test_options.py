@@ -7,6 +7,7 @@ from datetime import timedelta
 
 import pytest
 
+from durable_core.backend.microseconds import micros
 from durable_core.contract import Start
 from durable_sqlite import SqliteDurable, _transaction
 
@@ -17,9 +18,7 @@ NOW, MINUTE, HOUR = timedelta(0), timedelta(minutes=1), timedelta(hours=1)
 def skip_ahead(monkeypatch):
     def skip(duration):
         earlier = _transaction.clock
-        monkeypatch.setattr(
-            _transaction, "clock", lambda: earlier() + _transaction.micros(duration)
-        )
+        monkeypatch.setattr(_transaction, "clock", lambda: earlier() + micros(duration))
 
     return skip
 

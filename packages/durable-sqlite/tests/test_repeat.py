@@ -7,6 +7,7 @@ from datetime import timedelta
 
 import pytest
 
+from durable_core.backend.microseconds import micros_at
 from durable_core.contract import Turn
 from durable_sqlite import EffectCursor, SqliteDurable, _transaction
 
@@ -103,7 +104,7 @@ async def test_a_pass_that_does_not_renew_is_taken_over(
     monkeypatch.setattr(_transaction, "_read_counter", lambda: 0)
     await durable.arrive("w", "input", 1)
     (turn,) = await durable.begin(NOW, LONG)
-    lapses = _transaction.micros_at(turn.holder.at + durable.scheduler.lease)
+    lapses = micros_at(turn.holder.at + durable.scheduler.lease)
     now = lapses - 1_000
     assert await other.begin(NOW, LONG) == []
     now = lapses

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from datetime import UTC, datetime, timedelta
 from typing import cast
 
-_MICROSECOND = timedelta(microseconds=1)
+from durable_core.backend.microseconds import micros
 
 
 def span(duration: timedelta) -> str:
@@ -15,7 +15,7 @@ def span(duration: timedelta) -> str:
 
     A day is not 24 hours when a session's clock is changed.
     """
-    return f"{duration // _MICROSECOND} microseconds" if duration else "0 microseconds"
+    return f"{micros(duration)} microseconds" if duration else "0 microseconds"
 
 
 def tags_as_json(tags: Mapping[str, str | None] | None) -> str | None:

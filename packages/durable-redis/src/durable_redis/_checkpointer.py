@@ -12,6 +12,7 @@ from functools import partial
 from redis.exceptions import ResponseError
 
 from durable_core.backend.footing import Footings
+from durable_core.backend.microseconds import micros
 from durable_core.codec import Coding
 from durable_core.contract import (
     Checkpointer,
@@ -53,15 +54,7 @@ from durable_core.keys import (
 from durable_redis import _effect as effect
 from durable_redis import _footing, _slots
 from durable_redis._capacity import named
-from durable_redis._coding import (
-    RedisCodec,
-    RedisCoding,
-    entry_number,
-    micros,
-    moment,
-    number,
-    parts,
-)
+from durable_redis._coding import RedisCodec, RedisCoding, entry_number, moment, number, parts
 from durable_redis._connection import Argument, Reply, as_bytes
 from durable_redis._describe import describe, prepare
 from durable_redis._effect import LuaEffect

@@ -12,6 +12,7 @@ from typing import Protocol, Self
 
 from durable_core.backend.format1 import accepts_former_name
 from durable_core.backend.loop_guard import Opened
+from durable_core.backend.microseconds import micros, micros_at
 from durable_core.contract import (
     Catalog,
     Delivery,
@@ -55,17 +56,7 @@ from durable_redis import _crossings, _filing, _footing
 from durable_redis._capacity import LargeValue
 from durable_redis._catalog import RedisCatalog
 from durable_redis._checkpointer import RedisCheckpointer, entry, message_id
-from durable_redis._coding import (
-    RedisCodec,
-    RedisCoding,
-    decoded,
-    micros,
-    micros_at,
-    moment,
-    number,
-    parts,
-    text,
-)
+from durable_redis._coding import RedisCodec, RedisCoding, decoded, moment, number, parts, text
 from durable_redis._connection import Argument, Reply
 from durable_redis._describe import check_layout, describe, prepare
 from durable_redis._diagnosis import Finding, diagnose

@@ -8,8 +8,8 @@ from datetime import timedelta
 from typing import Literal
 from weakref import WeakKeyDictionary
 
+from durable_core.backend.microseconds import micros
 from durable_core.contract import Pass, Turn
-from durable_redis._coding import micros
 from durable_redis._schema import Layout
 from durable_redis._server import Server
 

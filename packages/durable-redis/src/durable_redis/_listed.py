@@ -9,10 +9,11 @@ from collections.abc import Sequence
 from datetime import datetime
 from typing import Literal, TypeAlias, cast
 
+from durable_core.backend.microseconds import micros_at
 from durable_core.contract import Listed, State, Wait
 from durable_core.errors import NotAsked
 from durable_core.keys import storable
-from durable_redis._coding import micros_at, moment, moment_of_score, number, parts, text
+from durable_redis._coding import moment, moment_of_score, number, parts, text
 from durable_redis._connection import Reply
 
 APART = 4_000_000_000_000_000

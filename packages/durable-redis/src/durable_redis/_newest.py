@@ -6,8 +6,9 @@ There is no index by time: it would cost each start a write, and older workers w
 from collections.abc import Mapping
 from datetime import datetime
 
+from durable_core.backend.microseconds import micros_at
 from durable_core.keys import check_limit, check_search
-from durable_redis._coding import micros_at, moment, number, parts, tag_prefixes, text
+from durable_redis._coding import moment, number, parts, tag_prefixes, text
 from durable_redis._schema import Layout
 from durable_redis._server import Server
 

@@ -6,10 +6,11 @@ import json
 from collections.abc import Sequence
 from datetime import datetime, timedelta
 
+from durable_core.backend.microseconds import micros
 from durable_core.backend.names import ROSTER_PERIOD, storable_names
 from durable_core.contract import Roster, WorkerProfile
 from durable_core.keys import check_limit, check_wait, storable
-from durable_redis._coding import micros, moment, parts, text
+from durable_redis._coding import moment, parts, text
 from durable_redis._connection import Reply
 from durable_redis._schema import Layout
 from durable_redis._server import Server

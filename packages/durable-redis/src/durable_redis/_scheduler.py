@@ -8,6 +8,7 @@ from __future__ import annotations
 from datetime import datetime, timedelta
 from typing import ClassVar
 
+from durable_core.backend.microseconds import micros, micros_at
 from durable_core.contract import Delivery, Description, Scheduler
 from durable_core.keys import (
     check_ahead,
@@ -18,7 +19,7 @@ from durable_core.keys import (
     check_workflow,
     storable,
 )
-from durable_redis._coding import RedisCoding, micros, micros_at, moment, number, parts, text
+from durable_redis._coding import RedisCoding, moment, number, parts, text
 from durable_redis._connection import Argument, Reply
 from durable_redis._describe import describe, prepare
 from durable_redis._notifications import Listener, Partitions

@@ -9,9 +9,10 @@ from collections import defaultdict
 from collections.abc import Sequence
 from typing import NamedTuple
 
+from durable_core.backend.microseconds import micros
 from durable_core.contract import KeptSlot, Pass, Slot
 from durable_core.errors import Fenced
-from durable_redis._coding import micros, number, parts, text
+from durable_redis._coding import number, parts, text
 from durable_redis._connection import Argument, Reply, as_bytes
 from durable_redis._schema import Layout
 from durable_redis._server import Server

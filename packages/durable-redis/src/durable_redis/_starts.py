@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
+from durable_core.backend.microseconds import micros
 from durable_core.contract import Start
 from durable_core.keys import INPUT, STARTED, check_start
-from durable_redis._coding import Encoded, RedisCoding, micros, tag_changes
+from durable_redis._coding import Encoded, RedisCoding, tag_changes
 from durable_redis._connection import Argument
 
 _AT_ONCE = 500  # starts that are sent together: other calls get their turn in between

@@ -11,6 +11,7 @@ from collections.abc import Sequence
 from datetime import timedelta
 from typing import NamedTuple
 
+from durable_core.backend.microseconds import micros
 from durable_core.contract import LimitSeen, Pass, Slot, Standing, WaitList, Withdrawals
 from durable_core.keys import (
     FORGOTTEN_AFTER,
@@ -22,7 +23,7 @@ from durable_core.keys import (
     check_withdrawal,
 )
 from durable_redis import _slots
-from durable_redis._coding import micros, moment, number, parts, text
+from durable_redis._coding import moment, number, parts, text
 from durable_redis._connection import Argument, Reply
 from durable_redis._schema import Layout
 from durable_redis._server import Server, together

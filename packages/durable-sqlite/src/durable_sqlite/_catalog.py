@@ -9,9 +9,10 @@ from datetime import datetime
 from itertools import islice
 from typing import get_args
 
+from durable_core.backend.microseconds import moment
 from durable_core.contract import Failure, Listed, Minute, QueueSeen, State, Wait, WorkerSeen
 from durable_sqlite import _claims, _keepers, _records, _sql
-from durable_sqlite._transaction import Tx, moment, moment_or_none
+from durable_sqlite._transaction import Tx, moment_or_none
 
 _PART = 200  # workflows that are discarded in one commit
 _SPARE = 100  # due wakeups that are read in case their workflows are claimed or have finished

@@ -7,6 +7,7 @@ from collections.abc import Mapping, Sequence
 from datetime import datetime, timedelta
 
 from durable_core.backend.crossings import Senders
+from durable_core.backend.microseconds import micros, micros_at, moment
 from durable_core.contract import (
     Checkpointer,
     Description,
@@ -46,7 +47,7 @@ from durable_sqlite import _effect as effect
 from durable_sqlite._coding import SqliteCodec, SqliteCoding, Stored
 from durable_sqlite._connection import SqliteConnection
 from durable_sqlite._effect import SqliteEffect
-from durable_sqlite._transaction import Tx, duration, micros, micros_at, moment
+from durable_sqlite._transaction import Tx, duration
 
 
 class SqliteCheckpointer:

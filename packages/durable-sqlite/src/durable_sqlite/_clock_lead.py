@@ -9,8 +9,9 @@ from __future__ import annotations
 import logging
 from typing import Literal
 
+from durable_core.backend.microseconds import micros_at
 from durable_sqlite import _roster, _sql, _transaction
-from durable_sqlite._transaction import Clock, Tx, micros_at
+from durable_sqlite._transaction import Clock, Tx
 
 log = logging.getLogger("durable_sqlite")
 

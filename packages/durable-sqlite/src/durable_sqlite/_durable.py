@@ -13,6 +13,7 @@ from datetime import datetime, timedelta
 from typing import Literal, Self, TypeVar, TypeVarTuple
 
 from durable_core.backend.loop_guard import Opened
+from durable_core.backend.microseconds import micros, micros_at
 from durable_core.backend.names import NameFilter, storable_names
 from durable_core.contract import (
     Catalog,
@@ -96,7 +97,7 @@ from durable_sqlite._guest import SqliteGuest
 from durable_sqlite._queue_name import checked_queue
 from durable_sqlite._retention import Retention
 from durable_sqlite._scheduler import LEASE, SqliteScheduler
-from durable_sqlite._transaction import Tx, micros, micros_at
+from durable_sqlite._transaction import Tx
 
 T = TypeVar("T")
 Ts = TypeVarTuple("Ts")

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+from durable_core.backend.microseconds import moment
 from durable_core.backend.names import Tally
 from durable_core.contract import NameSeen
 from durable_sqlite import _catalog, _sql
-from durable_sqlite._transaction import Tx, moment
+from durable_sqlite._transaction import Tx
 
 
 def counts(tx: Tx, own: str) -> list[NameSeen]:

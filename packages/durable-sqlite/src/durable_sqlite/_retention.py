@@ -5,10 +5,11 @@ from __future__ import annotations
 import time
 from datetime import timedelta
 
+from durable_core.backend.microseconds import micros
 from durable_core.keys import check_duration
 from durable_sqlite import _records, _slots, _sql, _wakeups
 from durable_sqlite._connection import SqliteConnection
-from durable_sqlite._transaction import Tx, micros
+from durable_sqlite._transaction import Tx
 
 _PART = 200  # workflows that are deleted in one commit
 _PARTS = 5  # commits in a row, after which the worker takes work first

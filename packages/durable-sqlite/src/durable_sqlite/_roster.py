@@ -5,10 +5,11 @@ from __future__ import annotations
 import json
 from collections.abc import Sequence
 
+from durable_core.backend.microseconds import micros, moment
 from durable_core.backend.names import ROSTER_PERIOD
 from durable_core.contract import WorkerProfile
 from durable_sqlite import _sql
-from durable_sqlite._transaction import LONGEST_RESUMED_LEAD, Tx, micros, moment
+from durable_sqlite._transaction import LONGEST_RESUMED_LEAD, Tx
 
 
 def announce(

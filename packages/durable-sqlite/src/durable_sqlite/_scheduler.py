@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from datetime import datetime, timedelta
 
+from durable_core.backend.microseconds import micros, micros_at
 from durable_core.contract import Delivery, Description, Scheduler
 from durable_core.errors import Misconfigured
 from durable_core.keys import (
@@ -20,7 +21,7 @@ from durable_core.keys import check_queue as check_queue  # a release had it her
 from durable_sqlite import _claims, _wakeups
 from durable_sqlite._connection import SqliteConnection
 from durable_sqlite._queue_name import checked_queue
-from durable_sqlite._transaction import Tx, micros, micros_at
+from durable_sqlite._transaction import Tx
 
 LEASE = timedelta(seconds=60)
 

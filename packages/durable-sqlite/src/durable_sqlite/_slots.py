@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from typing import TypeAlias
 
+from durable_core.backend.microseconds import micros
 from durable_core.contract import KeptSlot, Pass, Slot
 from durable_core.errors import Fenced
 from durable_sqlite import _claims, _sql
-from durable_sqlite._transaction import Tx, micros
+from durable_sqlite._transaction import Tx
 
 Cursor: TypeAlias = tuple[str, int, str, int, str]  # the key of a slot
 

@@ -5,11 +5,12 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
+from durable_core.backend.microseconds import micros
 from durable_core.contract import Start
 from durable_core.keys import ENDING, INPUT, LIFE, OUTCOME, STARTED, check_start
 from durable_sqlite import _catalog, _claims, _records, _sql, _tags, _turns, _wakeups
 from durable_sqlite._coding import SqliteCoding, Stored
-from durable_sqlite._transaction import Tx, micros
+from durable_sqlite._transaction import Tx
 
 
 class Encoded(NamedTuple):

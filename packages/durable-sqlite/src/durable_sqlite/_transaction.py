@@ -6,15 +6,13 @@ import sqlite3
 import sys
 import time
 from collections.abc import Callable
-from datetime import UTC, datetime, timedelta
+from datetime import datetime, timedelta
 from functools import partial
 
+from durable_core.backend.microseconds import moment
 from durable_sqlite._machine_clock import MachineClock
 from durable_sqlite._process_lock import Alive
 
-_EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
-_MICROSECOND = timedelta(microseconds=1)
-_LATEST = (datetime.max.replace(tzinfo=UTC) - _EPOCH) // _MICROSECOND
 LONGEST_RESUMED_LEAD = 86_400_000_000  # a day
 
 # freezegun's counter stands still, and counts from 1970, which would move an open store's clock by
@@ -110,21 +108,6 @@ class Tx:
 
 clock: Callable[[], int] = MachineClock().read
 """Reads the machine's clock. All connections of a process share it, so that their times agree."""
-
-
-def micros(duration: timedelta) -> int:
-    """Returns a duration in microseconds."""
-    return duration // _MICROSECOND
-
-
-def micros_at(moment: datetime) -> int:
-    """Returns an aware instant in microseconds since 1970."""
-    return (moment - _EPOCH) // _MICROSECOND
-
-
-def moment(at: int) -> datetime:
-    """Returns the instant of so many microseconds since 1970, or the last one there is."""
-    return _EPOCH + timedelta(microseconds=min(at, _LATEST))
 
 
 def moment_or_none(at: int | None) -> datetime | None:

@@ -6,10 +6,11 @@ from collections.abc import Sequence
 from datetime import timedelta
 from typing import NamedTuple
 
+from durable_core.backend.microseconds import micros, moment
 from durable_core.contract import LimitSeen, Pass, Slot, Standing
 from durable_core.keys import FORGOTTEN_AFTER, MOST_SHOWN, MOST_WOKEN, WAKE_SLACK
 from durable_sqlite import _slots, _sql, _wakeups
-from durable_sqlite._transaction import Tx, micros, moment
+from durable_sqlite._transaction import Tx
 
 
 class Vacancy(NamedTuple):

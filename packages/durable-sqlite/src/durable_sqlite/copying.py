@@ -18,11 +18,11 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import TypeAlias, cast
 
+from durable_core.backend.microseconds import micros_at
 from durable_core.errors import SchemaMismatch
 from durable_sqlite import _access, _open, _sql
 from durable_sqlite._durable import SqliteDurable
 from durable_sqlite._schema import VERSION
-from durable_sqlite._transaction import micros_at
 
 ROWS_VERSION = 1
 """The version of the rows, which `durable copy` compares with its own."""

@@ -8,14 +8,15 @@ import os
 import re
 import time
 import uuid
-from datetime import UTC, datetime, timedelta
+from datetime import datetime
+
+from durable_core.backend.microseconds import micros_at
 
 GENERATED_KEY = re.compile(r"[0-9a-f]{8}-[0-9a-f]{4}-7[0-9a-f]{3}-[89ab][0-9a-f]{3}-[0-9a-f]{12}")
 SCHEDULED_KEY = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?[+-]\d\d:\d\d")
 RUN_NUMBER = re.compile(r"#([0-9]+)\Z")
 
 _COUNTER = "durable:runs/"
-_EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _VERSION = 0x7 << 12
 _VARIANT = 0b10 << 62
 
@@ -31,8 +32,7 @@ def new_key() -> str:
 
 def generated_cursor(moment: datetime) -> str:
     """Returns the cursor of a moment among the results of `new_key`."""
-    microseconds = (moment - _EPOCH) // timedelta.resolution
-    return str(uuid.UUID(int=_time_bits(microseconds * 1_000)))
+    return str(uuid.UUID(int=_time_bits(micros_at(moment) * 1_000)))
 
 
 def _time_bits(nanoseconds: int) -> int:

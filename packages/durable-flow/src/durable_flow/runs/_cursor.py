@@ -3,20 +3,19 @@
 import base64
 import re
 from contextlib import suppress
-from datetime import UTC, datetime, timedelta
+from datetime import datetime
 
 from durable_core import keys
+from durable_core.backend.microseconds import micros_at, moment
 from durable_core.errors import shortened
 
-_EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
-_MICROSECOND = timedelta(microseconds=1)
 _CURSOR = re.compile(r"t(\d{1,17})\.([\w-]*)", re.ASCII)
 
 
 def write_cursor(started: datetime, key: str) -> str:
     """Returns the cursor of a run."""
     encoded = base64.urlsafe_b64encode(key.encode()).decode().rstrip("=")
-    return f"t{(started - _EPOCH) // _MICROSECOND}.{encoded}"
+    return f"t{micros_at(started)}.{encoded}"
 
 
 def read_cursor(name: str, cursor: object) -> tuple[datetime, str]:
@@ -26,7 +25,7 @@ def read_cursor(name: str, cursor: object) -> tuple[datetime, str]:
         with suppress(ValueError):
             key = base64.urlsafe_b64decode(encoded + "==").decode()
             keys.check_workflow(f"{name}/{key}")
-            return _EPOCH + int(microseconds) * _MICROSECOND, f"{name}/{key}"
+            return moment(int(microseconds)), f"{name}/{key}"
     raise ValueError(
         f"after= takes the cursor of a run of {name!r}, as in after=page[-1].cursor, and not "
         f"{shortened(cursor)}"

@@ -5,16 +5,16 @@ from __future__ import annotations
 import functools
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
-from datetime import UTC, datetime, timedelta
+from datetime import datetime
 from typing import TypeAlias
 
+from durable_core.backend.microseconds import moment
 from durable_postgres._coding import number
 
 Row: TypeAlias = tuple[object, ...]
 Batch: TypeAlias = tuple[str, list[Row], bool]
 Values: TypeAlias = Mapping[str, object]
 
-_EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _MICROS = "(extract(epoch FROM {}) * 1000000)::bigint"
 
 
@@ -51,7 +51,7 @@ class Table:
 
 
 def _to_time(micros: object) -> datetime | None:
-    return None if micros is None else _EPOCH + timedelta(microseconds=number(micros))
+    return None if micros is None else moment(number(micros))
 
 
 def _to_interval(micros: object) -> str | None:
@@ -163,7 +163,9 @@ TABLES = {
     ),
     "waiter": Table("workflow_waiter", {**_WAITER, "since": _TIME, "asks": _TIME}),
     # The first worker looks at each rank, and notes when to look again.
-    "rank": Table("workflow_rank", {**_WAITER, "rank": _TIME}, derived={"due": lambda _: _EPOCH}),
+    "rank": Table(
+        "workflow_rank", {**_WAITER, "rank": _TIME}, derived={"due": lambda _: moment(0)}
+    ),
     "paused": Table("workflow_paused", {"queue": _TEXT}),
     "codec": Table("workflow_codec", {"is_json": _BOOLEAN}),
 }

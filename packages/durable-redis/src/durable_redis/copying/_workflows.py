@@ -10,9 +10,10 @@ from collections.abc import Iterator
 from datetime import UTC, datetime
 from typing import TypeAlias, cast
 
+from durable_core.backend.microseconds import micros_at
 from durable_core.errors import Misconfigured, SchemaMismatch
 from durable_core.keys import OUTCOME, inbox_key
-from durable_redis._coding import entry_number, micros_at, parts, tags_in, text
+from durable_redis._coding import entry_number, parts, tags_in, text
 from durable_redis._connection import Reply
 from durable_redis._listed import APART, decode_report
 from durable_redis.copying import _keys
