@@ -1,49 +1,65 @@
-"""`python -m durable_postgres schema [NAME] [PARTITIONS]` prints the schema, for a role that may
-create it.
-
-NAME is `public` where it is not given; PARTITIONS is the number of partitions of each large table.
-
-On Citus, `--layout=citus` distributes the tables by workflow, also those of an existing store
-or of a restored dump.
-`--on-coordinator` makes transactional steps atomic for an existing store that stays undistributed.
-"""
+"""`python -m durable_postgres schema`: prints the schema, for a role that may create it."""
 
 from __future__ import annotations
 
+import argparse
 import sys
 
+from durable_core.backend.commands import CommandParser
 from durable_core.errors import Misconfigured
 from durable_postgres._schema import printed, printed_for_coordinator
 
-_USAGE = (
-    "usage: python -m durable_postgres schema [NAME] "
-    "[PARTITIONS | --layout=citus | --on-coordinator]"
-)
-
 
 def main(arguments: list[str]) -> int:
-    """Prints the schema, or the usage."""
-    match arguments:
-        case ["schema"]:
-            print(printed())
-        case ["schema", *names, "--layout=citus"] | ["schema", *names, "--layout", "citus"] if (
-            len(names) <= 1
-        ):
-            try:
-                print(printed(*names, layout="citus"))
-            except Misconfigured as error:
-                print(error, file=sys.stderr)
-                return 2
-        case ["schema", *names, "--on-coordinator"] if len(names) <= 1:
-            print(printed_for_coordinator(*names))
-        case ["schema", name] if not name.startswith("--"):
-            print(printed(name))
-        case ["schema", name, partitions] if partitions.isdigit():
-            print(printed(name, partitions=int(partitions)))
-        case _:
-            print(_USAGE, file=sys.stderr)
-            return 2
+    """Runs the command, and returns its exit code."""
+    options = _parser().parse_args(arguments)
+    try:
+        if options.on_coordinator:
+            print(printed_for_coordinator(options.name))
+        else:
+            layout = options.layout or "plain"
+            print(printed(options.name, partitions=options.partitions, layout=layout))
+    except Misconfigured as error:
+        print(error, file=sys.stderr)
+        return 2
     return 0
+
+
+def _parser() -> CommandParser:
+    parser = CommandParser(prog="python -m durable_postgres")
+    about = "print the SQL that creates or upgrades a schema"
+    schema = parser.add_subparsers(required=True, dest="command").add_parser(
+        "schema", help=about, description=about, allow_abbrev=False
+    )
+    schema.add_argument(
+        "name", metavar="NAME", nargs="?", default="public", help="the schema (default: public)"
+    )
+    variants = schema.add_mutually_exclusive_group()
+    variants.add_argument(
+        "partitions",
+        metavar="PARTITIONS",
+        nargs="?",
+        type=_count,
+        default=0,
+        help="the number of partitions of each large table (default: none)",
+    )
+    variants.add_argument(
+        "--layout",
+        choices=["citus"],
+        help="distribute the tables by workflow, also those of an existing or a restored store",
+    )
+    variants.add_argument(
+        "--on-coordinator",
+        action="store_true",
+        help="on Citus, make transactional steps atomic for a store that stays undistributed",
+    )
+    return parser
+
+
+def _count(text: str) -> int:
+    if not text.isdecimal():
+        raise argparse.ArgumentTypeError(f"must be a whole number, not {text!r}")
+    return int(text)
 
 
 if __name__ == "__main__":

@@ -1,8 +1,4 @@
-"""CLI for applications that manage the schema themselves.
-
-`python -m durable_sqlite schema [FILE]` prints the SQL that a file lacks.
-`python -m durable_sqlite migrate FILE` migrates a file, including one of data format 1.
-"""
+"""`python -m durable_sqlite`: for applications that manage the schema themselves."""
 
 from __future__ import annotations
 
@@ -10,6 +6,7 @@ import os
 import sqlite3
 import sys
 
+from durable_core.backend.commands import CommandParser
 from durable_core.errors import DurableError, Misconfigured
 from durable_sqlite import _access, _schema
 from durable_sqlite._connection import BUSY_TIMEOUT
@@ -18,23 +15,30 @@ from durable_sqlite._file import Options, open_file
 
 def main(arguments: list[str]) -> int:
     """Runs a command, and returns the exit code."""
+    options = _parser().parse_args(arguments)
     try:
-        match arguments:
-            case ["schema"]:
-                print(_schema.missing(None))
-            case ["schema", path]:
-                print(_schema.missing(path))
-            case ["migrate", path]:
-                _migrate(path)
-            case _:
-                print(
-                    "usage: python -m durable_sqlite schema [FILE] | migrate FILE", file=sys.stderr
-                )
-                return 2
+        if options.command == "schema":
+            print(_schema.missing(options.file))
+        else:
+            _migrate(options.file)
     except (DurableError, sqlite3.Error) as error:
         print(error, file=sys.stderr)
         return 1
     return 0
+
+
+def _parser() -> CommandParser:
+    parser = CommandParser(prog="python -m durable_sqlite")
+    commands = parser.add_subparsers(required=True, dest="command")
+    about = "print the SQL that a file lacks"
+    schema = commands.add_parser("schema", help=about, description=about)
+    schema.add_argument(
+        "file", metavar="FILE", nargs="?", help="the database (default: print the whole schema)"
+    )
+    about = "migrate a file, including one of data format 1"
+    migrate = commands.add_parser("migrate", help=about, description=about)
+    migrate.add_argument("file", metavar="FILE", help="the database, which must exist")
+    return parser
 
 
 def _migrate(path: str) -> None:

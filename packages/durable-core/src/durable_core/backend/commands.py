@@ -1,0 +1,16 @@
+"""For a store's own command line, such as `python -m durable_sqlite`."""
+
+import argparse
+import re
+from typing import NoReturn
+
+# To the end of the message, because a password may contain spaces.
+_FROM_CREDENTIALS = re.compile(r"\S*(://|@|password).*", re.IGNORECASE | re.DOTALL)
+
+
+class CommandParser(argparse.ArgumentParser):
+    """An `ArgumentParser` whose errors do not repeat a URL or a password that was typed."""
+
+    def error(self, message: str) -> NoReturn:
+        """Prints the usage and the message up to the first such word, and exits with 2."""
+        super().error(_FROM_CREDENTIALS.sub("(hidden, as it may contain a password)", message))
