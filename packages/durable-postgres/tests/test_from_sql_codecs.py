@@ -157,7 +157,7 @@ async def test_a_store_that_gains_a_codec_is_refused_from_then_on(durable, opera
 async def test_the_records_of_programs_that_note_no_codec_count(
     durable, operator, pool, codec, was_plain
 ):
-    """Those are the programs of 0.3."""
+    """Data from before the table `workflow_codec` has no row there."""
     async with PostgresDurable.on(pool, codec=codec) as old:
         await start(old, "secret/1")
         async with Worker(old).running(done):

@@ -10,7 +10,6 @@ from contextlib import AsyncExitStack, ExitStack
 from datetime import timedelta
 from types import SimpleNamespace
 
-import psycopg
 import pytest
 from polling import until
 
@@ -70,7 +69,7 @@ class Fleet:
         with ExitStack() as exits:
             topics = [exits.enter_context(bell.topic("flush")) for bell in bells]
             connections = self.stores[0].checkpointer.connections
-            await connections.call(_sql.NOTIFY, (await bells[0].channel(), "test flush"))
+            await connections.call(_sql.NOTIFY, (await bells[0].channel(), "test #0 flush"))
             await until(lambda: all(topic.notifications for topic in topics))
 
     async def cost(self, client, wake):
@@ -290,20 +289,3 @@ async def test_a_worker_that_stops_leaves_the_line(fleet, durable):
     for number in range(2):
         store, _, _ = await fleet.cost(durable, durable.arrive(f"w{number}", "input", 1))
         assert store is workers[1]
-
-
-async def test_a_client_of_an_earlier_release_wakes_the_workers(fleet, durable, operator):
-    await fleet.add("gpu")
-    operator.execute("SELECT workflow_make_due_v1('w', 'gpu', false, '0', true)")
-    channel = await durable.checkpointer.bell.channel()
-    operator.execute("SELECT pg_notify(%s, 'earlier ready')", (channel,))
-    await until(fleet.taken.qsize)
-
-
-@pytest.mark.parametrize("wake", ["arrive", "resume_queue"])
-async def test_a_worker_of_an_earlier_release_hears_its_topic(durable, url, wake):
-    async with await psycopg.AsyncConnection.connect(url, autocommit=True) as earlier:
-        await earlier.execute(f"LISTEN {await durable.checkpointer.bell.channel()}")
-        await (durable.arrive("w", "input", 1) if wake == "arrive" else durable.resume_queue("q"))
-        notices = [notice async for notice in earlier.notifies(timeout=30, stop_after=1)]
-    assert "ready" in notices[0].payload.split()

@@ -17,7 +17,7 @@ async def mail(client, namespace):
 
 
 async def start_without_noting_the_queue(store):
-    """Leaves what a plain start of 0.10 does."""
+    """Leaves a start that has not noted its queue in the claim, as old data has them."""
     await store.checkpointer.supply("w", "input", None)
     await store.scheduler.make_due("w")
 

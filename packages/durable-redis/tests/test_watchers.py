@@ -85,7 +85,6 @@ async def test_a_result_is_announced_and_not_polled_for(
 
 
 async def test_an_end_that_nobody_announces_is_seen(durable, client, namespace, answered):
-    """As from a worker of an earlier release."""
     async with RedisDurable(client, namespace=namespace) as worker:
         turn = await turn_of(worker, "watched")
         async with running([result(durable, "watched", wait=HOUR)]) as (waiting,):

@@ -12,7 +12,6 @@ from polling import until
 import durable_core
 from durable_core.contract import Start
 from durable_sqlite import _channel, _idle_workers, _notifications
-from durable_sqlite._channel import Channel
 from durable_sqlite._writer import Writer
 
 NOW, HOUR = timedelta(0), timedelta(hours=1)
@@ -103,15 +102,3 @@ async def test_the_others_poll_when_the_one_that_is_woken_hangs(fleet, durable, 
     assert not fleet.woken
     hanging.close()
     await until(lambda: worker._connection._writer.idle_workers.poll == _notifications.POLL)
-
-
-async def test_stores_of_an_earlier_release_wake_and_are_woken(fleet, durable, no_polling):
-    earlier, heard = Channel(durable._connection.path, "wakeups"), asyncio.Event()
-    await fleet.add("gpu")
-    earlier.listen(asyncio.get_running_loop(), heard.set)
-    await durable.arrive("w", "input", 1)
-    await asyncio.wait_for(heard.wait(), 30)
-    assert not fleet.woken
-    earlier.notify()
-    await until(lambda: fleet.woken)
-    earlier.close()

@@ -48,7 +48,6 @@ from durable_core.keys import (
     receipt_number,
     storable,
 )
-from durable_core.keys import check_queue as check_queue  # a release had it here
 from durable_postgres import _crossings, _marks, _schema, _sql
 from durable_postgres._catalog import PostgresCatalog
 from durable_postgres._checkpointer import PostgresCheckpointer

@@ -1,6 +1,6 @@
 """The tables that hold only hints, and that the schema command therefore restores.
 
-Alembic's autogenerate drops them under the filter of durable-flow 0.9 and 0.10.
+Alembic's autogenerate drops them, unless its filter names them.
 """
 
 import re
@@ -30,7 +30,7 @@ def remedy(schema: str) -> str:
     return (
         f"{' and '.join(NAMES)} hold only hints. To restore them, run as their owner "
         f"`python -m durable_postgres schema {shlex.quote(schema)} | psql -v ON_ERROR_STOP=1 -d "
-        "DATABASE`. If Alembic has dropped them, upgrade durable-flow too"
+        "DATABASE`. If Alembic has dropped them, filter out the store's tables there"
     )
 
 

@@ -14,7 +14,6 @@ from durable_core.keys import (
     check_workflow,
     receipt_number,
 )
-from durable_core.keys import check_queue as check_queue  # a release had it here
 from durable_postgres import _sql
 from durable_postgres._coding import instant, number, span, text
 from durable_postgres._connection import Connections

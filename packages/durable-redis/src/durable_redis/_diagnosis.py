@@ -56,7 +56,7 @@ def _eviction(policy: str | None, *, retention: bool) -> Finding:
         return "bad", f"maxmemory-policy is {policy}, so {harm}: set it to noeviction"
     if policy != "noeviction":
         harm = (
-            "a full server can evict the locks and quotas that a release before 0.13 wrote last, "
+            "a full server can evict locks and quotas that are unused since before version 0.13, "
             "finished workflows if workers have retention=, and the keys that keep a delete or an "
             "entry of a stream from being repeated after a lost connection"
         )

@@ -1,4 +1,4 @@
-"""Recognizes data of format 1, which the first release wrote."""
+"""Recognizes data of format 1."""
 
 from __future__ import annotations
 

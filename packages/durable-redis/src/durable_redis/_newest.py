@@ -1,6 +1,6 @@
 """Finds the newest workflows of a name, in batches so as not to block the server.
 
-There is no index by time: it would cost each start a write, and older workers would not keep it.
+There is no index by time: it would cost each start a write.
 """
 
 from collections.abc import Mapping

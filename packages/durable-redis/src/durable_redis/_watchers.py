@@ -29,8 +29,8 @@ class Watchers:
 
     An end in this process wakes the watchers of that workflow immediately. For other processes, one
     task blocks until the end of a watched workflow is announced, and then polls which workflows
-    have ended since it last polled. It also polls once a second, because the workers of earlier
-    releases announce nothing.
+    have ended since it last polled. It also polls once a second, because the set of watched
+    workflows can expire or be evicted, and an end is then not announced.
 
     A subscription is a future. Its result is `True` if the workflow has finished, and `False` if
     the subscriber has to read the result and subscribe again.

@@ -21,22 +21,16 @@ from contextlib import suppress
 _ADDRESSES = 64 if sys.platform == "linux" else 0  # a listener takes the first that is free
 _GAP = 4  # after so many free addresses in a row, no more listeners are expected
 _SEARCH_EVERY = 0.1  # seconds between two searches for new listeners, at least
-_MARK = -1  # the key of the socket that marks a listener
 _BACKLOG = 1_000  # notifications that are read at once, at most
 
 
 class Channel:
-    """Notifications about one topic of one file. A store does not get its own.
+    """Notifications about one topic of one file. A store does not get its own."""
 
-    With `marks` a listener binds a second address, by which `notify` can skip it.
-    """
-
-    def __init__(self, path: str, topic: str, *, marks: bool = False) -> None:
+    def __init__(self, path: str, topic: str) -> None:
         self._prefix = f"\0durable-sqlite/{zlib.crc32(os.fsencode(path)):08x}/{topic}/"
         self._sockets: dict[int, socket.socket] = {}  # by the number of their address
         self._own: int | None = None  # the one that is bound; the others are connected
-        self._marks = marks
-        self._marked: set[int] = set()
         self._last = -1  # the listener that `notify_one` has chosen
         self._visited = b""  # the listeners that the last notifications have all been at
         self._lock = threading.Lock()
@@ -47,12 +41,11 @@ class Channel:
     def __repr__(self) -> str:
         return f"<Channel {self._prefix[1:]!r}>"
 
-    def notify(self, *, skips_marked: bool = False) -> None:
+    def notify(self) -> None:
         """Notifies the listeners, without waiting for any. It is thread-safe."""
         with self._lock:
             for number in self._listeners():
-                if not (skips_marked and number in self._marked):
-                    self._send(number, b"")
+                self._send(number, b"")
 
     def notify_one(self, visited: bytes = b"") -> None:
         """Notifies the next listener that is not among `visited`. It is thread-safe."""
@@ -75,12 +68,12 @@ class Channel:
 
     def listeners_ahead(self) -> int:
         """Returns how many listeners have a lower address than this one."""
-        return sum(self._is_bound(str(number)) for number in range(self._own or 0))
+        return sum(self._is_bound(number) for number in range(self._own or 0))
 
     def _listeners(self) -> set[int]:
         if time.monotonic() >= self._next_search:
             self._search()
-        return self._sockets.keys() - {self._own, _MARK}
+        return self._sockets.keys() - {self._own}
 
     def _send(self, number: int, datagram: bytes) -> bool:
         try:
@@ -101,8 +94,6 @@ class Channel:
         with self._lock:
             if self._own is None:
                 self._own = next(filter(self._bind, range(_ADDRESSES)), None)
-                if self._marks and self._own is not None:
-                    self._open(_MARK, f"{self._own}/marked", bind=True)
             if self._own is not None:
                 own = self._sockets[self._own]
                 loop.add_reader(own.fileno(), self._receive, own, callback)
@@ -124,33 +115,31 @@ class Channel:
         self._next_search = time.monotonic() + _SEARCH_EVERY
         free = 0
         for number in range(_ADDRESSES):
-            is_taken = number in self._sockets or self._open(number, str(number), bind=False)
+            is_taken = number in self._sockets or self._open(number, bind=False)
             free = 0 if is_taken else free + 1
             if free == _GAP:
                 break
-        if self._marks:
-            self._marked = {one for one in self._sockets if self._is_bound(f"{one}/marked")}
 
     def _bind(self, number: int) -> bool:
-        return self._open(number, str(number), bind=True)
+        return self._open(number, bind=True)
 
-    def _is_bound(self, address: str) -> bool:
-        connected = self._attached(address, bind=False)
+    def _is_bound(self, number: int) -> bool:
+        connected = self._attached(number, bind=False)
         if connected is not None:
             connected.close()
         return connected is not None
 
-    def _open(self, key: int, address: str, *, bind: bool) -> bool:
-        """Keeps a new socket under a key, and returns whether that worked."""
-        opened = self._attached(address, bind=bind)
+    def _open(self, number: int, *, bind: bool) -> bool:
+        """Keeps a new socket for an address, and returns whether that worked."""
+        opened = self._attached(number, bind=bind)
         if opened is None:
             return False
-        if stale := self._sockets.get(key):  # to a listener that has gone
+        if stale := self._sockets.get(number):  # to a listener that has gone
             stale.close()
-        self._sockets[key] = opened
+        self._sockets[number] = opened
         return True
 
-    def _attached(self, address: str, *, bind: bool) -> socket.socket | None:
+    def _attached(self, number: int, *, bind: bool) -> socket.socket | None:
         """Returns a socket that is bound or connected to an address, if that works.
 
         Sandboxes and test tools refuse sockets with exceptions of their own.
@@ -161,7 +150,7 @@ class Channel:
             return None
         attach = opened.bind if bind else opened.connect
         try:
-            attach(self._prefix + address)
+            attach(f"{self._prefix}{number}")
         except Exception:
             opened.close()
             return None

@@ -12,6 +12,7 @@ from copy import copy
 from datetime import datetime, timedelta
 from typing import Literal, Self, TypeVar, TypeVarTuple
 
+from durable_core.backend import filing
 from durable_core.backend.loop_guard import Opened
 from durable_core.backend.microseconds import micros, micros_at
 from durable_core.backend.names import NameFilter, storable_names
@@ -69,7 +70,6 @@ from durable_core.keys import (
     receipt_number,
     storable,
 )
-from durable_core.keys import check_queue as check_queue  # a release had it here
 from durable_sqlite import (
     _catalog,
     _crossings,
@@ -392,8 +392,6 @@ class SqliteDurable(ClientHalf, Opened):
 
         Raises: `Fenced`, `NotEncodable`. [FIL-ATOMIC] [FIL-VALID]
         """
-        from durable_core.backend import filing  # this store also runs on a core without it
-
         own = filing.encode_records(holder.workflow, records, self._encoded)
         others = filing.encode_finished(holder.workflow, finished, self._encoded)
         return await self._connection.write(_filing.file, holder, own, others)

@@ -33,8 +33,7 @@ class IdleWorkers:
         self, path: str, is_waiting: Callable[[str], bool], wake: Callable[[str | None], None]
     ) -> None:
         self._path, self._is_waiting, self._wake = path, is_waiting, wake
-        # For `nudge`, and for releases up to 0.2, which know no other channel.
-        self._everybody = Channel(path, "wakeups", marks=True)
+        self._everybody = Channel(path, "wakeups")  # for `nudge`
         self._channels: dict[str, Channel] = {}
         self._has_waited: dict[str, bool] = {}  # since the last review, in each queue it listens to
         self._loop: asyncio.AbstractEventLoop | None = None
@@ -45,10 +44,9 @@ class IdleWorkers:
         return f"<IdleWorkers of {self._path!r}, listening to {list(self._has_waited)}>"
 
     def notify(self, queues: Iterable[str]) -> None:
-        """Wakes one worker of each queue, and those that know no queues. It is thread-safe."""
+        """Wakes one worker of each queue. It is thread-safe."""
         for queue in queues:
             self._channel(queue).notify_one()
-        self._everybody.notify(skips_marked=True)
 
     def notify_each(self, queue: str) -> None:
         """Wakes all other workers of a queue. It is thread-safe. [AFF-FIRST]"""

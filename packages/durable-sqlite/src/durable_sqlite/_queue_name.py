@@ -1,4 +1,4 @@
-"""Accepts a `StrEnum` as a queue's name, also beside a core that is older than 0.11."""
+"""Accepts a `StrEnum` as a queue's name, which `check_queue` refuses."""
 
 from enum import Enum
 

@@ -17,7 +17,6 @@ from durable_core.keys import (
     receipt_number,
     storable,
 )
-from durable_core.keys import check_queue as check_queue  # a release had it here
 from durable_sqlite import _claims, _wakeups
 from durable_sqlite._connection import SqliteConnection
 from durable_sqlite._queue_name import checked_queue

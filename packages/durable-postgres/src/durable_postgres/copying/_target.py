@@ -45,7 +45,7 @@ SELECT p.workflow FROM {schema}.workflow_checkpoint p WHERE p.position = 1
     AND NOT EXISTS (SELECT FROM {schema}.workflow_checkpoint o
         WHERE o.workflow = p.workflow AND o.key = 'outcome:')
 """
-# Started, and with neither a wakeup nor a wait. The first release kept no waits.
+# Started, and with neither a wakeup nor a wait. Data format 1 kept no waits.
 _STRANDED = """
 SELECT x.workflow FROM {schema}.workflow_waiting x
 JOIN {schema}.workflow_checkpoint p ON p.workflow = x.workflow AND p.key = 'input'

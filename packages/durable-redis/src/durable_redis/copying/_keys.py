@@ -15,7 +15,7 @@ from durable_redis._format import glob_escaped
 from durable_redis._schema import Layout
 from durable_redis._server import Server
 
-# Found by SCAN, because no index has all queues and limits that earlier releases wrote.
+# Found by SCAN, because a namespace may have queues and limits that are in no index.
 _SCANNED = {"q:*:z", "q:*:b", "q:*:x", "e:*", "line:*"}
 _READ_BY_NAME = {"i", "m", "tags", "r:*", "l:*", "c:*", "t:*", "q:*:d", "q:*:p", "waiters:*"}
 _INDEXES = {"u", "f", "tag-index", "limits", "lasting:*", "named", "q:*:y", "q:*:s"}

@@ -7,7 +7,7 @@
 -- [LIM-NEXT] [LIM-LIST]
 --@include clock
 --@include places
-if redis.call('PERSIST', PLACES) == 1 then -- 0.12 wrote last, and a waiter calls nothing else on these keys
+if redis.call('PERSIST', PLACES) == 1 then -- it was stored with a time to live, and a waiter calls nothing else on these keys
   note_use(ARGV[3])
 end
 local later = '(' .. clock

@@ -2,9 +2,9 @@
 -- PLACES: its slots, as a sorted set. The score is the time when a slot expires or, if it ends with a pass, the negated token of that pass.
 -- NAMES: the names in use, by when they may be deleted. [LIM-LIST]
 -- LASTING: the slots that were taken for more than a DAY, all with the same score, so that those of a workflow are found by name. [PLC-KEPT]
--- CLEANUPS: the names whose slots expire, by when to clean up after them. It is the LASTING of the empty name, which no limit has, so the
--- `durable copy` of any release knows that it can leave it behind.
--- None has a time to live, or a server with a volatile-* policy could evict locks and quotas. Releases up to 0.12 give them one.
+-- CLEANUPS: the names whose slots expire, by when to clean up after them. It is the LASTING of the empty name, which no limit has, so
+-- `durable copy` knows that it can leave it behind.
+-- None has a time to live, or a server with a volatile-* policy could evict locks and quotas. Stored keys may still have one, so each use removes it.
 --@include trimming
 local PLACES, NAMES, LASTING, CLEANUPS = unpack(KEYS)
 local DAY = 24 * 3600 * 1e6
@@ -33,7 +33,7 @@ local function clean_up_or_schedule(name)
   redis.call('PERSIST', places)
   if last_end > now then
     redis.call('PERSIST', lasting)
-    -- Within a day, because a hold lasts for a century, and 0.12 ends it without a look at CLEANUPS.
+    -- Within a day, because a hold lasts for a century.
     redis.call('ZADD', CLEANUPS, int(math.min(last_end, now + DAY)), name)
     return last_end
   end

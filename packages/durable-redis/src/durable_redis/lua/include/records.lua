@@ -4,8 +4,8 @@
 -- message, up to which number messages went with a restart, the time of the first record, the time of the last one, the size of all encodings, and
 -- the number of each message by its sender's id, and how far ahead of others each of its wakeups goes.
 local MESSAGES, GONE, FIRST, LAST, SIZE, SENT, AHEAD = '\0n', '\0g', '\0f', '\0l', '\0z', '\0s', '\0a'
--- R also has the time of each large record, so that include/footing.lua need not read it. Releases before 0.13 neither write nor remove that field,
--- so it may be missing or out of date. It begins like SENT, because their `durable copy` refuses any other new field.
+-- R also has the time of each large record, so that include/footing.lua need not read it. In stored workflows that field may be
+-- missing or out of date. It begins like SENT, because `durable copy` refuses any other field that it does not know.
 local TIME_OF, LARGE = '\0st', 4096
 local INPUT, OUTCOME, MOST_MESSAGES = 'input', 'outcome:', 9007199254740992
 local size = 0
