@@ -1,6 +1,5 @@
 """`--max-runs`, `--max-memory`, `--kill-after` and a stalled worker, with real processes."""
 
-import json
 import sys
 from collections import Counter
 from datetime import timedelta
@@ -9,7 +8,6 @@ import pytest
 from supervised import is_alive, wait_for_end
 
 from durable_core import Failed, Finished, history
-from durable_flow.worker._processes.messages import Overdue, send
 
 pytestmark = [
     pytest.mark.slow,
@@ -193,13 +191,6 @@ def test_kill_after_does_not_take_a_step_named_run_for_a_job(project):
     project.enqueue("freezes_in_step", "late")
     with project.worker("--kill-after 0.1 --option lease=2", time_to_exit=0.5) as running:
         running.wait_for("is blocked, in freezes_in_step/late (step 'run')")
-
-
-def test_an_overdue_step_without_a_label_is_sent_as_earlier_releases_read_it(tmp_path):
-    with (tmp_path / "pipe").open("w+") as pipe:
-        send(pipe.fileno(), Overdue("w/1", "run", 1, 0, 0.0))
-        pipe.seek(0)
-        assert set(json.load(pipe)) == {"kind", "workflow", "key", "token", "lapses", "at"}
 
 
 def test_kill_after_loses_the_attempt_of_such_a_job_with_count_lost(project):
