@@ -3,16 +3,19 @@
 from __future__ import annotations
 
 import os
+import subprocess
+import sys
 import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 from urllib.parse import urlsplit
 
+import psycopg
 import pytest
 
 from durable_conformance import servers
-from durable_conformance.servers import _pgwire
 from durable_conformance.servers._postgres import make_postgres
+from durable_conformance.servers._query import query
 from durable_conformance.servers._server import start_on_free_port, wait_until
 from durable_conformance.servers._units import own_keeper
 from durable_conformance.servers.fixtures import or_say_so
@@ -89,7 +92,7 @@ def test_what_was_committed_survives_a_kill(victim: servers.PostgresServer) -> N
     victim.kill()
     assert not victim.running
     assert victim.pids == ()
-    with pytest.raises(ConnectionRefusedError):
+    with pytest.raises(ConnectionError):
         victim.query("SELECT 1")
 
     victim.start()
@@ -115,9 +118,52 @@ def test_a_paused_server_hangs(steady: servers.PostgresServer) -> None:
     """While it is paused it takes connections and answers none; afterwards it goes on."""
     with steady.paused():
         with pytest.raises(TimeoutError):
-            _pgwire.query(steady.url, "SELECT 1", seconds=0.2)
+            query(steady.url, "SELECT 1", seconds=0.2)
 
     assert _one(steady, "SELECT 1") == "1"
+
+
+def test_a_query_returns_the_rows_of_all_statements_as_text(steady: servers.PostgresServer) -> None:
+    rows = steady.query("SELECT true, NULL, '', '100%é'; SET work_mem = '1MB'; SELECT ARRAY[1]")
+    assert rows == [["t", None, "", "100%é"], ["{1}"]]
+
+
+def test_a_refused_statement_has_its_sqlstate(steady: servers.PostgresServer) -> None:
+    with pytest.raises(servers.QueryError, match=r"^division by zero \(22012\)$"):
+        steady.query("SELECT 1; SELECT 1 / 0")
+
+
+@pytest.mark.parametrize(
+    ("sql", "error"),
+    [
+        ("SELECT pg_terminate_backend(pg_backend_pid())", ConnectionError),
+        ("COPY (SELECT 1) TO STDOUT", ValueError),
+    ],
+)
+def test_a_query_that_cannot_be_answered_raises(
+    steady: servers.PostgresServer, sql: str, error: type[Exception]
+) -> None:
+    with pytest.raises(error):
+        steady.query(sql)
+
+
+def test_a_query_does_not_wait_forever(steady: servers.PostgresServer) -> None:
+    with psycopg.connect(steady.url) as holder:
+        holder.execute("SELECT pg_advisory_lock(1)")
+        with pytest.raises(TimeoutError):
+            query(steady.url, "SELECT pg_advisory_lock(1)", seconds=0.05)
+
+
+def test_only_postgres_needs_psycopg(steady: servers.PostgresServer) -> None:
+    program = f"""
+import sys
+sys.modules["psycopg"] = None
+from durable_conformance import plugin, proxy, servers, testing
+from durable_conformance.servers import fixtures
+servers.given("postgres", {{"DURABLE_TEST_POSTGRES_URL": {steady.url!r}}})
+"""
+    ran = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True)
+    assert "needs psycopg: install the extra `servers`" in ran.stderr.splitlines()[-1]
 
 
 def test_a_paused_server_can_be_killed(victim: servers.PostgresServer) -> None:
@@ -166,14 +212,14 @@ def test_a_taken_port_is_exchanged_for_another(steady: servers.PostgresServer) -
 def test_a_fresh_database_is_empty_and_goes(steady: servers.PostgresServer) -> None:
     """Each has its own tables, and is dropped though somebody is still connected."""
     with servers.fresh_database(steady) as one, servers.fresh_database(steady) as other:
-        _pgwire.query(one, "CREATE TABLE t (n int)")
-        _pgwire.query(other, "CREATE TABLE t (n int)")
-        lingering = _pgwire.PgWire(one)
+        query(one, "CREATE TABLE t (n int)")
+        query(other, "CREATE TABLE t (n int)")
+        lingering = psycopg.connect(one)
 
     names = {row[0] for row in steady.query("SELECT datname FROM pg_database")}
     assert names == {"postgres", "template0", "template1"}
-    with pytest.raises(ConnectionError):
-        lingering.query("SELECT 1")
+    with pytest.raises(psycopg.OperationalError):
+        lingering.execute("SELECT 1")
     lingering.close()
 
 
@@ -183,19 +229,20 @@ def test_pgbouncer_stands_before_it(steady: servers.PostgresServer) -> None:
     """
     with servers.fresh_database(steady) as url, or_say_so(servers.pgbouncer(steady)) as bouncer:
         through = urlsplit(url)._replace(netloc=urlsplit(bouncer.url).netloc).geturl()
-        _pgwire.query(through, "CREATE TABLE t (n int)")
-        assert _pgwire.query(url, "SELECT * FROM t") == []
+        query(through, "CREATE TABLE t (n int)")
+        assert query(url, "SELECT * FROM t") == []
 
-        with _pgwire.PgWire(through) as one, _pgwire.PgWire(through) as other:
-            backends = {
-                connection.query("SELECT pg_backend_pid()")[0][0] for connection in (one, other)
-            }
+        with (
+            psycopg.connect(through, autocommit=True) as one,
+            psycopg.connect(through, autocommit=True) as other,
+        ):
+            backends = {each.execute("SELECT pg_backend_pid()").fetchone() for each in (one, other)}
         # one after another they have the same connection: transaction mode
         assert len(backends) == 1
 
         bouncer.kill()
         bouncer.start()
-        assert _pgwire.query(through, "SELECT 1") == [["1"]]
+        assert query(through, "SELECT 1") == [["1"]]
 
 
 def test_passwords_are_known(victim: servers.PostgresServer) -> None:
@@ -205,7 +252,7 @@ def test_passwords_are_known(victim: servers.PostgresServer) -> None:
     rules = _one(victim, "SHOW hba_file")
 
     def demand(way: str) -> None:
-        _pgwire.query(
+        query(
             right,
             f"COPY (SELECT 'host all all 127.0.0.1/32 {way}') TO '{rules}'; SELECT "
             "pg_reload_conf()",
@@ -213,9 +260,9 @@ def test_passwords_are_known(victim: servers.PostgresServer) -> None:
 
     def refused(url: str) -> bool:
         try:
-            _pgwire.query(url, "SELECT 1")
-        except servers.QueryError as error:
-            return error.sqlstate == "28P01"
+            query(url, "SELECT 1")
+        except ConnectionError as error:
+            return "password" in str(error)
         return False
 
     victim.query("ALTER USER postgres PASSWORD 'it''s @ secret'")
@@ -223,7 +270,7 @@ def test_passwords_are_known(victim: servers.PostgresServer) -> None:
     try:
         wait_until(lambda: refused(victim.url), "a server that wants a password")
         assert refused(wrong)
-        assert _pgwire.query(right, "SELECT 2") == [["2"]]
+        assert query(right, "SELECT 2") == [["2"]]
     finally:
         demand("trust")
         wait_until(lambda: not refused(victim.url), "a server that wants none")

@@ -8,7 +8,7 @@ and paused.
 
     python -m durable_conformance.servers      shows what would be used, and from where
 
-For Linux and macOS. No client library is needed.
+For Linux and macOS. Postgres needs psycopg, which the extra `servers` installs.
 """
 
 from durable_conformance.servers._citus import CitusCluster, citus
@@ -17,9 +17,9 @@ from durable_conformance.servers._disk import Disk, NoDisk, disk
 from durable_conformance.servers._find import Binary, Image, NoServer, find, may_be_missing
 from durable_conformance.servers._fresh import fresh_database, fresh_namespace
 from durable_conformance.servers._pgbouncer import PgBouncerServer, pgbouncer
-from durable_conformance.servers._pgwire import QueryError
 from durable_conformance.servers._ports import free_port, free_ports
 from durable_conformance.servers._postgres import PostgresServer, postgres, postgres_standby
+from durable_conformance.servers._query import QueryError
 from durable_conformance.servers._redis import (
     RedisServer,
     Replicated,

@@ -8,8 +8,8 @@ from contextlib import contextmanager, suppress
 from urllib.parse import urlsplit
 
 from durable_conformance.servers._cluster import Cluster, master_urls
-from durable_conformance.servers._pgwire import query
 from durable_conformance.servers._postgres import PostgresServer
+from durable_conformance.servers._query import query
 from durable_conformance.servers._redis import RedisServer
 from durable_conformance.servers._resp import delete_keys
 from durable_conformance.servers._server import Address
@@ -21,7 +21,7 @@ def fresh_database(server: Address | PostgresServer) -> Generator[str]:
 
     Raises:
         QueryError: the URL's user may not create databases.
-        OSError: the server does not answer.
+        OSError: the server does not answer, or refuses the connection.
     """
     name = f"durable_test_{secrets.token_hex(8)}"
     query(server.url, f'CREATE DATABASE "{name}" TEMPLATE template0')

@@ -11,8 +11,8 @@ from typing import Literal
 from urllib.parse import unquote, urlsplit
 
 from durable_conformance.servers._find import Binary, NoServer, find
-from durable_conformance.servers._pgwire import QueryError, query
 from durable_conformance.servers._postgres import PostgresServer
+from durable_conformance.servers._query import QueryError, query
 from durable_conformance.servers._server import Address, Server, start_on_free_port
 from durable_conformance.servers._units import Process, own_keeper, servers_account
 

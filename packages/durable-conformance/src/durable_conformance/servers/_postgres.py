@@ -17,7 +17,7 @@ from pathlib import Path
 
 from durable_conformance.servers._docker import Container
 from durable_conformance.servers._find import Binary, Image, NoServer, Program, find
-from durable_conformance.servers._pgwire import QueryError, query
+from durable_conformance.servers._query import QueryError, query
 from durable_conformance.servers._server import Server, start_on_free_port, wait_until
 from durable_conformance.servers._units import (
     Account,
@@ -61,8 +61,8 @@ class PostgresServer(Server):
         """Runs statements as the superuser, and returns their rows as text.
 
         Raises:
-            QueryError: the server refused.
-            OSError: it is not running.
+            QueryError: the server refused a statement.
+            OSError: it is not running, or refused the connection.
         """
         return query(self.url, sql, self.query_seconds)
 
