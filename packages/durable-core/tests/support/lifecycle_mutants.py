@@ -146,7 +146,7 @@ def _(_real, _waits, _key, _name):
     return True
 
 
-@breaks("RUN-AWAIT-REPEATED", IS_REPEATED, "a replay waits where 0.5 went on")
+@breaks("RUN-AWAIT-REPEATED", IS_REPEATED, "a replay waits where the history went on")
 def _(_real, _waits, _key, _name):
     return False
 
