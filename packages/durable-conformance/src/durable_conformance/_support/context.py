@@ -15,7 +15,7 @@ from durable_conformance._support.expect import Broken, NotShown, answers, holds
 from durable_conformance._support.processes import Process
 from durable_conformance._support.progress import allowing, note_milestone, note_progress
 from durable_conformance._support.suspensions import Waits
-from durable_conformance.harness import AnyHarness, Effects, Opening
+from durable_conformance.harness import AnyHarness, Effects, Opening, durable_of
 from durable_core.contract import (
     Catalog,
     CheckpointCodec,
@@ -166,7 +166,7 @@ class Bench:
             retention=retention,
         )
         async with self.harness.open(at) as opened:
-            yield cast("Durable[object]", opened)
+            yield durable_of(opened, at)
 
     async def process(
         self,
