@@ -18,8 +18,9 @@ import click
 from durable_conformance.memory import MemoryDurable
 from durable_conformance.plugin import pytest_addoption
 from durable_console._cli import main
-from durable_console._web import Management, Site
+from durable_console._web import Site
 from durable_console._web.forms import Acts
+from durable_console._web.manage import Management
 
 # The programs that do not use click, and the arguments for Python that start each.
 _PROGRAMS = {

@@ -16,11 +16,20 @@ _PINNED = ("sqlite", "postgres", "redis", "split", "conformance", "ai")
 
 def promised_names(release: Reference, tree: Path) -> set[str]:
     """Returns the dotted paths that a release's reference has, or its pinned packages use."""
-    names = {place.replace(":", ".").rstrip(".") for place in release.documented()}
+    places = set(release.documented())
+    # A class without a page promises nothing, not even what it inherits from one that has a page.
+    places = {place for place in places if _owner(place) in places}
+    names = {place.replace(":", ".").rstrip(".") for place in places}
     for name in _PINNED:
         for file in tree.glob(f"packages/durable-{name}/src/**/*.py"):
             names.update(_taken_from_core(file))
     return {name for name in names if _find(release.source, name) is not None}
+
+
+def _owner(place: str) -> str:
+    """Returns `module:Class` for `module:Class.member`, and any other place as it is."""
+    module, _, name = place.partition(":")
+    return f"{module}:{name.partition('.')[0]}"
 
 
 def _taken_from_core(file: Path) -> Iterator[str]:

@@ -16,7 +16,7 @@ pytestmark = pytest.mark.slow
 
 def first_block(page: str, language: str, containing: str = "") -> str:
     text = (ROOT / page).read_text("utf-8")
-    blocks = re.findall(rf"^```{language}\n(.*?)^```", text, re.DOTALL | re.MULTILINE)
+    blocks: list[str] = re.findall(rf"^```{language}\n(.*?)^```", text, re.DOTALL | re.MULTILINE)
     return next(block for block in blocks if containing in block)
 
 
@@ -34,7 +34,7 @@ def check_quick_start(programs: Path, folder: Path) -> None:
     assert printed.splitlines() == re.findall(
         r"^[^$].*", first_block("README.md", "console"), re.MULTILINE
     )
-    listing = [programs / "durable", "list", "--store", "shop.db"]
+    listing = [str(programs / "durable"), "list", "--store", "shop.db"]
     assert "order/42" in subprocess.check_output(listing, cwd=folder, text=True)
 
 
