@@ -15,9 +15,9 @@ from typing import Final
 
 from conformance.compatibility.releases import LAST
 from conformance.faults.drive import Corrupt, ran
-from conformance.faults.faults import LOSSES, faults_of
+from conformance.faults.faults import faults_of
 from conformance.faults.places import PLACES
-from conformance.faults.plan import Plan, guards_crossings
+from conformance.faults.plan import Plan
 
 MOST: Final = 20
 """So much of what is wrong is printed."""
@@ -48,7 +48,7 @@ def main(arguments: list[str]) -> int:
     named: list[str] = options.only.split(",") if options.only else []
     known = [name for lane in faults_of(options.store, named) for name in lane]
     beside = LAST if options.mixed else None
-    only = named or [name for name in known if guards_crossings(beside) or name not in LOSSES]
+    only = named or known
     if unknown := set(only) - set(known):
         parser.error(
             f"{', '.join(sorted(unknown))}: on {options.store} there are {', '.join(known)}"

@@ -250,7 +250,7 @@ async def _lived(
         if plan.loses_writes:
             buying += [group.create_task(operators.assemble()) for _ in range(3 * OPERATORS)]
             group.create_task(operators.watch_parents(scene.place.losses, [*buying, *reviving]))
-        if plan.has_crossings and plan.broken in ("", UNGUARDED):
+        if plan.broken in ("", UNGUARDED):
             buying += map(group.create_task, patrons.visits())
         async with asyncio.TaskGroup() as lanes:
             lanes.create_task(_broken(scene, plan, 0, until, diary))

@@ -32,17 +32,3 @@ class Plan:
     def loses_writes(self) -> bool:
         """Whether a fault takes back what the store has acknowledged."""
         return any(name in LOSSES for name in self.only)
-
-    @property
-    def has_crossings(self) -> bool:
-        """Whether the run has the workload of `crossings`, and so demands that its audit holds.
-
-        It holds wherever no write is lost. Only a single server loses any here, and there it needs
-        workers that guard their writes to other workflows.
-        """
-        return not self.loses_writes or guards_crossings(self.beside)
-
-
-def guards_crossings(release: Release | None) -> bool:
-    """Returns whether the workers of a release, or else of this code, guard those writes."""
-    return release is None or tuple(map(int, release.version.split("."))) >= (0, 14)

@@ -5,7 +5,6 @@ Several wallets send to one jar, so a gift's place in it can differ after a loss
 
 from __future__ import annotations
 
-from inspect import signature
 from typing import Final
 
 from conformance.faults.crossings.draws import draw
@@ -30,19 +29,12 @@ class Gifts:
         async def thanks(receipt: str) -> str:
             return receipt
 
-        def collect(request: CurrentRequest, gift: str, gifts: list[str]) -> str:
+        @entity(name=JAR, steps=False)
+        def jar(request: CurrentRequest, gift: str, gifts: list[str]) -> str:
             receipt = receipt_for(gift, len(gifts))
             gifts.append(gift)
             request.then(thanks, receipt)
             return receipt
-
-        async def collect_in_a_run(run: Run, gift: str, gifts: list[str]) -> str:
-            return collect(current_request(run), gift, gifts)
-
-        if "steps" in signature(entity).parameters:
-            jar = entity(name=JAR, steps=False)(collect)
-        else:  # a worker of 0.13, which serves the same keys
-            jar = entity(name=JAR)(collect_in_a_run)
 
         @entity(name=WALLET)
         async def wallet(run: Run, jar_key: str, gifts: list[str]) -> str:

@@ -4,11 +4,9 @@ from dataclasses import replace
 
 import pytest
 
-from conformance.compatibility.releases import LAST
 from conformance.faults.books import Verdict
 from conformance.faults.crossings.audit import Survey, judge_crossings
 from conformance.faults.crossings.couriers import Complaint
-from conformance.faults.plan import Plan
 from durable_core import Failed, Finished
 
 RIGHT = Survey(
@@ -123,12 +121,3 @@ def test_a_parent_that_still_waits_is_stuck():
 @pytest.mark.parametrize("workflow", ["bulletin/1", "courier:on_failure/2/1"])
 def test_only_a_courier_may_fail(workflow):
     assert audit(with_end(workflow, Failed("no"))).failed == [f"{workflow}: no"]
-
-
-@pytest.mark.parametrize(
-    ("fault", "version", "is_demanded"),
-    [("snapshot", "0.13.0", False), ("snapshot", "0.14.0", True), ("kill", "0.13.0", True)],
-)
-def test_the_audit_demands_nothing_of_an_unguarded_release_in_a_loss(fault, version, is_demanded):
-    plan = Plan("redis", seed=1, seconds=0, only=(fault,), beside=replace(LAST, version=version))
-    assert plan.has_crossings == is_demanded

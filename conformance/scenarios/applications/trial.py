@@ -40,7 +40,6 @@ _RETRY = Retry(first=timedelta(seconds=10), attempts=4)
 _CACHE = WorkflowCache(min_records=0, max_idle=1000 * DAY)
 _LOOK = 0.7  # seconds between two looks at whether all workflows wait
 _MOST_LOOKS = 2_000
-_CAN_GIVE_UP = "give_up" in inspect.signature(cancel).parameters  # not in a release before 0.5
 
 
 class Trial(logging.Handler):
@@ -143,9 +142,8 @@ class Trial(logging.Handler):
             self.world.down.clear()
             await revive(self._client, self._id)
         elif self._to_give_up and self._noticed_by is not None:
-            options = {"give_up": self._to_give_up} if _CAN_GIVE_UP else {}
-            self._to_give_up = ""
-            await cancel(self._client, self._id, **options)
+            give_up, self._to_give_up = self._to_give_up, ""
+            await cancel(self._client, self._id, give_up=give_up)
         else:
             return False
         return True
