@@ -29,6 +29,8 @@ async def test_they_are_named_until_they_are_woken(store, checkout):
             sys.executable, *command, cwd=ROOT, env=checkout(RELEASE).environment()
         )
         assert await old.wait() == 0
+        async with durable_core.open(url):
+            pass  # the application migrates the store, which the CLI does not
         async with asyncio.timeout(60):  # a child that has only just ended does not count
             while "note  4 parents wait" not in (said := (await cli(url, "doctor")).output):  # noqa: ASYNC110
                 await asyncio.sleep(0.5)

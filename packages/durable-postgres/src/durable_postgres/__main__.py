@@ -16,9 +16,10 @@ def main(arguments: list[str]) -> int:
     try:
         if options.on_coordinator:
             print(printed_for_coordinator(options.name))
+        elif options.layout:
+            print(printed(options.name, layout=options.layout))
         else:
-            layout = options.layout or "plain"
-            print(printed(options.name, partitions=options.partitions, layout=layout))
+            print(printed(options.name, partitions=options.partitions))
     except Misconfigured as error:
         print(error, file=sys.stderr)
         return 2

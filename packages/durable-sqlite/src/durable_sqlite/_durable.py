@@ -412,8 +412,6 @@ class SqliteDurable(ClientHalf, Opened):
 
         Raises: `Fenced`, `NotEncodable`. [FIL-RESTART]
         """
-        from durable_core.backend import filing  # as in `file`
-
         workflow, answer = turn.holder.workflow, self._answer(turn)
         first = {
             INPUT: self._encoded(workflow, INPUT, value),
