@@ -62,7 +62,7 @@ async def test_the_console_shows_what_the_agent_wants_and_takes_a_no_with_a_reas
     async with MemoryDurable() as durable:
         await support.start(durable, 1, "Where is my tea?")
         await Worker(durable).settle([support])
-        site = console(durable, may_write=True)
+        site = console(durable, may_write=True, admit=lambda _request: True)
         page = (await ask(site, "/workflow?id=support/1")).text
         assert 'May the agent call <span class="id">refund</span>?' in page
         assert re.findall(r'<dt>(\w+)</dt><dd class="id">([^<]+)', page) == [

@@ -11,6 +11,7 @@ from click.testing import CliRunner
 from durable_conformance.memory import Memory, MemoryDurable
 from durable_console import console
 from durable_console._cli import main
+from durable_console._web.admission import admit_everyone
 
 _ASKING = "cancel", "delete", "retry"
 _CONSOLES_MEMORY = Memory()
@@ -21,7 +22,7 @@ store: object = None  # `--app` finds it here
 @cache
 def _console():
     """There is only one, because each compiles its templates."""
-    return console(MemoryDurable(memory=_CONSOLES_MEMORY), may_write=True)
+    return console(MemoryDurable(memory=_CONSOLES_MEMORY), may_write=True, admit=admit_everyone)
 
 
 class Reply(NamedTuple):

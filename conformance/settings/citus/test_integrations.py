@@ -164,8 +164,7 @@ PAGES = {
 
 
 async def test_the_console_works(filled):
-    from asking import ask
-    from durable_console import console
+    from asking import ask, console
 
     for page, expected in PAGES.items():
         answer = await ask(console(filled), page)

@@ -16,7 +16,13 @@ from django.views.decorators.csrf import csrf_exempt
 from starlette.types import ASGIApp, Message, Scope
 
 from durable_console._web import console
-from durable_console._web.admission import check_admit, is_yes, log_failure
+from durable_console._web.admission import (
+    admit_everyone,
+    check_admit,
+    check_may_write,
+    is_yes,
+    log_failure,
+)
 from durable_core import Store
 from durable_core.errors import Misconfigured
 from durable_flow.django import client
@@ -50,7 +56,7 @@ def console_urls(
     Raises:
         Misconfigured: A permission is not of the form "app_label.codename", or `write_permission`
             is given without `may_write`.
-        TypeError: `admit` is not a function.
+        TypeError: `admit` is not a function, or `may_write` is not a `bool`.
 
     Example:
         ```python
@@ -58,6 +64,7 @@ def console_urls(
         ```
     """
     check_admit(admit)
+    check_may_write(may_write)
     _check_permission(permission)
     _check_permission(write_permission)
     if write_permission is not None and not may_write:
@@ -66,8 +73,11 @@ def console_urls(
 
     def application(store: Store, writes: bool) -> ASGIApp:
         if writes not in built or built[writes][0] is not store:  # it is another one after a fork
-            # Django has checked the host, against ALLOWED_HOSTS
-            built[writes] = store, console(store, name=name, may_write=writes, hosts=frozenset())
+            # Django has checked the host against ALLOWED_HOSTS, and `view` has checked the user.
+            site = console(
+                store, name=name, may_write=writes, hosts=frozenset(), admit=admit_everyone
+            )
+            built[writes] = store, site
         return built[writes][1]
 
     @csrf_exempt  # the console refuses forms from other sites itself

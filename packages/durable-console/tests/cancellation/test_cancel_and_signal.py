@@ -6,9 +6,8 @@ from datetime import timedelta
 from click.testing import CliRunner
 
 import durable_core
-from asking import ask
+from asking import ask, console
 from durable_conformance.testing import MemoryDurable
-from durable_console import console
 from durable_console._cli import main
 from durable_core import Cancelled, Failed, GiveUp, Run, Worker, result, signal, start, status
 from durable_flow._timeline.timeline import build_timeline

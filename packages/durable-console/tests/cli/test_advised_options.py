@@ -10,8 +10,7 @@ from click.testing import CliRunner
 from pasting import AWKWARD, between_backticks, each_awkward_name, pasted, pasted_options
 
 import durable_core
-from asking import ask
-from durable_console import console
+from asking import ask, console
 from durable_console._cli import main
 from durable_core import GiveUp, Retry, Run, Worker, start
 from durable_flow import entity

@@ -10,8 +10,7 @@ import pytest
 from desk import text_of
 from killing import World
 
-from asking import ask
-from durable_console import console
+from asking import ask, console
 from durable_console._cli import workflow_text
 from durable_console._service.run_history.run_times import times_of
 from durable_console._service.run_view import RunView

@@ -6,8 +6,7 @@ from datetime import timedelta
 import pytest
 from workbench import Workbench
 
-from asking import ask
-from durable_console import console
+from asking import ask, console
 from durable_console._cli import workflow_text
 from durable_console._service.run_view import RunView
 from durable_core import Retry, Run, start, status

@@ -9,9 +9,8 @@ import pytest
 from click.testing import CliRunner
 
 import durable_core
-from asking import ask
+from asking import ask, console
 from durable_conformance.servers._server import wait_until
-from durable_console import console
 from durable_console._cli import main
 from durable_flow.blocking import BlockingClient
 

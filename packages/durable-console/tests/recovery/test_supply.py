@@ -2,9 +2,8 @@
 
 import pytest
 
-from asking import ask
+from asking import ask, console
 from durable_conformance.memory import MemoryDurable
-from durable_console import console
 from durable_core import Finished, result, revive
 from durable_redis import LuaEffect
 from durable_split import SplitDurable

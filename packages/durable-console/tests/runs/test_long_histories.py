@@ -5,10 +5,9 @@ from datetime import timedelta
 
 import pytest
 
-from asking import ask
+from asking import ask, console
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable
-from durable_console import console
 from durable_core import Run, history
 from durable_core.history._later_waits import wait_name
 from durable_core.history.signals import Signal

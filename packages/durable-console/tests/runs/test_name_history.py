@@ -10,8 +10,7 @@ import pytest
 from desk import text_of
 
 import durable_core
-from asking import ask
-from durable_console import console
+from asking import ask, console
 from durable_console._service.reading.known_names import known_names
 from durable_console._service.run_history import runs
 from durable_console._service.run_history.runs import read_name_history

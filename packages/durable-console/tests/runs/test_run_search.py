@@ -18,8 +18,7 @@ from desk import text_of
 from pydantic import BaseModel
 
 import durable_core
-from asking import ask
-from durable_console import console
+from asking import ask, console
 from durable_console._service.run_history import latest_first, run_search
 from durable_console._service.run_history.run_search import search_runs
 from durable_console._service.run_history.search_text import SearchText

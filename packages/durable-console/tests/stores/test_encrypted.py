@@ -21,8 +21,7 @@ from psycopg.sql import SQL, Identifier
 from vault import SECRET
 
 import durable_core
-from asking import ask
-from durable_console import console
+from asking import ask, console
 from durable_console._cli import main
 from durable_console._service.reading.encoded import revealing
 from durable_console.telemetry import Telemetry

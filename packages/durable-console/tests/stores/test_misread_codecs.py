@@ -5,9 +5,8 @@ from datetime import timedelta
 
 import pytest
 
-from asking import ask
+from asking import ask, console
 from durable_conformance.testing import ManualClock, MemoryDurable
-from durable_console import console
 from durable_console.doctor import examined
 from durable_flow import GiveUp, JsonCodec, Retry, Run, Saga, Worker, workflow
 from durable_flow.schedule import schedule

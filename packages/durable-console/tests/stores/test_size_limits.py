@@ -7,9 +7,8 @@ import pytest
 from click.testing import CliRunner
 
 import durable_core
-from asking import ask
+from asking import ask, console
 from durable_conformance.memory import MemoryDurable
-from durable_console import console
 from durable_console._cli import main
 from durable_core import SizeLimits, TooLarge, Worker, set_limits, start
 from durable_flow.blocking import BlockingClient

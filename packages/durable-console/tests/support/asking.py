@@ -4,9 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass
+from functools import partial
 from urllib.parse import urlencode
 
 from starlette.types import ASGIApp, Message
+
+import durable_console
+from durable_console._web.admission import admit_everyone
+
+console = partial(durable_console.console, admit=admit_everyone)
+"""The console for tests that are not about access."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,9 +10,8 @@ from types import SimpleNamespace
 from click.testing import CliRunner
 from workbench import Workbench
 
-from asking import ask
+from asking import ask, console
 from durable_conformance.memory import MemoryDurable
-from durable_console import console
 from durable_console._cli import main
 from durable_console.doctor import examined
 

@@ -8,8 +8,7 @@ from functools import lru_cache
 
 from click.testing import CliRunner
 
-from asking import ask
-from durable_console import console
+from asking import ask, console
 from durable_console._cli import main
 
 REASONS = "has no worker", "are full", "is paused", "is taken", "knows the name"

@@ -8,8 +8,7 @@ from datetime import timedelta
 
 from click.testing import CliRunner
 
-from asking import ask
-from durable_console import console
+from asking import ask, console
 from durable_console._cli import main
 from durable_core import Cancelled, GiveUp, OutcomeUnknown, Retry, StepFailed, Worker, start, status
 

@@ -5,10 +5,9 @@ import json
 import click
 import pytest
 
-from asking import ask
+from asking import ask, console
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable
-from durable_console import console
 from durable_console._cli import read
 from durable_core import JsonCodec, Run, Worker, delete, signal, start
 from durable_flow.waiting import result_of

@@ -8,9 +8,8 @@ from datetime import timedelta
 from click.testing import CliRunner
 
 import durable_core
-from asking import ask
+from asking import ask, console
 from durable_conformance.testing import MemoryDurable
-from durable_console import console
 from durable_console._cli import main
 from durable_core import Finished, Run, Worker, result, signal, start, status
 from durable_flow._timeline.timeline import build_timeline

@@ -106,8 +106,63 @@ async def test_a_plain_function_runs_in_a_thread_and_can_name_the_user(store, ca
     assert "ada (127.0.0.1): delete" in caplog.text
 
 
-async def test_twin_a_mount_without_the_function_admits_as_before(store):
-    assert (await delete(store, None)).status_code == 303
+@pytest.mark.parametrize("options", [{}, {"token": None}, {"hosts": frozenset({"shop.example"})}])
+def test_a_console_that_would_admit_every_visitor_is_refused(options):
+    with pytest.raises(ValueError, match="neither admit= nor token="):
+        console(MemoryDurable(), **options)
+
+
+async def test_twin_an_application_may_say_that_it_checks_access_itself(store):
+    assert (await delete(store, lambda request: True)).status_code == 303
+
+
+@pytest.mark.parametrize("token", ["", " \n", '""', "' '"])
+def test_an_empty_token_is_refused(token):
+    with pytest.raises(ValueError, match="token is empty"):
+        console(MemoryDurable(), token=token)
+
+
+@pytest.mark.parametrize(
+    "token",
+    [
+        *("${TOKEN}", "${token:-}", "$TOKEN", "$(TOKEN)", "%TOKEN%", '"${TOKEN}"\n'),
+        *("{{ token }}", "${{ secrets.TOKEN }}", "{token}", "<no value>", "None", "null"),
+    ],
+)
+def test_what_an_unset_variable_leaves_is_no_token(token):
+    with pytest.raises(ValueError, match="token looks like a placeholder"):
+        console(MemoryDurable(), token=token, admit=is_admin)
+
+
+@pytest.mark.parametrize("token", ["Zk3_-9xQ", "$k3jq81mz", "a${b}c", "%7f(3)%", "none-7f3a91"])
+async def test_twin_a_secret_may_have_the_signs_of_a_template(store, token):
+    async with visitor(console(store, token=token)) as browser:
+        assert (await browser.get("/list")).status_code == 401
+        assert (await browser.get("/list", params={"token": token})).status_code == 303
+        assert (await browser.get("/list")).status_code == 200
+
+
+@pytest.mark.parametrize("token", [False, b"secret"])
+def test_a_token_is_a_text(token):
+    with pytest.raises(TypeError, match="token must be a str"):
+        console(MemoryDurable(), token=token)
+
+
+async def test_two_consoles_on_one_machine_stay_open_in_one_browser(store):
+    sites = {f"http://localhost:{port}": console(store, token=f"secret-{port}") for port in (1, 2)}
+    mounts = {address: httpx.ASGITransport(site) for address, site in sites.items()}
+    async with httpx.AsyncClient(mounts=mounts, trust_env=False) as browser:
+        await browser.get("http://localhost:1/?token=secret-1")
+        assert (await browser.get("http://localhost:2/list")).status_code == 401
+        await browser.get("http://localhost:2/?token=secret-2")
+        for address in sites:
+            assert (await browser.get(f"{address}/list")).status_code == 200
+
+
+@pytest.mark.parametrize("may_write", ["false", is_admin])
+def test_something_truthy_does_not_allow_changes(may_write):
+    with pytest.raises(TypeError, match="may_write must be True or False"):
+        console(MemoryDurable(), may_write=may_write, admit=is_admin)
 
 
 @pytest.mark.parametrize("admit", [True, False, Depends(require_login), [is_admin]])

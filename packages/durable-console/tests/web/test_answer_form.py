@@ -8,9 +8,8 @@ from typing import Literal
 
 import pytest
 
-from asking import ask
+from asking import ask, console
 from durable_conformance.memory import MemoryDurable
-from durable_console import console
 from durable_core import Finished, Worker, result, start
 
 

@@ -20,9 +20,9 @@ from outage import Outage
 
 import durable_core
 import little_shop
+from asking import console
 from browser import MISSING, Browser, chromium
 from durable_conformance.memory import MemoryDurable
-from durable_console import console
 from durable_console._service.run_history import run_search
 from durable_core import Worker, start, start_many
 from durable_flow._history.ids import new_key
@@ -134,6 +134,24 @@ def process(*command: str) -> Generator[subprocess.Popen[str]]:
 
 
 @pytest.mark.slow
+def test_the_page_that_the_command_opens_logs_the_browser_in(browser: Browser, shop: str) -> None:
+    script = "import click, durable_console._cli as cli; click.launch = click.echo; cli.main()"
+    with process("-c", script, "console", shop, "--port", "0", "--open") as console:
+        assert console.stdout is not None
+        address, _, page = (console.stdout.readline().strip() for _ in range(3))
+        site = address.partition("?")[0]
+        browser.open(f"{site}overview")
+        assert "?token=" in browser.text("body")
+        browser.open(Path(page).as_uri())
+        browser.wait(lambda: browser.text(FINISHED), lambda: f"more than {browser.text('body')!r}")
+        assert browser.run("return location.href") == f"{site}overview"
+        browser.open(f"{site}list")
+        assert "refund/8841" in browser.text("main")
+        console.send_signal(signal.SIGINT)  # so that it removes the page
+        console.wait()
+
+
+@pytest.mark.slow
 def test_an_open_page_shows_that_a_worker_died_and_another_one_went_on(
     browser: Browser, tmp_path: Path
 ) -> None:
@@ -152,7 +170,7 @@ def test_an_open_page_shows_that_a_worker_died_and_another_one_went_on(
     with process("-m", "durable_console", "console", url, "--port", "0") as console:
         assert console.stdout is not None
         address = console.stdout.readline().strip()
-        browser.open(f"{address}workflow?id=report/1")
+        browser.open(f"{address.replace('/?', '/workflow?')}&id=report/1")
         assert "due" in browser.text(".lead")
         with process(little_shop.__file__, url, "first") as first:
             browser.wait_for(".lead", "running in step joined for")

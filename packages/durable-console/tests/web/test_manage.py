@@ -9,10 +9,9 @@ from urllib.parse import urlencode
 import busy_shop
 import pytest
 
-from asking import ask
+from asking import ask, console
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable
-from durable_console import console
 from durable_console._service.actions.bulk import BulkJob
 from durable_console._service.reading.search import WorkflowFilter
 from durable_console.doctor import Finding, examined
@@ -193,18 +192,12 @@ async def test_names_are_text_on_the_management_pages(store, site):
         assert "<script>alert" not in html
 
 
-@pytest.mark.parametrize("token", ["", " \n"])
-def test_an_empty_token_is_refused(token):
-    with pytest.raises(ValueError, match="token is empty"):
-        console(MemoryDurable(), token=token)
-
-
 async def test_a_token_link_keeps_its_target_and_works_from_another_site(store):
     site = console(store, token="secret", may_write=True)
     opened = await ask(site, "/workflow?id=order%2F1&token=secret", sec_fetch_site="cross-site")
     assert opened.headers["location"] == "./workflow?id=order%2F1"
     assert "SameSite=lax" in opened.headers["set-cookie"]
-    headers = {"cookie": "durable-console=secret", "sec_fetch_site": "cross-site"}
+    headers = {"cookie": "durable-console-8090=secret", "sec_fetch_site": "cross-site"}
     assert (await ask(site, "/pause-queue", {"queue": "gpu"}, **headers)).status == 403
 
 

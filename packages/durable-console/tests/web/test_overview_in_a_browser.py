@@ -16,8 +16,8 @@ import uvicorn
 from bank import Bank, Deposit
 from troubles import MINUTE, Office
 
+from asking import console
 from browser import MISSING, chromium
-from durable_console import console
 from durable_core import Worker, cancel, start, status
 from durable_flow import Saga
 

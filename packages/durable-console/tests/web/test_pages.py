@@ -11,10 +11,9 @@ import pytest
 from desk import Desk, text_of
 from starlette.types import ASGIApp
 
-from asking import ask
+from asking import ask, console
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable
-from durable_console import console
 from durable_console._service.reading import queries
 from durable_core import Finished, Retry, Run, Worker, cancel, status, tell
 from durable_core.contract import State

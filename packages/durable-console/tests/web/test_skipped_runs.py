@@ -2,9 +2,8 @@
 
 from datetime import timedelta
 
-from asking import ask
+from asking import ask, console
 from durable_conformance.testing import ManualClock, MemoryDurable
-from durable_console import console
 from durable_core import Run, Worker
 from durable_flow.schedule import schedule
 

@@ -2,10 +2,15 @@
 
 from __future__ import annotations
 
+import html
 import logging
 import re
 import secrets
 import socket
+import tempfile
+from collections.abc import Generator
+from contextlib import contextmanager, nullcontext
+from pathlib import Path
 
 import click
 
@@ -23,7 +28,7 @@ _LOCAL = ("127.0.0.1", "localhost", "::1")
     "--host",
     default="127.0.0.1",
     show_default=True,
-    help="An address other than loopback requires the printed token.",
+    help="The address to listen on.",
 )
 @click.option(
     "--port",
@@ -34,6 +39,11 @@ _LOCAL = ("127.0.0.1", "localhost", "::1")
     help="0 chooses a free port.",
 )
 @click.option("--open", "opens", is_flag=True, help="Open it in the browser.")
+@click.option(
+    "--no-token",
+    is_flag=True,
+    help="Admit every user and program on this machine. Only for a loopback address.",
+)
 @takes_store
 def console_(
     address: str | None,
@@ -41,42 +51,54 @@ def console_(
     host: str,
     port: int,
     opens: bool,
+    no_token: bool,
     url: str | None,
     queue: str | None,
     options: tuple[str, ...],
 ) -> None:
     """Serve the web console.
 
-    It is read-only unless you pass --write. It shows all queues; --queue names the one in which it
-    retries, forks and deletes."""
+    It prints an address with a new token, which a browser needs for access. It is read-only unless
+    you pass --write. It shows all queues; --queue names the one in which it retries, forks and
+    deletes."""
+    if not host.strip():  # a socket would listen on every address
+        raise click.UsageError("--host is empty: name an address, or 0.0.0.0 for all of them")
+    if no_token and host not in _LOCAL:
+        raise click.UsageError(
+            f"--no-token would admit everyone who can reach {host}: leave it out, or listen on "
+            f"one of {', '.join(_LOCAL)}"
+        )
+    token = None if no_token else secrets.token_urlsafe(16)
     url = choose_url(address, url)
 
     async def command(store: Store) -> None:
-        await serve(store, url or "", host=host, port=port, may_write=write, opens=opens)
+        await serve(
+            store, url or "", host=host, port=port, token=token, may_write=write, opens=opens
+        )
 
     use(url, queue, options, command)
 
 
 async def serve(
-    store: Store, url: str, *, host: str, port: int, may_write: bool, opens: bool
+    store: Store, url: str, *, host: str, port: int, token: str | None, may_write: bool, opens: bool
 ) -> None:
     """Serves until Ctrl+C. Raises: `OSError` where the port is taken."""
     # the other commands start faster without these
     import uvicorn
 
     from durable_console._web import audit, console
+    from durable_console._web.admission import admit_everyone
     from durable_console._web.guard import LOCAL
 
-    is_local = host in _LOCAL
-    token = None if is_local else secrets.token_urlsafe(16)
     described = await store.describe()
     app = console(
         store,
         name=_name_in(url) or described.product,
         product=f"{described.product} {described.version}",
         may_write=may_write,
-        hosts=LOCAL if is_local else frozenset(),
+        hosts=LOCAL if host in _LOCAL else frozenset(),
         token=token,
+        admit=admit_everyone if token is None else None,
     )
     if not audit.log.hasHandlers():
         handler = logging.StreamHandler()
@@ -88,10 +110,22 @@ async def serve(
         address = f"http://{url_host}:{listening.getsockname()[1]}/{query}"
         hint = "" if may_write else " It is read-only: pass --write to allow changes."
         click.echo(f"{address}\nCtrl+C stops it.{hint}")
-        if opens:
-            click.launch(address)
         server = uvicorn.Server(uvicorn.Config(app, log_level="warning", lifespan="off"))
-        await server.serve(sockets=[listening])
+        if opens and token is None:
+            click.launch(address)
+        with _open_privately(address) if opens and token else nullcontext():
+            await server.serve(sockets=[listening])
+
+
+@contextmanager
+def _open_privately(address: str) -> Generator[None]:
+    """Opens a page that leads to the address, because every user can read a command line."""
+    with tempfile.TemporaryDirectory(prefix="durable-console-") as folder:  # only for its owner
+        page = Path(folder, "console.html")
+        redirect = f'<meta http-equiv="refresh" content="0; url={html.escape(address)}">'
+        page.write_text(f"<!doctype html>{redirect}", encoding="utf-8")
+        click.launch(str(page))
+        yield
 
 
 def _name_in(url: str) -> str:

@@ -19,6 +19,20 @@ Admit: TypeAlias = Callable[[Request], bool | Awaitable[bool]]
 _log = logging.getLogger("durable_console")
 
 
+async def admit_everyone(_request: Request) -> bool:
+    """The `admit` of a console whose caller decides on access."""
+    return True
+
+
+def check_may_write(may_write: object) -> None:
+    """Raises `TypeError` unless it is a `bool`: the text "false" and any function are truthy."""
+    if not isinstance(may_write, bool):
+        raise TypeError(
+            f"may_write must be True or False, and not a {type(may_write).__name__}: it applies "
+            "to everyone who is admitted"
+        )
+
+
 def check_admit(admit: object) -> None:
     """Raises `TypeError` unless the argument is `None`, or a function that needs no FastAPI."""
     if admit is None:

@@ -28,6 +28,14 @@ HEADERS: Mapping[str, str] = {
 }
 
 _COOKIE = "durable-console"
+_PLACEHOLDER = re.compile(
+    r"""
+    \$\{.*\} | \$\(.*\) | \{.*\} | <.*>  # ${TOKEN}, $(TOKEN), {{ token }}, <no value>
+    | \$[A-Z_][A-Z0-9_]* | %[A-Z_][A-Z0-9_]*%
+    | (?i: none | null | nil | undefined | true | false )  # as in str(os.getenv("TOKEN"))
+    """,
+    re.VERBOSE,
+)
 
 
 class Guard:
@@ -41,10 +49,14 @@ class Guard:
         self, inner: ASGIApp, hosts: frozenset[str], token: str | None, admit: Admit | None = None
     ) -> None:
         check_admit(admit)
-        if token is not None and not token.strip():
+        if token is not None:
+            _check_token(token)
+        elif admit is None:
             raise ValueError(
-                "the console's token is empty, and would allow anyone access: pass a secret, or "
-                "None if the application checks access itself"
+                "the console has neither admit= nor token=, so every visitor could use it: pass a "
+                "function that returns True for your operators' requests, or a secret. FastAPI "
+                "runs no dependency for a mount. Only if a middleware or a proxy checks every "
+                "request, pass admit=lambda request: True"
             )
         self._inner = inner
         self._hosts = hosts
@@ -78,12 +90,13 @@ class Guard:
             )
         if request.method not in ("GET", "HEAD") and _is_cross_site(request, host):
             return _refusal("Cross-site requests are refused.", 403)
-        if self._token is None or _matches_token(request.cookies.get(_COOKIE), self._token):
+        cookie = _cookie_for(host)
+        if self._token is None or _matches_token(request.cookies.get(cookie), self._token):
             return None
         if _matches_token(request.query_params.get("token"), self._token):
             answer = RedirectResponse(_without_token(request), 303, HEADERS)
             answer.set_cookie(
-                _COOKIE,
+                cookie,
                 self._token,
                 httponly=True,
                 samesite="lax",  # a link from another site must work; its forms are refused above
@@ -93,6 +106,25 @@ class Guard:
         return _refusal(
             "Open this console with the address that it printed, which ends in ?token=…", 401
         )
+
+
+def _check_token(token: object) -> None:
+    """Refuses what an unset variable leaves behind. An error never quotes the token."""
+    if not isinstance(token, str):
+        raise TypeError(f"the console's token must be a str, and not a {type(token).__name__}")
+    bare = token.strip().strip("\"'").strip()
+    if not bare or _PLACEHOLDER.fullmatch(bare):
+        problem = "looks like a placeholder" if bare else "is empty"
+        raise ValueError(
+            f"the console's token {problem}, so anyone could guess it: set the variable that it "
+            "comes from to a secret, such as the result of secrets.token_urlsafe()"
+        )
+
+
+def _cookie_for(host: str) -> str:
+    """Browsers share cookies among ports, so two consoles on one machine need two names."""
+    port = re.search(r":(\d+)$", host)
+    return f"{_COOKIE}-{port[1]}" if port else _COOKIE
 
 
 def _without_token(request: Request) -> str:
