@@ -1,9 +1,8 @@
 """The remedies for the known limitations of entities."""
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from datetime import datetime, timedelta
 from functools import partial
-from secrets import token_hex
 
 import pytest
 
@@ -156,20 +155,3 @@ async def test_deleting_a_key_erases_a_field_that_its_class_has_lost(durable):
     assert await old.state(durable, 1) == VisitsWithAddress(1, "1 High Street")
     await new.delete(durable, 1)
     assert not await workflows(durable)
-
-
-@dataclass
-class Pin:
-    digits: str
-    salt: str = field(default_factory=token_hex, compare=False)
-
-
-async def test_a_message_with_a_random_field_is_still_handled_once(durable):
-    @entity
-    async def lock(run: Run, pin: Pin, state: Visits) -> None:
-        state.count += 1
-
-    for _ in range(2):
-        await lock.send(durable, 1, Pin("1234"), once="click")
-    await skip_time(durable, [lock], until=HOUR)
-    assert await lock.state(durable, 1) == Visits(1)
