@@ -116,7 +116,7 @@ async def test_the_jobs_of_a_release_run_once(fixture):
             jobs = Jobs(client, old=False)
             await check_lists(durable)
             await check_ended_jobs(jobs)
-            await jobs.mail.options(key="waiting").adelay("a repeat", INVOICE)
+            await jobs.mail.options(key="waiting").adelay("waiting", INVOICE, copies=2)
             await apply_crons(durable, jobs.bodies().values(), "default")
             assert await durable_core.revive(durable, "charge-once/failed")
             await durable.scheduler.make_due("mail/distant")

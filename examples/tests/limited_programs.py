@@ -1,7 +1,6 @@
 """Programs that run into the manual's known limitations, and some that avoid them."""
 
 import asyncio
-from dataclasses import dataclass
 from datetime import timedelta
 
 from durable_flow import (
@@ -169,22 +168,6 @@ async def upgrade(store: Store, user: str) -> None:
 
 async def post(store: Store, user: str, text: str) -> None:
     await relay.send(store, user, text, start=None, tags={"user": user})  # always the same tags
-
-
-@dataclass
-class Payment:
-    cents: int
-
-
-@dataclass
-class CardPayment(Payment):
-    card: str
-
-
-@workflow
-async def loses_the_card(run: Run) -> str:
-    payment = await run.awaiting("paid", Payment)  # wrong, if the signal is a `CardPayment`
-    return repr(payment)  # Payment(cents=500)
 
 
 async def withdraw(store: Store, number: int) -> None:

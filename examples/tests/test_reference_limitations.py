@@ -122,13 +122,6 @@ async def test_a_deletion_races_with_the_start_of_a_child(
     assert shop.done == sent
 
 
-async def test_a_subclass_loses_its_fields(shop):
-    await shop.start("loses_the_card")
-    await shop.signal("paid", shop.page["CardPayment"](500, "Visa"))
-    await shop.work()
-    assert await shop.started.result(shop.store, 1) == Finished("Payment(cents=500)")
-
-
 @pytest.mark.parametrize(
     ("condition", "state"), [("True", "failed"), ("await run.patched('screen')", "finished")]
 )

@@ -228,3 +228,8 @@ def _(*_):
 @breaks("RUN-RETRY-ON", "durable_core._engine.retry:Retry._covers", "every exception is retried")
 def _(_real, _retry, _error):
     return True
+
+
+@breaks("RUN-ANSWER-WHOLE", "durable_core._values.narrowing:_shapes_at", "items are not checked")
+def _(_real, *_arguments):
+    return []

@@ -24,13 +24,12 @@ def invert(number):
     return 1 / number
 
 
-@pytest.mark.parametrize("number", [0, 1])
-def test_the_key_of_a_failed_job_is_not_dropped_in_silence(either, caplog, number):
+def test_the_key_of_a_failed_job_is_not_dropped_in_silence(either, caplog):
     job = either.declare(invert).options(key=1)
     with suppress(ZeroDivisionError):
         assert job.delay(0).enqueued
     either.settle(job.workflow)
-    assert not job.delay(number).enqueued
+    assert not job.delay(0).enqueued
     assert "invert/1 is not enqueued" in caplog.text
     assert "client.revive(handle.id)" in caplog.text
 

@@ -16,6 +16,7 @@ import details_mutants
 import entity_mutants
 import hold_mutants
 import inbox_mutants
+import input_mutants
 import job_mutants
 import limitation_mutants
 import log_mutants
@@ -37,6 +38,7 @@ MUTANTS.extend(details_mutants.MUTANTS)
 MUTANTS.extend(entity_mutants.MUTANTS)
 MUTANTS.extend(hold_mutants.MUTANTS)
 MUTANTS.extend(inbox_mutants.MUTANTS)
+MUTANTS.extend(input_mutants.MUTANTS)
 MUTANTS.extend(job_mutants.MUTANTS)
 MUTANTS.extend(limitation_mutants.MUTANTS)
 MUTANTS.extend(log_mutants.MUTANTS)

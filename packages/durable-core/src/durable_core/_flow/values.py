@@ -2,12 +2,19 @@
 
 from durable_core import keys
 from durable_core._engine.records.copies import copy_of
-from durable_core._values.classes import annotation_of, cached_by_class, fields_of, real_class
+from durable_core._values.classes import (
+    annotation_of,
+    cached_by_class,
+    fields_of,
+    real_class,
+    stored_keys,
+)
 from durable_core._values.comparison import Changed, Comparison, Path, difference_from_record
 from durable_core._values.conversions import unread
 from durable_core._values.hints import annotation_of as parameter_annotation
 from durable_core._values.hints import class_of, members_of, written_annotations
 from durable_core._values.known_keys import dropped_keys
+from durable_core._values.narrowing import deferring_refusals, describe_narrowing, refuse_or_defer
 from durable_core._values.plain_form import is_plain
 from durable_core._values.plans import comes_back
 from durable_core._values.verification import read_instance, warn_of_losses
@@ -19,7 +26,10 @@ __all__ = [
     "annotation_of",
     "cached_by_class",
     "class_of",
+    "comes_back",
     "copy_of",
+    "deferring_refusals",
+    "describe_narrowing",
     "difference_from_record",
     "dropped_keys",
     "fields_of",
@@ -29,6 +39,8 @@ __all__ = [
     "parameter_annotation",
     "read_instance",
     "real_class",
+    "refuse_or_defer",
+    "stored_keys",
     "warn_of_losses",
     "written_annotations",
 ]

@@ -28,5 +28,6 @@
 | `step_functions` | finds the type that a step function returns |
 | `mocks` | stands in for that type where the step function is a mock |
 | `shapes`, `wait_types`, `shape_checks` | describe the type of a wait, and check an answer by it |
+| `narrowing` | refuses a subclass of which the reader would drop fields |
 | `redaction` | keeps values out of error messages |
 """

@@ -1,4 +1,8 @@
-"""Tells the transactions around an `on_commit` hook from transactions that the hook has begun."""
+"""Runs Django's `on_commit` hooks.
+
+It tells the transactions around a hook from those that the hook has begun, and keeps `OtherInput`
+from dropping the later hooks.
+"""
 
 from __future__ import annotations
 
@@ -7,6 +11,8 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from django.db import connections
+
+from durable_flow.workflows import OtherInput
 
 if TYPE_CHECKING:
     from django.db.backends.base.base import BaseDatabaseWrapper
@@ -28,6 +34,22 @@ def _run_hooks(connection: BaseDatabaseWrapper) -> None:
     initialized = connections.all(initialized_only=True) if connection.run_on_commit else ()
     token = _around.set(frozenset(one.alias for one in initialized if one.in_atomic_block))
     try:
-        type(connection).run_and_clear_commit_hooks(connection)
+        _run_past_other_inputs(connection)
     finally:
         _around.reset(token)
+
+
+def _run_past_other_inputs(connection: BaseDatabaseWrapper) -> None:
+    """Raises the first `OtherInput` once all hooks have run: the rows are committed by now."""
+    waiting = connection.run_on_commit  # from which Django takes each hook before it calls it
+    first: OtherInput | None = None
+    while True:
+        try:
+            type(connection).run_and_clear_commit_hooks(connection)
+        except OtherInput as refused:
+            first = first or refused
+            connection.run_on_commit = waiting
+        else:
+            break
+    if first is not None:
+        raise first

@@ -11,7 +11,7 @@ from types import FunctionType, MethodType
 from typing import TypeAlias
 
 from durable_core._flow.values import fields_of
-from durable_flow.entities._parts import SEQUENCES, is_instance, parts_of, unstored_of
+from durable_flow._values.parts import SEQUENCES, is_instance, parts_of, unstored_of
 
 Counterparts: TypeAlias = Mapping[int, object]
 """For the id of an instance in one state, the instance that stands for it in another."""

@@ -24,8 +24,7 @@ from durable_core._flow.values import (
     read_instance,
 )
 from durable_core.codec import plain
-from durable_flow.entities._alike import Counterparts, differs_only_by_chance, is_alike
-from durable_flow.entities._parts import (
+from durable_flow._values.parts import (
     ROOT,
     SEQUENCES,
     inner_parts_of,
@@ -34,6 +33,7 @@ from durable_flow.entities._parts import (
     parts_of,
     unstored_of,
 )
+from durable_flow.entities._alike import Counterparts, differs_only_by_chance, is_alike
 
 _MISSING = object()
 

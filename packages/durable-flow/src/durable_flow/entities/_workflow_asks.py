@@ -22,6 +22,7 @@ from durable_core._flow import attempting, copying
 from durable_core._flow.engine import SagaPass, internal_step, policies_of, records_of
 from durable_core._flow.history import command_line, role_of
 from durable_core._flow.introspection import retrieve_error
+from durable_core._flow.values import deferring_refusals
 from durable_core.contract import Finished
 from durable_core.errors import DuplicateStep, Misconfigured
 from durable_core.events import log
@@ -64,8 +65,9 @@ class WorkflowAsk:
         if role_of(self._records) == "request":
             raise asked_in_request(run.workflow, name, run.workflow)
         self._refuse_in_step()
-        # The undo of a saga may send under the idempotency key of the call itself.
-        self._letter = address.letter(key, message, run.idempotency_key(f"{name} (asks)"))
+        with deferring_refusals() as self._refusals:
+            # The undo of a saga may send under the idempotency key of the call itself.
+            self._letter = address.letter(key, message, run.idempotency_key(f"{name} (asks)"))
         self._messages = address.messages
         self._check_size()
 
@@ -92,6 +94,8 @@ class WorkflowAsk:
             await self._run.now(begins)
         except DuplicateStep:
             raise DuplicateStep(self._run.workflow, self._name) from None
+        if self._refusals and f"{keys.CLOCK}{self._name} (begun)" not in self._records:
+            raise self._refusals[0]
         answering = asyncio.create_task(self._record_answer())
         answering.add_done_callback(retrieve_error)
         try:

@@ -66,9 +66,9 @@ class EagerStarts:
         ]
         recorded: list[Recorded] = []
         for key, run in checked:
-            stored = (self._runs.find(run.workflow) or run).input()
-            recorded.append(Recorded(stored, stored == run.input()))
+            recorded.append(self._runs.input_for(run))
             self._submit(run, key, options)
+        job.refuse_other_calls([(run.workflow, run.input()) for _, run in checked], recorded)
         return recorded
 
     def _submit(self, run: EagerRun, key: Key, options: StartOptions) -> None:

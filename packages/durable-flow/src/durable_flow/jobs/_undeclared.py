@@ -16,9 +16,9 @@ from durable_core._flow.values import (
     class_of,
     fields_of,
     members_of,
+    stored_keys,
     warn_of_losses,
 )
-from durable_flow.jobs._values import kept_fields
 
 _CONTAINERS = (dict, list, tuple, set, frozenset)
 _MOST_TYPES = 200  # a generic alias can expand without end
@@ -113,5 +113,5 @@ def _paired(given: object, read: object) -> Iterable[tuple[object, object, objec
 
 
 def _paired_fields(given: object, read: object) -> list[tuple[str, object, object]]:
-    names = kept_fields(type(read)) if type(read) is type(given) else ()
+    names = stored_keys(type(read)) if type(read) is type(given) else ()
     return [(name, getattr(given, name, None), getattr(read, name, None)) for name in names]

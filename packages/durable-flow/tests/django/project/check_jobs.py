@@ -18,7 +18,7 @@ from ledger.models import Entry
 
 from durable_core import Finished, Retry, start
 from durable_core.errors import Misconfigured, NotEncodable
-from durable_flow import workflow
+from durable_flow import OtherInput, workflow
 from durable_flow.blocking import BlockingRun
 from durable_flow.django import atomic, client, job
 from durable_flow.django.testing import InMemoryWorker
@@ -61,6 +61,33 @@ def test_a_job_is_part_of_the_open_transaction(work):
     write.options(key=1).delay("same key")
     work()
     assert texts() == ["kept", "same key"]
+
+
+def test_other_arguments_leave_the_transaction_usable(work):
+    write.options(key=1).delay("first")
+    with transaction.atomic():
+        Entry.objects.create(text="before")
+        with pytest.raises(OtherInput):
+            write.options(key=1).delay("second")
+        write.delay("later")
+    work()
+    assert texts() == ["before", "first", "later"]
+
+
+def test_other_arguments_in_a_hook_are_raised_after_the_later_hooks(settle, transactional_db):
+    def view():
+        with transaction.atomic():
+            Entry.objects.create(text="row")
+            for key in 1, 2:
+                transaction.on_commit(lambda key=key: write.options(key=key).delay("second"))
+                transaction.on_commit(lambda key=key: write.delay(f"hook {key}"))
+
+    for key in 1, 2:
+        write.options(key=key).delay(f"first {key}")
+    with pytest.raises(OtherInput, match="/1'"):
+        view()
+    settle(*JOBS)
+    assert texts() == ["first 1", "first 2", "hook 1", "hook 2", "row"]
 
 
 def test_free_form_arguments_keep_their_types(work):
@@ -171,7 +198,7 @@ def test_a_flush_frees_the_keys_of_the_setting(_repeat, monkeypatch, transaction
 @override_settings(DURABLE={"EAGER": True})
 class EagerSetting(TestCase):
     def test_a_key_runs_once(self):
-        for text in "ab":
+        for text in "aa":
             write.options(key=1).delay(text)
         assert texts() == ["a"]
 

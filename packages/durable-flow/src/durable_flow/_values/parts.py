@@ -1,4 +1,4 @@
-"""Divides what a state holds into the parts that are stored, and the attributes that are not."""
+"""Divides what a value holds into the parts that are stored, and the attributes that are not."""
 
 from collections import deque
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
@@ -8,7 +8,7 @@ from typing import NamedTuple, cast
 
 from durable_core._flow import SCALARS
 from durable_core._flow.values import Path, cached_by_class, fields_of
-from durable_flow.entities._messages import as_text
+from durable_flow._values.texts import text_of
 
 ROOT = Path(None, "state")
 SEQUENCES: tuple[type, ...] = (list, tuple, deque)
@@ -127,4 +127,4 @@ def _of_sequence(items: object) -> Mapping[object, object]:
 def _of_set(items: object) -> Mapping[object, object]:
     """Numbers the items by their stored form, which is the same once they are read back."""
     inner = [item for item in cast("Iterable[object]", items) if _divider_of(type(item))]
-    return _of_sequence(sorted(inner, key=lambda item: as_text({"value": item})))
+    return _of_sequence(sorted(inner, key=text_of))

@@ -1,0 +1,9 @@
+"""Compares typed values, part by part.
+
+| module | job |
+| --- | --- |
+| `texts` | a text that is the same for equal stored values |
+| `parts` | divides a value into its stored parts |
+| `narrowing` | refuses a value of which its declared type would drop a part |
+| `differences` | tells a repeated input from another one |
+"""

@@ -1,0 +1,148 @@
+"""Refuses a value of which its declared type would drop a part, as of a subclass.
+
+A store checks each instance against its own class. Only a caller that knows the declared type can
+check the rest.
+
+[RUN-TYPED-WHOLE] If the declared type would drop a stored field of an instance, or would read the
+    member of a declared enum as that of another, the call raises `NotEncodable` and writes nothing.
+    That holds at any depth, for the input of a `@workflow` or a job however it is started, for
+    `Again`, and for the message of an entity. A job's result of that kind is not stored. A subclass
+    without further fields is read as its base class, and a dict may have further keys.
+[RUN-TYPED-WHOLE-REPLAY] A `run.child`, `run.children` or `run.ask` that has begun is not refused
+    for that reason, and neither is a call that a cancellation stops before it begins.
+"""
+
+from collections.abc import Iterable, Mapping, Set
+from enum import Enum
+from typing import NamedTuple, cast
+
+from durable_core._flow import SCALARS
+from durable_core._flow.values import (
+    Comparison,
+    Path,
+    class_of,
+    describe_narrowing,
+    dropped_keys,
+    fields_of,
+    is_plain,
+    members_of,
+    refuse_or_defer,
+    stored_keys,
+)
+from durable_core.errors import NotEncodable
+from durable_flow._values.parts import parts_of
+
+_ROOT = Path(None, "the value")
+
+
+class _Pair(NamedTuple):
+    """A part of a value, and what is read back for it.
+
+    Attributes:
+        outer: The classes around it, as they are read.
+    """
+
+    path: Path
+    given: object
+    read: object
+    outer: tuple[type, ...]
+
+
+def check_whole(workflow: str, key: str, declared: object, given: object, read: object) -> None:
+    """Compares a value with what its declared type has made of its stored form.
+
+    Raises: `NotEncodable`.
+    """
+    if is_plain(given):
+        return
+    if (loss := _find_loss(declared, _Pair(_ROOT, given, read, ()))) is not None:
+        refuse_or_defer(NotEncodable(loss, workflow, key))
+
+
+def _find_loss(declared: object, whole: _Pair) -> str | None:
+    """Describes the outermost part that would not come back."""
+    pairs = [whole]
+    seen: set[tuple[int, int]] = set()
+    for pair in pairs:  # which grows, and so keeps each id in use
+        ids = id(pair.given), id(pair.read)
+        if ids in seen:  # by a back reference
+            continue
+        seen.add(ids)
+        if isinstance(pair.given, Set) and isinstance(pair.read, Set):
+            loss = _loss_in_set(declared, pair)
+        else:
+            loss = _loss_of_part(declared, pair)
+            pairs += _inner_pairs(pair)
+        if loss is not None:
+            return loss
+    return None
+
+
+def _inner_pairs(pair: _Pair) -> Iterable[_Pair]:
+    path, given, read, outer = pair
+    owner = type(read) if fields_of(type(read)) is not None else None
+    if owner is not None:
+        outer = (*outer, owner)
+    read_parts = parts_of(read)
+    if _is_root_model(read) and not _is_root_model(given):
+        return [_Pair(path, given, read_parts["root"], outer)]
+    return [
+        _Pair(Path(path, place, owner), part, read_parts[place], outer)
+        for place, part in parts_of(given).items()
+        if type(part) not in SCALARS and place in read_parts
+        if not _is_flat_and_unchanged(part, read_parts[place])
+    ]
+
+
+def _is_flat_and_unchanged(given: object, read: object) -> bool:
+    """Most parts are, and need no pair."""
+    is_same_class = type(given) is type(read) and type(given) not in (set, frozenset)
+    return is_same_class and SCALARS.issuperset(map(type, parts_of(given).values()))
+
+
+def _is_root_model(value: object) -> bool:
+    return getattr(type(value), "__pydantic_root_model__", False)
+
+
+def _loss_in_set(declared: object, pair: _Pair) -> str | None:
+    """Items have no place, so one is lost if none of the items that are read can stand for it."""
+    given, read = cast("tuple[Set[object], Set[object]]", (pair.given, pair.read))  # as checked
+    candidates = list(read - given or read)
+    for item in given - read:
+        loss = None
+        for other in candidates:
+            loss = _find_loss(declared, _Pair(Path(pair.path, ...), item, other, pair.outer))
+            if loss is None:
+                break
+        if loss is not None:
+            return loss
+    return None
+
+
+def _loss_of_part(declared: object, pair: _Pair) -> str | None:
+    path, given, read, outer = pair
+    if type(given) is type(read):
+        return None
+    if isinstance(given, Enum) and isinstance(read, Enum):
+        return _loss_of_member(declared, pair)
+    if fields_of(type(given)) is None or fields_of(type(read)) is None or _is_root_model(given):
+        return None
+    extra: Mapping[str, object] = getattr(given, "__pydantic_extra__", None) or {}
+    stored = dict.fromkeys([*stored_keys(type(given)).values(), *extra])
+    # the keys of a struct that is stored as a list are numbers, on both sides
+    if dropped := dropped_keys(read, cast("Mapping[str, object]", stored), outer):
+        return f"{path} {describe_narrowing(type(given), type(read), dropped)}"
+    return None
+
+
+def _loss_of_member(declared: object, pair: _Pair) -> str | None:
+    """The member of an enum that is not declared stands for its value, as a text does."""
+    annotations = Comparison(declared).annotations_at(pair.path)
+    classes = [class_of(member) for one in annotations for member in members_of(one)]
+    if type(pair.given) not in classes:
+        return None
+    own, other = type(pair.given).__name__, type(pair.read).__name__
+    return (
+        f"{pair.path} is of type {own}, and would come back as {other}: give the enums of a union "
+        "values that differ"
+    )

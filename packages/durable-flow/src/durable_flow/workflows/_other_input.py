@@ -1,0 +1,114 @@
+"""Refuses a start under a key that has another input.
+
+[RUN-TYPED-OTHER-INPUT] `Workflow.start`, `start_many`, and `delay` with `key=` raise `OtherInput`
+    if the key has another input, also in eager mode. The inputs are compared as their declared
+    types read them, without dicts and without fields that have `compare=False`. An input from
+    `Again`, or one that this code cannot read, is not compared. `start_many` first makes all other
+    starts. The error holds no value.
+[RUN-TYPED-OTHER-INPUT-RUNNING] In a step, a job or a workflow function, such a start is only
+    logged. `start_next`, `then`, a schedule, a `waiting_key` and a start by id never raise it.
+"""
+
+from collections.abc import Callable, Collection, Mapping, Sequence
+from typing import TypeAlias
+
+from durable_core import keys
+from durable_core._flow import WithAttributes, attempting, can_read, having_record
+from durable_core.codec import plain
+from durable_core.contract import Client, JoinedReader, Recorded, offers
+from durable_core.errors import DurableError
+from durable_core.run.current import current_run
+from durable_flow._values.differences import find_difference
+
+ReadInput: TypeAlias = Callable[[str, object], Mapping[str, object]]
+"""Parses the stored input of a workflow, and returns its values under their names in an error."""
+
+_ALL = 2**31 - 1  # records
+
+
+class OtherInput(WithAttributes, DurableError):
+    """The key was started before with another input. It keeps that, and yours is not stored.
+
+    If this is new work, take another key. If it is a repeat that may differ, such as a webhook that
+    is delivered again, put what differs into a dict or into a dataclass field with `compare=False`,
+    which are not compared.
+
+    When `start_many` raises this, it has started all other workflows. A transaction stays usable if
+    you catch the error inside it. In Django, the later `on_commit` hooks run before it is raised.
+
+    In a step or a job you get only a warning, because an earlier attempt may have made the first
+    start.
+
+    Attributes:
+        workflow: The id of the workflow or job. After `start_many`, the first of `workflows`.
+        part: Where its input differs, such as "the input.address".
+        workflows: The ids of all starts of the call that have another input.
+    """
+
+    workflow: str
+    part: str
+    workflows: tuple[str, ...]
+
+    def __str__(self) -> str:
+        more = len(self.workflows) - 1
+        return (
+            f"workflow {self.workflow!r} was started before, and keeps its input, although "
+            f"{self.part} differs{f' (and likewise {more} more)' if more else ''}: if this is new "
+            "work, take another key. If a repeat may differ there, put that part into a dict or a "
+            "field with compare=False, or catch OtherInput"
+        )
+
+
+def refuse_differences(differences: Mapping[str, str]) -> None:
+    """Raises `OtherInput` if there is a workflow, given the part in which each one differs."""
+    for workflow, part in differences.items():
+        raise OtherInput(workflow, part, tuple(differences))
+
+
+def differences_of(
+    read: ReadInput,
+    starts: Sequence[tuple[str, object]],
+    recorded: Sequence[Recorded],
+    as_stored: Callable[[object], object] = plain,
+) -> dict[str, str]:
+    """Returns the part that differs, for each start that has to be refused.
+
+    A step's earlier attempt may have made the first start, with an earlier time in its input. Then
+    no attempt could succeed, so nothing is refused there.
+    """
+    differences: dict[str, str] = {}
+    for (workflow, given), kept in zip(starts, recorded, strict=True):
+        if kept.first or attempting.get() is not None or current_run() is not None:
+            continue
+        try:
+            part = find_difference(read(workflow, kept.value), read(workflow, as_stored(given)))
+        except Exception:  # a deploy has changed the type, or the application's `==` has raised
+            continue
+        if part is not None:
+            differences[workflow] = part
+    return differences
+
+
+async def refuse_other_inputs(
+    client: Client,
+    read: ReadInput,
+    starts: Sequence[tuple[str, object]],
+    recorded: Sequence[Recorded],
+) -> None:
+    """Raises `OtherInput` unless each start that was written is new or a repeat."""
+    if all(kept.first for kept in recorded):
+        return
+    # a joined client need not show its codec
+    roundtrip = getattr(getattr(client, "checkpointer", client), "roundtrip", plain)
+    if differences := differences_of(read, starts, recorded, roundtrip):
+        continued = await _may_have_continued(client, list(differences))
+        refuse_differences({one: part for one, part in differences.items() if one not in continued})
+
+
+async def _may_have_continued(client: Client, workflows: Sequence[str]) -> Collection[str]:
+    """Returns the workflows whose input may be from `Again`, so that their first one is gone."""
+    if offers(client, JoinedReader):
+        return {one for one in workflows if keys.LIFE in await client.last_records(one, _ALL)}
+    if can_read(client):
+        return await having_record(client.checkpointer, keys.LIFE, workflows)
+    return workflows
