@@ -277,12 +277,7 @@ def test_every_call_and_keyword_of_the_run_has_a_blocking_counterpart():
 
 def test_every_call_and_keyword_of_the_async_client_has_a_blocking_counterpart():
     calls = async_calls_of(durable_core, durable_core.__all__)
-    # what runs a pass, and what a step calls
-    calls = {
-        name: call
-        for name, call in calls.items()
-        if not call.__module__.endswith((".execution", ".progress"))
-    }
+    del calls["resume"]  # which runs a pass
     assert {"start", "told", "ask"} <= calls.keys()
     check_mirrors(calls, BlockingClient)
     check_mirrors(async_calls_of(Catalog), BlockingClient)
