@@ -24,7 +24,8 @@ async def run_module(*arguments, environment):
 
 
 @pytest.fixture
-def server():
+def server(monkeypatch):
+    monkeypatch.setenv("DURABLE_ACCEPT", "volatile-redis")
     with servers.redis(appendonly=False) as started:
         yield started
 

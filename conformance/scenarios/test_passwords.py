@@ -77,7 +77,7 @@ def postgres() -> Generator[Deployment]:
 
 @contextmanager
 def redis() -> Generator[Deployment]:
-    with or_say_so(servers.redis(appendonly=False)) as server:
+    with or_say_so(servers.redis(appendfsync="no")) as server:
         at = f"127.0.0.1:{server.port}"
         yield on_redis(
             [server], [f"redis://ada:{{}}@{at}/0", f"redis://{at}?username=ada&password={{}}"]

@@ -29,6 +29,7 @@ from conformance.scenarios.copying.support import (
     sql,
 )
 from durable_conformance import servers
+from durable_conformance.servers.fixtures import or_say_so
 from durable_console._cli import copying as command
 from durable_core import JsonCodec, Worker
 from durable_redis import LuaEffect
@@ -286,3 +287,23 @@ async def test_a_killed_copy_leaves_nothing_and_can_be_repeated(old, new):
     assert not has_workflows(new)
     assert await paused_in(old) == []
     assert "1 workflow with 2 records" in await copy(old, new)
+
+
+async def test_a_target_that_a_web_api_reads_gets_no_rows(old, monkeypatch):
+    monkeypatch.delenv("DURABLE_ACCEPT", raising=False)
+    await fill(old)
+    # Roles belong to the whole server, so this one needs its own.
+    with or_say_so(servers.postgres(settings={"fsync": "off"})) as hosted:
+        hosted.query("CREATE ROLE anon; ALTER DEFAULT PRIVILEGES GRANT ALL ON TABLES TO anon")
+        said = await refusal(old, hosted.url)
+        assert not has_workflows(hosted.url)
+        hosted.query(re.search("`(REVOKE .*?)`", said)[1])
+        await copy(old, hosted.url)
+        assert has_workflows(hosted.url)
+
+
+async def test_a_source_that_is_refused_otherwise_is_copied(old, new, monkeypatch):
+    await fill(old)
+    monkeypatch.delenv("DURABLE_ACCEPT", raising=False)
+    monkeypatch.setattr("durable_sqlite._mounts.is_mounted_alone", lambda *_: True)
+    assert "Paused 1 queue" in await copy(old, new)

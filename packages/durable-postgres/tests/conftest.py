@@ -41,6 +41,12 @@ def lists_wait_for_analysis(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("durable_postgres._statistics._PATIENCE", 60.0)
 
 
+@pytest.fixture
+def accepts_old_schema(monkeypatch: pytest.MonkeyPatch) -> None:
+    """For a store without the migrations that guard against lost writes."""
+    monkeypatch.setenv("DURABLE_ACCEPT", "old-schema")
+
+
 @pytest.fixture(scope="session")
 def server() -> Iterator[servers.PostgresServer]:
     """A server of the run's own; not to be killed, see `own`."""

@@ -120,6 +120,7 @@ async def test_a_fan_out_updates_the_claim_once_for_each_group(durable, operator
     assert len(durable.checkpointer.footings.of(turn.holder).marks) == 1
 
 
+@pytest.mark.usefixtures("accepts_old_schema")
 async def test_without_the_migration_a_start_is_unchecked_and_doctor_says_so(
     durable, pool, operator
 ):
@@ -131,9 +132,10 @@ async def test_without_the_migration_a_start_is_unchecked_and_doctor_says_so(
         await start_for(store, turn, "shipment/1")
         assert await store.checkpointer.load("shipment/1")
         (verdict,) = [one for one, text in await store.diagnose() if "migration 16" in text]
-    assert verdict == "warning"
+    assert verdict == "bad"
 
 
+@pytest.mark.usefixtures("accepts_old_schema")
 async def test_the_migration_is_applied_while_a_backup_holds_the_tables(
     durable, pool, operator, url
 ):
@@ -147,6 +149,7 @@ async def test_the_migration_is_applied_while_a_backup_holds_the_tables(
                 await start_for(store, turn, "shipment/1")
 
 
+@pytest.mark.usefixtures("accepts_old_schema")
 async def test_a_role_that_got_its_grants_before_the_migration_may_use_the_guard(
     durable, pool, operator
 ):

@@ -25,7 +25,7 @@ async def keep(store, workflow, period=HOUR):
 
 
 @pytest.fixture
-def schema_of_0_9(operator, monkeypatch):
+def schema_of_0_9(operator, monkeypatch, accepts_old_schema):
     released = _migrations.migrations()[:12]
     with monkeypatch.context() as release:
         release.setattr(_migrations, "migrations", lambda: released)

@@ -71,6 +71,7 @@ async def test_a_loss_fences_only_its_own_pass_in_a_group_of_writes(durable, ope
 
 
 @pytest.mark.parametrize("may_select", [False, True], ids=["no SELECT", "row-level security"])
+@pytest.mark.usefixtures("accepts_old_schema")
 async def test_an_orm_step_is_checked_as_the_owner(durable, pool, operator, url, may_select):
     """Its role cannot see the records, and got its grants before the migration."""
     role = f"tenant_{uuid4().hex}"
@@ -101,6 +102,7 @@ async def test_a_server_that_cannot_write_does_not_judge(durable, operator):
         )
 
 
+@pytest.mark.usefixtures("accepts_old_schema")
 async def test_without_the_migration_a_pass_goes_on_unchecked(durable, pool, operator, url):
     remove_migration(operator)
     async with PostgresDurable.on(pool, create=False) as store:
@@ -143,6 +145,7 @@ async def in_branches(record):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("steps", [in_sequence, in_a_fan_out, in_branches])
+@pytest.mark.usefixtures("accepts_old_schema")
 async def test_the_check_takes_no_request_and_few_buffers(durable, pool, operator, steps):
     """`pytest -s` prints the figures."""
 

@@ -1,4 +1,4 @@
-"""An optional migration never keeps a store from opening."""
+"""With `old-schema` accepted, an optional migration never keeps a store from opening."""
 
 from datetime import timedelta
 from uuid import uuid4
@@ -21,7 +21,7 @@ CREATE EVENT TRIGGER refuse ON ddl_command_start EXECUTE FUNCTION refuse()
 
 
 @pytest.fixture(autouse=True)
-def older_schema(durable, operator):
+def older_schema(durable, operator, accepts_old_schema):
     optional = set(made("function")) - set(made("function", up_to=expected_version()))
     operator.execute(f"DROP FUNCTION {', '.join(optional)}")
     operator.execute("DELETE FROM workflow_schema WHERE version > %s", (expected_version(),))
@@ -81,9 +81,10 @@ async def test_the_store_opens_if_it_would_have_to_wait(pool, operator):
         assert await version_after_starts(pool) == expected_version()
 
 
-@pytest.mark.parametrize(("create", "verdicts"), [(False, ["warning"]), (True, [])])
+@pytest.mark.parametrize("create", [False, True])
 @pytest.mark.parametrize("number", [14, 15, 17, 18, 19])
-async def test_the_diagnosis_says_if_it_is_missing(pool, create, verdicts, number):
+async def test_the_diagnosis_says_if_it_is_missing(pool, create, number):
+    verdicts = [] if create else ["bad" if number == 15 else "warning"]
     async with PostgresDurable.on(pool, create=create) as store:
         findings = await store.diagnose()
     missing = f"migration {number} is missing"

@@ -43,8 +43,8 @@ async def until(condition):
 
 @pytest.fixture
 def own_redis():
-    """Without a log, as these tests write often."""
-    with or_say_so(servers.redis(appendonly=False)) as server:
+    """It does not flush its log, as these tests write often."""
+    with or_say_so(servers.redis(appendfsync="no")) as server:
         yield server
 
 

@@ -26,7 +26,8 @@ class Snapshot:
 
     @contextmanager
     def started(self):
-        with servers.redis(appendonly=False) as self.server:
+        with pytest.MonkeyPatch.context() as patch, servers.redis(appendonly=False) as self.server:
+            patch.setenv("DURABLE_ACCEPT", "volatile-redis")
             self.url = self.server.url
             yield self
 

@@ -86,9 +86,15 @@ async def test_the_clients_stay_the_applications(shared_redis: Address, namespac
     ],
 )
 async def test_describe_says_how_far_durable_goes(
-    appendonly: bool, fsync: Fsync, kill: str, cut: str, namespace: str
+    appendonly: bool,
+    fsync: Fsync,
+    kill: str,
+    cut: str,
+    namespace: str,
+    monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """As the server is configured now, and `unknown` where it may not be asked. [DUR-DESCRIBE]"""
+    monkeypatch.setenv("DURABLE_ACCEPT", "volatile-redis")
     with redis(appendonly=appendonly, appendfsync=fsync) as server:
         async with durable_redis.open(server.url, namespace=namespace) as durable:
             said = await durable.describe()

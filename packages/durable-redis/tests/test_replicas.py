@@ -172,7 +172,10 @@ async def test_opening_warns_of_a_server_that_does_not_wait_for_the_disk(
     "command",
     ["CONFIG SET appendfsync no", "CONFIG SET appendonly no", "ACL SETUSER default -waitaof"],
 )
-async def test_a_server_on_which_each_flushed_write_raises_is_reported(caplog, command):
+async def test_a_server_on_which_each_flushed_write_raises_is_reported(
+    caplog, monkeypatch, command
+):
+    monkeypatch.setenv("DURABLE_ACCEPT", "volatile-redis")
     with redis(appendfsync="everysec", at_least="7.2") as server:
         server.call(*command.split())
         async with open(server.url, flushed=True) as durable:

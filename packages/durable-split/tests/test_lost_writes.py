@@ -29,7 +29,8 @@ each_end = pytest.mark.parametrize(
 
 
 @pytest.fixture
-def server():
+def server(monkeypatch):
+    monkeypatch.setenv("DURABLE_ACCEPT", "volatile-redis")
     with or_say_so(servers.redis(appendonly=False)) as started:
         yield started
 

@@ -3,7 +3,7 @@
 import os
 import sqlite3
 import tempfile
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, nullcontext
 from datetime import timedelta
 from pathlib import Path
 
@@ -198,7 +198,8 @@ async def test_diagnosis_judges_the_file_system(durable, monkeypatch, mounts, ve
 
 @pytest.mark.skipif(os.name != "posix", reason="Windows has no table of mounts")
 @pytest.mark.parametrize("is_alone", [True, False], ids=["file", "twin-folder"])
-async def test_a_file_that_is_mounted_alone_is_named_once(path, monkeypatch, caplog, is_alone):
+async def test_an_accepted_file_mount_is_named_once(path, monkeypatch, caplog, is_alone):
+    monkeypatch.setenv("DURABLE_ACCEPT", "file-mount" if is_alone else "")
     point = str(path if is_alone else path.parent).replace(" ", r"\040")
     monkeypatch.setattr(_mounts, "mounts", lambda: f"1 0 0:1 / {point} rw - ext4 none rw")
     async with SqliteDurable.at(path) as store:
@@ -206,3 +207,18 @@ async def test_a_file_that_is_mounted_alone_is_named_once(path, monkeypatch, cap
         verdicts = [said for said, text in await store.diagnose() if "mount the folder" in text]
     assert verdicts == (["bad"] if is_alone else [])
     assert caplog.text.count("mount the folder") == is_alone
+
+
+@pytest.mark.parametrize("may_write", [True, False], ids=["writable", "twin-read-only"])
+async def test_a_file_that_is_mounted_alone_is_refused_if_it_can_get_data(
+    path, monkeypatch, may_write
+):
+    async with SqliteDurable.at(path) as store:
+        await store.arrive("w", "key", 1)
+    monkeypatch.delenv("DURABLE_ACCEPT", raising=False)
+    monkeypatch.setattr(_mounts, "is_mounted_alone", lambda *_: True)
+    monkeypatch.setattr(_access, "may_write", lambda _: may_write)
+    refusal = pytest.raises(Misconfigured, match=r"mount the folder.*DURABLE_ACCEPT=file-mount")
+    with refusal if may_write else nullcontext():
+        async with SqliteDurable.at(path) as store:
+            assert await store.checkpointer.load("w") == {"key": 1}

@@ -398,9 +398,10 @@ def test_a_redis_that_keeps_nothing_or_throws_away_is_told_with_what_to_set() ->
             "bad  acknowledged writes may be lost in a power cut: set appendonly to yes"
             in said.output
         )
+        assert "first with CONFIG SET" in said.output
     with or_say_so(servers.redis(maxmemory="50mb", maxmemory_policy="allkeys-lru")) as evicting:
         said = durable(evicting.url, "doctor")
-        assert (said.exit_code, "Set it to noeviction" in said.output) == (1, True)
+        assert (said.exit_code, "set it to noeviction" in said.output) == (1, True)
 
 
 @pytest.mark.slow

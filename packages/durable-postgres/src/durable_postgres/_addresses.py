@@ -39,6 +39,15 @@ _HEAD_START = 1.0  # of an address over the next, if only the primary accepts th
 _PAUSE = 0.5  # between two rounds of attempts
 _MEMORY = 300.0  # for which a silent address is tried last
 
+# Returns the server's process, and makes its commits wait for the disk, unless the connection's own
+# options say otherwise. Other clients share a pooler's session, so `_risks` refuses that instead.
+_FIRST_QUERY = b"""
+SELECT pg_backend_pid() WHERE CASE
+    WHEN current_setting('synchronous_commit') <> 'off' OR pg_backend_pid() <> %d THEN true
+    WHEN (SELECT source FROM pg_settings WHERE name = 'synchronous_commit') = 'client' THEN true
+    ELSE set_config('synchronous_commit', 'local', false) IS NOT NULL END
+"""
+
 _OF_AN_ADDRESS = "host", "hostaddr", "port", "target_session_attrs"
 _OF_THE_CHOICE = *_OF_AN_ADDRESS, "load_balance_hosts", "connect_timeout"
 
@@ -78,7 +87,7 @@ class StoreConnection(AsyncConnection[TupleRow]):
         # Without a cursor, which would ask a silent server to cancel the statement.
         answers = answers_of(made, _POOL_TIMEOUT)
         try:
-            made.pgconn.send_query(b"SELECT pg_backend_pid()")
+            made.pgconn.send_query(_FIRST_QUERY % made.info.backend_pid)
             process = await answers.next()
             answers.stop()
         except BaseException:

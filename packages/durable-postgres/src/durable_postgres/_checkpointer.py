@@ -57,6 +57,7 @@ from durable_postgres._driver import Configure, Pool, Rows
 from durable_postgres._effect import SqlEffect
 from durable_postgres._marks import note_found, raise_if_fenced
 from durable_postgres._notifications import Notifier, Probe, stream_of
+from durable_postgres._risks import refuse_unopened
 from durable_postgres._tasks import close_all
 from durable_postgres._wakeups import Wakeups
 from durable_postgres._writer import Writer
@@ -94,7 +95,7 @@ class PostgresCheckpointer:
     ) -> None:
         self.pool: Pool = pool
         self.schema: str | None = schema
-        self.connections: Connections = Connections(pool, schema, configure)
+        self.connections: Connections = Connections(pool, schema, configure, refuse_unopened)
         self.coding: Coding[str] = Coding(codec, str)
         self.coding.capacity = _CAPACITY
         self.bell: Notifier = Notifier(self.connections)

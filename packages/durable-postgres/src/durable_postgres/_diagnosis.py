@@ -9,6 +9,7 @@ from durable_postgres._driver import fetched
 from durable_postgres._keeper import KEEPERS_ADDED_IN
 from durable_postgres._layout import Layout, fetching
 from durable_postgres._notifications import POLL_WITHOUT_LISTEN, is_pooled
+from durable_postgres._risks import Risks
 from durable_postgres._roles import check_roles
 from durable_postgres._snapshots import check_snapshots
 
@@ -38,6 +39,8 @@ async def diagnose(connections: Connections) -> list[Finding]:
         fetch = fetching(connection)
         layout = await Layout.read(fetch, name)
         findings += await diagnose_citus(fetch, layout)
+        if web_exposure := (await Risks.read(fetch, name)).web_exposure:
+            findings.append(("bad", web_exposure))
     if 0 < connections.version < KEEPERS_ADDED_IN and not layout.is_distributed:
         findings.append(_warn_of_missing_keepers(layout))
     elif 0 < connections.version < _sql.SHARED_START_ADDED_IN:
@@ -132,7 +135,7 @@ def _warn_of_older_starts(layout: Layout) -> Finding:
 
 def _warn_of_unchecked_losses(layout: Layout) -> Finding:
     command = layout.command("--layout=citus") if layout.is_distributed else layout.command()
-    return "warning", (
+    return "warning" if layout.has_citus else "bad", (
         f"migration {_marks.ADDED_IN} is missing, so nothing checks for lost writes. After a "
         "failover to a standby that was behind, a running workflow may skip steps or miss "
         "messages and cancellations, and a subscriber may miss entries of a stream: have the "
@@ -141,7 +144,7 @@ def _warn_of_unchecked_losses(layout: Layout) -> Finding:
 
 
 def _warn_of_unchecked_crossings(layout: Layout) -> Finding:
-    return "warning", (
+    return "warning" if layout.has_citus else "bad", (
         f"migration {_crossings.ADDED_IN} is missing, so nothing checks what one workflow writes "
         "to another. After a failover or a crash that loses commits, a child's result, an entity's "
         "state, a call of then, an on_failure or a scheduled run may be missing, repeated or "

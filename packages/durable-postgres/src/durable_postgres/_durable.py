@@ -208,7 +208,7 @@ class PostgresDurable(PostgresClient, PostgresHost, PostgresCatalog, PostgresWai
     async def prepare(self) -> None:
         """Creates the schema, or with `create=False` verifies it and issues no DDL.
 
-        Raises: `SchemaMismatch`.
+        Raises: `SchemaMismatch`, and `Misconfigured` if it would lose or leak workflows.
         """
         layout = await _schema.prepare(
             self._connections,

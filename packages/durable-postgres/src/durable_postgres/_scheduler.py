@@ -22,6 +22,7 @@ from durable_postgres._describe import describe
 from durable_postgres._driver import Configure, Pool
 from durable_postgres._notifications import Notifier
 from durable_postgres._queue_name import checked_queue
+from durable_postgres._risks import refuse_unopened
 from durable_postgres._tasks import close_all
 from durable_postgres._wakeups import Wakeups
 
@@ -56,7 +57,7 @@ class PostgresScheduler:
         self.schema: str | None = schema
         self.queue: str = queue
         self._lease = lease
-        connections = Connections(pool, schema, configure)
+        connections = Connections(pool, schema, configure, refuse_unopened)
         self.share(connections, Notifier(connections))
 
     def __repr__(self) -> str:

@@ -14,6 +14,7 @@ from durable_postgres._driver import Connection, Params, Rows, idle
 from durable_postgres._format import OldSchema
 from durable_postgres._layout import KIND, Fetch, Layout
 from durable_postgres._migrations import EMPTIED, EMPTIED_REMEDY, made
+from durable_postgres._risks import Risks
 from durable_postgres._statements import quoted
 
 
@@ -36,15 +37,17 @@ class Survey(NamedTuple):
     is_usable: bool
     has_versions: bool  # the table that lists the applied migrations
     can_read_versions: bool
+    risks: Risks
 
     @classmethod
     async def read(cls, connection: Connection, schema: str) -> Survey:
         """Raises: `SchemaMismatch` on a worker node of Citus."""
-        (access,), (kind,), format1 = await fetch_all(
+        (access,), (kind,), format1, risks = await fetch_all(
             connection,
             (_sql.ACCESS, {"schema": schema}),
             (KIND, (schema,)),
             (_sql.FORMAT1, (schema,)),
+            Risks.query(schema),
         )
         database, encoding, is_usable, is_readable = access
         return cls(
@@ -55,6 +58,7 @@ class Survey(NamedTuple):
             is_usable=is_usable is not False,
             has_versions=is_readable is not None,
             can_read_versions=bool(is_readable),
+            risks=Risks.of(risks),
         )
 
     async def read_installed(self, connection: Connection) -> Installed:

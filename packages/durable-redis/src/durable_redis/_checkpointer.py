@@ -62,6 +62,7 @@ from durable_redis._footing import FENCED, LOST
 from durable_redis._format import with_readable_format
 from durable_redis._newest import find_newest
 from durable_redis._readers import Readers
+from durable_redis._risks import RiskCheck
 from durable_redis._schema import OF_WORKFLOW, Layout
 from durable_redis._server import LISTENING, Client, Server, nonce
 from durable_redis._upgrade import FormatCheck
@@ -95,13 +96,16 @@ class RedisCheckpointer:
         codec: RedisCodec | None = None,
     ) -> None:
         layout = Layout(client, namespace, partitions)
-        self._set_up(Server(client), layout, RedisCoding(codec), has_queue=False)
+        server = Server(client)
+        self._set_up(server, layout, RedisCoding(codec), RiskCheck(server, layout), has_queue=False)
 
     @classmethod
-    def within(cls, server: Server, layout: Layout, coding: RedisCoding) -> RedisCheckpointer:
+    def within(
+        cls, server: Server, layout: Layout, coding: RedisCoding, risks: RiskCheck
+    ) -> RedisCheckpointer:
         """Returns the checkpointer of a `RedisDurable`, which shares its connections."""
         made = cls.__new__(cls)
-        made._set_up(server, layout, coding, has_queue=True)
+        made._set_up(server, layout, coding, risks, has_queue=True)
         return made
 
     def _with_layout(self, layout: Layout) -> RedisCheckpointer:
@@ -111,7 +115,13 @@ class RedisCheckpointer:
         return made
 
     def _set_up(
-        self, server: Server, layout: Layout, coding: RedisCoding, *, has_queue: bool
+        self,
+        server: Server,
+        layout: Layout,
+        coding: RedisCoding,
+        risks: RiskCheck,
+        *,
+        has_queue: bool,
     ) -> None:
         self._server, self._layout, self._coding = server, layout, coding
         # keys of a script that may touch the queue
@@ -119,7 +129,7 @@ class RedisCheckpointer:
         self._format = FormatCheck(server, layout, coding, is_split=not has_queue)
         self.footings: Footings = Footings()
         self._readers = Readers(server, layout.partitions)
-        server.check_first(self._format.run)
+        risks.put_before(self._format.run)
 
     def __repr__(self) -> str:
         return f"RedisCheckpointer({self._layout!r})"

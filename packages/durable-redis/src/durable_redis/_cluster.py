@@ -81,6 +81,13 @@ class Cluster(Primaries):
                 break
         return list(keys.values())
 
+    def one_key_per_node(self, keys: Sequence[bytes]) -> list[bytes]:
+        """Returns the first of the keys for each primary, by the slots that were read last."""
+        by_node = dict[str | None, bytes]()
+        for key in keys:
+            by_node.setdefault(self._owners.get(key_slot(key)), key)
+        return list(by_node.values())
+
     def is_silent(self, node: str) -> bool:
         """Whether a connection to a primary has timed out, and it has not replied since."""
         return node in self._silent

@@ -66,6 +66,7 @@ from durable_redis._keeper import Keeper
 from durable_redis._limit_cleaner import LimitCleaner
 from durable_redis._listed import check_asked, encode_report, listed
 from durable_redis._queues import RedisQueues
+from durable_redis._risks import RiskCheck
 from durable_redis._roster import RedisRoster
 from durable_redis._scheduler import LEASE, RedisScheduler, receipt_of, seconds_of
 from durable_redis._schema import Layout
@@ -103,8 +104,8 @@ class RedisDurable(Opened, RedisCatalog, RedisQueues, RedisRoster, RedisWaitList
 
     The store also opens its own connections, with the client's settings. On each node, allow for
     two, one more with `replicas` or `flushed`, and up to three for each partition. The first
-    hundred stream subscribers need one each. One more goes to each sentinel or cluster node, to
-    find the primary.
+    hundred stream subscribers need one each. To find the primary, one more goes to each cluster
+    node, and two go to each sentinel.
 
     Keys begin with `{durable}`, or with partitions `{durable:0}`, `{durable:1}` and so on. The
     server must let a script use undeclared keys in the slot of its declared ones, as Redis and
@@ -122,8 +123,7 @@ class RedisDurable(Opened, RedisCatalog, RedisQueues, RedisRoster, RedisWaitList
         flushed: A write waits until it is on the disks of the server and of those replicas
             (`WAITAOF`, Redis 7.2 or later). With `appendfsync everysec` that takes a second.
             Valkey, and Redis 7.4 before 7.4.7, may not wait: give them `appendfsync always`.
-        evictions: Accepts a server that may evict workflows when its memory is full: one with an
-            `allkeys-*` policy, or with a `volatile-*` policy if you give a `retention`.
+        evictions: Set the environment variable `DURABLE_ACCEPT=evictions` instead.
 
     Raises:
         Misconfigured: The client is a cluster's, and `partitions` is missing.
@@ -154,8 +154,16 @@ class RedisDurable(Opened, RedisCatalog, RedisQueues, RedisRoster, RedisWaitList
         has_stream = scheduler._has_stream  # pyright: ignore[reportPrivateUsage]
         self._layout = Layout(client, namespace, partitions, queue, stream=has_stream)
         super().__init__(self._server, self._layout, retention)
-        self._coding, self._evictions = RedisCoding(codec), evictions
-        self._checkpointer = RedisCheckpointer.within(self._server, self._layout, self._coding)
+        self._coding = RedisCoding(codec)
+        risks = RiskCheck(
+            self._server,
+            self._layout,
+            has_retention=retention is not None,
+            accepts_evictions=evictions,
+        )
+        self._checkpointer = RedisCheckpointer.within(
+            self._server, self._layout, self._coding, risks
+        )
         self._crossings = _crossings.Crossings(self._server, self._checkpointer.footings)
         self._scheduler = scheduler.within(self._server, self._layout, lease)
         self._keeper = Keeper(self._server, self._layout, self._scheduler.bell.name)
@@ -201,12 +209,7 @@ class RedisDurable(Opened, RedisCatalog, RedisQueues, RedisRoster, RedisWaitList
 
         Raises: `Misconfigured`, `SchemaMismatch`.
         """
-        await prepare(
-            self._server,
-            self._layout,
-            retention=self._retention is not None,
-            evictions=self._evictions,
-        )
+        await prepare(self._server, self._layout)
 
     async def aclose(self) -> None:
         """Stops listening, and ends the calls in flight."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Sequence
 from typing import TypeAlias
 
 from redis.asyncio import Redis
@@ -32,6 +32,10 @@ class Primaries(ABC):
     async def key_of_each_node(self) -> list[bytes]:
         """Returns a key for each node."""
         return [b""]
+
+    def one_key_per_node(self, keys: Sequence[bytes]) -> list[bytes]:
+        """Returns the first of the keys for each node that has any."""
+        return [keys[0]]
 
     def is_silent(self, node: str) -> bool:
         """Whether a poll of this node would only keep its caller from polling the others."""

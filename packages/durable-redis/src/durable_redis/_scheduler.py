@@ -23,6 +23,7 @@ from durable_redis._coding import RedisCoding, moment, number, parts, text
 from durable_redis._connection import Argument, Reply
 from durable_redis._describe import describe, prepare
 from durable_redis._notifications import Listener, Partitions
+from durable_redis._risks import RiskCheck
 from durable_redis._schema import Layout
 from durable_redis._server import Client, Server, nonce
 from durable_redis._tasks import close_all
@@ -60,7 +61,7 @@ class RedisScheduler:
             stream=self._has_stream,
         )
         server = Server(client)
-        server.check_first(FormatCheck(server, layout, RedisCoding(None)).run)
+        RiskCheck(server, layout).put_before(FormatCheck(server, layout, RedisCoding(None)).run)
         self._set_up(server, layout, lease)
 
     @classmethod

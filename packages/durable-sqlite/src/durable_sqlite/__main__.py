@@ -6,6 +6,7 @@ import os
 import sqlite3
 import sys
 
+from durable_core.backend import risks
 from durable_core.backend.commands import CommandParser
 from durable_core.errors import DurableError, Misconfigured
 from durable_sqlite import _access, _schema
@@ -45,7 +46,13 @@ def _migrate(path: str) -> None:
     if not os.path.isfile(path) or not _access.may_write(os.path.realpath(path)):
         raise Misconfigured(f"{path!r} does not exist, or this user may not write to it")
     change = _change(path)
-    options = Options("FULL", BUSY_TIMEOUT.total_seconds(), create=True, foreign_keys=False)
+    options = Options(
+        "FULL",
+        BUSY_TIMEOUT.total_seconds(),
+        create=True,
+        foreign_keys=False,
+        accepts_file_mount=risks.is_accepted("file-mount"),
+    )
     opened = open_file(os.path.realpath(path), options)
     opened.connection.close()
     print(f"{path!r} is up to date: {change}")

@@ -7,6 +7,7 @@ import os
 import sys
 from collections.abc import Iterator
 
+from durable_core.backend import risks
 from durable_core.errors import Misconfigured
 
 log = logging.getLogger("durable_sqlite")
@@ -25,11 +26,23 @@ MOUNTED_ALONE = (
 _warned: set[str] = set()  # the paths for which that was logged
 
 
-def check(path: str) -> None:
-    """Refuses a network file system, and warns once of a file that is mounted alone."""
+def check(path: str, *, may_be_alone: bool) -> None:
+    """Refuses a network file system, and a file that is mounted alone.
+
+    With `may_be_alone` it warns of such a file once, because a reader misses its latest commits.
+    """
     mounted = mounts()
     refuse_network(path, mounted)
-    if path not in _warned and is_mounted_alone(path, mounted):
+    if not is_mounted_alone(path, mounted):
+        return
+    if not may_be_alone:
+        raise risks.refusal(
+            "file-mount",
+            f"{path!r}: {MOUNTED_ALONE}, as in `docker run -v ./data:/data`, and open the file in "
+            "it. First stop each container that uses the file gracefully, so that it writes its "
+            "log into the file",
+        )
+    if path not in _warned:
         _warned.add(path)
         log.warning("%r: %s", path, MOUNTED_ALONE)
 

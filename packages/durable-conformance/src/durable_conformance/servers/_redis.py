@@ -103,7 +103,8 @@ def redis(
 
     Args:
         flavour: which of the two; a Redis before a Valkey, whichever is there, otherwise.
-        appendonly: whether it persists writes in an append-only file.
+        appendonly: whether it persists writes in an append-only file. Without one, a store opens
+            only with `DURABLE_ACCEPT=volatile-redis`. For speed, pass `appendfsync="no"` instead.
         appendfsync: when it flushes that: before each reply, every second, or when the OS decides.
         maxmemory: its limit, such as `10mb`.
         maxmemory_policy: what it does at the limit.

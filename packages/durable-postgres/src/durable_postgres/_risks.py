@@ -1,0 +1,165 @@
+"""Refuses a server or a schema that would lose or leak workflows."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from durable_core.backend import risks
+from durable_core.errors import SchemaMismatch
+from durable_postgres import _crossings, _sql
+from durable_postgres._driver import Rows
+from durable_postgres._format import OldSchema
+from durable_postgres._layout import Fetch, Layout
+from durable_postgres._migrations import made, rendered
+from durable_postgres._statements import quoted
+
+# Returns the roles that web APIs give their visitors, if they may use the store, and the statements
+# that end this. Other roles do not count, because default privileges for the application's own role
+# are right. Nor do a table with row security, and a grant of only the functions `durable_…`.
+_WEB_ACCESS = """
+WITH store AS (
+    SELECT oid, quote_ident(nspname) || '.' AS prefix FROM pg_namespace
+    WHERE oid = to_regnamespace({name})
+), web AS (
+    SELECT r.oid, r.rolname FROM pg_roles r, store
+    WHERE r.rolname IN ('anon', 'anonymous', 'authenticated', 'web_anon') AND NOT r.rolcanlogin
+        AND has_schema_privilege(r.oid, store.oid, 'USAGE')
+), objects (kind, name, owner, acl, is_private) AS (
+    SELECT 'TABLE', store.prefix || quote_ident(c.relname), c.relowner, c.relacl, true
+    FROM store JOIN pg_class c ON c.relnamespace = store.oid
+    JOIN pg_class root ON root.oid = coalesce(pg_partition_root(c.oid), c.oid)
+    WHERE root.relname = ANY ('{{{relations}}}') AND NOT c.relrowsecurity
+    UNION ALL
+    SELECT 'FUNCTION', store.prefix || p.proname || CASE
+            WHEN count(*) OVER (PARTITION BY p.proname) = 1 THEN ''
+            ELSE '(' || oidvectortypes(p.proargtypes) || ')' END,
+        p.proowner, CASE WHEN p.prosecdef THEN coalesce(p.proacl, acldefault('f', p.proowner)) END,
+        starts_with(p.proname, 'workflow_')
+    FROM store JOIN pg_proc p ON p.pronamespace = store.oid
+    WHERE p.proname = ANY ('{{{functions}}}')
+), grants AS (
+    SELECT objects.kind, objects.name, objects.is_private, web.rolname::text AS role,
+        CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE a.grantee::regrole::text END AS grantee
+    FROM objects, aclexplode(objects.acl) AS a, web
+    WHERE EXISTS (SELECT FROM web) AND a.grantee <> objects.owner
+        AND CASE a.grantee WHEN 0 THEN true ELSE pg_has_role(web.oid, a.grantee, 'USAGE') END
+), revocations (statement) AS (
+    SELECT 'REVOKE ALL ON ' || kind || ' ' || string_agg(DISTINCT name, ', ')
+        || ' FROM ' || string_agg(DISTINCT grantee, ', ') || ';'
+    FROM grants WHERE role IN (SELECT role FROM grants WHERE is_private) GROUP BY kind
+)
+SELECT (SELECT string_agg(DISTINCT role, ', ') FROM grants WHERE is_private) AS roles,
+    (SELECT string_agg(statement, ' ' ORDER BY statement DESC) FROM revocations) AS statements
+"""
+_WEB_PROBLEM = (
+    "a web API's visitors can read or change workflows, because the store's schema is open to "
+    "{roles}. Give a new store a schema of its own with schema=, or run as the owner: "
+    "`{statements}`"
+)
+_WEB_CHECK = """DO $migration$
+DECLARE
+    access record;
+BEGIN
+    SELECT * INTO access FROM ({query}) AS web_access;
+    IF access.roles IS NOT NULL THEN
+        RAISE EXCEPTION '{message}', access.roles, access.statements;
+    END IF;
+END $migration$;
+"""
+# `off` counts only as a default: a connection's own options and a `SET` are the application's
+# choice. A server without `fsync` is one for tests.
+_QUERY = """
+SELECT CASE WHEN current_setting('synchronous_commit') = 'off' AND current_setting('fsync') = 'on'
+        THEN (SELECT source NOT IN ('client', 'session') FROM pg_settings
+            WHERE name = 'synchronous_commit') ELSE false END,
+    quote_ident(session_user), quote_ident(current_database()), roles, statements
+FROM ({web_access}) AS web_access
+"""
+_LACKS_MARKS = """
+SELECT bool_and(p.proname = 'workflow_record_v1')
+FROM pg_proc p JOIN pg_namespace n ON n.oid = p.pronamespace
+WHERE n.nspname = %s AND p.proname IN ('workflow_record_v1', 'workflow_record_v2')
+"""
+
+
+class Risks(NamedTuple):
+    """What a session's settings and the catalogs say. Reading it takes no privileges."""
+
+    commits_early: bool
+    login: str
+    database: str
+    web_exposure: str | None  # with its remedy
+
+    @staticmethod
+    def query(schema: str) -> tuple[str, tuple[str]]:
+        """Returns the query whose rows `of` takes."""
+        return _QUERY.format(web_access=_web_access("%s")), (quoted(schema),)
+
+    @classmethod
+    def of(cls, rows: Rows) -> Risks:
+        """Reads the result of `query`."""
+        ((commits_early, login, database, roles, statements),) = rows
+        exposure = _WEB_PROBLEM.format(roles=roles, statements=statements) if roles else None
+        return cls(bool(commits_early), str(login), str(database), exposure)
+
+    @classmethod
+    async def read(cls, fetch: Fetch, schema: str) -> Risks:
+        """Runs the query by itself."""
+        return cls.of(await fetch(*cls.query(schema)))
+
+    def refuse(self) -> None:
+        """Raises `Misconfigured` for a risk that is not accepted."""
+        if not risks.is_accepted("web-roles") and self.web_exposure is not None:
+            raise risks.refusal("web-roles", self.web_exposure)
+        if not risks.is_accepted("async-commit") and self.commits_early:
+            raise risks.refusal(
+                "async-commit",
+                "synchronous_commit is off, so a crash of the server would lose workflows, and the "
+                "store cannot change that for your own pool or behind a pooler. Run `ALTER ROLE "
+                f"{self.login} IN DATABASE {self.database} SET synchronous_commit = local`, and "
+                "have the pool or the pooler connect again",
+            )
+
+
+def _web_access(name: str) -> str:
+    relations, functions = ",".join(made("table", "view")), ",".join(made("function"))
+    return _WEB_ACCESS.format(name=name, relations=relations, functions=functions)
+
+
+def printed_check(schema: str) -> str:
+    """Returns the statement with which a printed script refuses web roles, after its work."""
+    if risks.is_accepted("web-roles"):
+        return ""
+    refusal = risks.refusal("web-roles", _WEB_PROBLEM.format(roles="\0", statements="\0"))
+    message = str(refusal).replace("%", "%%").replace("'", "''").replace("\0", "%")
+    return rendered(_WEB_CHECK.format(query=_web_access("'@literal@'"), message=message), schema)
+
+
+def is_too_old(layout: Layout, version: int) -> bool:
+    """Returns whether a schema lacks the checks for lost writes.
+
+    With Citus no opening applies them, because a migration needs every node.
+    """
+    return version < _crossings.ADDED_IN and not layout.has_citus
+
+
+def refuse_old_schema(layout: Layout) -> None:
+    """Raises `SchemaMismatch` for a schema that `is_too_old`, unless that is accepted."""
+    if risks.is_accepted("old-schema"):
+        return
+    problem = (
+        f"schema {layout.schema!r} lacks some migrations up to {_crossings.ADDED_IN}, which guard "
+        "against lost writes, so after a failover a workflow could skip steps or miss messages. "
+        f"Have its owner run {layout.command()}"
+    )
+    raise SchemaMismatch(str(risks.refusal("old-schema", problem)))
+
+
+async def refuse_unopened(fetch: Fetch, layout: Layout) -> None:
+    """Checks a store that nobody has opened, such as a half of a split store, at its first call."""
+    schema = layout.schema
+    if not layout.has_citus and await fetch(_LACKS_MARKS, (schema,)) == [(True,)]:
+        if old := OldSchema.of(await fetch(_sql.FORMAT1, (schema,))):
+            raise old.error()
+        refuse_old_schema(layout)
+    (await Risks.read(fetch, schema)).refuse()

@@ -1,0 +1,106 @@
+"""Refuses a server that would lose workflows, before a store's first call."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from dataclasses import dataclass
+from typing import cast
+
+from redis.asyncio.cluster import RedisCluster
+from redis.asyncio.connection import SSLConnection
+from redis.asyncio.sentinel import SentinelConnectionPool
+
+from durable_core.backend import risks
+from durable_redis._describe import eviction_policy, has_append_only_file, info, may_evict
+from durable_redis._schema import Layout
+from durable_redis._server import Client, Server
+
+
+@dataclass(frozen=True, slots=True)
+class RiskCheck:
+    """Checks each primary that has a partition. A server that hides its settings passes."""
+
+    server: Server
+    layout: Layout
+    has_retention: bool = False
+    accepts_evictions: bool = False
+
+    def put_before(self, next_check: Callable[[], Awaitable[None]]) -> None:
+        """Makes the server's calls wait for this check, and then for the next, which may write."""
+
+        async def check() -> None:
+            await self._run()
+            await next_check()
+
+        self.server.check_first(check)
+
+    async def _run(self) -> None:
+        keys = [key for key, _ in self.layout.written]
+        await self._check_node(keys[0])  # this also finds the nodes of a cluster
+        for key in self.server.one_key_per_node(keys)[1:]:
+            await self._check_node(key)
+
+    async def _check_node(self, key: bytes) -> None:
+        fields = await self._read_when_loaded(key)
+        await self._refuse_evictions(key, fields)
+        await self._refuse_volatile(key, fields)
+
+    async def _read_when_loaded(self, key: bytes) -> Mapping[str, str]:
+        """While a server loads its append-only file, INFO says that it has none."""
+        fields = await info(self.server, key=key)
+        while fields.get("loading") == "1":
+            await self.server.send("EXISTS", key)  # is retried for a limited time, as any call is
+            fields = await info(self.server, key=key)
+        return fields
+
+    async def _refuse_evictions(self, key: bytes, fields: Mapping[str, str]) -> None:
+        if risks.is_accepted("evictions") or self.accepts_evictions:
+            return
+        policy = fields.get("maxmemory_policy") or await eviction_policy(self.server, key)
+        if policy is None or not may_evict(policy, retention=self.has_retention):
+            return
+        command = _advise(self.server.client, "CONFIG SET maxmemory-policy noeviction")
+        cause = "" if may_evict(policy, retention=False) else "with retention= "
+        raise risks.refusal(
+            "evictions",
+            f"the server's maxmemory-policy is {policy}, so {cause}it evicts workflows when its "
+            f"memory is full. Run {command}, and put that setting into its configuration. If a "
+            "cache needs that policy, give the store a separate server",
+        )
+
+    async def _refuse_volatile(self, key: bytes, fields: Mapping[str, str]) -> None:
+        if risks.is_accepted("volatile-redis"):
+            return
+        if await has_append_only_file(self.server, key, fields) != "no":
+            return
+        raise risks.refusal(
+            "volatile-redis",
+            "this Redis has no append-only file, so a crash would lose workflows. Run "
+            f"{_advise(self.server.client, 'CONFIG SET appendonly yes')} now, without a restart "
+            "(in Docker: `docker exec CONTAINER redis-cli CONFIG SET appendonly yes`). Once `INFO "
+            "persistence` shows an aof_base_size above 0, also add `--appendonly yes` to the "
+            "server's command or `appendonly yes` to its configuration, and in Docker keep the "
+            "volume of /data. Keep that order, or the server restarts empty",
+        )
+
+
+def _advise(client: Client, command: str) -> str:
+    """Returns how to run a command on the store's servers."""
+    if isinstance(client, RedisCluster):
+        return _command_line(["--cluster", "call", "HOST:PORT"], command)
+    pool = client.connection_pool
+    if isinstance(pool, SentinelConnectionPool):
+        line = _command_line(["-h", "HOST", "-p", "PORT"], command)
+        return f"{line} for the primary and each replica"
+    settings = cast("Mapping[str, object]", pool.connection_kwargs)  # which redis-py leaves untyped
+    if "path" in settings:
+        return _command_line(["-s", settings["path"]], command)
+    address = ["-h", settings.get("host", "localhost"), "-p", settings.get("port", 6379)]
+    has_tls = issubclass(pool.connection_class, SSLConnection)
+    return _command_line([*address, "--tls"] if has_tls else address, command)
+
+
+def _command_line(options: Sequence[object], command: str) -> str:
+    words = ["redis-cli", *map(str, options), *command.split()]
+    return f"`{shlex.join(words)}`"
