@@ -12,6 +12,7 @@ from redis.exceptions import RedisError
 
 from durable_conformance import servers
 from durable_conformance.servers.fixtures import or_say_so
+from durable_core.errors import Misconfigured
 from durable_redis import LuaEffect, RedisDurable, _server, open
 
 pytestmark = pytest.mark.slow
@@ -55,6 +56,15 @@ def switch(watched):
     leader.call("SENTINEL", "SET", watched.name, "failover-timeout", 60_000)
     leader.call("SENTINEL", "FAILOVER", watched.name)
     block_until(has_switched)
+
+
+async def begin_switch(watched, store):
+    """Has the last sentinel begin a failover, and waits until the store knows."""
+    leader, sentinels = watched.sentinels[-1], store._server._primaries
+    await asyncio.to_thread(block_until, lambda: b" sub=1 " in leader.call("CLIENT", "LIST"))
+    leader.call("SENTINEL", "SET", watched.name, "failover-timeout", 600_000)
+    leader.call("SENTINEL", "FAILOVER", watched.name)
+    await asyncio.to_thread(block_until, lambda: sentinels._switch_began_at is not None)
 
 
 def never_demote(primary):
@@ -134,6 +144,39 @@ async def test_a_switch_with_paused_writes_loses_nothing(watched):
             written[f"k{len(written)}"] = 1
         await switching
     assert await records_on(watched.replica) == written
+
+
+async def test_calls_wait_from_the_announcement_of_a_switch_until_its_end(watched, monkeypatch):
+    for constant in "_INTERVAL", "_OUTDATED", "_LONGEST_SWITCH":
+        monkeypatch.setattr(f"durable_redis._sentinels.{constant}", 600.0)
+    never_demote(watched.primary)
+    never_demote(watched.replica)  # nor promote it, until the test does
+    leader = watched.sentinels[-1]
+    async with open(url_of(watched, [leader])) as store:
+        await begin_switch(watched, store)
+        arriving = asyncio.create_task(store.arrive("w", "input", 1))
+        assert await records_on(watched.primary) == {}
+        watched.replica.call("ACL", "SETUSER", "default", "+replicaof")
+        watched.replica.call("REPLICAOF", "NO", "ONE")
+        await arriving
+    assert await records_on(watched.replica) == {"input": 1}
+
+
+async def test_a_stuck_promotion_holds_up_calls_only_for_a_time(watched, monkeypatch):
+    monkeypatch.setattr("durable_redis._sentinels._LONGEST_SWITCH", 0.1)
+    never_demote(watched.replica)
+    async with open(url_of(watched)) as store:
+        await begin_switch(watched, store)
+        await store.arrive("w", "input", 1)
+    assert await records_on(watched.primary) == {"input": 1}
+
+
+async def test_a_primary_without_an_append_only_file_is_refused(watched, monkeypatch):
+    monkeypatch.delenv("DURABLE_ACCEPT", raising=False)
+    watched.primary.call("CONFIG", "SET", "appendonly", "no")
+    with pytest.raises(Misconfigured, match="appendonly yes` for the primary and each replica"):
+        async with open(url_of(watched)):
+            pass
 
 
 async def test_a_switch_is_noticed_after_the_event_loop_stood_still(watched, monkeypatch):

@@ -3,6 +3,9 @@
 After a planned failover, the old primary accepts writes for about ten seconds and then drops them.
 Only the sentinels know, so the store keeps asking them. It asks each on its own, so that a silent
 one holds up nobody.
+
+A sentinel announces a failover a few tenths of a second before it promotes a replica. From then on
+calls wait for the new primary. That narrows the race, but a call in flight can still be lost.
 """
 
 from __future__ import annotations
@@ -10,7 +13,6 @@ from __future__ import annotations
 import asyncio
 import math
 import time
-from asyncio.tasks import sleep
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
@@ -26,12 +28,14 @@ from redis.asyncio.sentinel import (
 )
 from redis.exceptions import AuthenticationError, NoPermissionError, ResponseError
 
-from durable_redis._connection import Reply, Route, SharedConnection, flat, packed
+from durable_redis._connection import Reply, Route, SharedConnection, Subscription, flat, packed
 from durable_redis._primaries import ONLY_NODE, Background, Primaries, connection_like
 
 Address: TypeAlias = tuple[str, int]
 
 _INTERVAL = 0.5  # seconds between two questions to a sentinel
+_INTERVAL_IN_SWITCH = 0.05  # the same while calls wait for a failover
+_LONGEST_SWITCH = 5.0  # seconds after which they stop waiting, because the promotion is stuck
 _GRACE = 0.25  # seconds that a call waits for sentinels that it can do without
 _FIRST_ANSWER = 2.0  # seconds that `durable doctor` waits for a sentinel
 _OUTDATED = 1.0  # seconds after which a report is too old to write by
@@ -39,12 +43,19 @@ _OUTDATED = 1.0  # seconds after which a report is too old to write by
 
 @dataclass(frozen=True, slots=True)
 class _Report:
-    """What one sentinel knows of the primary. `epoch` rises with each failover."""
+    """What one sentinel knows of the primary. `epoch` rises with each failover.
+
+    `replaced` is the former primary, while this sentinel leads a failover.
+    """
 
     address: Address
     epoch: int
     is_up: bool
-    is_settled: bool
+    replaced: Address | None
+
+    @property
+    def is_settled(self) -> bool:
+        return self.replaced is None
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,6 +99,7 @@ class Sentinels(Primaries):
         self._answered = asyncio.Event()
         self._outdated_at = math.inf
         self._grace_ends_at = math.inf
+        self._switch_began_at: float | None = None
         self._routes: WeakSet[_RouteToPrimary] = WeakSet()
 
     def route_to(self, node: str) -> Route:
@@ -104,11 +116,13 @@ class Sentinels(Primaries):
         return route
 
     async def node_of(self, key: bytes) -> str:
-        """Waits for news first if the event loop has stood still, as between two requests."""
+        """Waits for news if the event loop has stood still, and then for a failover to end."""
         if self._is_outdated():
             await self._wait_until(lambda: not self._is_outdated(), _GRACE)
             if self._is_outdated():  # no sentinel answers, so later calls need not wait
                 self._outdated_at = math.inf
+        if (seconds := self._time_left_for_switch()) > 0:
+            await self._wait_until(lambda: self._switch_began_at is None, seconds)
         return ONLY_NODE
 
     async def aclose(self) -> None:
@@ -134,9 +148,24 @@ class Sentinels(Primaries):
             else:
                 self._outdated_at = time.monotonic() + _OUTDATED
                 self._leave_former_primary()
+            self._note_switch()
             self._answered.set()
             self._answered.clear()
-            await sleep(_INTERVAL)
+            is_awaited = self._time_left_for_switch() > 0
+            await contact.wait_for_failover(_INTERVAL_IN_SWITCH if is_awaited else _INTERVAL)
+
+    def _note_switch(self) -> None:
+        """Notes whether a sentinel is replacing the server to which calls would go."""
+        latest = self._latest()
+        if latest is None or all(one.replaced != latest.address for one in self._reports()):
+            self._switch_began_at = None
+        elif self._switch_began_at is None:
+            self._switch_began_at = time.monotonic()
+
+    def _time_left_for_switch(self) -> float:
+        if self._switch_began_at is None:
+            return 0.0
+        return self._switch_began_at + _LONGEST_SWITCH - time.monotonic()
 
     def _leave_former_primary(self) -> None:
         latest = self._latest()
@@ -146,8 +175,11 @@ class Sentinels(Primaries):
 
     def _latest(self) -> _Report | None:
         """A sentinel that was stopped or cut off may still report the primary of an older epoch."""
-        reports = [answer for answer in self._answers.values() if isinstance(answer, _Report)]
+        reports = self._reports()
         return max(reports, key=lambda one: (one.epoch, one.is_up, one.is_settled), default=None)
+
+    def _reports(self) -> list[_Report]:
+        return [answer for answer in self._answers.values() if isinstance(answer, _Report)]
 
     def _is_outdated(self) -> bool:
         return time.monotonic() > self._outdated_at
@@ -212,32 +244,57 @@ class _RouteToPrimary(Route):
 
 
 class _Contact:
-    """Asks one sentinel about a service."""
+    """Asks one sentinel about a service, and listens for its failovers."""
 
     def __init__(self, sentinel: Redis, service: Service) -> None:
         self._made = connection_like(sentinel)  # only once, because it loads the certificates
+        self._made_to_listen = connection_like(sentinel)
         settings = cast(
             "Mapping[str, object]", sentinel.connection_pool.connection_kwargs
         )  # untyped
         self.address = f"{settings.get('host')}:{settings.get('port')}"
         self._service = service
         self._connection: SharedConnection | None = None
+        self._subscription: Subscription | None = None
+        self._failover_began = asyncio.Event()
         self._may_only_list = False
 
     async def ask(self) -> _Report:
         manager = self._service.manager
+        self._failover_began.clear()
         state, (host, port) = await self._read_state()
+        await self._listen()
         if int(state[b"num-other-sentinels"]) < manager.min_other_sentinels:
             raise MasterNotFoundError("the sentinel knows fewer others than min_other_sentinels")
         flags = set(state[b"flags"].split(b","))
         # The sentinel that leads a failover describes the old primary until all replicas follow.
+        described = self._address_of(state[b"ip"], state[b"port"])
         is_promoted = (host, port) != (state[b"ip"], state[b"port"])
         return _Report(
-            address=(getattr(manager, "_force_master_ip", None) or host.decode(), int(port)),
+            address=self._address_of(host, port),
             epoch=int(state.get(b"config-epoch", 0)),
             is_up=is_promoted or flags.isdisjoint({b"s_down", b"o_down"}),
-            is_settled=b"failover_in_progress" not in flags,
+            replaced=described if b"failover_in_progress" in flags else None,
         )
+
+    async def wait_for_failover(self, seconds: float) -> None:
+        """Waits until the sentinel has announced one since the last question, or for a time."""
+        with suppress(TimeoutError):
+            async with asyncio.timeout(seconds):
+                await self._failover_began.wait()
+
+    async def _listen(self) -> None:
+        if self._subscription is None or self._subscription.has_ended:
+            await self._stop_listening()
+            route = Route(self._made_to_listen)
+            self._subscription = Subscription(route, "+try-failover", self._failover_began.set)
+
+    async def _stop_listening(self) -> None:
+        if self._subscription is not None:
+            await self._subscription.aclose()
+
+    def _address_of(self, host: bytes, port: bytes) -> Address:
+        return getattr(self._service.manager, "_force_master_ip", None) or host.decode(), int(port)
 
     async def _read_state(self) -> tuple[Mapping[bytes, bytes], Sequence[bytes]]:
         """Returns the fields that describe the service, and the host and port to write to."""
@@ -263,6 +320,7 @@ class _Contact:
         return await self._connection.send(packed("SENTINEL", *command))
 
     async def aclose(self) -> None:
+        await self._stop_listening()  # by itself, it would not notice that the machine is lost
         if self._connection is not None:
             await self._connection.aclose()
 
