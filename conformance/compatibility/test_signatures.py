@@ -24,7 +24,7 @@ def test_the_promised_names_keep_their_signatures(checkout):
     tree = checkout(LAST).tree
     release = Reference(tree)
     names = promised_names(release, tree)
-    assert {"durable_flow.Run.step", "durable_core.backend.deprecation.warn"} <= names
+    assert {"durable_flow.Run.step", "durable_core.contract.Checkpointer.record"} <= names
     assert list(breaks(names, release.source, Source(ROOT))) == ACCEPTED
 
 
