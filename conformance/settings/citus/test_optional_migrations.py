@@ -29,7 +29,7 @@ async def test_a_store_opens_beside_a_report_and_is_migrated_by_the_command(empt
         async with empty.open() as store:
             await start_many(store, {"order/1": 1, "order/2": 2})
     async with empty.open() as store:
-        assert await missing_migrations(store) == ["14", "15", "17", "19"]
+        assert await missing_migrations(store) == ["14", "15", "17", "19", "20"]
 
     empty.query(_schema.printed(empty.schema, layout="citus"))
     async with empty.open() as store:

@@ -6,13 +6,17 @@ from datetime import timedelta
 
 import pytest
 
+from durable_core import send
 from durable_core.contract import Start
 from durable_core.errors import NotAsked
-from durable_core.keys import inbox_key
+from durable_core.history._calls import cancel_marks
+from durable_core.history._deadlines import OVERDUE
+from durable_core.keys import ENTITY_TURN, inbox_key
 from durable_postgres import _sql
 
 NOW, HOUR = timedelta(0), timedelta(hours=1)
 MANY = 1_000
+WEEK = 7 * 24  # hours
 ENDING = re.compile(r"life:ending:\d+")
 ROWS_READ = """
 SELECT sum(pg_stat_get_xact_tuples_returned(oid) + pg_stat_get_xact_tuples_fetched(oid))
@@ -76,14 +80,14 @@ async def restart(store):
     await store.checkpointer.restart(await store.checkpointer.claim("w", HOUR, HOUR), 1)
 
 
-async def test_a_restart_does_not_read_the_ids_of_the_last_day(durable, operator):
+async def test_a_restart_does_not_read_the_ids_of_the_last_week(durable, operator):
     await restart(durable)
     operator.execute(IDS, (HOUR,))
     operator.execute("UPDATE workflow_checkpoint SET at = at + '1 minute'")  # an hour may begin
     assert 0 < rows_read_by(operator, "SELECT workflow_clear_v1('w', '', true)") < MANY / 10
 
 
-@pytest.mark.parametrize(("hours", "kept"), [(23, MANY), (25, 0)])
+@pytest.mark.parametrize(("hours", "kept"), [(WEEK - 1, MANY), (WEEK + 1, 0)])
 async def test_the_first_restart_of_an_hour_forgets_older_ids(durable, operator, hours, kept):
     """DUR-RESTART-ONCE"""
     await restart(durable)
@@ -103,7 +107,7 @@ def count_ids(operator, prefix):
     return operator.execute(query, (prefix,)).fetchone()[0]
 
 
-@pytest.mark.parametrize("hours", [1, 25])
+@pytest.mark.parametrize("hours", [1, WEEK + 1])
 @pytest.mark.parametrize("analyzed", [False, True])
 async def test_the_first_restart_of_an_hour_reads_a_page_of_ids(durable, operator, hours, analyzed):
     await restart(durable)
@@ -118,8 +122,8 @@ async def test_the_first_restart_of_an_hour_reads_a_page_of_ids(durable, operato
 async def test_further_restarts_forget_all_old_ids_and_no_others(durable, operator):
     """DUR-RESTART-ONCE"""
     await restart(durable)
-    add_ids(operator, "a recent ", 3 * MANY, 23)
-    add_ids(operator, "~~~ old ", 3 * MANY, 25)
+    add_ids(operator, "a recent ", 3 * MANY, WEEK - 1)
+    add_ids(operator, "~~~ old ", 3 * MANY, WEEK + 1)
     for _ in range(7):
         await restart(durable)
     assert count_ids(operator, "a recent ") == count_ids(operator, "") == 3 * MANY
@@ -128,7 +132,7 @@ async def test_further_restarts_forget_all_old_ids_and_no_others(durable, operat
 async def test_a_workflow_that_restarts_rarely_forgets_all_ids_too(durable, operator):
     await restart(durable)
     add_ids(operator, "a recent ", 2 * MANY, 1)
-    add_ids(operator, "old ", 10, 25)
+    add_ids(operator, "old ", 10, WEEK + 1)
     for _ in range(3):
         await restart(durable)
         operator.execute(NEW_HOUR)
@@ -138,11 +142,64 @@ async def test_a_workflow_that_restarts_rarely_forgets_all_ids_too(durable, oper
 async def test_a_restart_after_many_messages_forgets_more_ids_than_it_adds(durable, operator):
     await durable.arrive("w", "input", 1)
     operator.execute(BACKLOG)
-    add_ids(operator, "a stale ", 10 * MANY, 25)
+    add_ids(operator, "a stale ", 10 * MANY, WEEK + 1)
     holder = await durable.checkpointer.claim("w", HOUR, HOUR)
     await durable.checkpointer.restart(holder, 1, after=inbox_key(MANY))
     assert count_ids(operator, "a stale ") < 8 * MANY
     assert count_ids(operator, "early ") == MANY
+
+
+async def restart_line(store, turn):
+    await store.checkpointer.record(turn.holder, f"{ENTITY_TURN}1", None)
+    await store.restart(turn, 1)
+
+
+async def file_and_restart(store, turn):
+    assert await store.file_and_restart(turn, 1, {}, {}, None)
+
+
+async def begin_line_anew(store, turn):
+    await store.checkpointer.record(turn.holder, f"{ENTITY_TURN}1", None)
+    await store.finish(turn, None)
+    await store.deliver_or_start(Start("w"), 1)
+
+
+@pytest.mark.parametrize("end", [restart_line, file_and_restart, begin_line_anew])
+async def test_an_entity_keeps_ids_for_a_day(durable, operator, end):
+    """DUR-RESTART-ONCE"""
+    await durable.arrive("w", "input", 1)
+    (turn,) = await durable.begin(NOW, HOUR)
+    add_ids(operator, "recent ", 5, 23)
+    add_ids(operator, "old ", 5, 25)
+    await end(durable, turn)
+    assert [count_ids(operator, one) for one in ("recent ", "old ")] == [5, 0]
+
+
+async def test_a_client_that_gives_no_life_still_starts(durable, operator):
+    operator.execute(
+        "SELECT workflow_deliver_or_start_v2("
+        "'w', 'default', '1', NULL, '0', '0', NULL, true, '2', 'id', NULL, NULL)"
+    )
+    assert await durable.checkpointer.load("w") == {"input": 1, inbox_key(1): 2}
+
+
+async def test_each_first_run_that_sql_enqueues_has_its_own_life(durable, operator):
+    """STA-DELIVER"""
+    lives = set()
+    for _ in range(3):
+        (job,) = operator.execute("SELECT durable_enqueue('index', '7')").fetchone()
+        lives.add((await durable.checkpointer.load(job))["life:"])
+        await durable.delete(job)
+    assert len(lives) == 3
+    assert max(lives) < 0
+
+
+async def test_a_cancel_from_sql_covers_a_call_before_the_record_of_a_deadline(durable, operator):
+    """RUN-SEND-LATE"""
+    await send(durable, "w", "late", start=None)
+    await durable.arrive("w", "cancel:", OVERDUE)
+    operator.execute("SELECT durable_cancel('w', 'stop')")
+    assert [mark.value for mark in cancel_marks(await durable.checkpointer.load("w"))] == ["stop"]
 
 
 async def end_with(store, turn):
@@ -206,4 +263,4 @@ async def test_concurrent_messages_share_a_commit(durable, operator):
     await asyncio.gather(*(durable.deliver_or_start(Start(f"w/{n % 3}"), n) for n in range(30)))
     commits = "SELECT count(DISTINCT xmin::text) FROM workflow_checkpoint"
     assert operator.execute(commits).fetchone() == (1,)
-    assert list((await durable.checkpointer.load("w/1")).values())[1:] == [*range(1, 30, 3)]
+    assert list((await durable.checkpointer.load("w/1")).values())[2:] == [*range(1, 30, 3)]

@@ -82,7 +82,7 @@ async def test_the_store_opens_if_it_would_have_to_wait(pool, operator):
 
 
 @pytest.mark.parametrize("create", [False, True])
-@pytest.mark.parametrize("number", [14, 15, 17, 18, 19])
+@pytest.mark.parametrize("number", [14, 15, 17, 18, 19, 20])
 async def test_the_diagnosis_says_if_it_is_missing(pool, create, number):
     verdicts = [] if create else ["bad" if number == 15 else "warning"]
     async with PostgresDurable.on(pool, create=create) as store:
@@ -99,4 +99,4 @@ async def test_without_it_messages_arrive_and_nothing_is_filed(pool):
         assert not store.can_file()
         assert not await store.file(turn.holder, {"k": 1}, {"request": {"outcome:": 1}})
         assert not await store.file_and_restart(turn, 2, {}, {}, None)
-        assert list((await store.checkpointer.load("line")).values()) == [None, "message"]
+        assert list((await store.checkpointer.load("line")).values())[-1] == "message"

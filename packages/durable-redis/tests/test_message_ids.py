@@ -7,11 +7,11 @@ import pytest
 
 import durable_redis
 from durable_core.contract import Start
-from durable_core.keys import inbox_key
+from durable_core.keys import ENTITY_TURN, inbox_key
 from durable_redis.copying._source import Source
 
 NOW, HOUR, DAY = timedelta(0), timedelta(hours=1), timedelta(days=1)
-KEPT = DAY
+KEPT = 7 * DAY
 MANY = 10_000
 ADD_IDS = r"""
 for number = tonumber(ARGV[1]), tonumber(ARGV[2]) do
@@ -47,6 +47,8 @@ class Busy:
         checked, gone = self.server.call("HGET", self.key, "\0d").split()
         earlier = int(checked) - by // timedelta(microseconds=1)
         self.server.call("HSET", self.key, "\0d", f"{earlier} {gone.decode()}")
+        if self.server.call("HEXISTS", self.key, "\0sw"):
+            self.server.call("HINCRBY", self.key, "\0sw", -(by // timedelta(microseconds=1)))
 
     async def restart(self, messages=()):
         checkpointer = self.store.checkpointer
@@ -98,13 +100,62 @@ async def test_further_restarts_forget_all_old_ids_and_no_others(busy):
     assert not await busy.knows(MANY)
 
 
-async def test_no_id_is_read_or_forgotten_within_its_period(busy):
+async def test_no_id_is_read_or_forgotten_within_a_day(busy):
     """DUR-RESTART-ONCE"""
     busy.add_ids(1, 10)
     await busy.restart()
-    busy.age(KEPT - HOUR)
+    busy.age(DAY - HOUR)
     await busy.restart()
     assert (busy.count_ids(), busy.calls("hscan")) == (10, 0)
+
+
+async def test_a_senders_id_stays_for_a_week_and_that_of_a_call_for_a_day(busy):
+    """DUR-RESTART-ONCE"""
+    await busy.restart(["id", None])
+    left = []
+    for _ in range(7):
+        busy.age(DAY + HOUR)
+        await busy.restart()
+        left.append(busy.count_ids())
+    assert left == [1, 1, 1, 1, 1, 1, 0]
+
+
+async def restart_line(store, turn):
+    await store.checkpointer.record(turn.holder, f"{ENTITY_TURN}1", None)
+    await store.restart(turn, 1)
+
+
+async def file_and_restart(store, turn):
+    assert await store.file_and_restart(turn, 1, {}, {}, None)
+
+
+async def begin_line_anew(store, turn):
+    await store.checkpointer.record(turn.holder, f"{ENTITY_TURN}1", None)
+    await store.finish(turn, None)
+    await store.deliver_or_start(Start("w"), 1, once="new")
+
+
+@pytest.mark.parametrize("end", [restart_line, file_and_restart, begin_line_anew])
+async def test_an_entity_keeps_ids_for_a_day(busy, durable, end):
+    """DUR-RESTART-ONCE"""
+    busy.add_ids(1, 10)
+    await busy.restart()
+    busy.add_ids(11, 20)
+    busy.age(DAY + HOUR)
+    await durable.scheduler.make_due("w")
+    (turn,) = await durable.begin(NOW, HOUR)
+    await end(durable, turn)
+    assert (await busy.knows(11), await busy.knows(10)) == (True, False)
+
+
+async def test_the_fields_of_the_checks_can_pass_for_ids(busy):
+    """A worker of 0.14 compares each field that begins like an id with a number."""
+    await busy.with_old_ids(MANY)
+    await busy.restart()
+    fields = [one for one in busy.server.call("HKEYS", busy.key) if one.startswith(b"\0s")]
+    checks = [one for one in fields if not one.startswith(b"\0so")]
+    assert len(checks) == 5
+    assert all(value.isdigit() for value in busy.server.call("HMGET", busy.key, *checks))
 
 
 async def test_an_id_goes_with_the_second_check_after_its_message(busy):

@@ -41,13 +41,22 @@ from durable_core.contract import (
     Written,
 )
 from durable_core.contract import State as ListedState
-from durable_core.keys import INBOX, INPUT, MAX_INBOX, OUTCOME, inbox_key, is_for_engine, stays
+from durable_core.keys import (
+    ENTITY_TURN,
+    INBOX,
+    INPUT,
+    MAX_INBOX,
+    OUTCOME,
+    inbox_key,
+    is_for_engine,
+    stays,
+)
 
 STATES: Final[tuple[ListedState, ...]] = get_args(ListedState)
 _ZERO = timedelta(0)
 _LATELY = timedelta(minutes=5)
 # how long a message that went with a restart is known [DUR-RESTART-ONCE]
-_REMEMBERED = timedelta(days=1)
+_REMEMBERED, _REMEMBERED_BY_ENTITY = timedelta(days=7), timedelta(days=1)
 
 
 class Refusal(Enum):
@@ -377,10 +386,7 @@ def restart(
     if claim is None or not claim.held or OUTCOME in records:
         landed = INPUT in records and records.record(INPUT).token == holder.token
         return state, None if landed else FENCED
-    unread, sent = (
-        Records(),
-        [one for one in state.ledger.sent if one.at > earlier(now, _REMEMBERED)],
-    )
+    unread, sent = Records(), remembered(state.ledger, now)
     for one in records.since(0):
         if (one.key.startswith(INBOX) and one.key > after) or stays(one.key, records):
             unread = unread.with_record(one)
@@ -392,6 +398,16 @@ def restart(
     gone = max(state.ledger.gone, state.ledger.records.inbox)
     ledger = replace(state.ledger, records=records, said=Said(), sent=tuple(sent), gone=gone)
     return release(replace(state, ledger=ledger), now, holder), None
+
+
+def remembered(ledger: Ledger, now: datetime, *, is_entity: bool = False) -> list[Record]:
+    """Returns the ids of earlier iterations that a restart keeps. [DUR-RESTART-ONCE]
+
+    `is_entity` is for an entity whose records may not show that.
+    """
+    is_entity = is_entity or any(key.startswith(ENTITY_TURN) for key in ledger.records)
+    oldest = earlier(now, _REMEMBERED_BY_ENTITY if is_entity else _REMEMBERED)
+    return [one for one in ledger.sent if one.at > oldest]
 
 
 def discard(state: State) -> tuple[State, int]:

@@ -771,7 +771,7 @@ async def test_the_late_wakeups_of_a_finished_run_leave_all_queues(is_deleted: b
     assert [await store.begin(ZERO, BUDGET) for store in others] == [[], []]
 
 
-@pytest.mark.parametrize(("hours", "expected"), [(25, "abca"), (1, "abc")])
+@pytest.mark.parametrize(("hours", "expected"), [(7 * 24 + 1, "abca"), (3 * 24, "abc")])
 async def test_a_new_run_forgets_old_ids_as_a_real_store_does(
     durable: MemoryDurable, clock: ManualClock, hours: int, expected: str
 ) -> None:

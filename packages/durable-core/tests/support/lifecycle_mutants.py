@@ -299,7 +299,7 @@ def _(_real, _interleaving, _caller):
     "durable_core.worker._next_run:_drop_covered_signals",
     "the next run gets all signals",
 )
-def _(_real, _records):
+def _(_real, _records, _first_late):
     return []
 
 

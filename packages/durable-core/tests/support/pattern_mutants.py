@@ -56,6 +56,11 @@ async def _(*_):
     return False
 
 
+@breaks("RUN-SEND-LATE", "durable_core.worker._next_run:_first_late_call", "a deadline covers all")
+async def _(real, records):
+    return None
+
+
 @breaks("RUN-SEND-UNREAD", "durable_core.worker._next_run:next_run", "a late message is lost")
 async def _(real, records, seen):
     return None

@@ -153,19 +153,6 @@ def chat(shop):
     return chat
 
 
-@pytest.mark.parametrize(("deadline", "answered"), [(HOUR, []), (None, ["late"])])
-async def test_a_timeout_keeps_the_message_that_a_deadline_discards(
-    shop, chat, deadline, answered, caplog
-):
-    await chat.start(shop.store, 1, deadline=deadline)
-    await shop.settle(chat)
-    shop.clock.advance(2 * HOUR)
-    await chat.send(shop.store, 1, "late", start=None)
-    await shop.settle(chat)
-    assert shop.log == answered
-    assert bool(caplog.messages) == (not answered)
-
-
 @pytest.mark.parametrize(
     ("key", "plan"), [(1, "free"), (2, "paid")], ids=["same options", "own id"]
 )

@@ -250,3 +250,10 @@ async def test_adelay_raises_in_an_async_session_which_stays_usable(file):
     client.close()
     async with durable_core.open(f"sqlite:///{file}") as store:
         assert await durable_core.status(store, "mail/2") is not None
+
+
+async def test_the_input_of_a_first_run_that_a_message_has_started_is_compared(store):
+    """RUN-TYPED-OTHER-INPUT"""
+    await take.send(store, 1, "message", start=500)
+    with pytest.raises(OtherInput):
+        await take.start(store, 1, 900)

@@ -14,6 +14,7 @@ from durable_postgres._roles import check_roles
 from durable_postgres._snapshots import check_snapshots
 
 _IDS_PAGED_IN = 19  # the migration
+_IDS_KEPT_LONGER_IN = 20  # the migration
 
 
 async def diagnose(connections: Connections) -> list[Finding]:
@@ -55,6 +56,8 @@ async def diagnose(connections: Connections) -> list[Finding]:
         findings.append(_warn_of_slow_messages(layout))
     if 0 < connections.version < _IDS_PAGED_IN:
         findings.append(_warn_of_long_restarts(layout))
+    if 0 < connections.version < _IDS_KEPT_LONGER_IN:
+        findings.append(_warn_of_repeats(layout))
     if idle_timeout != "0":
         findings.append(_warn_of_idle_timeout(str(idle_timeout)))
     return findings
@@ -165,6 +168,15 @@ def _warn_of_long_restarts(layout: Layout) -> Finding:
     return "warning", (
         f"migration {_IDS_PAGED_IN} is missing, so messages to a busy workflow or entity wait "
         f"while it reads the ids of all its earlier messages: have the owner run {command}"
+    )
+
+
+def _warn_of_repeats(layout: Layout) -> Finding:
+    command = layout.command("--layout=citus") if layout.is_distributed else layout.command()
+    return "warning", (
+        f"migration {_IDS_KEPT_LONGER_IN} is missing, so a message that is repeated after a day "
+        "may count twice, and a run that a message starts after a deletion gets the idempotency "
+        f"keys of the first run: have the owner run {command}"
     )
 
 

@@ -48,6 +48,7 @@ from durable_core.keys import (
     check_open_key,
     check_wait,
     check_workflow,
+    first_life,
     inbox_number,
     is_for_engine,
     storable,
@@ -329,9 +330,10 @@ class RedisDurable(Opened, RedisCatalog, RedisQueues, RedisRoster, RedisWaitList
         workflow, _, options = encoded_start(self._coding, start)
         check_once(once)
         sent = self._coding.encode(workflow, INBOX, message).marked, message_id(once)
+        life = self._coding.encode(workflow, LIFE, first_life(once)).marked
         next_life: tuple[Argument, ...] = ()
         while True:
-            reply = await self._run("deliver_or_start", workflow, *options, *sent, *next_life)
+            reply = await self._run("deliver_or_start", workflow, *options, *sent, life, *next_life)
             if reply is None or parts(reply)[0] != -2:
                 check_asked(workflow, None, reply)
                 return entry(self._coding, workflow, reply)

@@ -59,7 +59,7 @@ def file_and_restart(
         return True
     if _is_any_taken(tx, finished):
         return False
-    _records.begin_anew(tx, holder.workflow, claim, restart.first, restart.after)
+    _records.begin_anew(tx, holder.workflow, claim, restart.first, restart.after, is_entity=True)
     _add_finished(tx, claim, finished)
     _turns.pause(tx, queue, holder, workflow, receipt, restart.due, restart.report)
     return True

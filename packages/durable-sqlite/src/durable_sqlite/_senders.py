@@ -12,18 +12,27 @@ from durable_sqlite import _sql
 from durable_sqlite._transaction import Tx
 
 _HOUR = 3_600_000_000  # microseconds
-_KEPT = 24 * _HOUR  # at least, after the restart
+_KEPT = 7 * 24 * _HOUR  # at least, after the restart
+_KEPT_BY_ENTITY = 24 * _HOUR
 _PAGE = 1_000  # ids
 _FOR_EACH_NEW = 4  # further ids, so that a search ends however many messages come meanwhile
 
 
-def remember(tx: Tx, workflow: str, last: str) -> None:
-    """Remembers the ids of the messages up to `last` and the highest key, and forgets old ids."""
+def remember(tx: Tx, workflow: str, last: str, *, is_entity: bool = False) -> None:
+    """Remembers the ids of the messages up to `last` and the highest key, and forgets old ids.
+
+    `is_entity` is for an entity whose records may not show that.
+    """
     after = _find_start(tx, workflow)
     added = tx.execute(_sql.SENT, (tx.now, workflow, last)).rowcount
     tx.execute(_sql.LAST_GONE, (workflow,))
     if after is not None:
-        _forget_old(tx, workflow, after, _PAGE + _FOR_EACH_NEW * added)
+        kept = _KEPT_BY_ENTITY if is_entity or _has_entity_turn(tx, workflow) else _KEPT
+        _forget_old(tx, workflow, after, _PAGE + _FOR_EACH_NEW * added, kept)
+
+
+def _has_entity_turn(tx: Tx, workflow: str) -> bool:
+    return bool(tx.execute(_sql.HAS_ENTITY_TURN, (workflow,)).fetchall())
 
 
 def _find_start(tx: Tx, workflow: str) -> str | None:
@@ -35,7 +44,7 @@ def _find_start(tx: Tx, workflow: str) -> str | None:
     return None if has_searched else ""
 
 
-def _forget_old(tx: Tx, workflow: str, after: str, most: int) -> None:
+def _forget_old(tx: Tx, workflow: str, after: str, most: int, kept: int) -> None:
     ((count, last),) = tx.execute(_sql.NEXT_SENT, (workflow, after, most)).fetchall()
-    tx.execute(_sql.FORGET_SENT, (workflow, after, last, tx.now - _KEPT))
+    tx.execute(_sql.FORGET_SENT, (workflow, after, last, tx.now - kept))
     tx.execute(_sql.NOTE_CHECKED, (workflow, last if count == most else None))

@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from durable_core.backend.microseconds import micros
 from durable_core.contract import Start
-from durable_core.keys import ENDING, INPUT, LIFE, OUTCOME, STARTED, check_start
+from durable_core.keys import ENDING, INPUT, LIFE, OUTCOME, STARTED, check_start, first_life
 from durable_sqlite import _catalog, _claims, _records, _sql, _tags, _turns, _wakeups
 from durable_sqlite._coding import SqliteCoding, Stored
 from durable_sqlite._transaction import Tx
@@ -103,7 +103,7 @@ def deliver_or_start(
     if _records.recorded(tx, workflow, OUTCOME) is not None:
         _begin_anew(tx, start, coding)
     elif _records.recorded(tx, workflow, INPUT) is None:
-        _start(tx, start, was_woken=True)
+        _begin_first_run(tx, start, once, coding)
     else:
         _stop_ending_pass(tx, workflow)
         return _turns.deliver(tx, start.queue, workflow, message, once, asked=True)
@@ -128,6 +128,14 @@ def _stop_ending_pass(tx: Tx, workflow: str) -> None:
         return
     if _records.recorded(tx, workflow, f"{ENDING}{claim.token}") is not None:
         _claims.released(tx, workflow, claim, None)
+
+
+def _begin_first_run(tx: Tx, start: Encoded, once: str | None, coding: SqliteCoding) -> None:
+    life, _ = coding.encode(start.workflow, LIFE, first_life(once))
+    has_records = bool(_records.load_last(tx, start.workflow, 1))
+    _start(tx, start, was_woken=True)
+    if not has_records:
+        _records.write(tx, start.workflow, LIFE, life, None)
 
 
 def _begin_anew(tx: Tx, start: Encoded, coding: SqliteCoding) -> None:

@@ -19,6 +19,7 @@ from durable_core.errors import NotEncodable
 T = TypeVar("T")
 R = TypeVar("R")
 SECOND = timedelta(seconds=1)
+ALMOST_A_DAY = timedelta(hours=23, minutes=59)
 _CONCURRENCY = 10
 _MEASUREMENTS = 8  # at most, of one cost
 

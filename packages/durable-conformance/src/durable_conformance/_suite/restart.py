@@ -6,6 +6,7 @@ import asyncio
 from asyncio.tasks import sleep
 
 from durable_conformance._suite._common import (
+    ALMOST_A_DAY,
     begun,
     free,
     held,
@@ -187,6 +188,18 @@ async def one_that_landed_may_be_repeated(bench: Bench) -> None:
     await fenced(
         bench.durable.restart(turn, 2), "a restart that is repeated in the iteration after the next"
     )
+
+
+@shows("DUR-RESTART-ONCE", "clock")
+async def for_seven_days(bench: Bench) -> None:
+    """A message does not come again, although the workflow has restarted every day."""
+    workflow = await started(bench)
+    entry = await bench.durable.deliver(workflow, "pay", once="id")
+    for day in range(8):
+        await bench.durable.restart(await bench.turn(workflow), day, after=entry.key)
+        again = await bench.durable.deliver(workflow, "pay", once="id")
+        same(again, entry, f"what a repeated deliver gives on day {day}")
+        await bench.elapse(ALMOST_A_DAY)
 
 
 @shows("DUR-RESTART-ONCE")

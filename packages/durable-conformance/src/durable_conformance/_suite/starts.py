@@ -4,7 +4,14 @@ from __future__ import annotations
 
 from datetime import timedelta
 
-from durable_conformance._suite._common import begun, firsts, joins, together, unencodable
+from durable_conformance._suite._common import (
+    ALMOST_A_DAY,
+    begun,
+    firsts,
+    joins,
+    together,
+    unencodable,
+)
 from durable_conformance._suite._edges import in_batches
 from durable_conformance._suite._lost_replies import lose_each_reply, writes_named
 from durable_conformance._support.case import shows
@@ -20,7 +27,7 @@ from durable_conformance._support.expect import (
 )
 from durable_core.contract import Entry, Prioritizer, Recorded, Start, Starter, StartReporter, Turn
 from durable_core.errors import NotAsked, NotEncodable
-from durable_core.keys import ENDING, INPUT, LIFE, STARTED
+from durable_core.keys import ENDING, INPUT, LIFE, STARTED, first_life
 
 TOLERANCE = 256  # places, of SCH-NEXT-OLDEST
 MOMENT = timedelta(milliseconds=50)
@@ -260,15 +267,50 @@ async def a_restart_keeps_it(bench: Bench) -> None:
 async def it_starts_once_and_then_delivers(bench: Bench) -> None:
     """The first message comes after the input and waits for the delay; the second only wakes."""
     workflow = bench.workflow()
-    first = await send(bench, Start(workflow, 1, delay=LONG, note="n"), "a")
+    first = await send(bench, Start(workflow, 1, delay=LONG, note="n"), "a", "id")
     await bench.nothing_due("the message that starts a workflow does not end its delay")
     second = await send(bench, Start(workflow, 2, note="other"), "b")
-    promised = {STARTED: "n", INPUT: 1, first.key: "a", second.key: "b"}
+    promised = {STARTED: "n", INPUT: 1, LIFE: first_life("id"), first.key: "a", second.key: "b"}
     same(await bench.checkpointer.load(workflow), promised, "load")
     await bench.durable.fail(await bench.turn(workflow), "broken", None)
     refused = bench.as_a(Starter).deliver_or_start(Start(workflow), "c")
     await raises(refused, NotAsked, "deliver_or_start to a failed workflow")
     same(await bench.checkpointer.load(workflow), promised, "load after the refusal")
+
+
+@shows("STA-DELIVER", of=Starter)
+async def only_a_repeat_gets_the_life_of_a_deleted_run(bench: Bench) -> None:
+    """A message with another `once`, or with none, begins another life under the same id."""
+    one = Start(bench.workflow())
+    lives: list[object] = []
+    for once in ("a", "b", "a", None, None):
+        await send(bench, one, "message", once)
+        lives.append((await bench.checkpointer.load(one.workflow)).get(LIFE))
+        await bench.durable.delete(one.workflow)
+    same(lives[:3], [first_life(once) for once in "aba"], "the lives of messages with `once`")
+    holds(all(isinstance(life, int) and life < 0 for life in lives), "negative lives", lives)
+    same(len(set(lives)), 4, "how many lives five messages have begun, of which one is a repeat")
+
+
+@shows("STA-DELIVER", of=Starter)
+async def a_workflow_with_records_gets_no_life(bench: Bench) -> None:
+    """It may have used its idempotency keys, although it has no input."""
+    workflow = bench.workflow()
+    await bench.checkpointer.supply(workflow, "step", 1)
+    entry = await send(bench, Start(workflow, 2), "a")
+    same(await bench.checkpointer.load(workflow), {"step": 1, INPUT: 2, entry.key: "a"}, "load")
+
+
+@shows("STA-REPEAT", "clock", of=Starter)
+async def for_seven_days(bench: Bench) -> None:
+    """A repeat starts nothing, although a new run has begun every day."""
+    one = Start(bench.workflow())
+    entry = await send(bench, one, "a", "id")
+    for day in range(8):
+        await bench.durable.finish(await bench.turn(one.workflow), "done")
+        await send(bench, one, "b")
+        same(await send(bench, one, "a", "id"), entry, f"what a repeat gives on day {day}")
+        await bench.elapse(ALMOST_A_DAY)
 
 
 @shows("STA-AGAIN", of=Starter)

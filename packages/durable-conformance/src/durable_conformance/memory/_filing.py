@@ -60,6 +60,8 @@ def file_and_restart(
 ) -> Filed:
     """Restarts, files and pauses. [FIL-RESTART] [FIL-RESTART-REPEAT]"""
     before, *others = states
+    recent = tuple(reference.remembered(before.ledger, now, is_entity=True))
+    before = replace(before, ledger=replace(before.ledger, sent=recent))
     own, refusal = reference.restart(before, now, turn.holder, restart.first, restart.after)
     if own is before:
         return [*states], refusal or True

@@ -10,7 +10,7 @@ from datetime import timedelta
 from durable_conformance import _reference as reference
 from durable_conformance.memory import _starts
 from durable_conformance.memory._queue import Queue
-from durable_core.keys import INPUT, OUTCOME, STARTED
+from durable_core.keys import INPUT, LIFE, OUTCOME, STARTED
 from mutants.harness import Transaction
 from mutants.registry import as_current, ledger, mutant, then, without
 from mutants.store import RULES, Datastore, Durable, Link
@@ -105,6 +105,18 @@ mutant(
     restart_turn=changed(lambda state: without(state, STARTED)),
 )
 mutant("STA-DELIVER", "the first message ends the delay", _starts, deliver_or_start=ends_the_delay)
+mutant(
+    "STA-DELIVER",
+    "a first run has no life",
+    _starts,
+    deliver_or_start=changed(lambda state: without(state, LIFE)),
+)
+mutant(
+    "STA-DELIVER",
+    "messages without an id share a life",
+    Datastore,
+    first_life=lambda old, self, workflow, once: old(self, workflow, once or "none"),
+)
 mutant(
     "STA-AGAIN",
     "inbox keys begin again",

@@ -43,6 +43,11 @@ def keeps_its_life(old, state, now, holder, first, *rest):
     )
 
 
+def remembers_a_day(old, state, now, *rest):
+    recent = tuple(one for one in state.ledger.sent if now - one.at < 24 * HOUR)
+    return old(ledger(state, sent=recent), now, *rest)
+
+
 async def refused_releases(old, self, turn, value, **after):
     try:
         return await old(self, turn, value, **after)
@@ -156,6 +161,13 @@ mutant(
     "forgets who sent what",
     RULES,
     restart=restarting(lambda _, after: ledger(after, sent=())),
+    restart_turn=of_a_turn,
+)
+mutant(
+    "DUR-RESTART-ONCE",
+    "remembers for a day only",
+    RULES,
+    restart=remembers_a_day,
     restart_turn=of_a_turn,
 )
 mutant(

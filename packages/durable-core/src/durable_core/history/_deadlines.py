@@ -3,6 +3,7 @@
 from datetime import datetime
 
 from durable_core import keys
+from durable_core.history._calls import cancel_marks
 from durable_core.history._context import is_deadline_lifted
 from durable_core.history._records import History
 from durable_core.history.signals import signals_in
@@ -24,3 +25,8 @@ def is_cancelled_by_deadline(records: History) -> bool:
     """Returns whether a workflow's own deadline has cancelled it. A child gets only the reason."""
     is_overdue = keys.CANCEL in records and records[keys.CANCEL] == OVERDUE
     return is_overdue and start_note(records).deadline is not None
+
+
+def is_cancelled_only_by_deadline(records: History) -> bool:
+    """Returns whether no `cancel` has covered messages since a workflow's deadline cancelled it."""
+    return is_cancelled_by_deadline(records) and not cancel_marks(records)

@@ -12,8 +12,8 @@
 from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import TypeAlias
 
-from durable_core import keys
-from durable_core._flow import WithAttributes, attempting, can_read, having_record
+from durable_core._flow import WithAttributes, attempting, begun_again, can_read
+from durable_core._flow.history import has_begun_again
 from durable_core.codec import plain
 from durable_core.contract import Client, JoinedReader, Recorded, offers
 from durable_core.errors import DurableError
@@ -108,7 +108,7 @@ async def refuse_other_inputs(
 async def _may_have_continued(client: Client, workflows: Sequence[str]) -> Collection[str]:
     """Returns the workflows whose input may be from `Again`, so that their first one is gone."""
     if offers(client, JoinedReader):
-        return {one for one in workflows if keys.LIFE in await client.last_records(one, _ALL)}
+        return {one for one in workflows if has_begun_again(await client.last_records(one, _ALL))}
     if can_read(client):
-        return await having_record(client.checkpointer, keys.LIFE, workflows)
+        return await begun_again(client.checkpointer, workflows)
     return workflows

@@ -1,8 +1,8 @@
 #!lua
 -- deliver_or_start: adds a message, and starts the workflow unless it is running. One that has finished begins anew.
 -- KEYS: all
--- ARGV: as in include/start.lua; then the marked encoding of the message, and its id as in deliver; then, to begin anew, the last token or '', the
---   next one, and its marked encoding
+-- ARGV: as in include/start.lua; then the marked encoding of the message, its id as in deliver, and the marked encoding of the first
+--   life; then, to begin anew, the last token or '', the next one, and its marked encoding
 -- returns: the entry's number and its marked encoding
 -- refuses: as deliver; -2, the last token or '', and the clock, when it has to begin anew and was not given the token after that one: only the
 --   caller has the codec to encode it
@@ -18,11 +18,10 @@
 --@include lives
 --@include start
 local workflow = ARGV[1]
-local message, id, last_token, token, life = unpack(ARGV, 8, 12)
+local message, id, first_life, last_token, token, life = unpack(ARGV, 8, 13)
 
 local function begin_anew(is_wanted)
-  expire_message_ids(MOST_MESSAGES)
-  remove_records()
+  clear(MOST_MESSAGES, false)
   remove_tags(workflow)
   redis.call('HDEL', R, AHEAD)
   go_home(workflow)
@@ -63,7 +62,11 @@ if not is_repeat then
     end
     make_due(workflow, false, 0, priority)
   else
+    local is_unknown = redis.call('LLEN', L) == 0
     start()
+    if is_unknown then
+      add(workflow, 'life:', first_life, '  ')
+    end
   end
 end
 return {append(workflow, message, id)}

@@ -10,7 +10,7 @@ from durable_conformance._models.programs.model import CLIENTS, Abilities, Model
 from durable_conformance._models.programs.table import BRIEF, DAY, LATE, SLEEP, WRITES
 from durable_conformance._reference import Claim
 from durable_conformance._support.marking import REFUSED, UNREADABLE
-from durable_core.keys import INPUT, LIFE, OUTCOME
+from durable_core.keys import INPUT, OUTCOME
 
 _ENDS = ("finish", "restart", "file_and_restart", "pause", "fail", "hand_back", "put_back")
 _RENEWALS = ("renew", "checkpointer.renew", "checkpointer.extend")
@@ -43,7 +43,7 @@ class Freedoms:
         self.expiries: dict[str, tuple[datetime, datetime]] = {}
         self._has_slots = set[str]()
         self._finished_in: dict[str, str] = {}  # the queue, which the model forgets then
-        self._last_moment = model.now + DAY - LATE  # DUR-RESTART-ONCE holds for a day
+        self._last_moment = model.now + DAY - LATE  # the shortest time of DUR-RESTART-ONCE
 
     # ----------------------------------------------------------------------------------- open calls
 
@@ -179,7 +179,9 @@ class Freedoms:
 
     def is_reborn(self, workflow: str) -> bool:
         """Returns whether a run of STA-AGAIN has had no pass, and so may show the last run's."""
-        return self.model.has(workflow, LIFE) and self.model.see(workflow).ledger.claim is None
+        return (
+            self.model.has_begun_again(workflow) and self.model.see(workflow).ledger.claim is None
+        )
 
     # ---------------------------------------------------------------------------------- bookkeeping
 

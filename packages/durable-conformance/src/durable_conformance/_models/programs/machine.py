@@ -8,7 +8,7 @@ from collections import defaultdict
 from dataclasses import replace
 from datetime import datetime, timedelta
 from functools import partial
-from typing import NamedTuple
+from typing import NamedTuple, cast
 
 from durable_conformance import _reference as reference
 from durable_conformance._models.programs.asking import REFUSALS, ask
@@ -300,6 +300,10 @@ class Machine:
                 records = await store.checkpointer.load(workflow)
                 if OUTCOME not in records:
                     self.model.life = self._check_rises("token", workflow, records.get(LIFE))
+            case "deliver_or_start" if not self.model.see(workflow).ledger.records:
+                life = (await store.checkpointer.load(workflow)).get(LIFE, -1)
+                holds(isinstance(life, int) and life < 0, "a first life is negative", life)
+                self.model.life = cast("int", life)  # as it was checked
             case "renew" | "scheduler.renew" if seen:
                 grant = call.args[0]
                 self._all(grant)[-1 - grant.back] = self._find(grant)._replace(of_store=seen)

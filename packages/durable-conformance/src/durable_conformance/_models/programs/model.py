@@ -16,6 +16,7 @@ from durable_conformance._support.protocols import can_file
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import Memory
 from durable_core.contract import KeptSlots, Queues, Roster, Tags, WaitList, offers
+from durable_core.keys import LIFE
 
 T = TypeVar("T")
 
@@ -113,7 +114,7 @@ class Model(Memory):
 
     Attributes:
         inbox: The number that the store has chosen for the next message.
-        life: The token that the store has chosen for the next run of STA-AGAIN.
+        life: What the store has chosen for the `life:` of the next run that a message starts.
     """
 
     inbox = 0
@@ -136,6 +137,17 @@ class Model(Memory):
     def next_token(self) -> int:
         """Returns the store's choice."""
         return self.life
+
+    def has_begun_again(self, workflow: str) -> bool:
+        """Returns whether a workflow has the `life:` of a restart or of STA-AGAIN."""
+        records = self.see(workflow).ledger.records
+        if LIFE not in records:
+            return False
+        return records.record(LIFE).token is not None or next(iter(records)) == LIFE
+
+    def first_life(self, workflow: str, once: str | None) -> int:
+        """Returns the store's choice, if it has one."""
+        return self.life if once is None else super().first_life(workflow, once)
 
     def change(
         self, workflow: str, queue: str | None, step: Callable[[State, datetime], tuple[State, T]]

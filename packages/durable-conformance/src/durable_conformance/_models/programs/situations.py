@@ -11,7 +11,6 @@ from durable_conformance._models.programs.calls import Call, Row, options_of
 from durable_conformance._models.programs.model import Model
 from durable_conformance._models.programs.table import BRIEF
 from durable_core.contract import Start
-from durable_core.keys import LIFE
 
 
 class Situation(NamedTuple):
@@ -50,7 +49,7 @@ def _traits(write: Call, model: Model) -> Iterator[str]:
         yield "taken over" if phase == "running" else "released"
         return
     yield phase
-    run = "later" if LIFE in state.ledger.records else "first"
+    run = "later" if model.has_begun_again(write.workflow) else "first"
     features = {
         "tags": state.ledger.tags,
         "a priority": state.ledger.ahead,

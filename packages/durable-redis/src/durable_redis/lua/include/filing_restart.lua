@@ -19,7 +19,7 @@ elseif is_any_taken(FIRST_RECORD) then
 end
 
 local maker = ' ' .. token .. ' ' .. claim[3]
-end_iteration(tonumber(ARGV[4]))
+end_iteration(tonumber(ARGV[4]), true)
 local others = add_records(workflow, FIRST_RECORD, maker)
 release(C, workflow, token, ARGV[6], '')
 if ARGV[5] == '' then

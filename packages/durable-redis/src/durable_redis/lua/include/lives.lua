@@ -7,11 +7,11 @@ local function call_in_parts(command, key, arguments)
   end
 end
 
--- Removes every record, except those for whose key `stays` returns true. These move to the front.
-local function remove_records(stays)
+-- Removes `records`, which are all of the list, except those for whose key `stays` returns true. These move to the front.
+local function remove_records(records, stays)
   local staying, positions, old_fields = {}, {}, {}
   size = 0
-  for _, record in ipairs(redis.call('LRANGE', L, 0, -1)) do
+  for _, record in ipairs(records) do
     local key, encoding_begins = string.match(record, '^(%Z*)%z%Z*%z()')
     if stays and stays(key) then
       table.insert(positions, key)
@@ -33,12 +33,28 @@ local function remove_records(stays)
   end
 end
 
--- Removes what a restart does not keep. `read` is the number of the last message that was read. [DUR-RESTART] [STA-NOTE]
-local function end_iteration(read)
+local function has_entity_turn(records)
+  for _, record in ipairs(records) do
+    if string.find(record, '^life:entity:turn:') then
+      return true
+    end
+  end
+  return false
+end
+
+-- Removes records as `remove_records` does, and old ids. `read` is the number of the last message that goes. `is_entity` is for an entity whose
+-- records may not show that.
+local function clear(read, is_entity, stays)
+  local records = redis.call('LRANGE', L, 0, -1)
+  expire_message_ids(read, is_entity or has_entity_turn(records))
+  remove_records(records, stays)
+end
+
+-- Removes what a restart does not keep. The arguments are as in `clear`. [DUR-RESTART] [STA-NOTE]
+local function end_iteration(read, is_entity)
   local PARENT, STARTED, CANCEL = 'parent:', 'life:start', 'cancel:'
-  expire_message_ids(read)
   local is_told = redis.call('HEXISTS', R, 'cancelled:') == 1
-  remove_records(function(key)
+  clear(read, is_entity, function(key)
     local message = tonumber(string.match(key, '^inbox:(%d+)$'))
     return (message and message > read) or key == PARENT or key == STARTED or (key == CANCEL and not is_told)
   end)
