@@ -6,7 +6,7 @@ import argparse
 import sys
 
 from durable_core.backend.commands import CommandParser
-from durable_core.errors import Misconfigured
+from durable_core.errors import DurableError
 from durable_postgres._schema import printed, printed_for_coordinator
 
 
@@ -20,7 +20,7 @@ def main(arguments: list[str]) -> int:
             print(printed(options.name, layout=options.layout))
         else:
             print(printed(options.name, partitions=options.partitions))
-    except Misconfigured as error:
+    except DurableError as error:
         print(error, file=sys.stderr)
         return 2
     return 0
@@ -33,7 +33,12 @@ def _parser() -> CommandParser:
         "schema", help=about, description=about, allow_abbrev=False
     )
     schema.add_argument(
-        "name", metavar="NAME", nargs="?", default="public", help="the schema (default: public)"
+        "name",
+        metavar="NAME",
+        nargs="?",
+        type=_schema_name,
+        default="public",
+        help="the schema (default: public)",
     )
     variants = schema.add_mutually_exclusive_group()
     variants.add_argument(
@@ -55,6 +60,15 @@ def _parser() -> CommandParser:
         help="on Citus, make transactional steps atomic for a store that stays undistributed",
     )
     return parser
+
+
+def _schema_name(text: str) -> str:
+    """Refuses an address, whose password would otherwise become part of the schema's name."""
+    if "://" in text or "password=" in text:
+        raise argparse.ArgumentTypeError(
+            "must be the name of a schema, not an address: pipe the output into `psql ADDRESS`"
+        )
+    return text
 
 
 def _count(text: str) -> int:

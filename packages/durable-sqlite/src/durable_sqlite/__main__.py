@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import argparse
 import os
 import sqlite3
 import sys
@@ -34,12 +35,23 @@ def _parser() -> CommandParser:
     about = "print the SQL that a file lacks"
     schema = commands.add_parser("schema", help=about, description=about)
     schema.add_argument(
-        "file", metavar="FILE", nargs="?", help="the database (default: print the whole schema)"
+        "file",
+        metavar="FILE",
+        nargs="?",
+        type=_path,
+        help="the database (default: print the whole schema)",
     )
     about = "migrate a file, including one of data format 1"
     migrate = commands.add_parser("migrate", help=about, description=about)
-    migrate.add_argument("file", metavar="FILE", help="the database, which must exist")
+    migrate.add_argument("file", metavar="FILE", type=_path, help="the database, which must exist")
     return parser
+
+
+def _path(text: str) -> str:
+    """Refuses a URL, which would otherwise count as a file that does not exist yet."""
+    if "://" in text:
+        raise argparse.ArgumentTypeError("must be the path of an SQLite file, not a URL")
+    return text
 
 
 def _migrate(path: str) -> None:
