@@ -12,6 +12,7 @@ from conformance.compatibility import dumps, pickles
 from conformance.compatibility.format1_process import Pickle
 from conformance.compatibility.releases import RELEASES, ROOT
 from durable_core import Finished, Worker, result
+from durable_flow.limit import Limit
 from durable_flow.schedule import schedules, trigger
 
 # The exceptions that a workflow or a step can raise, as a record names them.
@@ -35,6 +36,11 @@ def test_each_exception_has_the_name_that_records_give_it():
     stored = [f"{module}:{name}" for module, names in RECORDED.items() for name in names.split()]
     classes = map(pkgutil.resolve_name, stored)
     assert [f"{kind.__module__}:{kind.__qualname__}" for kind in classes] == stored
+
+
+@pytest.mark.parametrize("module", ["durable_flow.limit", "durable_flow.limit._limit"])
+def test_a_limit_is_where_stored_pickles_name_it(module):
+    assert pkgutil.resolve_name(f"{module}:Limit") is Limit
 
 
 async def report(run):
