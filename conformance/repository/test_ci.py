@@ -99,6 +99,7 @@ def slow_paths():
     [
         ("README.md", []),
         ("packages/durable-flow/a.py", ["packages/durable-flow"]),
+        ("packages/durable-flow/test_untracked.py", ["packages/durable-flow"]),
         ("packages/durable-redis/a.py", ["packages/durable-redis", "conformance/test_redis.py"]),
     ],
 )
@@ -107,6 +108,9 @@ def test_the_slow_tests_are_those_of_the_changed_packages(released, changed, exp
     assert slow_paths() == expected
 
 
-def test_without_the_released_commit_every_package_counts_as_changed(released):
+def test_without_the_released_commit_every_package_counts_as_changed(released, capfd):
     write("conformance/compatibility/releases.toml", "[1a2b3c4]\n")
     assert {"packages/durable-flow", "packages/durable-redis"} <= set(slow_paths())
+    assert capfd.readouterr().err.splitlines() == [
+        "This copy lacks the commit 1a2b3c4, so every package counts as changed."
+    ]

@@ -112,6 +112,14 @@ def test_a_run_that_would_test_nothing_fails(branch, argv, said):
         touched.main(argv)
 
 
+def test_without_a_common_commit_it_says_how_to_get_one(branch):
+    git("checkout", "--orphan", "as-in-a-shallow-clone")
+    write("packages/shop/src/shop/orders.py", "another history")
+    commit()
+    with pytest.raises(SystemExit, match="git fetch --unshallow"):
+        touched.main(["--list"])
+
+
 def test_a_change_that_touches_no_test_can_be_allowed(branch):
     assert touched.main(["--allow-empty"]) == 0
 

@@ -74,7 +74,8 @@ def _find(folder: Path, pattern: str) -> list[Path]:
 
 def changed_since(commit: str) -> list[Path]:
     """Returns the files that differ from where this work left `commit`, committed or not."""
-    base = _git("merge-base", commit, "HEAD").strip()
+    remedy = "In a shallow clone, run `git fetch --unshallow`. Or name another commit with --since."
+    base = _git("merge-base", commit, "HEAD", remedy=remedy).strip()
     tracked = _git("diff", "--name-only", "--no-renames", "-z", base, "--")
     new = _git("ls-files", "--others", "--exclude-standard", "-z")
     return [Path(name) for name in (tracked + new).split("\0") if name]
@@ -86,10 +87,10 @@ def default_base() -> str:
     return next((name for name in ("origin/main", "main") if name in branches), "HEAD")
 
 
-def _git(*arguments: str) -> str:
+def _git(*arguments: str, remedy: str = "") -> str:
     ran = subprocess.run(["git", *arguments], cwd=ROOT, capture_output=True, encoding="utf-8")
     if ran.returncode:
-        sys.exit(f"git {' '.join(arguments)} failed. {ran.stderr.strip()}")
+        sys.exit(f"git {' '.join(arguments)} failed. {ran.stderr}{remedy}".strip())
     return ran.stdout
 
 
