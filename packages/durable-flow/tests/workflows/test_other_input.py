@@ -7,7 +7,8 @@ from contextlib import closing
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta, timezone
 from decimal import Decimal
-from uuid import uuid4
+from uuid import UUID, uuid4
+from zoneinfo import ZoneInfo
 
 import pydantic
 import pytest
@@ -21,6 +22,7 @@ from durable_conformance.memory import MemoryDurable
 from durable_flow import Again, BlockingClient, Finished, OtherInput, Run, Worker, eager, workflow
 
 NOON = datetime(2030, 1, 2, 12, tzinfo=UTC)
+TWICE = datetime(2030, 10, 27, 2, 30, tzinfo=ZoneInfo("Europe/Berlin"))  # as the clocks go back
 
 
 @dataclass
@@ -33,6 +35,12 @@ class Event:
 @dataclass(eq=False)
 class Line:
     cents: int
+
+
+@dataclass
+class Stamped:
+    cents: int
+    id: UUID = field(default_factory=uuid4)
 
 
 class User(pydantic.BaseModel, extra="allow"):
@@ -84,6 +92,10 @@ async def counter(run: Run, count: int) -> Again[int]:
         (list[dict], [{}], [{}, {}], "the input"),
         (set[int], {1}, {2}, "the input"),
         (User, User(name="a"), User(name="b"), "the input.name"),
+        (Stamped, {"cents": 1}, {"cents": 2}, "the input.cents"),
+        (Stamped, Stamped(1), Stamped(1), "the input.id"),
+        (Decimal, Decimal("NaN"), Decimal(1), "the input"),
+        (datetime, TWICE, TWICE.replace(fold=1), "the input"),
     ],
 )
 async def test_another_input_is_refused_and_the_first_stays(store, declared, first, second, part):
@@ -106,6 +118,10 @@ async def test_another_input_is_refused_and_the_first_stays(store, declared, fir
         (User, User(name="a", attempt=1), User(name="a", attempt=2)),
         (Decimal, Decimal("1.5"), Decimal("1.50")),
         (datetime, NOON, NOON.astimezone(timezone(timedelta(hours=1)))),
+        (datetime, TWICE, TWICE.astimezone(UTC)),
+        (Stamped, {"cents": 1, "attempt": 1}, {"cents": 1, "attempt": 2}),
+        (Stamped, Stamped(1), {"cents": 1}),
+        (tuple[Decimal, dict], (Decimal("NaN"), {}), (Decimal("NaN"), {"attempt": 2})),
     ],
 )
 async def test_twin_a_redelivery_is_no_error(store, declared, first, second):
@@ -120,6 +136,12 @@ async def test_twin_a_repeat_after_a_deploy_has_changed_the_type(store, earlier)
     """RUN-TYPED-OTHER-INPUT"""
     await durable_core.start(store, "take/1", earlier)
     assert (await taking(Event).start(store, 1, Event(1))).value == earlier
+
+
+async def test_twin_a_repeat_after_a_deploy_has_added_a_default_factory(store):
+    """RUN-TYPED-OTHER-INPUT"""
+    await taking(Line).start(store, 1, Line(1))
+    assert (await taking(Stamped).start(store, 1, Stamped(1))).value == {"cents": 1}
 
 
 def test_twin_a_loop_is_started_at_every_boot(client, file):
@@ -231,6 +253,27 @@ def test_a_session_stays_usable(client, file):
         client.joined(session).start(take, 3, 3)
     engine.dispose()
     assert {one.workflow for one in client.workflows()} == {"take/1", "take/2", "take/3"}
+
+
+def test_eager_mode_sees_the_earlier_calls_of_a_session(client):
+    """RUN-TYPED-OTHER-INPUT"""
+
+    @client.job(name="mail")
+    def mail(user: int) -> None: ...
+
+    with eager(run=[]) as calls, Session() as session:
+        keyed = mail.options(key=1, connection=session)
+        keyed.delay(5)
+        session.rollback()
+        with session.begin_nested() as savepoint:
+            keyed.delay(6)
+            savepoint.rollback()
+        keyed.delay(7)
+        keyed.delay(7)
+        with pytest.raises(OtherInput):
+            keyed.delay(8)
+        session.commit()
+    assert [call.arguments for call in calls] == [{"user": 7}]
 
 
 async def test_adelay_raises_in_an_async_session_which_stays_usable(file):

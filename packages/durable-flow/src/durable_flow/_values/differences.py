@@ -1,18 +1,31 @@
 """Tells a repeated input from another one. Both are as their declared types have read them."""
 
-from collections.abc import Mapping, Set
+from collections.abc import Callable, Iterator, Mapping, Set
 from dataclasses import Field
-from typing import cast
+from datetime import datetime, timezone
+from typing import TypeAlias, cast
 
 from durable_core._flow.values import Path, fields_of, stored_keys
 from durable_flow._values.parts import SEQUENCES, is_instance, parts_of
 
+Read: TypeAlias = Callable[[], Mapping[str, object]]
+"""Parses a stored input anew, and returns its values by name."""
 
-def find_difference(kept: Mapping[str, object], given: Mapping[str, object]) -> str | None:
-    """Returns the path of a part that differs, among values by name. It holds none of their data.
 
-    What may differ in a redelivery is left out: a dict, and a field with `compare=False`.
+def find_difference(read_kept: Read, read_given: Read) -> str | None:
+    """Returns the path of a part that differs. It holds no data.
+
+    What may differ in a redelivery is left out: a dict, a field with `compare=False`, and a part
+    that each read makes up, as a default factory does for a field that the record lacks.
     """
+    kept, given = read_kept(), read_given()
+    if not (differences := list(_differences(kept, given))):
+        return None
+    made_up = {*_differences(given, read_given()), *_differences(kept, read_kept())}
+    return next((path for path in differences if path not in made_up), None)
+
+
+def _differences(kept: Mapping[str, object], given: Mapping[str, object]) -> Iterator[str]:
     pairs = [(Path(None, name), kept[name], given[name]) for name in given if name in kept]
     seen: set[tuple[int, int]] = set()
     for path, one, other in pairs:  # which grows, and so keeps each id in use
@@ -22,9 +35,9 @@ def find_difference(kept: Mapping[str, object], given: Mapping[str, object]) -> 
         seen.add(ids)
         inner = _pairs_to_compare(path, one, other)
         if inner is None:
-            return str(path)
-        pairs += inner
-    return None
+            yield str(path)
+        else:
+            pairs += inner
 
 
 def _pairs_to_compare(
@@ -48,7 +61,20 @@ def _pairs_to_compare(
         return [(Path(path, place), item, other_items[place]) for place, item in items.items()]
     if _lacks_equality(one) and type(other) is kind:
         return []
-    return [] if one == other else None
+    return [] if _is_equal(one, other) else None
+
+
+def _is_equal(one: object, other: object) -> bool:
+    """Is `==`, except that a NaN equals a NaN, and that times with zones are moments."""
+    if isinstance(one, datetime) and isinstance(other, datetime):
+        return _with_fixed_offset(one) == _with_fixed_offset(other)
+    return one == other or (one != one and other != other)
+
+
+def _with_fixed_offset(moment: datetime) -> datetime:
+    """In the hour that a zone has twice, `==` ignores `fold`, and matches no other zone."""
+    offset = moment.utcoffset()
+    return moment if offset is None else moment.replace(tzinfo=timezone(offset))
 
 
 def _is_dict(value: object) -> bool:

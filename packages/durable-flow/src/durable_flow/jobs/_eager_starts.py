@@ -1,7 +1,6 @@
 """The starts of a job as a workflow in eager mode, which has no store and so no counter."""
 
 from collections.abc import Iterable, Mapping
-from functools import partial
 from typing import Self, Unpack, cast
 
 from durable_core._flow import describe_start, pairs_in
@@ -9,7 +8,7 @@ from durable_core.contract import Recorded
 from durable_core.history.starts import StartOptions
 from durable_flow._history.ids import with_number
 from durable_flow.jobs._eager_mode import eager_run
-from durable_flow.jobs._eager_runs import EagerRun, EagerRuns, current_runs
+from durable_flow.jobs._eager_runs import EagerRun, EagerRuns, Submission, current_runs
 from durable_flow.jobs._enqueuing import KeyKind, Request
 from durable_flow.jobs._handle import EagerHandle
 from durable_flow.jobs._workflow import JobWorkflow
@@ -66,7 +65,7 @@ class EagerStarts:
         ]
         recorded: list[Recorded] = []
         for key, run in checked:
-            recorded.append(self._runs.input_for(run))
+            recorded.append(self._runs.input_for(run, job.host.uncommitted(None)))
             self._submit(run, key, options)
         job.refuse_other_calls([(run.workflow, run.input()) for _, run in checked], recorded)
         return recorded
@@ -74,7 +73,7 @@ class EagerStarts:
     def _submit(self, run: EagerRun, key: Key, options: StartOptions) -> None:
         job, runs = self._job, self._runs
         handle = EagerHandle(job, run, runs, {**job.start_options(options), "key": key})
-        job.host.after_commit(None, partial(runs.submit, run, handle))
+        job.host.after_commit(None, Submission(runs, run, handle))
 
     def current(self, key: Key) -> str:
         """Is `Workflow.current`."""

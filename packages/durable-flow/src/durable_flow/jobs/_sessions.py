@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import operator
 import sys
 from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, cast
 
 if TYPE_CHECKING:
     from sqlalchemy.orm import Session, SessionTransaction
+
+_UNCOMMITTED = "durable: uncommitted calls"  # in `Session.info`
 
 
 def session_of(connection: object) -> Session | None:
@@ -20,7 +23,17 @@ def session_of(connection: object) -> Session | None:
     return cast("Session", connection) if isinstance(connection, orm.Session) else None
 
 
-def after_session_commit(session: Session, call: Callable[[], None]) -> None:
+def uncommitted_in(session: Session) -> list[Callable[[], None]]:
+    """Returns the session's own list of the calls that wait for its commit."""
+    calls: list[Callable[[], None]] = session.info.setdefault(_UNCOMMITTED, [])
+    return calls
+
+
+def after_session_commit(
+    session: Session,
+    call: Callable[[], None],
+    make: Callable[[Callable[[], None]], None] = operator.call,
+) -> None:
     """Makes a call once the open transaction has committed, unless a savepoint undoes it."""
     from sqlalchemy import event
 
@@ -43,9 +56,11 @@ def after_session_commit(session: Session, call: Callable[[], None]) -> None:
         is_last = ended is around[-1]
         if is_last or ended not in committed:
             around.clear()  # a listener cannot remove itself
+            uncommitted_in(session).remove(call)
         if is_last and ended in committed:
-            call()
+            make(call)
 
+    uncommitted_in(session).append(call)
     event.listen(session, "after_commit", note_commit)
     event.listen(session, "after_transaction_end", note_end)
 

@@ -2,14 +2,15 @@
 
 [RUN-TYPED-OTHER-INPUT] `Workflow.start`, `start_many`, and `delay` with `key=` raise `OtherInput`
     if the key has another input, also in eager mode. The inputs are compared as their declared
-    types read them, without dicts and without fields that have `compare=False`. An input from
-    `Again`, or one that this code cannot read, is not compared. `start_many` first makes all other
-    starts. The error holds no value.
+    types read them, without dicts, fields that have `compare=False`, and parts that differ between
+    two reads of one input. An input from `Again`, or one that this code cannot read, is not
+    compared. `start_many` first makes all other starts. The error holds no value.
 [RUN-TYPED-OTHER-INPUT-RUNNING] In a step, a job or a workflow function, such a start is only
     logged. `start_next`, `then`, a schedule, a `waiting_key` and a start by id never raise it.
 """
 
 from collections.abc import Callable, Collection, Mapping, Sequence
+from functools import partial
 from typing import TypeAlias
 
 from durable_core._flow import WithAttributes, attempting, begun_again, can_read
@@ -81,7 +82,9 @@ def differences_of(
         if kept.first or attempting.get() is not None or current_run() is not None:
             continue
         try:
-            part = find_difference(read(workflow, kept.value), read(workflow, as_stored(given)))
+            part = find_difference(
+                partial(read, workflow, kept.value), partial(read, workflow, as_stored(given))
+            )
         except Exception:  # a deploy has changed the type, or the application's `==` has raised
             continue
         if part is not None:

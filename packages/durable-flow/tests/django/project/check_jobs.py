@@ -74,6 +74,18 @@ def test_other_arguments_leave_the_transaction_usable(work):
     assert texts() == ["before", "first", "later"]
 
 
+def test_other_arguments_are_refused_within_one_transaction(work):
+    with transaction.atomic():
+        with transaction.atomic():
+            write.options(key=1).delay("undone")
+            transaction.set_rollback(True)
+        write.options(key=1).delay("first")
+        with pytest.raises(OtherInput):
+            write.options(key=1).delay("second")
+    work()
+    assert texts() == ["first"]
+
+
 def test_other_arguments_in_a_hook_are_raised_after_the_later_hooks(settle, transactional_db):
     def view():
         with transaction.atomic():
