@@ -6,15 +6,12 @@ returns the same value without a word has dropped a character.
 
 import inspect
 import json
-import logging
 import random
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from itertools import islice
-from pathlib import Path
-from typing import cast
 
 import pytest
 from cronsim import CronSim
@@ -22,7 +19,6 @@ from psycopg.conninfo import conninfo_to_dict
 from redis.asyncio import Redis
 from redis.asyncio.cluster import RedisCluster
 
-import durable_core
 import durable_postgres
 import durable_redis
 import durable_sqlite
@@ -234,17 +230,3 @@ def test_both_commands_read_each_boolean_option_of_the_stores() -> None:
         for word, meant in words.items():
             assert parse_option(f"{name}={word}") == (name, meant)
             assert store_options(None, [f"{name}={word}"]) == {name: meant}
-
-
-async def test_a_text_for_a_boolean_option_gets_a_warning(
-    tmp_path: Path, caplog: pytest.LogCaptureFixture
-) -> None:
-    caplog.set_level(logging.WARNING)
-    async with durable_core.open(tmp_path / "shop.db", create="False"):
-        pass
-    durable_redis.open("redis://unused", stream=cast("bool", "no"))  # it connects only on entry
-    with pytest.raises(Misconfigured):
-        async with durable_core.open("postgresql:///?unknown=1", single_node="off"):
-            pass
-    warned = [one.partition(" is a text")[0] for one in caplog.messages]
-    assert warned == ["create='False'", "stream='no'", "single_node='off'"]

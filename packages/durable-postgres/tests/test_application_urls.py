@@ -36,6 +36,8 @@ async def test_the_host_may_be_in_the_query_with_its_port(url):
         ("ssl=require", {"sslmode": "require"}),
         ("ssl=true", {"sslmode": "require"}),
         ("ssl=verify_full&sslrootcert=ca", {"sslmode": "verify-full", "sslrootcert": "ca"}),
+        ("sslmode=verify-full&ssl=true", {"sslmode": "verify-full"}),
+        ("sslmode=require&sslmode=require", {"sslmode": "require"}),
         ("sslmode=verify-ca&ssl=verify-ca", {"sslmode": "verify-ca"}),
         ("host=one:1&host=two", {"host": "one,two", "port": "1,"}),
         ("host=::1", {"host": "::1"}),
@@ -45,7 +47,9 @@ def test_libpq_gets_what_the_url_means(query, wanted):
     assert conninfo_to_dict(for_libpq(f"postgresql+asyncpg://?{query}")) == wanted
 
 
-@pytest.mark.parametrize("query", ["ssl=yes", "ssl=", "ssl=require&sslmode=disable"])
+@pytest.mark.parametrize(
+    "query", ["ssl=yes", "ssl=", "ssl=require&sslmode=disable", "ssl=true&sslmode=disable"]
+)
 def test_an_unclear_mode_is_refused_without_the_password(query):
     with pytest.raises(Misconfigured, match="ssl=") as refused:
         for_libpq(f"postgresql://ada:secret@/shop?{query}")
@@ -57,6 +61,8 @@ def test_an_unclear_mode_is_refused_without_the_password(query):
     [
         ("/shop?sslmode=require&pgbouncer=true", "no parameter pgbouncer"),
         ("/shop?schema=public", "option of the store"),
+        ("/shop?sslmode=require&sslmode=disable", "two values for sslmode"),
+        ("/shop?host=one&host=two", "two values for host"),
         ("/shop?options=-c a=b", "value of options"),
         ("ada:100%@/shop", "percent-encode the password"),
         ("ada:a b@/shop", "percent-encode the password"),

@@ -26,23 +26,10 @@ def test_spaces_and_empty_entries_in_a_list_of_hosts_are_skipped():
 
 
 @pytest.mark.parametrize(
-    ("rest", "database", "warning"),
-    [
-        ("/${REDIS_DB}", 0, "uses database 0"),
-        ("/3&socket_timeout=1", 0, "uses database 0"),
-        ("/1/2", 12, "uses database 12"),
-        ("/1?db=2", 2, "only db= counts"),
-        ("?db=1&db=2", 1, "repeats the parameter db"),
-        ("/1?socket_keepalive", 1, "has no value"),
-        ("/1#2", 1, "after the #"),
-        ("/3/?password=&username=a@b", 3, ""),
-        ("/3?password=a@b", 3, ""),
-    ],
+    "rest", ["/3", "/3/?password=&username=a@b", "/3?password=a@b", "/3?db=3", "?db=3&db=3&"]
 )
-def test_a_part_without_effect_gets_a_warning(rest, database, warning, caplog):
-    assert connection_for(f"redis://cache:6379{rest}").db == database
-    assert warning in caplog.text
-    assert bool(warning) == bool(caplog.text)
+def test_twin_a_url_with_one_reading_is_taken(rest):
+    assert connection_for(f"redis://cache:6379{rest}").db == 3
 
 
 @pytest.mark.parametrize("name", ["CERT_REQUIRED", "CERT_OPTIONAL", "CERT_NONE"])
@@ -58,6 +45,23 @@ def test_a_switch_that_is_off_is_off():
 @pytest.mark.parametrize(
     ("url", "cause"),
     [
+        ("redis://cache/${REDIS_DB}", "write /0 to keep them"),
+        ("redis://cache/3&socket_timeout=1", "write /0 to keep them"),
+        ("redis://cache/1/2", "write /12 to keep them"),
+        ("redis://cache/1?db=2", "only db= would count"),
+        ("redis://cache?db=1&db=2", "two values for the parameter db"),
+        ("redis://cache?db=", "db in the Redis URL has no value"),
+        ("redis://cache/1?socket_keepalive", "has no value"),
+        ("redis://cache/1#2", "after the #"),
+        ("redis://:secret@:6379", "nothing before or after its colon"),
+        ("redis://cache:/1", "nothing before or after its colon"),
+        ("redis://cache:6379?port=6380", "port= would be ignored"),
+        ("redis://:one@cache?password=two", "one password before its @"),
+        ("unix://run/redis.sock", "the host in a unix:// URL"),
+        ("rediss://cache?ssl_check_hostname='false'", "must be true or false"),
+        ("rediss://cache?ssl=false", "always uses TLS"),
+        ("redis+sentinel://one/primary?ssl=true", "connect without TLS"),
+        ("redis+sentinel://one/primary?ssl_cert_reqs=required", "connect without TLS"),
         ("redis://cache?ssl=true", "begin the URL with rediss"),
         ("redis://cache?db=1&namespace=shop", "option of the store"),
         ("redis://cache?family=6", "parameter family"),

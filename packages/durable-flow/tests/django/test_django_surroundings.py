@@ -212,12 +212,10 @@ def test_the_worker_runs_the_workflows_beside_jobs_and_warns_of_the_rest(project
         {
             "shop/workflows.py": declare("order", "workflows.py") + declare("refund", "imported"),
             "shop/tasks.py": "import shop.mail\nfrom shop.workflows import refund\n"
-            + declare("order", "tasks.py")
-            + declare("album", "beside")
-            + declare("twin", "shop"),
+            + declare("album", "beside"),
             "shop/mail.py": JOB + declare("digest", "with a job"),
-            "blog/jobs/__init__.py": "from . import feed\n" + declare("twin", "blog"),
-            "blog/jobs/feed.py": declare("feed", "in a submodule") + declare("fill", "no job"),
+            "blog/jobs/__init__.py": "from . import feed\n",
+            "blog/jobs/feed.py": declare("feed", "in a submodule"),
             "site-packages/vendor/tasks.py": BROKEN,
             "site-packages/vendor/workflows.py": BROKEN,
         }
@@ -228,9 +226,16 @@ def test_the_worker_runs_the_workflows_beside_jobs_and_warns_of_the_rest(project
             result = client.result("order/1", wait=timedelta(seconds=PATIENCE))
     assert result == Finished("workflows.py")
     assert " runs album, digest, feed, fill, order, refund on " in project.log
-    assert project.log.count("several workflows are called") == 3
-    assert "'twin', and none of them runs: give the one in blog.jobs and shop.tasks" in project.log
     assert project.log.count("is not searched for jobs") == 2
+
+
+@pytest.mark.parametrize("other", ["shop/workflows.py", "blog/jobs.py"])
+def test_two_workflows_with_one_name_stop_the_worker(project, other):
+    project.configure(["shop", "blog"])
+    files = {"shop/tasks.py": JOB + declare("order", "one"), "blog/jobs.py": ""}
+    project.write(files | {other: declare("order", "other")})
+    project.manage("durable_worker", status=1)
+    assert "CommandError: several workflows are called 'order'" in project.log
 
 
 FAILS_ONCE = """

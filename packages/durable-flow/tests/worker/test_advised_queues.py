@@ -3,6 +3,7 @@
 import argparse
 import logging
 
+import pytest
 from pasting import each_awkward_name, pasted_options
 
 from durable_flow.worker._arguments import add_arguments, add_extra_arguments
@@ -33,7 +34,8 @@ def test_the_log_names_all_queues(name, caplog):
 
 
 @each_awkward_name
-def test_the_warning_of_a_repeated_option_names_all_queues(name, capsys):
-    parsed(f"--queue={name}1", "--queue=mail")
+def test_the_refusal_of_a_repeated_option_names_all_queues(name, capsys):
+    with pytest.raises(SystemExit):
+        parsed(f"--queue={name}1", "--queue=mail")
     option = capsys.readouterr().err.partition("write ")[2]
     assert parsed(*pasted_options(option)).queues == [f"{name}1", "mail"]

@@ -75,35 +75,41 @@ def runs_in(client, queue):
     return client.result(f"where/{queue}", wait=WAIT) == Finished(queue)
 
 
-@pytest.mark.parametrize("line", ["-Q a", "--q a", "--queu=a", "--queue a", "-Q a -Q a"])
-def test_twin_one_queue_keeps_its_flags_and_gets_no_warning(line, capsys):
+@pytest.mark.parametrize("line", ["-Q a", "--queue a", "-Q a -Q a"])
+def test_twin_one_queue_keeps_its_flags(line):
     assert parse(line).queue == "a"
-    assert capsys.readouterr().err == ""
 
 
-def test_the_last_of_several_flags_wins_with_a_warning(capsys):
-    assert parse("-Q a -Q b -Q c").queue == "c"
+def test_a_second_queue_is_refused_with_the_flag_for_both(capsys):
+    with pytest.raises(SystemExit):
+        parse("-Q a -Q b")
     advice = capsys.readouterr().err.rpartition("write ")[2]
-    assert parse(advice).queues == ["a", "b", "c"]
+    assert parse(advice).queues == ["a", "b"]
+
+
+def test_a_list_as_one_queue_is_refused():
+    with pytest.raises(Misconfigured, match="write --queues mail,clock"):
+        worker.run(["missing"], queue="mail,clock")
 
 
 @pytest.mark.parametrize("name", ["mail reports", "mail,reports", "*", "mail:3"])
-def test_a_name_like_a_list_a_pattern_or_a_weight_is_served_with_a_warning(name, capsys):
-    names = ["shard-1", "shop:mail", name]
-    assert choose_queues(None, names) == names
-    (warning,) = capsys.readouterr().err.splitlines()
-    assert f"a queue with the name {name!r}" in warning
+def test_a_name_like_a_list_a_pattern_or_a_weight_is_refused(name):
+    with pytest.raises(Misconfigured, match="has no patterns or weights"):
+        choose_queues(None, ["shard-1", name])
 
 
 @pytest.mark.parametrize("name", ['"mail', "mail'", '["mail"]', "$QUEUES", "%QUEUES%", "{{q}}"])
-def test_what_no_shell_has_read_is_served_with_a_warning(name, capsys):
-    names = ["büro", "gpu+large", "eu/mail@2.1", name]
+def test_what_no_shell_has_read_is_refused_unless_it_is_accepted(name, monkeypatch):
+    for queue, queues in (name, None), (None, [name]), (name, ["mail"]):
+        with pytest.raises(Misconfigured, match=r"variables are not expanded.*odd-names"):
+            choose_queues(queue, queues)
+    monkeypatch.setenv("DURABLE_ACCEPT", "odd-names")
+    assert choose_queues(None, [name]) == [name]
+
+
+def test_twin_other_names_are_served():
+    names = ["büro", "gpu+large", "eu/mail@2.1", "shard-1", "shop:mail"]
     assert choose_queues(None, names) == names
-    for one in names:
-        assert choose_queues(one, None) is None
-    of_several, of_one = capsys.readouterr().err.splitlines()
-    assert of_several == of_one
-    assert f"{name!r}, including its punctuation" in of_one
 
 
 def test_lists_add_up():
@@ -122,21 +128,12 @@ def test_wrong_names_are_refused_before_the_import(queues):
     "flags", ["--app shop_jobs:store", "--max-runs 2", pytest.param("--preload", marks=on_linux)]
 )
 def test_each_queue_has_its_jobs_and_schedules(tmp_path, client, flags):
-    with command_in(tmp_path, f"-Q x,y --queues mail,clock {flags}") as running:
+    with command_in(tmp_path, f"-Q x --queues mail,clock {flags}") as running:
         assert runs_in(client, "mail")
-        assert runs_in(client, "x,y")
+        assert runs_in(client, "x")
         running.wait_for("tick in clock")
         assert running.stop() == 0
     assert "--queue" not in running.log
-
-
-@pytest.mark.slow
-@on_posix
-def test_a_comma_is_part_of_one_name_with_a_warning(tmp_path, client):
-    with command_in(tmp_path, "-Q mail,clock --processes 1") as running:
-        assert runs_in(client, "mail,clock")
-        assert running.stop() == 0
-    assert running.log.count("write --queues mail,clock") == 1
 
 
 @pytest.mark.slow

@@ -2,6 +2,7 @@
 
 import pytest
 
+from durable_core.errors import Misconfigured
 from durable_flow.worker._arguments import parse_option, parse_options
 
 
@@ -18,15 +19,21 @@ def test_a_switch_takes_the_words_of_python_and_sqlite(name):
     assert read == [True] * 4 + [False] * 4 + ["maybe"]
 
 
-@pytest.mark.parametrize("number", ["7", "30", "0.5", "600"])
-def test_a_short_retention_without_a_unit_is_taken_as_seconds_with_a_warning(number, caplog):
-    options = parse_options([f"retention={number}"], warns=True)
-    assert options["retention"].total_seconds() == float(number)
-    (warning,) = caplog.messages
-    assert f"after {number} seconds: write {number}d for days, or {number}s if" in warning
+@pytest.mark.parametrize("number", ["7", "30", "0.5", "600", "3650"])
+def test_a_retention_that_may_be_meant_as_days_is_refused(number):
+    with pytest.raises(Misconfigured, match=f"write {number}d for days, or {number}s if"):
+        parse_options([f"retention={number}"])
 
 
-@pytest.mark.parametrize("option", ["retention=7d", "retention=7s", "retention=3600", "lease=7"])
-def test_twin_any_other_duration_gets_no_warning(option, caplog):
-    parse_options([option], warns=True)
-    assert caplog.messages == []
+def test_a_busy_timeout_that_may_be_meant_as_milliseconds_is_refused():
+    with pytest.raises(Misconfigured, match="write 5000ms, or 5000s if"):
+        parse_options(["busy_timeout=5000"])
+
+
+@pytest.mark.parametrize(
+    ("option", "seconds"),
+    [("retention=7s", 7), ("retention=3600", 3600), ("lease=7", 7), ("busy_timeout=30", 30)],
+)
+def test_twin_any_other_duration_is_taken(option, seconds):
+    (duration,) = parse_options([option, option]).values()
+    assert duration.total_seconds() == seconds

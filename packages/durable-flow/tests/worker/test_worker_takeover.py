@@ -112,10 +112,10 @@ def test_twin_without_the_flag_a_workflow_waits_for_its_lease(project):
 
 
 @pytest.mark.slow
-def test_a_duration_above_the_lease_gets_advice_that_works(project):
+def test_a_duration_above_the_lease_is_refused_with_advice_that_works(project):
     with project.worker("--takeover-after 2s --option lease=2") as running:
         running.wait_for("as with --option lease=4s")
-        assert running.stop() == 0
+        assert running.wait() == 1
     project.enqueue("plain", "lost")
     with project.worker("--takeover-after 2s --option lease=4s") as running:
         os.kill(project.wait_for_run("lost"), signal.SIGKILL)
@@ -139,7 +139,7 @@ async def test_a_turn_that_is_taken_over_counts_as_lost_once():
     reading, writing = os.pipe()
     with open(reading, "rb"), open(writing, "wb"):  # noqa: ASYNC230
         channel = Channel(writing, reading)
-        takeover = Takeover(Worker(store), channel, 0)
+        takeover = Takeover(Worker(store), channel)
         turns = []
         for _ in range(2):
             takeover.end(order)

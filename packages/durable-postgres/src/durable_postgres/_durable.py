@@ -12,6 +12,7 @@ from typing import ClassVar, Self
 import psycopg
 
 from durable_core.backend.loop_guard import Opened
+from durable_core.backend.settings import check_expanded, check_switch
 from durable_core.codec import Decoded
 from durable_core.contract import (
     CheckpointCodec,
@@ -61,12 +62,13 @@ from durable_postgres._effect import SqlEffect
 from durable_postgres._filing import Filing
 from durable_postgres._guest import JoinedClient, PostgresGuest, PostgresHost
 from durable_postgres._keeper import Keeper
-from durable_postgres._layout import LayoutName, check_layout, check_single_node_option
+from durable_postgres._layout import LayoutName, check_layout
 from durable_postgres._queue_name import checked_queue
 from durable_postgres._ranks import Ranks
 from durable_postgres._results import Results, Watcher
 from durable_postgres._retention import Retention
 from durable_postgres._scheduler import LEASE, PostgresScheduler
+from durable_postgres._schema_name import check_schema
 from durable_postgres._search_start import SearchStart
 from durable_postgres._searches import MOST_TAKEN, Search, Searches
 from durable_postgres._tasks import close_all
@@ -119,7 +121,10 @@ class PostgresDurable(PostgresClient, PostgresHost, PostgresCatalog, PostgresWai
         single_node: bool = False,
     ) -> None:
         check_layout(layout)
-        check_single_node_option(single_node)
+        check_switch("create", create)
+        check_switch("single_node", single_node)
+        check_schema(checkpointer.schema)
+        check_expanded("queue", scheduler.queue)
         if checkpointer.pool is not scheduler.pool or checkpointer.schema != scheduler.schema:
             raise Misconfigured(
                 f"{checkpointer!r} and {scheduler!r} do not share one pool and schema, so no "

@@ -252,12 +252,6 @@ def check_layout(name: object) -> None:
         raise Misconfigured(f"layout must be 'plain' or 'citus', not {name!r}")
 
 
-def check_single_node_option(value: object) -> None:
-    """Raises `Misconfigured` for a value such as the text "False", which would count as true."""
-    if value not in (True, False):
-        raise Misconfigured(f"single_node must be true or false, not {value!r}")
-
-
 def left_node(workflow: str, key: str) -> Misconfigured:
     """Returns the error of a step whose commit `single_node` has refused."""
     return Misconfigured(

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import logging
 from collections.abc import AsyncGenerator
 from contextlib import asynccontextmanager
 from datetime import timedelta
@@ -10,6 +9,7 @@ from typing import cast
 
 import psycopg
 
+from durable_core.backend.settings import check_switch, whole_number
 from durable_core.backend.urls import StoreUrl
 from durable_core.contract import CheckpointCodec
 from durable_core.errors import Misconfigured
@@ -20,8 +20,6 @@ from durable_postgres._pool import WarmPool
 from durable_postgres._scheduler import LEASE
 from durable_postgres._url_checks import ENCODE, Parts, check_is_readable
 from durable_postgres._urls import for_libpq, take_parameter
-
-log = logging.getLogger("durable_postgres")
 
 
 def _choose_layout(in_url: str | None, option: LayoutName | None) -> LayoutName | None:
@@ -35,13 +33,10 @@ def _choose_layout(in_url: str | None, option: LayoutName | None) -> LayoutName 
 def _choose_single_node(in_url: str | None, option: bool) -> bool:
     if in_url not in (None, "true", "false"):
         raise Misconfigured(f"single_node in the URL must be true or false, and is {in_url!r}")
+    check_switch("single_node", option)
+    if option and in_url == "false":
+        raise Misconfigured("the URL has single_node=false, and the option says True: keep one")
     return option or in_url == "true"
-
-
-def _warn_of_texts(**switches: object) -> None:
-    for name, value in switches.items():
-        if isinstance(value, str) and value:
-            log.warning("%s=%r is a text, so it counts as True: pass True or False", name, value)
 
 
 async def _check_password_is_whole(url: str) -> None:
@@ -124,7 +119,7 @@ async def open(
 
     An application that has a pool passes it to `PostgresDurable.on(pool)` instead.
     """
-    _warn_of_texts(create=create, single_node=single_node)
+    connections = whole_number("connections", connections, least=1)
     url, layout_in_url = take_parameter(for_libpq(url), "layout")
     url, single_node_in_url = take_parameter(url, "single_node")
     layout = _choose_layout(layout_in_url, layout)

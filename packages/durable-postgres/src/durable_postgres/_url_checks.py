@@ -74,6 +74,20 @@ def check_parts(parts: Parts) -> None:
         raise _refusal(f"password= is not a parameter of its own: {_FORM}, and {ENCODE}")
 
 
+def check_no_repeats(url: str) -> None:
+    """Refuses a parameter with two values, of which libpq would ignore the first."""
+    values: dict[str, str] = {}
+    for parameter in url.partition("?")[2].split("&"):
+        name, _, value = parameter.partition("=")
+        if values.setdefault(name, unquote(value)) != unquote(value):
+            is_known = name in ("layout", "single_node", "ssl") or _is_readable(f"{name}=x")
+            which = name if is_known and name.isidentifier() else "a parameter"
+            raise Misconfigured(
+                f"the database URL has two values for {which}, and only the last would count: keep "
+                "that one, or list several hosts as in postgresql://one,two/shop"
+            )
+
+
 def check_is_readable(url: str) -> None:
     """Refuses a URL, or a text of the form `host=… dbname=…`, that libpq cannot parse."""
     if not _is_readable(url):

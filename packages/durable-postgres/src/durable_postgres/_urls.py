@@ -9,7 +9,7 @@ from urllib.parse import quote, unquote
 from durable_core.backend.urls import StoreUrl, normalize
 from durable_core.errors import Misconfigured
 from durable_core.keys import check_url
-from durable_postgres._url_checks import Parts, check_parts
+from durable_postgres._url_checks import Parts, check_no_repeats, check_parts
 
 _SSL_MODES = ("disable", "allow", "prefer", "require", "verify-ca", "verify-full")
 _HOST_WITH_PORT = re.compile(r"([^:/,]+):(\d+)")
@@ -30,7 +30,9 @@ def for_libpq(url: StoreUrl) -> str:
     )
     # SQLAlchemy's setting for asyncpg, which says nothing about the server
     text, _ = take_parameter(parts.joined(), "prepared_statement_cache_size")
-    return _with_host_list(_with_sslmode(text))
+    text = _with_host_list(text)
+    check_no_repeats(text)
+    return _with_sslmode(text)
 
 
 def take_parameter(url: str, name: str) -> tuple[str, str | None]:
@@ -57,12 +59,14 @@ def _add_parameter(url: str, name: str, value: str) -> str:
 def _with_sslmode(url: str) -> str:
     """Turns asyncpg's `ssl=` into `sslmode=`."""
     rest, given = take_parameter(url, "ssl")
-    if given is None or given == "true":  # which libpq reads itself, as `require`
+    if given is None:
         return url
+    rest, other = take_parameter(rest, "sslmode")
     mode = unquote(given).replace("_", "-")
+    if mode == "true":  # JDBC's spelling, with which libpq would undo an earlier, stricter mode
+        mode = other if other in ("verify-ca", "verify-full") else "require"
     if mode not in _SSL_MODES:
         raise Misconfigured(f"ssl= in the URL must be one of {', '.join(_SSL_MODES)}")
-    rest, other = take_parameter(rest, "sslmode")
     if other not in (None, mode):
         raise Misconfigured("the URL has ssl= and sslmode=, and they differ: keep one")
     return _add_parameter(rest, "sslmode", mode)

@@ -13,6 +13,7 @@ from typing import Protocol, Self
 from durable_core.backend.format1 import accepts_former_name
 from durable_core.backend.loop_guard import Opened
 from durable_core.backend.microseconds import micros, micros_at
+from durable_core.backend.settings import check_expanded, check_switch
 from durable_core.contract import (
     Catalog,
     Delivery,
@@ -148,6 +149,9 @@ class RedisDurable(Opened, RedisCatalog, RedisQueues, RedisRoster, RedisWaitList
         if retention is not None:
             check_duration(retention, "retention")
         check_duration(lease, "lease")
+        check_switch("evictions", evictions)
+        check_expanded("namespace", namespace)
+        check_expanded("queue", queue)
         # A write that waits for longer than a part of the lease could cost the pass its claim.
         self._server = Server(
             client, replicas, flushed=flushed, longest_wait=min(1.0, lease.total_seconds() / 4)

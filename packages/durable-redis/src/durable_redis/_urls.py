@@ -6,9 +6,8 @@ No message repeats a part of the URL that could belong to a password. An error i
 
 from __future__ import annotations
 
-import logging
 import re
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from urllib.parse import SplitResult, unquote, unquote_plus, urlsplit
@@ -16,13 +15,13 @@ from urllib.parse import SplitResult, unquote, unquote_plus, urlsplit
 from durable_core.errors import Misconfigured
 from durable_core.keys import check_url
 
-logger = logging.getLogger("durable_redis")
-
 ENCODE = (
     "percent-encode the password: write %40 for @, %2F for /, %3F for ?, %23 for #, %26 for &, "
     "%5B for [, %5D for ] and %25 for %"
 )
 _FALSE = ("false", "f", "no", "n", "off", "0")
+_TRUE = ("true", "t", "yes", "y", "on", "1")
+_MAY_BE_EMPTY = ("username", "password", "sentinel_username", "sentinel_password", "ssl_password")
 # redis-py reads `off` as true in these
 _PARSED_SWITCHES = ("socket_keepalive", "retry_on_timeout", "ssl_check_hostname")
 # and any text in these, which are off by default
@@ -64,7 +63,7 @@ class Url:
 
 
 def read_url(text: str) -> Url:
-    """Splits a normalized URL, and warns of any part that has no effect.
+    """Splits a normalized URL, and refuses any part that would have no effect.
 
     Raises: `Misconfigured`.
     """
@@ -84,7 +83,18 @@ def read_url(text: str) -> Url:
     )
     _check_password_is_whole(url, parts.fragment)
     _check_hosts(url)
-    _warn_of_unused(url, parts.fragment)
+    if parts.fragment:
+        raise Misconfigured(
+            "all after the # in the Redis URL would be ignored: remove it, or write %23 for # in a "
+            "password"
+        )
+    values = _read_parameters(url)
+    _check_switches(values)
+    _check_login(url, values)
+    _check_address(url, values)
+    _check_tls(url, values)
+    if url.scheme != "unix":
+        _check_database(url, values.get("db"))
     translated = (_translate(one) for one in url.parameters)
     return replace(url, parameters=[one for one in translated if one])
 
@@ -163,44 +173,102 @@ def _has_valid_port(host: str) -> bool:
     return found is not None and int(found[1] or 0) <= 65_535
 
 
-def _warn_of_unused(url: Url, fragment: str) -> None:
-    """Only warns, because an application may have its workflows where such a URL leads."""
-    if fragment:
-        logger.warning("all after the # in the Redis URL is ignored: write %23 for # in a password")
+def _read_parameters(url: Url) -> dict[str, str]:
+    """Returns the values by name. Refuses those that redis-py would skip."""
     values: dict[str, str] = {}
     for index, parameter in enumerate(url.parameters):
-        _, equals, value = parameter.partition("=")
-        name = url.name_to_show(index) or "of a name that is not shown"
-        if not equals:
-            logger.warning("the parameter %s in the Redis URL has no value, and is ignored", name)
-        elif value and values.setdefault(name_of(parameter), value) != value:
-            logger.warning("the Redis URL repeats the parameter %s: only the first counts", name)
-    if url.scheme != "unix":
-        _warn_of_database(url, values.get("db"))
-    elif url.hosts not in ([], ["localhost"]):
-        logger.warning("the host in a unix:// URL is ignored: write unix:///path/to/redis.sock")
-    if url.scheme == "redis+sentinel" and values.get("ssl", "false").lower() not in _FALSE:
-        logger.warning("ssl= in a Sentinel URL is ignored: for TLS, write rediss+sentinel://")
+        name = name_of(parameter)
+        value = unquote_plus(parameter.partition("=")[2])
+        shown = url.name_to_show(index)
+        which = f"the parameter {shown}" if shown else "a parameter"
+        otherwise = "" if shown else f". If it is part of a password, {ENCODE}"
+        if not value and name not in _MAY_BE_EMPTY:
+            raise Misconfigured(
+                f"{which} in the Redis URL has no value: check for a variable that is not set, or "
+                f"remove the parameter, which keeps your workflows where they are{otherwise}"
+            )
+        if value and values.setdefault(name, value) != value:
+            raise Misconfigured(
+                f"the Redis URL has two values for {which}, and only the first would count: keep "
+                f"that one, which keeps your workflows where they are{otherwise}"
+            )
+    return values
 
 
-def _warn_of_database(url: Url, in_query: str | None) -> None:
+def _check_switches(values: Mapping[str, str]) -> None:
+    for name in (*_PARSED_SWITCHES, *_UNPARSED_SWITCHES):
+        if values.get(name, "false").lower() not in (*_TRUE, *_FALSE):
+            raise Misconfigured(f"{name} in the Redis URL must be true or false")
+
+
+def _check_login(url: Url, values: Mapping[str, str]) -> None:
+    username, _, password = url.login.removesuffix("@").partition(":")
+    for name, in_login in ("username", unquote(username)), ("password", unquote(password)):
+        if in_login and values.get(name, in_login) != in_login:
+            raise Misconfigured(
+                f"the Redis URL has one {name} before its @, and another as a parameter, which "
+                "would be ignored: remove the parameter"
+            )
+
+
+def _check_address(url: Url, values: Mapping[str, str]) -> None:
+    if url.scheme == "unix":
+        if url.hosts not in ([], ["localhost"]):
+            raise Misconfigured(
+                "the host in a unix:// URL would be ignored: remove it, as in "
+                "unix:///path/to/redis.sock"
+            )
+        return
+    for host in url.hosts:
+        if host.startswith(":") or host.endswith(":"):
+            raise Misconfigured(
+                "an address in the Redis URL has nothing before or after its colon: check for a "
+                "variable that is not set, or write the default, as in localhost:6379"
+            )
+    has_port = any(re.search(r":\d+$", host) for host in url.hosts)
+    for name, is_in_address in ("host", bool(url.hosts)), ("port", has_port):
+        if is_in_address and name in values:
+            raise Misconfigured(
+                f"the Redis URL has a {name} in its address, so {name}= would be ignored: remove "
+                "that parameter, which keeps your workflows where they are"
+            )
+
+
+def _check_tls(url: Url, values: Mapping[str, str]) -> None:
+    has_tls = url.scheme.startswith("rediss")
+    if has_tls and values.get("ssl", "true").lower() in _FALSE:
+        raise Misconfigured(f"{url.scheme}:// always uses TLS: remove ssl=, or begin with redis")
+    if url.scheme != "redis+sentinel":  # for which redis-py refuses the following itself
+        return
+    is_for_sentinels = values.get("sentinel_ssl", "false").lower() not in _FALSE
+    has_tls_options = any(name.startswith("ssl_") for name in values) and not is_for_sentinels
+    if has_tls_options or values.get("ssl", "false").lower() in _TRUE:
+        raise Misconfigured(
+            "redis+sentinel:// would ignore ssl= and ssl_…=, and connect without TLS: begin the "
+            "URL with rediss, or remove them"
+        )
+
+
+def _check_database(url: Url, in_query: str | None) -> None:
     in_path = unquote(url.path).strip("/")
-    if url.scheme.endswith("+sentinel"):
+    is_sentinel = url.scheme.endswith("+sentinel")  # whose path is checked with its form
+    if is_sentinel:
         in_path = in_path.partition("/")[2]
     if not in_path or in_path == in_query:
         return
     if in_query is not None:
-        logger.warning("the Redis URL has a database in its path and in db=: only db= counts")
-    elif not in_path.isdecimal() and not url.scheme.endswith("+sentinel"):  # which is refused
+        raise Misconfigured(
+            "the Redis URL has a database in its path and another in db=, and only db= would "
+            "count: keep that one, which keeps your workflows where they are"
+        )
+    if not in_path.isdecimal() and not is_sentinel:
         used = 0
         with suppress(ValueError):
             used = int(in_path.replace("/", ""))  # as redis-py does
-        logger.warning(
-            "the path of the Redis URL is not the number of a database, so the store uses database "
-            "%d, which another deployment may share: write /%d to keep its workflows, and check "
-            "for a variable that was not expanded",
-            used,
-            used,
+        raise Misconfigured(
+            "the path of the Redis URL is not the number of a database: check for a variable that "
+            f"was not expanded. If this URL has been in use, its workflows are in database {used}: "
+            f"write /{used} to keep them"
         )
 
 

@@ -16,6 +16,7 @@ from durable_core.backend import filing
 from durable_core.backend.loop_guard import Opened
 from durable_core.backend.microseconds import micros, micros_at
 from durable_core.backend.names import NameFilter, storable_names
+from durable_core.backend.settings import check_expanded
 from durable_core.contract import (
     Catalog,
     Client,
@@ -170,6 +171,7 @@ class SqliteDurable(ClientHalf, Opened):
 
         It takes the options of the connection, the checkpointer, the scheduler and the store.
         """
+        check_expanded("queue", queue)
         connection = SqliteConnection(
             path,
             synchronous=synchronous,

@@ -2,18 +2,15 @@
 
 from __future__ import annotations
 
-import logging
 from datetime import timedelta
-from typing import cast
 
+from durable_core.backend.settings import check_expanded
 from durable_core.backend.urls import StoreUrl, normalize
 from durable_core.errors import Misconfigured
 from durable_sqlite._coding import SqliteCodec
 from durable_sqlite._connection import BUSY_TIMEOUT, Synchronous
 from durable_sqlite._durable import SqliteDurable
 from durable_sqlite._scheduler import LEASE
-
-log = logging.getLogger("durable_sqlite")
 
 
 def open(
@@ -37,8 +34,6 @@ def open(
     `Misconfigured` for a URL that names no file.
     """
     path = path_of(normalize(url))
-    if isinstance(cast("object", create), str) and create:  # whatever the annotation says
-        log.warning("create=%r is a text, so it counts as True: pass True or False", create)
     return SqliteDurable.at(
         path,
         queue=queue,
@@ -69,6 +64,7 @@ def path_of(url: str) -> str:
             f"{found} is not sqlite:///relative/path or sqlite:////absolute/path, and options are "
             "keywords"
         )
+    check_expanded("the path in the URL", parts.path.removeprefix("/"))
     path = unquote(parts.path).removeprefix("/")
     if not path or path == ":memory:":
         raise Misconfigured(

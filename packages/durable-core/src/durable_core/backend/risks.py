@@ -14,7 +14,13 @@ from durable_core._log import is_first, log
 from durable_core.backend._reading import is_only_reading
 
 Risk: TypeAlias = Literal[
-    "async-commit", "evictions", "file-mount", "old-schema", "volatile-redis", "web-roles"
+    "async-commit",
+    "evictions",
+    "file-mount",
+    "odd-names",
+    "old-schema",
+    "volatile-redis",
+    "web-roles",
 ]
 """The names that `DURABLE_ACCEPT` takes."""
 

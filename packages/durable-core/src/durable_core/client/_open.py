@@ -41,7 +41,7 @@ def open(url: urls.StoreUrl, /, **options: object) -> AbstractAsyncContextManage
 
     Raises:
         Misconfigured: No installed package has a store for the URL. The error names the one to
-            install.
+            install. Or the store does not have an option, or cannot use its value.
 
     Example:
         ```python
@@ -52,6 +52,7 @@ def open(url: urls.StoreUrl, /, **options: object) -> AbstractAsyncContextManage
     url = urls.normalize(url)
     if "queue" in options:
         options["queue"] = as_queue(options["queue"])
+    _check_codec(options.get("codec"))
     if (simulator := Simulator.of_caller()) is not None:
         stand_in = simulator.open(str(options.get("queue", "default")))
         return nullcontext(cast("Store", stand_in))  # which has a catalog
@@ -79,12 +80,19 @@ def open(url: urls.StoreUrl, /, **options: object) -> AbstractAsyncContextManage
     try:
         opening = opener(url, **options)
     except TypeError as error:
-        if "create" not in options or _takes_create(opener):
+        unknown = [name for name in options if not _takes(opener, name)]
+        if not unknown:
             raise
+        if "create" in unknown:
+            raise _UnknownOption(
+                f"the opener {next(iter(found))} for {scheme}:// takes no option `create`, which "
+                "the CLI passes: add the parameter `create=True`, and create no store if it is "
+                "false"
+            ) from error
+        known = ", ".join([*list(signature_of(opener).parameters)[1:], "limits"])
         raise _UnknownOption(
-            f"the opener {next(iter(found))} for {scheme}:// takes no option `create`, which the "
-            "CLI passes: add the parameter `create=True`, and create no store if it is false"
-        ) from error
+            f"the store for {scheme}:// has no option {unknown[0]!r}: it takes {known}"
+        ) from None
     return opening if limits is None else AsyncTransparent(_with_limits(opening, limits))
 
 
@@ -92,9 +100,18 @@ class _UnknownOption(Misconfigured, TypeError):
     """Also a `TypeError`, as for any other keyword that an opener does not take."""
 
 
-def _takes_create(opener: Callable[..., object]) -> bool:
+def _check_codec(codec: object) -> None:
+    """Does not show the value, which may be the key for a codec."""
+    if codec is not None and not (hasattr(codec, "encode") and hasattr(codec, "decode")):
+        raise Misconfigured(
+            f"codec is a {type(codec).__name__}: pass an object with the methods encode and "
+            "decode, or name it with --app in a command"
+        )
+
+
+def _takes(opener: Callable[..., object], option: str) -> bool:
     try:
-        signature_of(opener).bind_partial(create=False)
+        signature_of(opener).bind_partial(**{option: None})
     except TypeError:
         return False
     return True

@@ -13,6 +13,7 @@ from django.apps import apps
 from django.conf import settings
 from django.utils.module_loading import module_has_submodule
 
+from durable_core.errors import Misconfigured
 from durable_core.events import log
 
 # A package comes before its modules, or two threads that import them can deadlock.
@@ -66,7 +67,7 @@ def _project_jobs() -> list[JobWorkflow[object]]:
 
 
 def _workflows_beside_jobs() -> list[AnyWorkflow]:
-    """Returns the workflows of the modules of jobs, except those with a shared name."""
+    """Returns the workflows of the modules of jobs. Raises: `Misconfigured` for a shared name."""
     jobs = _project_jobs()
     preferred: list[AnyWorkflow] = [*jobs, *_workflows_of(_import_from_apps("workflows"))]
     taken = {workflow.workflow_name for workflow in preferred}
@@ -79,9 +80,12 @@ def _workflows_beside_jobs() -> list[AnyWorkflow]:
     found: list[AnyWorkflow] = []
     for name, namesakes in by_name.items():
         if name in taken or len(namesakes) > 1:
-            _warn_of_shared_name(name, " and ".join(namesakes.values()), is_taken=name in taken)
-        else:
-            found.extend(namesakes)
+            raise Misconfigured(
+                f"several workflows are called {name!r}: give the one in "
+                f"{' or '.join(namesakes.values())} another name= in @workflow. Runs under this "
+                "name stay with the one in workflows.py or the job, if there is one"
+            )
+        found.extend(namesakes)
     return found
 
 
@@ -97,18 +101,6 @@ def _modules_of(jobs: Collection[JobWorkflow[object]]) -> list[ModuleType]:
     return [
         module for name, module in imported if name in declaring or f"{name}.".startswith(searched)
     ]
-
-
-@cache
-def _warn_of_shared_name(name: str, modules: str, *, is_taken: bool) -> None:
-    outcome = "the one in workflows.py, or the job," if is_taken else "none of them"
-    log.warning(
-        "several workflows are called %r, and %s runs: give the one in %s another name= in "
-        "@workflow",
-        name,
-        outcome,
-        modules,
-    )
 
 
 # Imports

@@ -56,8 +56,13 @@ def configuration() -> Configuration:
     if not isinstance(given, Mapping):
         raise Misconfigured(f"the setting DURABLE is a dict with any of the keys {_KEYS}")
     values = cast("Mapping[str, object]", given)
-    if unknown := sorted(values.keys() - _KEYS):
+    if unknown := sorted(values.keys() - _KEYS, key=str):
         raise Misconfigured(f"the setting DURABLE has the key {unknown[0]!r}: it takes {_KEYS}")
+    if values.get("URL") == "":
+        raise Misconfigured(
+            "DURABLE['URL'] is empty: check for a variable that is not set. If your workflows are "
+            "in Django's database, write None, or `… or None`"
+        )
     if values.get("URL") and "DATABASE" in values:
         raise Misconfigured("the setting DURABLE has both URL and DATABASE: keep one")
     alias = str(values.get("DATABASE", DEFAULT_DB_ALIAS))
@@ -67,7 +72,7 @@ def configuration() -> Configuration:
     is_eager = values.get("EAGER", False)
     if not isinstance(is_eager, bool):  # "0" from the environment would turn it on
         raise Misconfigured(f"DURABLE['EAGER'] is {is_eager!r}: write True or False")
-    options = cast("Mapping[str, object]", values.get("OPTIONS", {}))
+    options = _options_of(values.get("OPTIONS", {}))
     return Configuration(alias, url, options, is_eager, _timeout_of(values.get("CALL_TIMEOUT")))
 
 
@@ -95,6 +100,26 @@ def _function_in(key: str) -> object:
         raise Misconfigured(
             f"DURABLE[{key!r}] is {named!r}, which cannot be imported: {error}"
         ) from error
+
+
+def check_no_flat_settings() -> None:
+    """Refuses a setting in Celery's style, such as `DURABLE_URL`, unless `DURABLE` has that key."""
+    given: Mapping[str, object] = getattr(settings, "DURABLE", {})
+    for key in _KEYS:
+        if key not in given and getattr(settings, f"DURABLE_{key}", None):
+            raise Misconfigured(
+                f"the setting DURABLE_{key} has no effect: write DURABLE = {{{key!r}: …}}. If you "
+                "already have workflows, remove or rename the setting to keep them as they are"
+            )
+
+
+def _options_of(given: object) -> Mapping[str, object]:
+    if not isinstance(given, Mapping):
+        raise Misconfigured(
+            f"DURABLE['OPTIONS'] is a {type(given).__name__}: write a dict, such as "
+            "{'schema': 'workflows'}"
+        )
+    return cast("Mapping[str, object]", given)  # the store checks them
 
 
 def _timeout_of(given: object) -> timedelta | None:

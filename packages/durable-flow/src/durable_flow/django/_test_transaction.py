@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Unpack, cast
 from django.db import transaction
 
 from durable_core._flow import describe_start
+from durable_core.backend.settings import check_switch
 from durable_core.contract import Client, JoinedReader
 from durable_core.history.starts import StartOptions
 from durable_flow._bridge.writes import AnyWorkflow
@@ -53,6 +54,7 @@ async def start_next_in_test(
     number = await _last_number(workflow, client, key)
     last = key_of_run(workflow.id(key), number)
     is_open = await _exists(client, workflow.id(last))
+    check_switch("replace", replace)
     if is_open and not replace:
         workflow.check_input(workflow.id(key), value)
         describe_start(workflow.id(key), value, options)  # which checks the options

@@ -13,6 +13,7 @@ from durable_flow.blocking import BlockingClient
 from durable_flow.django._client import client
 from durable_flow.django._schedules import declared_schedules
 from durable_flow.django._settings import (
+    check_no_flat_settings,
     configuration,
     configured_carry,
     configured_step_context,
@@ -70,6 +71,7 @@ def _migrate_store(using: str, **_: object) -> None:
 def _check_settings(**_: object) -> list[checks.CheckMessage]:
     try:
         configured = configuration()
+        check_no_flat_settings()
         configured_carry()
         configured_step_context()
         if configured.url or is_in_memory(configured.alias):

@@ -121,6 +121,11 @@ class DurableBackend(BaseTaskBackend):
     def __init__(self, alias: str, params: dict[str, object]) -> None:
         super().__init__(alias, params)
         options = cast("Mapping[str, object]", params.get("OPTIONS", {}))  # as Django documents
+        if unknown := sorted(options.keys() - {"WITHIN"}):
+            raise Misconfigured(
+                f"TASKS[{alias!r}]['OPTIONS'] has the key {unknown[0]!r}: it takes only 'WITHIN'. "
+                "The store's options belong into DURABLE['OPTIONS']"
+            )
         self.within: timedelta = parse_within(
             options.get("WITHIN", WITHIN), f"TASKS[{alias!r}]['OPTIONS']['WITHIN']"
         )

@@ -4,6 +4,7 @@ from collections.abc import Iterable, Mapping
 from typing import Self, Unpack, cast
 
 from durable_core._flow import describe_start, pairs_in
+from durable_core.backend.settings import check_switch
 from durable_core.contract import Recorded
 from durable_core.history.starts import StartOptions
 from durable_flow._history.ids import with_number
@@ -89,6 +90,7 @@ class EagerStarts:
         **options: Unpack[StartOptions],
     ) -> Started:
         """Is `Workflow.start_next`, and runs the job as `delay` does."""
+        check_switch("replace", replace)
         job, runs = self._job, self._runs
         number = self._last_number(key)
         next_key = key_of_run(job.id(key), number + 1)

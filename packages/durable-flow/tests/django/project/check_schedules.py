@@ -9,6 +9,7 @@ from django.core.management import call_command
 from pasting import each_awkward_name, pasted
 
 from durable_core import Worker
+from durable_core.errors import Misconfigured
 from durable_flow.django import client, job
 from durable_flow.django._schedules import apply_schedules, list_schedules
 from durable_flow.django.testing import InMemoryWorker
@@ -95,8 +96,8 @@ def test_the_runs_follow_the_options_of_an_entry_through_a_deploy(deploy, queue)
 def test_the_cron_of_a_job_takes_over_from_an_entry(deploy):
     deploy({"digest": "@yearly"})
     assert deploy({}) == []
-    (warning,) = deploy({"digest": {"enabled": False}})
-    assert "remove cron= or every= from its job" in warning
+    with pytest.raises(Misconfigured, match="remove cron= or every= from the job"):
+        deploy({"digest": {"enabled": False}})
     assert names() == ["digest"]
 
 
@@ -113,6 +114,27 @@ def test_the_checks_refuse_a_wrong_entry(settings, entry, message):
     settings.DURABLE = {"SCHEDULES": {"purge": entry}}
     (error,) = [one for one in checks.run_checks() if one.id == "durable.E002"]
     assert message in error.msg
+
+
+@pytest.mark.parametrize(
+    ("name", "value", "message"),
+    [
+        ("DURABLE", {"URL": ""}, "DURABLE['URL'] is empty"),
+        ("DURABLE", {"OPTIONS": "schema=flows"}, "DURABLE['OPTIONS'] is a str"),
+        ("DURABLE_URL", "redis://cache", "DURABLE_URL has no effect"),
+    ],
+)
+def test_the_checks_refuse_a_setting_that_would_be_ignored(settings, name, value, message):
+    setattr(settings, name, value)
+    (error,) = [one for one in checks.run_checks() if one.id == "durable.E001"]
+    assert message in error.msg
+
+
+@pytest.mark.parametrize("url", [None, "redis://cache"])
+def test_twin_the_url_may_come_from_a_setting_of_the_project(settings, url):
+    settings.DURABLE_URL = url
+    settings.DURABLE = {"URL": url}
+    assert "durable.E001" not in [one.id for one in checks.run_checks()]
 
 
 def test_a_worker_watches_the_entries_that_it_creates(deploy):

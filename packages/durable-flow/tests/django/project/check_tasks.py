@@ -207,6 +207,11 @@ def test_a_wrong_setting_is_refused(within):
         DurableBackend("mail", {"OPTIONS": {"WITHIN": within}})
 
 
+def test_an_unknown_option_is_refused():
+    with pytest.raises(Misconfigured, match="has the key 'within': it takes only 'WITHIN'"):
+        DurableBackend("mail", {"OPTIONS": {"within": 7200}})
+
+
 def test_a_task_has_its_context_and_so_has_the_log_of_its_failure(settle, settings, caplog):
     settings.DURABLE = {"CARRY": "ledger.context.capture", "STEP_CONTEXT": "ledger.context.around"}
     contexts = []

@@ -15,6 +15,7 @@ from durable_postgres._coding import number, text
 from durable_postgres._connection import READING, Connections
 from durable_postgres._durable import PostgresDurable
 from durable_postgres._layout import check_layout
+from durable_postgres._schema_name import check_schema
 from durable_postgres._urls import for_libpq, take_parameter
 from durable_postgres.copying._tables import TABLES, Batch
 from durable_postgres.copying._transaction import Transaction, begin
@@ -23,7 +24,6 @@ _WRITTEN = [*(table.name for table in TABLES.values()), "workflow_waiting", "wor
 # An empty store may have rows here: the tokens of deleted workflows, and the note of a codec.
 _REPLACED = ("workflow_claim", "workflow_codec")
 
-_LONGEST_NAME = 63  # Postgres truncates a longer one
 _TWO_STEPS = (
     "a store in the Citus layout cannot take a copy: copy into a plain store, and then distribute "
     "that with `python -m durable_postgres schema NAME --layout=citus`"
@@ -159,11 +159,8 @@ async def open_target(url: str, **options: object) -> AsyncGenerator[Target]:
 
 
 def _checked_schema(name: object) -> str | None:
-    if name is None:
-        return None
-    if isinstance(name, str) and 0 < len(name.encode()) <= _LONGEST_NAME:
-        return name
-    raise Misconfigured(f"schema= takes a text of 1 to {_LONGEST_NAME} bytes, and not {name!r}")
+    check_schema(name)
+    return None if name is None else str(name)
 
 
 async def _check_is_writable(connections: Connections) -> bool:
