@@ -1,24 +1,22 @@
 """With a codec that hides values, no id lets anybody test a guess of a message."""
 
-import hashlib
-import json
 import re
 import sqlite3
 from contextlib import closing
-from dataclasses import dataclass
+from datetime import UTC, datetime
 
 import pytest
-from entity_bench import DAY, HOUR, START, Bank, Bench
+from entity_bench import Bank
 from hiding_codecs import Hiding
 
 import durable_core
 from durable_conformance.memory import MemoryDurable
-from durable_core import Run, cancel, keys, revive
+from durable_core import JsonCodec, Run, Worker, revive
 from durable_flow import OnceReused, current_request, entity
 
 
 class Declared(Hiding):
-    """A test can switch it, to store what a worker without salts would."""
+    """A test can switch it, to send as the last release does."""
 
     hides_values = True
 
@@ -89,80 +87,29 @@ async def test_senders_that_disagree_on_the_inboxs_id_book_once(first):
     assert bank.booked == [100]
 
 
-@dataclass(eq=False)
-class Incomparable:
-    pin: str
+async def ring(file, codec):
+    """Returns the `once` of a timer in a new store, and all that the store holds in the clear."""
+    heard = []
+
+    @entity(timers=lambda pins: [(datetime(2020, 1, 1, tzinfo=UTC), pin) for pin in pins])
+    async def alarm(run: Run, message: list[str] | str, pins: list[str]) -> None:
+        if isinstance(message, list):
+            pins.extend(message)
+        else:
+            heard.append(current_request(run).once)
+
+    async with durable_core.open(f"sqlite:///{file}", codec=codec) as store:
+        await alarm.send(store, 1, ["4711"], once="set")
+        await Worker(store).settle([alarm])
+    (once,) = heard
+    with closing(sqlite3.connect(file)) as connection:
+        return once, "".join(connection.iterdump())
 
 
-class Alarm(Bench):
-    """A list of hours sets a timer for each. `heard` has the `once` of each timer's attempt."""
-
-    def __init__(self, message="4711"):
-        self.heard, self.has_bug, self.codec = [], False, Declared()
-
-        @entity(timers=lambda hours: [(START + hour * HOUR, message) for hour in hours])
-        async def alarm(
-            run: Run, message: list[int] | str | Incomparable, hours: list[int]
-        ) -> None:
-            if isinstance(message, list):
-                hours[:] = message
-                return
-            self.heard.append(current_request(run).once)
-            if self.has_bug:
-                raise KeyError("a bug")
-
-        super().__init__(alarm)
-        self.store = MemoryDurable(clock=self.clock, codec=self.codec)
-        self.alarm = alarm
-
-    async def arm(self, *hours):
-        await self.alarm.send(self.store, 1, list(hours), once=len(await self.ids()))
-        await self.work()
-
-    async def ring(self):
-        await self.arm(1)
-        await self.work(after=HOUR)
-        return self.heard[-1]
-
-
-async def test_the_id_of_a_timer_cannot_be_computed_from_its_message():
-    """RUN-ENTITY-HIDDEN-TIMER"""
-    assert await Alarm().ring() != await Alarm().ring()
-
-
-async def test_the_id_is_the_hash_of_the_stored_message_as_every_worker_computes_it():
-    bench = Alarm()
-    once = await bench.ring()
-    (request,) = await bench.ids("alarm/1/timer@")
-    (timer,) = (await bench.store.checkpointer.load(request))[keys.INPUT]["saved"]["timers"]
-    text = json.dumps(timer["message"], sort_keys=True)
-    assert once == f"timer@{timer['at']}-{hashlib.sha256(text.encode()).hexdigest()[:20]}"
-
-
-async def test_a_timer_fires_once_and_has_the_same_id_if_it_is_listed_again():
-    """RUN-ENTITY-HIDDEN-TIMER"""
-    bench = Alarm()
-    once = await bench.ring()
-    await bench.arm(1, 99)
-    assert bench.heard == [once]
-    await bench.arm(99)
-    await bench.arm(1, 99)
-    assert bench.heard == [once, once]
-
-
-@pytest.mark.parametrize("was_salted", [False, True])
-async def test_a_skipped_timer_keeps_its_id_with_or_without_a_salt(was_salted):
-    """RUN-ENTITY-HIDDEN-TIMER"""
-    bench = Alarm()
-    bench.has_bug, bench.codec.hides_values = True, was_salted
-    once = await bench.ring()
-    await cancel(bench.store, *await bench.ids(state="failed"))
-    bench.has_bug, bench.codec.hides_values = False, True
-    await bench.arm(1, 99)
-    await bench.work(after=DAY)
-    assert bench.heard == [once, once]
-
-
-async def test_a_message_that_only_its_stored_form_identifies_has_no_salt():
-    """RUN-ENTITY-HIDDEN-TIMER"""
-    assert await Alarm(Incomparable("4711")).ring() == await Alarm(Incomparable("4711")).ring()
+async def test_a_timer_has_the_same_id_in_any_store_and_that_id_is_not_stored(tmp_path):
+    """RUN-ENTITY-ID, RUN-ENTITY-HIDDEN: a second store stands for a restored backup."""
+    once, stored = await ring(tmp_path / "first.db", Hiding())
+    assert once == (await ring(tmp_path / "second.db", Hiding()))[0]
+    assert once == (await ring(tmp_path / "plain.db", JsonCodec()))[0]
+    assert "alarm/1/timer@" in stored
+    assert once.rpartition("-")[2] not in stored

@@ -206,21 +206,6 @@ def _(real, letter, _client):
     return real(letter, None)
 
 
-@breaks("RUN-ENTITY-HIDDEN-TIMER", f"{TIMERS}.with_salts", "a timer has no salt")
-def _(_real, _timers, _records, saved, _before):
-    return saved
-
-
-@breaks("RUN-ENTITY-HIDDEN-TIMER", f"{TIMERS}.with_salts", "each request draws a salt")
-def _(real, timers, records, saved, _before):
-    return real(timers, records, saved, None)
-
-
-@breaks("RUN-ENTITY-HIDDEN-TIMER", f"{TIMERS}._is_found_by_equality", "any message is salted")
-def _(*_):
-    return True
-
-
 @breaks("RUN-ENTITY-ORDER", f"{LINE}._is_open", "a wakeup ends the wait for a request")
 async def _(_real, line_pass, _line, turn):
     await line_pass._records.note(REPORT + turn["ticket"], {})
