@@ -194,7 +194,8 @@ async def test_a_name_links_to_its_page_wherever_it_stands(desk):
     assert '<option value="shop.tasks.charge_card">' in page
     for command in ["runs", "charge_card"], ["list", "--name", "charge_card"], ["names"]:
         assert "shop.tasks.charge_card" in await desk.cli(*command)
-    assert "needs the name" in await desk.page("runs")
+    nameless = await ask(desk.site, "/runs")
+    assert (nameless.status, "needs the name" in nameless.text) == (400, True)
 
 
 async def test_a_name_costs_one_read_however_many_workflows_it_has(desk):
