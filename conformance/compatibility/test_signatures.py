@@ -16,6 +16,10 @@ ACCEPTED = [
     "durable_core.backend.deprecation.former_argument: is gone",
     "durable_core.backend.deprecation.forward_names: is gone",
     "durable_core.backend.deprecation.rename_argument: is gone",
+    "durable_flow.BlockingClient.schedule: parameter default was changed (missed)",
+    "durable_flow.blocking.BlockingClient.schedule: parameter default was changed (missed)",
+    "durable_flow.django.DjangoClient.schedule: parameter default was changed (missed)",
+    "durable_flow.schedule.schedule: parameter default was changed (missed)",
 ]
 
 

@@ -22,7 +22,6 @@ from redis.asyncio.cluster import RedisCluster
 import durable_postgres
 import durable_redis
 import durable_sqlite
-from durable_conformance.memory import MemoryDurable
 from durable_console._cli.options import store_options
 from durable_console._service.reading.search import parse_tags
 from durable_console._web.filters import read_tags, tag_text
@@ -30,7 +29,7 @@ from durable_core.backend.urls import normalize
 from durable_core.errors import Misconfigured
 from durable_flow.inputs import parse_answer, parse_duration, parse_time
 from durable_flow.inputs._switches import SWITCHES
-from durable_flow.schedule import _cron, schedule
+from durable_flow.schedule import _cron
 from durable_flow.worker._arguments import parse_option
 from durable_flow.worker._limits import parse_size
 from durable_flow.worker._queues import choose_queues
@@ -49,8 +48,8 @@ SLIPS = 150  # for each parser
 def read_cron(text: str) -> object:
     list(islice(_cron.times_after(text, "UTC", NOW), 1))
     expression = _cron.normalize(text)
-    if unused := _cron.find_unused_step(expression):
-        raise ValueError(unused)
+    if misread := _cron.find_misread_step(expression):
+        raise ValueError(misread)
     read = CronSim(expression, NOW)
     return read.seconds, read.minutes, read.hours, read.days, read.months, read.weekdays
 
@@ -200,20 +199,6 @@ def test_tags_and_answers_are_read_as_they_are_shown() -> None:
         tags = {name: "x" + "".join(dice.choices(",='\"\\é#", k=2)) for name in "ab"}
         assert read_tags(" ".join(tag_text(*tag) for tag in tags.items())) == tags
         assert parse_answer(json.dumps(tags)) == parse_answer(repr(tags)) == tags
-
-
-@pytest.mark.parametrize(
-    ("cron", "warns"),
-    [
-        *((one, True) for one in ("0 0 */90 * *", "0 */48 * * *", "5,*/90 * * * *", "0 0 L/2 * *")),
-        *((one, False) for one in ("*/60 * * * *", "0 */24 * * *", "0 0 1 */12 *", "@daily")),
-    ],
-)
-async def test_a_cron_step_without_effect_gets_a_warning(
-    cron: str, warns: bool, caplog: pytest.LogCaptureFixture
-) -> None:
-    await schedule(MemoryDurable(), "report", cron)
-    assert ("every=" in caplog.text) is warns
 
 
 def test_both_commands_read_each_boolean_option_of_the_stores() -> None:

@@ -20,7 +20,7 @@ async def lifespan(app: FastAPI) -> AsyncGenerator[None]:
     async with serve(
         os.environ.get("DURABLE_URL", "sqlite:///documents.db"), document, nightly
     ) as app.state.store:
-        await schedule(app.state.store, nightly, "0 3 * * *", zone="Europe/Berlin")
+        await schedule(app.state.store, nightly, "0 3 * * *", zone="Europe/Berlin", missed="last")
         yield
 
 

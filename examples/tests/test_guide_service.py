@@ -38,7 +38,7 @@ async def test_an_order_survives_every_crash():
 
 async def test_a_paid_order_ends_beside_the_schedule():
     store = MemoryDurable(clock=ManualClock())
-    await schedule(store, sample, "0 8 * * *")
+    await schedule(store, sample, "0 8 * * *", missed="last")
     await order.start(store, 42, ["tea"])
     await skip_time(store, [order, sample], until=timedelta(days=1))
     assert [info.status for info in await sample.runs(store)] == ["succeeded"]

@@ -156,7 +156,7 @@ async def test_a_schedule_fires_each_time_and_has_no_last_timer(store, monkeypat
     @workflow
     async def report(run: Run, due: datetime) -> None: ...
 
-    await schedule(store, report, "@daily")
+    await schedule(store, report, "@daily", missed="last")
     await skip_time(store, [report], until=3 * DAY)
     assert len(await report.runs(store, status="succeeded")) == 3
     monkeypatch.setattr(_skipping, "MOST_TIMERS", 3)

@@ -41,7 +41,7 @@ def configure(folder, url, cron="0 3 1 1 *", **database):
         "SECRET_KEY": "for tests",
         "INSTALLED_APPS": ["durable_flow.django", "work"],
         "DATABASES": {"default": django_database(url) | database},
-        "DURABLE": {"SCHEDULES": {"tick": cron}},
+        "DURABLE": {"SCHEDULES": {"tick": {"cron": cron, "missed": "last"}}},
     }
     lines = [f"{name} = {value!r}\n" for name, value in settings.items()]
     (folder / "elsewhere.py").write_text("".join(lines))

@@ -211,8 +211,11 @@ def test_steps_keep_their_rate_after_a_wait_for_a_connection(project, admin, kin
 @pytest.mark.parametrize("project", ["pysqlite", "psycopg"], indirect=True)
 def test_the_worker_applies_the_schedules(project):
     """`migrate` does not, and neither does the worker of another queue."""
-    schedules = {"tick": "* * * * * *", "query": {"cron": "0 3 1 1 *", "zone": "UTC"}}
-    schedules["query/2"] = {"cron": "@yearly", "input": "plain"}
+    schedules = {
+        "tick": {"cron": "* * * * * *", "missed": "last"},
+        "query": {"cron": "0 3 1 1 *", "zone": "UTC", "missed": "none"},
+        "query/2": {"cron": "@yearly", "input": "plain"},
+    }
     project.configure({"SCHEDULES": schedules})
     assert project.spawn("migrate").wait() == 0, project.log
     with project.worker("--queue", "other"):
@@ -225,6 +228,14 @@ def test_the_worker_applies_the_schedules(project):
         ("query/2", "Europe/Berlin", '"plain"'),
         ("tick", "Europe/Berlin", None),
     }
+
+
+@pytest.mark.parametrize("project", ["pysqlite"], indirect=True)
+def test_the_worker_refuses_an_entry_that_needs_missed(project):
+    project.configure({"SCHEDULES": {"tick": "@hourly"}})
+    assert project.spawn("migrate").wait() == 0, project.log
+    assert project.spawn("durable_worker", "--burst").wait() != 0
+    assert "schedule:tick needs missed=" in project.log
 
 
 @pytest.mark.parametrize("project", ["pysqlite"], indirect=True)

@@ -56,7 +56,7 @@ async def test_an_interval_keeps_its_times_when_it_is_declared_again():
     """RUN-SCHEDULE-EVERY"""
     office = Office()
     for _ in range(5):
-        await schedule(office.store, office.poll, every=90 * SECOND)
+        await schedule(office.store, office.poll, every=90 * SECOND, missed="last")
         await office.pass_by(60 * SECOND)
     assert office.got == [90, 180, 270]
     (listed,) = await schedules(office.store)

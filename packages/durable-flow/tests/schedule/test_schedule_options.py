@@ -30,7 +30,7 @@ def stored_input(bench):
 
 
 def test_only_options_are_packed_into_the_input_of_a_plan(bench, caplog):
-    bench.schedule(health, "@hourly")
+    bench.schedule(health, "@hourly", missed="last")
     assert stored_input(bench)["plan"] == {
         "cron": "0 * * * *",
         "zone": "UTC",
@@ -50,8 +50,8 @@ def test_only_options_are_packed_into_the_input_of_a_plan(bench, caplog):
 
 
 def test_twin_a_schedule_from_the_store_of_another_queue_stays_there(bench, caplog):
-    asyncio.run(schedule(bench.store("checks"), health, "@hourly"))
-    bench.schedule(health, "@daily")
+    asyncio.run(schedule(bench.store("checks"), health, "@hourly", missed="last"))
+    bench.schedule(health, "@daily", missed="last")
     run = bench.trigger(health)
     bench.settle(health, queue="checks")
     assert bench.status(run).other_queue == "checks"
@@ -76,7 +76,7 @@ def test_every_run_gets_the_options_from_the_workers_of_that_queue_alone(bench, 
 def test_the_last_call_wins(bench, caplog):
     """RUN-SCHEDULE-OPTIONS"""
     for options in {}, OPTIONS, {"tags": {}}:
-        bench.schedule(health, "@yearly", **options)
+        bench.schedule(health, "@yearly", missed="last", **options)
         run = bench.trigger(health)
         bench.settle(health, after=MINUTE)
         (one,) = set(bench.schedules())
@@ -93,7 +93,7 @@ def test_the_last_call_wins(bench, caplog):
 
 
 def test_a_deadline_ends_a_run_behind_which_the_next_is_queued(bench):
-    bench.schedule(health, every=MINUTE, overlap="queue", deadline=2 * MINUTE)
+    bench.schedule(health, every=MINUTE, missed="last", overlap="queue", deadline=2 * MINUTE)
     for _ in range(8):
         bench.settle(health, after=MINUTE)
     *_, second, first = bench.runs(health)
@@ -102,9 +102,9 @@ def test_a_deadline_ends_a_run_behind_which_the_next_is_queued(bench):
 
 @pytest.mark.parametrize("queue", ["gpu", None])
 def test_a_schedule_says_once_that_it_stays_in_its_queue_until_it_is_deleted(bench, caplog, queue):
-    bench.schedule(health, "@yearly", queue="checks")
+    bench.schedule(health, "@yearly", missed="last", queue="checks")
     for _ in range(2):
-        bench.schedule(health, "@yearly", queue=queue)
+        bench.schedule(health, "@yearly", missed="last", queue=queue)
     (warning,) = caplog.messages
     assert "schedule:health no longer has queue='checks', but stays in that queue" in warning
     run = bench.trigger(health)
@@ -112,7 +112,7 @@ def test_a_schedule_says_once_that_it_stays_in_its_queue_until_it_is_deleted(ben
     assert bench.status(run).other_queue == (queue or "checks")
 
     bench.delete("schedule:health")
-    bench.schedule(health, "@yearly", queue=queue)
+    bench.schedule(health, "@yearly", missed="last", queue=queue)
     run = bench.trigger(health)
     bench.settle(health, queue=queue or "default")
     assert bench.status(run).other_queue == (queue or "")
@@ -170,5 +170,7 @@ def test_too_many_tags_with_those_of_the_job_skip_runs_until_the_next_call(bench
 @pytest.mark.parametrize("name", OPTIONS)
 def test_a_store_without_start_options_refuses_them(bench, name):
     with pytest.raises(Misconfigured, match=r"does not support .* of schedule:health"):
-        asyncio.run(schedule(Without(bench.store()), health, "@daily", **{name: OPTIONS[name]}))
+        asyncio.run(
+            schedule(Without(bench.store()), health, "@daily", input=1, **{name: OPTIONS[name]})
+        )
     assert not bench.workflows()

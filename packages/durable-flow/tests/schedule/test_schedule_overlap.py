@@ -6,7 +6,7 @@ import pytest
 from shop import HOUR, Shop
 
 from durable_conformance.testing import Messages, crash_everywhere
-from durable_core import Cancelled, NotAsked, Run, workflows
+from durable_core import Cancelled, NotAsked, Run, delete, start, workflows
 from durable_flow.schedule import Plan, State, backfill, pause, resume, schedule, schedules, trigger
 from durable_flow.schedule._operations import turns_of
 from durable_flow.schedule._round import Change
@@ -57,6 +57,28 @@ async def test_the_overlap_policy_decides_while_a_run_is_running(overlap, expect
     (listed,) = await schedules(shop.store)
     assert listed.queued == {"queue": 2, "cancel": 1}.get(overlap, 0)
     assert ("skipped 1 run" in listed.notice) == (overlap == "skip")
+
+
+@pytest.mark.parametrize(
+    ("overlap", "expected"),
+    [("skip", "+0 -0 +3"), ("queue", "+0 -0 +1"), ("cancel", "+0 x0 +1 x1 +2")],
+)
+async def test_a_schedule_that_is_created_again_knows_its_open_run(overlap, expected):
+    """RUN-SCHEDULE-OVERLAP"""
+    shop = Hourly()
+    await schedule(shop.store, "job", "0 * * * *", overlap=overlap)
+    await shop.pass_by(0.5)
+    await delete(shop.store, "schedule:job")
+    await schedule(shop.store, "job", "0 * * * *", overlap=overlap)
+    assert await shop.pass_by(3) == expected
+
+
+async def test_a_new_schedule_does_not_take_other_workflows_for_its_runs():
+    shop = Hourly()
+    for key in ("2024", f"2024/{shop.zero.isoformat()}", f"{shop.zero.isoformat()}/child"):
+        await start(shop.store, f"job/{key}")
+    await schedule(shop.store, "job", "0 * * * *", overlap="cancel")
+    assert (await schedules(shop.store))[0].last_run is None
 
 
 @pytest.mark.parametrize(

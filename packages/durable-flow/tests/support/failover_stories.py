@@ -279,7 +279,7 @@ class ScheduledRun(Story):
         self.functions = [billing]
 
     async def begin(self, store):
-        await schedule(store, self.functions[0], "@yearly", overlap="cancel")
+        await schedule(store, self.functions[0], "@yearly", missed="last", overlap="cancel")
 
     async def go_on(self, store):
         await trigger(store, self.functions[0])

@@ -41,9 +41,16 @@ class Bench(BlockingClient):
             asyncio.run(work())
 
     def start_worker(self, *jobs, queue="default"):
-        """Does what the worker command does."""
-        asyncio.run(apply_crons(self.store(queue), [job.workflow for job in jobs], queue))
+        """Does what the worker command does, and returns a function for the worker's next check."""
+        workflows = [job.workflow for job in jobs]
+        declared = asyncio.run(apply_crons(self.store(queue), workflows, queue))
         self.settle(*jobs, queue=queue)
+
+        def check():
+            for one in declared:
+                asyncio.run(one.mend())
+
+        return check
 
 
 class _InMemory(StoreThread):

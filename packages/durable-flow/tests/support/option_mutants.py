@@ -9,6 +9,7 @@ breaks = MUTANTS.breaks
 
 FOR_START = "durable_flow.schedule._options:RunOptions.for_start"
 DECLARING = "durable_flow.schedule._declaring"
+KEEPING = "durable_flow.schedule._keeping"
 
 
 @breaks("RUN-SCHEDULE-OPTIONS", FOR_START, "runs stay in the schedule's queue")
@@ -29,6 +30,26 @@ def _(real, options, target):
 @breaks("RUN-SCHEDULE-OPTIONS", f"{DECLARING}:_own_queue", "it is created in the caller's queue")
 def _(_real, _plan):
     return None
+
+
+@breaks("RUN-SCHEDULE-MISSED", f"{DECLARING}:refuse_default_missed", "it is never required")
+def _(_real, _workflow, _target):
+    return None
+
+
+@breaks("RUN-SCHEDULE-OVERLAP", f"{DECLARING}:find_open_run", "a new schedule knows no run")
+async def _(_real, *_arguments, **_options):
+    return None
+
+
+@breaks("RUN-SCHEDULE-KEPT", f"{KEEPING}:Wanted._restore", "a schedule stays deleted")
+async def _(_real, _wanted, _former):
+    return None
+
+
+@breaks("RUN-SCHEDULE-KEPT", f"{KEEPING}:Unwanted._delete_unless_stopped", "a pause is deleted")
+async def _(real, unwanted, _state):
+    return await real(unwanted, None)
 
 
 @breaks("RUN-TYPED-KEY", "durable_flow.blocking:id_from", "a key after an id is ignored")

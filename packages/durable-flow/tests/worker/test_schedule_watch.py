@@ -1,4 +1,4 @@
-"""A worker warns of a schedule that sleeps too long or is gone, and changes neither."""
+"""A worker warns of a schedule that sleeps too long, and creates one that is gone."""
 
 from datetime import UTC, datetime, timedelta
 
@@ -8,10 +8,13 @@ from supervised import PATIENCE
 
 from durable_conformance.servers._server import wait_until
 from durable_conformance.testing import ManualClock, MemoryDurable
-from durable_core import Worker, delete
+from durable_core import Worker
 from durable_flow.schedule import pause, resume, schedule, schedules
+from durable_flow.schedule._declaring import DUE_TIME
+from durable_flow.schedule._keeping import Wanted
 from durable_flow.schedule._oversleeping import warn_of_oversleeping
-from durable_flow.worker._schedule_watch import ScheduleWatch
+from durable_flow.schedule._plan import Plan
+from durable_flow.worker._schedule_watch import survey
 
 DAY = timedelta(days=1)
 MIDNIGHT = datetime(2030, 3, 1, tzinfo=UTC)
@@ -26,11 +29,7 @@ async def start_application(store):
 
 
 async def check_declared(store):
-    await ScheduleWatch(store, ["schedule:report"]).check_declared()
-
-
-async def survey(store):
-    await ScheduleWatch(store, []).survey()
+    await Wanted(store, "report", Plan("@daily", "UTC", "last"), DUE_TIME).mend()
 
 
 @pytest.mark.parametrize("look", [start_application, check_declared, survey])
@@ -57,18 +56,6 @@ async def test_a_schedule_that_sleeps_past_its_plan_is_named_once(look, caplog):
     assert (await schedules(store))[0].next_run == MIDNIGHT - 30 * DAY
 
 
-async def test_a_schedule_is_named_once_each_time_that_it_is_gone(caplog):
-    store = MemoryDurable(clock=ManualClock())
-    watch = ScheduleWatch(store, ["schedule:report"])
-    for times in (1, 2):
-        await start_application(store)
-        await watch.check_declared()
-        await delete(store, "schedule:report")
-        await watch.check_declared()
-        await watch.check_declared()
-        assert caplog.text.count("schedule:report is gone") == times
-
-
 WITH_SCHEDULES = """
 from durable_flow.worker import _schedule_watch
 
@@ -83,13 +70,13 @@ def digest(): ...
 
 
 @pytest.mark.slow
-def test_a_replacement_misses_a_deleted_schedule_and_does_not_create_it(project):
+def test_a_replacement_creates_a_deleted_schedule_again(project):
     write_application(project, WITH_SCHEDULES)
     with project.worker("--max-runs 5") as running:
         project.enqueue("quick", *"abcde")
         running.workers(2)
         project.client.delete("schedule:purge")
-        wait_until(lambda: "schedule:purge is gone" in running.log, "it is missed", PATIENCE)
+        wait_until(project.client.schedules, "it is created again", PATIENCE)
         assert running.stop() == 0
     assert "schedule:digest" not in running.log
-    assert project.client.schedules() == []
+    assert "schedule:purge was deleted or lost, and is created again" in running.log

@@ -64,6 +64,7 @@ _FIELDS = (
     _Field(range(24)),
     _Field(range(1, 32)),
     _Field(range(1, 13), _MONTHS.split()),
+    _WEEKDAY,
 )
 _HOUR, _DAY_OF_MONTH, _DAY_OF_WEEK = -4, -3, -1  # from the end, because the seconds are optional
 
@@ -82,20 +83,33 @@ def normalize(cron: str) -> str:
     return cron
 
 
-def find_unused_step(expression: str) -> str | None:
-    """Describes a step such as `*/90` that has no effect, in a valid, normalized expression.
+def find_misread_step(expression: str) -> str | None:
+    """Describes a step that is not the interval it looks like, in a valid, normalized expression.
 
-    Cron counts a step within its field, so it never gets as far as one that is longer.
+    Cron counts a step within its field, and then begins again. So `*/90` matches every hour, and
+    `*/45` after 45 and 15 minutes in turn.
     """
     parts = expression.split()
-    for field, part in zip((*_FIELDS, _WEEKDAY)[-len(parts) :], parts, strict=True):
-        for term in part.split(","):
-            start, _, step = term.partition("/")
-            if step and int(step) > len(field.values):
-                return f"{term} matches only once among the field's {len(field.values)} values"
-            if step and int(step) > 1 and start.upper() in ("L", "LW"):
-                return f"{term} is due in each month, as {start} is"
+    for position, field in zip(range(-len(parts), 0), _FIELDS[-len(parts) :], strict=True):
+        size = len(field.values)
+        for term in parts[position].split(","):
+            start, _, written = term.partition("/")
+            step = int(written or 1)
+            if step > 1 and start.upper() in ("L", "LW"):
+                return f"{term} means the same as {start}"
+            is_never_kept_twice = size / 2 < step < size and "-" not in start
+            if step > size or is_never_kept_twice:
+                return f"{term} means the same as {_values_of(term, position)}"
     return None
+
+
+def _values_of(term: str, position: int) -> str:
+    """Returns the list that a term with a step stands for."""
+    parts = ["*"] * len(_FIELDS)
+    parts[position] = term
+    read = CronSim(" ".join(parts), _EPOCH)
+    fields = read.seconds, read.minutes, read.hours, read.days, read.months, read.weekdays
+    return ",".join(map(str, sorted(fields[position])))
 
 
 def _translate(cron: str) -> str:
@@ -125,7 +139,7 @@ def _translate(cron: str) -> str:
     for day in (_DAY_OF_MONTH, _DAY_OF_WEEK):
         if parts[day] == "?":
             parts[day] = "*"
-    fields = (*_FIELDS, _WEEKDAY)[-len(parts) :]
+    fields = _FIELDS[-len(parts) :]
     return " ".join(field.translate(part) for field, part in zip(fields, parts, strict=True))
 
 

@@ -1,18 +1,19 @@
-"""Warns of schedules that are gone or sleep too long. No pass of theirs would come to say so."""
+"""Mends the declared schedules, and warns of those that sleep too long. No pass would say so."""
 
 import asyncio
 import time
 from asyncio.tasks import sleep
-from collections.abc import AsyncGenerator, Collection
-from contextlib import asynccontextmanager
+from collections.abc import AsyncGenerator, Collection, Generator
+from contextlib import asynccontextmanager, contextmanager
 from typing import Never
 
-from durable_core import Durable, status
-from durable_core.contract import Catalog, Listed, offers
+from durable_core import Durable
+from durable_core.contract import Catalog, offers
 from durable_core.events import log
 
 # A package comes before its modules, or two threads that import them can deadlock.
 from durable_flow import schedule as schedule
+from durable_flow.schedule._keeping import Declaration
 from durable_flow.schedule._listing import describe_schedule, listed_schedules
 from durable_flow.schedule._oversleeping import warn_of_oversleeping
 
@@ -21,12 +22,13 @@ _CHECKS_PER_SURVEY = 180  # a survey reads all schedules, and each customer may 
 
 
 class ScheduleWatch:
-    """Only reads: a schedule that was lost looks like one that an operator has deleted."""
+    """Watches the schedules of a worker, which has a store for each of its queues."""
 
-    def __init__(self, durable: Durable[Never], declared: Collection[str]) -> None:
-        self._durable = durable
+    def __init__(
+        self, stores: Collection[Durable[Never]], declared: Collection[Declaration]
+    ) -> None:
+        self._stores = stores
         self._declared = declared
-        self._gone: set[str] = set()
 
     @asynccontextmanager
     async def running(self, *, is_first: bool) -> AsyncGenerator[None]:
@@ -43,43 +45,32 @@ class ScheduleWatch:
             # By the machine's clock, so that processes that live briefly take their turns too.
             number, elapsed = divmod(time.monotonic(), _INTERVAL)
             await sleep(_INTERVAL - elapsed)
-            try:
-                await self.check_declared()
-                if needs_survey or number % _CHECKS_PER_SURVEY == 0:
-                    await self.survey()
+            for declaration in self._declared:
+                with _surviving_errors():
+                    await declaration.mend()
+            if needs_survey or number % _CHECKS_PER_SURVEY == 0:
+                with _surviving_errors():
+                    for store in self._stores:
+                        await survey(store)
                     needs_survey = False
-            except Exception as error:  # the worker reports a store that is unavailable
-                log.debug("the schedules could not be checked: %r", error)
 
-    async def check_declared(self) -> None:
-        """Checks the schedules of the worker's jobs and settings."""
-        for workflow in self._declared:
-            if offers(self._durable, Catalog):
-                listed = await status(self._durable, workflow)
-                exists = listed is not None
-                if listed is not None:
-                    await self._check_next_run(listed)
-            else:
-                exists = bool(await self._durable.checkpointer.load(workflow))
-            if exists:
-                self._gone.discard(workflow)
-            elif workflow not in self._gone:
-                self._gone.add(workflow)
-                log.warning(
-                    "%s is gone, and starts no more runs: it was deleted, or the store has lost "
-                    "its data. To create it again, restart a worker that declares it",
-                    workflow,
-                )
 
-    async def survey(self) -> None:
-        """Checks the next run of each schedule in the worker's queue."""
-        if offers(self._durable, Catalog):
-            async for listed in listed_schedules(self._durable):
-                if not listed.other_queue:
-                    await self._check_next_run(listed)
+async def survey(store: Durable[Never]) -> None:
+    """Checks the next run of each schedule in the store's queue."""
+    if not offers(store, Catalog):
+        return
+    async for listed in listed_schedules(store):
+        if listed.other_queue:
+            continue
+        described = await describe_schedule(store, listed)
+        now = await store.scheduler.now()
+        if described.next_run is not None and described.is_oversleeping(now):
+            warn_of_oversleeping(described.name, described.next_run)
 
-    async def _check_next_run(self, listed: Listed) -> None:
-        schedule = await describe_schedule(self._durable, listed)
-        now = await self._durable.scheduler.now()
-        if schedule.next_run is not None and schedule.is_oversleeping(now):
-            warn_of_oversleeping(schedule.name, schedule.next_run)
+
+@contextmanager
+def _surviving_errors() -> Generator[None]:
+    try:
+        yield
+    except Exception as error:  # the worker reports a store that is unavailable
+        log.debug("the schedules could not be checked: %r", error)

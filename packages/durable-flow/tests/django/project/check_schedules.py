@@ -1,19 +1,22 @@
 """The setting `SCHEDULES`, through deploys that switch an entry off, or remove it."""
 
 import shlex
-from datetime import timedelta
+from datetime import datetime, timedelta
 
 import pytest
 from django.core import checks
 from django.core.management import call_command
 from pasting import each_awkward_name, pasted
 
-from durable_core import Worker
+from durable_core import Run, Worker
 from durable_core.errors import Misconfigured
+from durable_flow import workflow
 from durable_flow.django import client, job
-from durable_flow.django._schedules import apply_schedules, list_schedules
+from durable_flow.django._schedules import apply_schedules
 from durable_flow.django.testing import InMemoryWorker
 from durable_flow.schedule import pause
+from durable_flow.schedule._declaring import apply_plan
+from durable_flow.schedule._plan import Plan
 
 pytestmark = pytest.mark.django_db
 
@@ -26,6 +29,10 @@ def purge(): ...
 def digest(): ...
 
 
+@workflow
+async def bill(run: Run, hour: datetime) -> None: ...
+
+
 @pytest.fixture
 def deploy(settings, caplog):
     """Starts a worker with these schedules, and returns its warnings."""
@@ -33,7 +40,7 @@ def deploy(settings, caplog):
     def deploy(schedules, queue=None):
         settings.DURABLE = {"SCHEDULES": schedules}
         caplog.clear()
-        client.call(lambda store: apply_schedules(store, queue))
+        client.call(lambda store: apply_schedules(store, queue, [purge.workflow, bill]))
         client.call(lambda store: Worker(store).settle([purge, digest]))
         return caplog.messages
 
@@ -94,11 +101,27 @@ def test_the_runs_follow_the_options_of_an_entry_through_a_deploy(deploy, queue)
 
 
 def test_the_cron_of_a_job_takes_over_from_an_entry(deploy):
-    deploy({"digest": "@yearly"})
+    plan = Plan("@yearly", "UTC", "last", is_of_settings=True)
+    client.call(lambda store: apply_plan(store, "digest", plan))
     assert deploy({}) == []
-    with pytest.raises(Misconfigured, match="remove cron= or every= from the job"):
-        deploy({"digest": {"enabled": False}})
     assert names() == ["digest"]
+
+
+@pytest.mark.parametrize("entry", ["@yearly", {"enabled": False}])
+def test_an_entry_for_a_periodic_job_is_refused(deploy, entry):
+    with pytest.raises(Misconfigured, match="remove the entry, or cron= or every= from the job"):
+        deploy({"purge": "@yearly", "digest": entry})
+    assert names() == []
+
+
+@pytest.mark.parametrize("name", ["bill", "bill/acme"])
+@pytest.mark.parametrize("queue", [None, "other"])
+def test_a_workflow_that_takes_its_due_time_needs_missed(deploy, name, queue):
+    with pytest.raises(Misconfigured, match=f"schedule:{name} needs missed="):
+        deploy({"purge": "@yearly", name: "@hourly"}, queue)
+    assert names() == []
+    deploy({name: {"cron": "@hourly", "missed": "each"}})
+    assert [one.missed for one in client.schedules()] == ["each"]
 
 
 @pytest.mark.parametrize(
@@ -106,6 +129,7 @@ def test_the_cron_of_a_job_takes_over_from_an_entry(deploy):
     [
         ({"cron": "@daily", "enabled": "0"}, "['enabled'] is '0': write True or False"),
         ({"cron": "@daily", "deadline": 60}, "['purge']: schedule:purge has deadline=60"),
+        ("*/90 * * * *", "*/90 means the same as 0"),
         ({"enabled": True}, "it needs 'cron'"),
         ({"enabled": False, "corn": "@daily"}, "has the keys"),
     ],
@@ -137,6 +161,24 @@ def test_twin_the_url_may_come_from_a_setting_of_the_project(settings, url):
     assert "durable.E001" not in [one.id for one in checks.run_checks()]
 
 
-def test_a_worker_watches_the_entries_that_it_creates(deploy):
-    deploy({"purge": "@yearly", "off": {"enabled": False}})
-    assert (list_schedules(None), list_schedules("other")) == (["schedule:purge"], [])
+def test_the_workers_that_remain_decide_whether_an_entry_is_on(deploy, settings):
+    def start_worker(entry):
+        settings.DURABLE = {"SCHEDULES": {"purge": entry}}
+        (declared,) = client.call(lambda store: apply_schedules(store, None))
+        return lambda: client.call(lambda _: declared.mend())
+
+    mend_as_on = start_worker("@yearly")
+    mend_as_off = start_worker({"enabled": False})
+    assert names() == []
+    mend_as_on()
+    assert names() == ["purge"]
+    mend_as_off()
+    assert names() == []
+
+
+def test_a_paused_entry_that_is_switched_off_stays_paused(deploy):
+    deploy({"purge": "@yearly"})
+    client.pause_schedule(purge)
+    (warning,) = deploy({"purge": {"enabled": False}})
+    assert "is not deleted" in warning
+    assert [one.paused for one in client.schedules()] == [True]

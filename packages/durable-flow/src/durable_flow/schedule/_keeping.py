@@ -1,0 +1,207 @@
+"""Keeps the store's schedules as the jobs and the settings of a running worker declare them.
+
+A worker of another deploy may create, change, move or delete a schedule when it starts. Each worker
+undoes that while it runs, so those that remain after a deploy or a rollback have the last word.
+
+Clauses: [RUN-SCHEDULE-KEPT]
+"""
+
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from datetime import timedelta
+from typing import Never, TypeAlias
+
+from durable_core import Durable, NotAsked, delete, status
+from durable_core.contract import Catalog, Listed, offers
+from durable_core.events import log
+from durable_core.keys import SCHEDULE
+from durable_flow._history.ids import due_time
+from durable_flow.schedule._declaring import Target, apply_plan, create, follow_job, id_of
+from durable_flow.schedule._listing import latest_state
+from durable_flow.schedule._options import NO_OPTIONS, RunOptions
+from durable_flow.schedule._overlap import exists, find_open_run
+from durable_flow.schedule._oversleeping import is_oversleeping, warn_of_oversleeping
+from durable_flow.schedule._plan import Plan, problem_with, times
+from durable_flow.schedule._priority import priority_of
+from durable_flow.schedule._round import State
+
+_OVERDUE = timedelta(minutes=1)
+
+
+@dataclass(slots=True)
+class Wanted:
+    """A schedule that the worker declares. With `may_move`, it belongs in the store's queue."""
+
+    store: Durable[Never]
+    target: Target
+    plan: Plan
+    input: object
+    options: RunOptions = NO_OPTIONS
+    may_move: bool = False
+    _last_seen: State | None = field(default=None, init=False)
+    _replaced: Plan | None = field(default=None, init=False)  # that of the previous deploy
+
+    @property
+    def workflow(self) -> str:
+        """The schedule's id."""
+        return id_of(self.target)
+
+    async def apply(self) -> None:
+        """Creates, moves or updates the schedule, when the worker starts."""
+        await self._remember()
+        before = self._last_seen
+        if before is not None and await self._is_misplaced(before):
+            await self._move(before)
+        await self._declare()
+        after = self._last_seen
+        if before and after and before.plan != after.plan and self._is_declared(before.plan):
+            self._replaced = before.plan
+
+    async def mend(self) -> None:
+        """Undoes a deletion, a return to the previous plan, or a move to an unserved queue.
+
+        Any other plan is a later deploy's, and stays.
+        """
+        if not await exists(self.store, self.workflow):
+            await self._create_again()
+        await self._remember()
+        if self._last_seen is not None and self._last_seen.plan == self._replaced:
+            log.warning("%s was set back by another worker, and is updated again", self.workflow)
+            await self._declare()
+        state = self._last_seen
+        if state is None or state.paused:
+            return
+        now = await self.store.scheduler.now()
+        if is_oversleeping(state.plan, state.due, now):
+            warn_of_oversleeping(self.workflow.removeprefix(SCHEDULE), state.due)
+        elif state.due < now - _OVERDUE and await self._is_misplaced(state):
+            log.warning("%s is overdue in another queue, and moves to its job's", self.workflow)
+            await self._move(state)
+
+    async def _declare(self) -> None:
+        with suppress(NotAsked):  # another worker has just deleted it, which `mend` undoes
+            await apply_plan(self.store, self.target, self.plan, self.input, options=self.options)
+        await self._remember()
+
+    async def _remember(self) -> None:
+        """Notes the state to resume from. A cancelled or broken schedule would begin anew."""
+        state = await latest_state(self.store, self.workflow)
+        if state is None:
+            return
+        is_broken = problem_with(state.plan, state.due) is not None
+        is_over = is_broken or await _is_cancelled(self.store, self.workflow)
+        self._last_seen = None if is_over else state
+
+    async def _create_again(self) -> None:
+        log.warning(
+            "%s was deleted or lost, and is created again, because this worker declares it. To "
+            "stop its runs, pause it",
+            self.workflow,
+        )
+        former = self._last_seen
+        if former is not None:
+            await self._restore(former)
+        if former is None or not self._is_declared(former.plan):
+            await self._declare()
+
+    def _is_declared(self, plan: Plan) -> bool:
+        """Returns whether a plan comes from the same place in the code, of whichever deploy."""
+        own = self.plan
+        return (plan.is_of_job, plan.is_of_settings) == (own.is_of_job, own.is_of_settings)
+
+    async def _is_misplaced(self, state: State) -> bool:
+        """The job has moved to this queue, and the other may have no worker any more."""
+        if not self.may_move or not self._is_declared(state.plan):
+            return False
+        listed = await _listed(self.store, self.workflow)
+        return listed is not None and bool(listed.other_queue)
+
+    async def _move(self, state: State) -> None:
+        await delete(self.store, self.workflow)
+        await self._restore(state)
+
+    async def _restore(self, former: State) -> None:
+        """Creates the schedule with its pause, its queued runs and those that were due since."""
+        name = self.workflow.removeprefix(SCHEDULE)
+        now = await self.store.scheduler.now()
+        settled = min(former.due - timedelta.resolution, now)
+        last = former.last
+        if former.plan.overlap != "allow":  # it may have started a run since it was seen
+            since = min([settled, *(span.first for span in former.queued)])
+            if (found := await find_open_run(self.store, name, now, since=since)) is not None:
+                last = found
+                # or that run would be due again, and cancel itself
+                settled = max(settled, due_time(name, found.workflow) or settled)
+        state = replace(former, due=next(times(former.plan, settled)), last=last)
+        await create(self.store, self.workflow, state, priority_of(self.target))
+
+
+@dataclass(slots=True)
+class Unwanted:
+    """A schedule that the worker deletes: that of a job without one, or one that is switched off.
+
+    A job keeps a schedule that `schedule` or the settings have made.
+    """
+
+    store: Durable[Never]
+    target: Target
+    cause: str
+    is_job: bool = False
+    _was_there: bool | None = field(default=None, init=False)
+
+    @property
+    def workflow(self) -> str:
+        """The schedule's id."""
+        return id_of(self.target)
+
+    async def apply(self) -> None:
+        """Deletes the schedule, when the worker starts."""
+        state = await latest_state(self.store, self.workflow)
+        self._was_there = await self._is_meant(state)
+        if not self._was_there:
+            if state is not None and (ahead := priority_of(self.target)) is not None:
+                await follow_job(self.store, self.workflow, state, ahead)
+        elif not await self._delete_unless_stopped(state):
+            log.warning(
+                "%s is paused or cancelled, and is not deleted although %s. Delete it when no "
+                "worker declares it any more",
+                self.workflow,
+                self.cause,
+            )
+
+    async def mend(self) -> None:
+        """Deletes the schedule again. One that was not there at first is a later deploy's."""
+        if self._was_there is False:
+            return
+        state = await latest_state(self.store, self.workflow)
+        is_there = await self._is_meant(state)
+        self._was_there = self._was_there or is_there
+        if is_there:
+            await self._delete_unless_stopped(state)
+
+    async def _is_meant(self, state: State | None) -> bool:
+        if self.is_job:
+            return state is not None and state.plan.is_of_job
+        return await exists(self.store, self.workflow)
+
+    async def _delete_unless_stopped(self, state: State | None) -> bool:
+        """A worker of the previous deploy would create a stopped schedule again, and run it."""
+        is_paused = state is not None and state.paused
+        if is_paused or await _is_cancelled(self.store, self.workflow):
+            return False
+        if await delete(self.store, self.workflow):
+            log.warning("%s is deleted, because %s", self.workflow, self.cause)
+        return True
+
+
+Declaration: TypeAlias = Wanted | Unwanted
+
+
+async def _listed(store: Durable[Never], workflow: str) -> Listed | None:
+    return await status(store, workflow) if offers(store, Catalog) else None
+
+
+async def _is_cancelled(store: Durable[Never], workflow: str) -> bool:
+    """A schedule finishes in no other way."""
+    listed = await _listed(store, workflow)
+    return listed is not None and listed.state == "finished"
