@@ -28,6 +28,8 @@ class Command:
         for word in words:
             if word in _OPTIONS_WITH_A_VALUE:
                 options += word, next(words)
+            elif word == "--keep-children":  # the desk adds it to each deletion
+                continue
             elif word.startswith("--"):
                 options.append(word)
             else:

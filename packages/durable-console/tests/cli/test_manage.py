@@ -189,7 +189,7 @@ def test_sweep_shows_a_count_first(durable):
 
 
 def test_all_that_match_are_cancelled_retried_or_deleted(durable):
-    declined = durable("delete", "--tag", "customer=Ann Lee", typed="n\n")
+    declined = durable("delete", "--tag", "customer=Ann Lee", "--keep-children", typed="n\n")
     assert "Delete 2 workflows (1 failed, 1 waiting)?" in declined.output
     listed = durable("delete", "--prefix", "mail/", "--dry-run").output
     assert listed == "mail/0\nmail/1\nmail/2\nwould delete 3 workflows (3 failed)\n"

@@ -1,8 +1,134 @@
-"""`durable tree` shows when a cancelled family can be deleted."""
+"""A deletion neither leaves children behind nor deletes them, unless the operator says so."""
 
 import asyncio
 
-from durable_core import Again, signal
+import pytest
+
+from asking import ask
+from durable_core import Again, Run, StepFailed, Worker, signal
+from durable_flow import entity
+
+
+async def ids(outage):
+    return sorted(one.workflow for one in await outage.store.workflows())
+
+
+@pytest.mark.parametrize("selection", ["order/1", "--name order"])
+async def test_a_parent_is_refused_without_a_flag(outage, selection):
+    outage.down.clear()
+    await outage.fail("order/1", "shipment/1")
+    refusal = await outage.cli(f"delete {selection} --yes", 1)
+    assert "The child shipment/1 of order/1 would stay" in refusal
+    assert "--keep-children" in await outage.cli(f"delete {selection} --dry-run")
+    await outage.cli(f"delete {selection} --children --keep-children --yes", 2)
+    assert await ids(outage) == ["order/1", "shipment/1"]
+    await outage.do(f"delete {selection} --keep-children --yes")
+    assert await ids(outage) == ["shipment/1"]
+
+
+async def test_a_filter_that_selects_the_whole_family_needs_no_flag(outage):
+    outage.down.clear()
+    await outage.fail("order/1", "shipment/1")
+    await outage.do("delete --all --yes")
+    assert await ids(outage) == []
+
+
+@pytest.fixture
+async def family(outage):
+    """Three generations that wait, and that would refund if one of them ended."""
+
+    async def top(run):
+        try:
+            await run.child("all", "cancellable_order/1", "payment/1", returns=object)
+        except StepFailed:
+            await run.step("refund", outage.call, "refund")
+
+    outage.functions["top"] = top
+    await outage.fail("top/1")
+    assert await ids(outage) == ["cancellable_order/1", "payment/1", "top/1"]
+    return outage
+
+
+@pytest.mark.parametrize("selection", ["top/1", "--name top", "--all"])
+async def test_no_member_compensates_while_its_family_is_deleted(family, monkeypatch, selection):
+    real, done = type(family.store).delete, list(family.done)
+
+    async def beside_a_worker(store, workflow):
+        count = await real(store, workflow)
+        await Worker(store).settle(family.functions)
+        return count
+
+    monkeypatch.setattr(type(family.store), "delete", beside_a_worker)
+    said = await family.do(f"delete {selection} --children --yes")
+    assert "will be cancelled" not in said
+    assert "skipped" not in said
+    assert (await ids(family), family.done) == ([], done)
+
+
+async def test_an_interrupted_deletion_of_a_family_can_be_repeated(family, monkeypatch):
+    real = type(family.store).delete
+
+    async def only_the_lowest(store, workflow):
+        if workflow != "payment/1":
+            raise ValueError("the store is away")
+        return await real(store, workflow)
+
+    with monkeypatch.context() as patched:
+        patched.setattr(type(family.store), "delete", only_the_lowest)
+        await family.cli("delete top/1 --children --yes", 1)
+    await family.do("delete top/1 --children --yes")
+    assert await ids(family) == []
+
+
+async def test_a_fork_does_not_take_the_children_of_its_original_along(outage):
+    async def order(run):
+        await run.child("ship", "shipment/1", returns=object)
+        await run.step("mail", outage.call, "mail")
+
+    outage.functions["order"], outage.down = order, set()
+    await outage.fail("order/1")
+    await outage.do("fork order/1 order/2 --before mail")
+    await outage.do("delete order/2 --children --yes")
+    assert await ids(outage) == ["order/1", "shipment/1"]
+
+
+async def test_the_children_of_an_entitys_requests_count_as_its_own(outage):
+    @entity
+    async def account(run: Run, cents: int) -> None:
+        await run.child("ship", "shipment/1", returns=object)
+
+    outage.functions["account"], outage.down = account, set()
+    await account.send(outage.store, 7, 500, once="first")
+    await outage.work()
+    assert "shipment/1" in await outage.cli("delete account/7 --yes", 1)
+    await outage.do("delete account/7 --children --yes")
+    assert await ids(outage) == []
+
+
+@pytest.mark.parametrize(("choice", "left"), [("keep", ["shipment/1"]), ("delete", [])])
+@pytest.mark.parametrize(
+    ("page", "path", "form"),
+    [
+        ("workflow?id=order/1", "/delete", {"workflow": "order/1"}),
+        (
+            "bulk?action=delete&name=order",
+            "/bulk",
+            {"action": "delete", "name": "order", "count": "1"},
+        ),
+    ],
+    ids=["one", "filter"],
+)
+async def test_the_console_asks_too(outage, page, path, form, choice, left):
+    outage.down.clear()
+    await outage.fail("order/1", "shipment/1")
+    assert f'name="children" value="{choice}"' in await outage.page(page)
+    refused = await ask(outage.site, path, form, sec_fetch_site="same-origin")
+    assert "nothing was deleted" in refused.text
+    assert await ids(outage) == ["order/1", "shipment/1"]
+    await ask(outage.site, path, form | {"children": choice}, sec_fetch_site="same-origin")
+    async with asyncio.timeout(30):
+        while await ids(outage) != left:  # noqa: ASYNC110 - it runs in the background
+            await asyncio.sleep(0.01)
 
 
 async def test_a_failed_cleanup_is_recovered_before_the_family_is_deleted(stored):
@@ -17,8 +143,7 @@ async def test_a_failed_cleanup_is_recovered_before_the_family_is_deleted(stored
     await stored.follow(await stored.cli("show payment/1"), "retry")
     assert "descendants: 1 cancelled" in await stored.cli("tree order/1")
 
-    for workflow in "order/1", "payment/1":
-        await stored.do(f"delete {workflow} --yes")
+    await stored.do("delete order/1 --children --yes")
     assert stored.done == ["refund"]
     assert not await stored.store.workflows()
 

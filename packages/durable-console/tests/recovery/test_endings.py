@@ -28,7 +28,7 @@ async def test_a_parent_whose_child_has_compensated(outage, child, condition, do
 
 async def test_a_deletion_promises_no_cleanup_of_a_failed_child(outage):
     await outage.fail(ORDER, "shipment/1")
-    said = await outage.do(f"delete {ORDER} --yes")
+    said = await outage.do(f"delete {ORDER} --keep-children --yes")
     assert f"shipment/1 of {ORDER} stays failed" in said
     assert "will be cancelled" not in said
     assert await outage.state("shipment/1") == "failed"

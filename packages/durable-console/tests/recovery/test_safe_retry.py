@@ -185,8 +185,8 @@ async def test_a_child_is_offered_the_retry_of_its_parent(outage):
 async def test_a_parent_whose_child_has_refunded_is_deleted_and_not_cancelled(outage):
     await outage.fail("order/1", "refunding/1")
     assert "delete it instead" in await outage.cli("cancel order/1 --dry-run")
-    assert "durable delete order/1" in await outage.cli("show order/1")
-    await outage.do("delete order/1 --yes")
+    assert "durable delete order/1 --keep-children" in await outage.cli("show order/1")
+    await outage.do("delete order/1 --keep-children --yes")
     assert outage.done == ["refund"]
 
 

@@ -18,7 +18,7 @@ async def test_the_refund_of_a_child_is_still_named_after_its_cancellation(outag
     shown = await outage.cli("show cancellable_order/1")
     assert "not undo 'refund'" in shown
     assert "a second time, delete it, which runs none: durable delete cancellable_order/1" in shown
-    await outage.do("delete cancellable_order/1 --yes")
+    await outage.do("delete cancellable_order/1 --keep-children --yes")
     assert outage.done == ["refund"]
 
 

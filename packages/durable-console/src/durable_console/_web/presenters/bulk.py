@@ -28,6 +28,7 @@ class BulkPage:
         self.fields = fields
         self.workflows = Shortlist(job.workflows, _MOST_PREVIEWED)
         self.is_destructive = job.action == "delete"
+        self.descendants = len(job.unselected)
         self.safe = len(job.survey.safe(job.workflows)) if job.survey else 0
         self.with_caution = len(job.workflows) - self.safe
 

@@ -1,0 +1,134 @@
+"""Finds the descendants that a deletion would leave behind, and deletes a family if asked to."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Mapping, Sequence
+from contextlib import suppress
+from typing import Literal, NamedTuple, TypeAlias
+
+import durable_core
+from durable_console._service.reading import other_queues
+from durable_console._service.reading.concurrency import together
+from durable_console._service.reading.entities import read_roles
+from durable_console._service.text.formatting import count
+from durable_core import NotParsed, Store, history, keys
+from durable_core._flow.history import role_of, started_by
+from durable_core.contract import Listed
+from durable_flow._history.entities import line_of
+
+Children: TypeAlias = Literal["delete", "keep"]
+
+_AT_ONCE = 50  # workflows that are read, or deleted
+
+
+class _Relative(NamedTuple):
+    """A workflow, and the one through which it was found."""
+
+    workflow: str
+    parent: str
+    is_request: bool = False
+
+
+async def find_descendants(store: Store, workflows: Sequence[str]) -> dict[str, str]:
+    """Returns the parent of each descendant, from the top down.
+
+    Those of an entity's key are the descendants of its requests, which go with the key anyway.
+    """
+    return {
+        one.workflow: one.parent
+        async for level in _read_levels(store, workflows, marks=False)
+        for one in level
+    }
+
+
+async def read_deletable(store: Store, workflows: Sequence[str]) -> list[Listed]:
+    """Returns the status of each. Raises: `ValueError` for one that this store cannot delete."""
+    found: list[Listed] = []
+    for batch in _batches(workflows):
+        statuses = await together(*(durable_core.status(store, one) for one in batch))
+        found += filter(None, statuses)
+    for one in found:
+        other_queues.check_can_change(store, one)
+    return found
+
+
+def describe_left(parents: Mapping[str, str]) -> str:
+    """Says which descendants would stay. `parents` has the parent of each."""
+    child, parent = next(iter(parents.items()))
+    if len(parents) == 1:
+        return f"The child {child} of {parent} would stay, with its input and its result."
+    return (
+        f"{count(len(parents), 'descendant')}, such as {child} of {parent}, would stay, with their "
+        "inputs and results."
+    )
+
+
+async def delete_descendants(store: Store, workflow: str) -> int:
+    """Deletes the descendants of a workflow that is deleted next, and counts their records.
+
+    The lowest go first, so that a repeated call finds the rest. Before that, each member gets the
+    marker of a deletion, or it would take the end of its child for a failure, and compensate.
+    """
+    levels = [level async for level in _read_levels(store, [workflow], marks=True)]
+    records = 0
+    for level in reversed(levels):
+        for batch in _batches([one.workflow for one in level]):
+            records += sum(await together(*(durable_core.delete(store, one) for one in batch)))
+    return records
+
+
+async def _read_levels(
+    store: Store, workflows: Sequence[str], *, marks: bool
+) -> AsyncIterator[list[_Relative]]:
+    """Yields the descendants in batches, each after that of its parent."""
+    seen: set[str] = set()
+    unread = [_Relative(workflow, "") for workflow in workflows]
+    while unread:
+        batch = unread[:_AT_ONCE]
+        del unread[:_AT_ONCE]
+        named_by_each = await together(*(_read(store, one, marks=marks) for one in batch))
+        found: list[_Relative] = []
+        for one, named in zip(batch, named_by_each, strict=True):
+            if named is None:
+                continue
+            if one.parent and not one.is_request:
+                found.append(one)
+            if one.workflow not in seen:
+                seen.add(one.workflow)
+                unread += named
+        yield found
+
+
+async def _read(store: Store, one: _Relative, *, marks: bool) -> list[_Relative] | None:
+    """Returns whom a workflow names, or `None` if it is gone or is the child of another."""
+    with suppress(NotParsed):  # which its deletion then reports
+        records = await store.checkpointer.load(one.workflow)
+        is_named_as_child = bool(one.parent) and not one.is_request
+        # A fork names the finished children of its original too.
+        if not records or (is_named_as_child and history.parent_of(records) != one.parent):
+            return None
+        if marks and keys.OUTCOME not in records:
+            await store.checkpointer.supply(one.workflow, keys.DELETING, None)
+            records = await store.checkpointer.load(one.workflow)
+        if role_of(records) == "line":
+            return await _requests_of(store, one.workflow)
+        return [_Relative(child, one.workflow) for child in started_by(records).values()]
+    return []
+
+
+async def _requests_of(store: Store, line: str) -> list[_Relative]:
+    requests: list[_Relative] = []
+    after = None
+    while page := await durable_core.workflows(store, prefix=f"{line}/", after=after):
+        roles = await read_roles(store, [one.workflow for one in page])
+        requests += [
+            _Relative(workflow, line, is_request=True)
+            for workflow, role in roles.items()
+            if role == "request" and line_of(workflow) == line
+        ]
+        after = page[-1].workflow
+    return requests
+
+
+def _batches(workflows: Sequence[str]) -> list[Sequence[str]]:
+    return [workflows[first : first + _AT_ONCE] for first in range(0, len(workflows), _AT_ONCE)]
