@@ -170,10 +170,6 @@ async def post(store: Store, user: str, text: str) -> None:
     await relay.send(store, user, text, start=None, tags={"user": user})  # always the same tags
 
 
-async def withdraw(store: Store, number: int) -> None:
-    await invoice.delete(store, number)  # wrong: a worker may be running it
-
-
 async def screen() -> None: ...
 
 

@@ -102,26 +102,6 @@ async def test_the_relay_forwards_each_message(shop):
     assert shop.done == list("abcde")
 
 
-@pytest.mark.parametrize(("is_cancelled_first", "sent"), [(False, ["please pay"]), (True, [])])
-async def test_a_deletion_races_with_the_start_of_a_child(
-    shop, monkeypatch, is_cancelled_first, sent
-):
-    delete = type(shop.store).delete
-
-    async def delete_late(*arguments, **options):
-        await shop.work(hours=0)
-        return await delete(*arguments, **options)
-
-    monkeypatch.setattr(type(shop.store), "delete", delete_late)
-    await shop.page["invoice"].start(shop.store, 1)
-    if is_cancelled_first:
-        await shop.page["invoice"].cancel(shop.store, 1)
-        await shop.work()
-    await shop.page["withdraw"](shop.store, 1)
-    await shop.work(hours=25)
-    assert shop.done == sent
-
-
 @pytest.mark.parametrize(
     ("condition", "state"), [("True", "failed"), ("await run.patched('screen')", "finished")]
 )

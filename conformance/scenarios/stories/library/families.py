@@ -74,7 +74,7 @@ async def cancel_child(stage: Stage):
 
 @story(
     EVERY_SETUP,
-    excuses=(deletion_misses("trip/1", "record", "claim"), start_crosses_deletion("room/1")),
+    excuses=(deletion_misses("trip/1", "claim"), start_crosses_deletion("room/1")),
 )
 async def delete_parent(stage: Stage):
     await trip.start(stage.store, 1)

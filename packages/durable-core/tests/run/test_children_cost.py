@@ -78,12 +78,13 @@ async def calls_of_last_pass(children):
 
 
 @in_virtual_time
-async def test_one_more_child_takes_two_turns_and_seven_other_requests():
+async def test_one_more_child_takes_two_turns_and_eight_other_requests():
     assert await requests_of_family(4) - await requests_of_family(3) == {
         "record": 2,  # the parent notes the child before the start, and records it afterwards
         "supply": 1,  # who the parent is
         "load": 1,  # whether the id was free
         "arrive": 2,  # the input, and the report of the end
+        "excerpt": 1,  # whether the parent is being deleted
         "renew": 1,  # only the holder of the claim reports the end
         "pause": 1,  # the end of the parent's turn
         "finish": 1,  # the end of the child's turn

@@ -80,6 +80,51 @@ async def test_a_parent_does_not_act_on_a_child_that_its_deletion_cancels(monkey
     assert await status(shop.store, "order") is None
 
 
+async def test_a_parent_starts_no_child_during_its_deletion(monkeypatch):
+    """RUN-CHILD-DELETE-RACE: its first pass begins after `delete` has read the history."""
+    shop = Shipping()
+    await start(shop.store, "order")
+    real = shop.store.delete
+
+    async def slowly(workflow):
+        await shop.run()
+        return await real(workflow)
+
+    monkeypatch.setattr(shop.store, "delete", slowly)
+    assert await delete(shop.store, "order") == 1
+    assert await status(shop.store, "shipment/1") is None
+
+
+async def test_a_child_that_a_running_pass_starts_during_the_deletion_is_cancelled(monkeypatch):
+    """RUN-CHILD-DELETE-RACE: the pass is in a step until `delete` has last read the history."""
+    shop = Shipping()
+    in_step, go_on = asyncio.Event(), asyncio.Event()
+
+    async def pack():
+        in_step.set()
+        await go_on.wait()
+
+    async def order(run: Run):
+        await run.step("pack", pack, returns=object)
+        await run.child("label", "label/1", returns=str)
+
+    shop.bodies[0] = order
+    await start(shop.store, "order")
+    working = asyncio.create_task(shop.settle(shop.bodies))
+    await in_step.wait()
+    real = shop.store.delete
+
+    async def slowly(workflow):
+        go_on.set()
+        await working
+        return await real(workflow)
+
+    monkeypatch.setattr(shop.store, "delete", slowly)
+    await delete(shop.store, "order")
+    await shop.run()
+    assert (await shop.result("label/1")).cancelled
+
+
 async def test_a_parent_whose_deletion_was_interrupted_says_so_and_can_be_cancelled(
     monkeypatch, caplog
 ):

@@ -72,6 +72,11 @@ async def _(real, *arguments, **options):
     return None
 
 
+@breaks("RUN-CHILD-DELETE-RACE", f"{CHILDREN}._cancel_if_deleted", "a running pass leaves a child")
+async def _(real, *arguments):
+    return None
+
+
 @breaks("RUN-CHILD-DELETED", f"{CHILDREN}._wait_for_deletion", "a parent acts on its own deletion")
 async def _(real, *arguments):
     return None

@@ -56,3 +56,12 @@ def context_for(workflow: str) -> Carried:
     """Returns the context of a workflow that is started here and now."""
     capture = current_capture()
     return {} if capture is None else capture(workflow)
+
+
+def context_within(outer: object, workflow: str) -> Carried | None:
+    """Returns the context of a block that a workflow function has entered, or `None`.
+
+    `outer` is what `carried_block` held before that function began.
+    """
+    block = carried_block.get()
+    return None if block is None or block is outer else block[0](workflow)

@@ -1,6 +1,7 @@
 """Lets `migrate` create and upgrade the store's tables, and checks the settings."""
 
 import sys
+from collections.abc import Collection
 from contextlib import suppress
 
 from django.apps import AppConfig
@@ -8,6 +9,7 @@ from django.core import checks
 from django.db import connections
 from django.db.models.signals import post_migrate, pre_migrate
 
+from durable_core._flow.engine import start_checks
 from durable_core.errors import Misconfigured
 from durable_flow.blocking import BlockingClient
 from durable_flow.django._client import client
@@ -25,6 +27,7 @@ from durable_flow.django._test_databases import (
     close_before_copy_or_drop,
     keep_parallel_copy_on_disk,
 )
+from durable_flow.jobs._uncovered_steps import refuse_uncovered_steps
 
 __all__ = ["DurableConfig"]
 
@@ -53,6 +56,15 @@ class DurableConfig(AppConfig):
             keep_parallel_copy_on_disk()
         checks.register(_check_settings)
         checks.register(_check_schedules)
+        start_checks.append(_check_worker)
+
+
+def _check_worker(functions: Collection[object]) -> None:
+    """[RUN-CONTEXT-COVERED]"""
+    if configured_carry() is not None and configured_step_context() is not None:
+        cause = "this worker does not apply DURABLE['STEP_CONTEXT'] to workflows"
+        remedy = "start it inside `with durable_flow.django.worker_context()`"
+        refuse_uncovered_steps(functions, cause, remedy)
 
 
 def _migrate_store(using: str, **_: object) -> None:

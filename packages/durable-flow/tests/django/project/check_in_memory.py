@@ -1,5 +1,6 @@
 """The test helper, under plain `django_db`."""
 
+import asyncio
 from datetime import timedelta
 
 import pytest
@@ -9,7 +10,9 @@ from django.utils import translation
 from ledger.models import Entry
 from ledger.workflows import book, write
 
-from durable_core import Finished
+from durable_conformance.memory import MemoryDurable
+from durable_core import Finished, Worker
+from durable_core.errors import Misconfigured
 from durable_flow import workflow
 from durable_flow.context import carrying
 from durable_flow.django import client, job
@@ -95,6 +98,29 @@ def test_the_settings_carry_a_context_into_jobs_and_workflows(settings):
         worker.settle()
         results = [handle.result(), client.result(greet, 1), client.result(greet, 2)]
     assert results == [Finished("de")] * 3
+
+
+def test_a_worker_outside_worker_context_refuses_workflows(settings):
+    settings.DURABLE = WITH_CONTEXT
+    with pytest.raises(Misconfigured, match="worker_context"):
+        asyncio.run(Worker(MemoryDurable()).settle([book]))
+
+
+def test_a_step_that_switches_the_language_enqueues_in_the_new_one(settings):
+    def enqueue() -> None:
+        with translation.override("fr"):
+            language.options(key=1).delay()
+
+    @workflow
+    def greet(run) -> None:
+        run.step("enqueue", enqueue)
+
+    settings.DURABLE = WITH_CONTEXT
+    with InMemoryWorker(language, greet) as worker:
+        with translation.override("de"):
+            client.start(greet, 1)
+        worker.settle()
+        assert language.handle(1).result() == Finished("fr")
 
 
 def test_eager_mode_has_both_settings(settings):

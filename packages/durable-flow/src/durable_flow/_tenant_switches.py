@@ -1,0 +1,97 @@
+"""Lets the work that a step starts follow the step's switch to another tenant.
+
+[RUN-CONTEXT-SWITCH] A start inside a step context inherits the step's context, with what the step
+    has changed in the result of `carry`. An inherited value that no step context has restored stays
+    as it is. A start in another thread than that of the step context inherits every value.
+
+Reason for RUN-CONTEXT-SWITCH: For a value that nothing has restored, `carry` returns a default in
+a worker. In another thread it does so for a restored value too, if that is a thread-local.
+"""
+
+import json
+import threading
+from collections.abc import Mapping, Sequence
+from contextlib import AbstractContextManager, nullcontext, suppress
+from dataclasses import dataclass
+
+from durable_core._flow import attempting, carried_block
+from durable_core._flow.engine import innermost_factories
+from durable_flow._carry import Calling, Carry, StepContext, is_json, starts_carry, steps_carry
+from durable_flow._client_hooks import has_applications_context, hooks_with_carry
+
+
+@dataclass(frozen=True, slots=True)
+class _Baseline:
+    """What a `carry` has returned once the step contexts were entered, as it would be stored."""
+
+    carry: Carry
+    values: Mapping[str, object]
+
+
+@dataclass(frozen=True, slots=True)
+class _Following:
+    """The `carry` of the starts in one attempt."""
+
+    inherited: Mapping[str, object]
+    baselines: Sequence[_Baseline]
+    thread: int
+
+    def __call__(self) -> Mapping[str, object]:
+        context = dict(self.inherited)
+        if threading.get_ident() == self.thread:
+            for baseline in self.baselines:
+                self._apply_changes(context, baseline)
+        return context
+
+    def _apply_changes(self, context: dict[str, object], baseline: _Baseline) -> None:
+        before, now = baseline.values, baseline.carry() or {}
+        for name, inherited in self.inherited.items():
+            if name not in before or before[name] != inherited:
+                continue
+            if name not in now:
+                context.pop(name, None)
+            elif now[name] != inherited:
+                context[name] = now[name]
+        # What a step binds for its own log need not be JSON, and must not fail its starts.
+        for name, value in _as_stored(now).items():
+            if name not in self.inherited and (name not in before or before[name] != value):
+                context[name] = value
+
+
+def following_switches(factories: Sequence[StepContext]) -> AbstractContextManager[None]:
+    """Returns the block for a step function, inside the step contexts of these factories."""
+    attempt = attempting.get()
+    if attempt is None or not has_applications_context(factories):
+        return nullcontext()
+    block = carried_block.get()
+    is_chosen = block is not None and block[1] is attempt  # by `carrying` in a step context
+    if is_chosen or not (baselines := _read_baselines()):
+        return nullcontext()
+    following = _Following(attempt.context, baselines, threading.get_ident())
+    if attempt.context:
+        return starts_carry(Calling(following))
+    attempt.capture = Calling(following, yields_to_client=True)
+    return nullcontext()
+
+
+def _read_baselines() -> list[_Baseline]:
+    baselines: list[_Baseline] = []
+    for carry in _carries():
+        with suppress(Exception):  # it may work only in a web request
+            baselines.append(_Baseline(carry, _as_stored(carry() or {})))
+    return baselines
+
+
+def _carries() -> list[Carry]:
+    """A job has its client, while the step of a workflow may use any."""
+    if (own := steps_carry.get()) is not None:
+        return [own]
+    return list({id(one.carry): one.carry for one in hooks_with_carry() if one.carry}.values())
+
+
+def _as_stored(given: Mapping[str, object]) -> dict[str, object]:
+    """Copies through JSON the values that a context can hold."""
+    return {name: json.loads(json.dumps(value)) for name, value in given.items() if is_json(value)}
+
+
+innermost_factories.append(following_switches)
