@@ -32,8 +32,9 @@ async def broken(_run: Run) -> None:
 
 
 @pytest.fixture
-async def cli(tmp_path, name):
+async def cli(tmp_path, name, monkeypatch):
     """The CLI on a store in which `order/1` has failed in the queue `name`."""
+    monkeypatch.setenv("DURABLE_ACCEPT", "odd-names")
     url = f"sqlite:///{tmp_path}/shop.db"
     async with durable_core.open(url, queue=name) as store:
         await start(store, "order/1")
