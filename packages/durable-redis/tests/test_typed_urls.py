@@ -3,6 +3,7 @@
 import ssl
 
 import pytest
+from redis.asyncio import SSLConnection
 
 import durable_redis
 from durable_conformance import servers
@@ -37,6 +38,13 @@ def test_celerys_names_for_certificates_work(name):
     assert connection_for(f"rediss://cache?ssl_cert_reqs={name}").cert_reqs == getattr(ssl, name)
 
 
+def test_twin_tls_may_be_asked_for_twice_or_by_a_parameter_of_a_cluster():
+    assert isinstance(connection_for("rediss://cache?ssl=True"), SSLConnection)
+    for scheme in "redis+cluster", "rediss+cluster":
+        cluster, _ = client_of(f"{scheme}://one?ssl=true&ssl_cert_reqs=required")
+        assert cluster.connection_kwargs["connection_class"] is SSLConnection
+
+
 def test_a_switch_that_is_off_is_off():
     made = connection_for("redis://cache?socket_keepalive=off&decode_responses=False&ssl=false")
     assert (made.socket_keepalive, made.encoder.decode_responses) == (False, False)
@@ -62,6 +70,7 @@ def test_a_switch_that_is_off_is_off():
         ("rediss://cache?ssl=false", "always uses TLS"),
         ("redis+sentinel://one/primary?ssl=true", "connect without TLS"),
         ("redis+sentinel://one/primary?ssl_cert_reqs=required", "connect without TLS"),
+        ("redis+cluster://one?ssl_ca_certs=ca.pem", "connect without TLS"),
         ("redis://cache?ssl=true", "begin the URL with rediss"),
         ("redis://cache?db=1&namespace=shop", "option of the store"),
         ("redis://cache?family=6", "parameter family"),

@@ -95,7 +95,9 @@ def read_url(text: str) -> Url:
     _check_tls(url, values)
     if url.scheme != "unix":
         _check_database(url, values.get("db"))
-    translated = (_translate(one) for one in url.parameters)
+    has_tls = url.scheme.startswith("rediss")  # beside which `ssl=true` says nothing more
+    needed = (one for one in url.parameters if not (has_tls and name_of(one) == "ssl"))
+    translated = map(_translate, needed)
     return replace(url, parameters=[one for one in translated if one])
 
 
@@ -235,17 +237,23 @@ def _check_address(url: Url, values: Mapping[str, str]) -> None:
 
 
 def _check_tls(url: Url, values: Mapping[str, str]) -> None:
-    has_tls = url.scheme.startswith("rediss")
-    if has_tls and values.get("ssl", "true").lower() in _FALSE:
-        raise Misconfigured(f"{url.scheme}:// always uses TLS: remove ssl=, or begin with redis")
-    if url.scheme != "redis+sentinel":  # for which redis-py refuses the following itself
+    if url.scheme.startswith("rediss"):
+        if values.get("ssl", "true").lower() in _FALSE:
+            raise Misconfigured(
+                f"{url.scheme}:// always uses TLS: remove ssl=, or begin with redis"
+            )
         return
-    is_for_sentinels = values.get("sentinel_ssl", "false").lower() not in _FALSE
-    has_tls_options = any(name.startswith("ssl_") for name in values) and not is_for_sentinels
-    if has_tls_options or values.get("ssl", "false").lower() in _TRUE:
+    has_switch = values.get("ssl", "false").lower() in _TRUE
+    has_options = any(name.startswith("ssl_") for name in values)
+    if url.scheme == "redis+sentinel":
+        is_for_sentinels = values.get("sentinel_ssl", "false").lower() not in _FALSE
+        is_ignored = has_switch or (has_options and not is_for_sentinels)
+    else:  # a cluster obeys `ssl=true`, and for one node redis-py refuses both itself
+        is_ignored = url.scheme == "redis+cluster" and has_options and not has_switch
+    if is_ignored:
         raise Misconfigured(
-            "redis+sentinel:// would ignore ssl= and ssl_…=, and connect without TLS: begin the "
-            "URL with rediss, or remove them"
+            f"{url.scheme}:// would ignore the URL's ssl parameters, and connect without TLS: "
+            "begin the URL with rediss, or remove them"
         )
 
 
