@@ -107,8 +107,15 @@ def test_what_no_shell_has_read_is_refused_unless_it_is_accepted(name, monkeypat
     assert choose_queues(None, [name]) == [name]
 
 
-def test_twin_other_names_are_served():
-    names = ["büro", "gpu+large", "eu/mail@2.1", "shard-1", "shop:mail"]
+@pytest.mark.parametrize(
+    "names",
+    [
+        ["büro", "gpu+large", "eu/mail@2.1", "shard-1", "shop:mail"],
+        ["default", "shard:1", "shard:2"],
+        ["tenant:42"],
+    ],
+)
+def test_twin_other_names_are_served(names):
     assert choose_queues(None, names) == names
 
 

@@ -58,11 +58,6 @@ def configuration() -> Configuration:
     values = cast("Mapping[str, object]", given)
     if unknown := sorted(values.keys() - _KEYS, key=str):
         raise Misconfigured(f"the setting DURABLE has the key {unknown[0]!r}: it takes {_KEYS}")
-    if values.get("URL") == "":
-        raise Misconfigured(
-            "DURABLE['URL'] is empty: check for a variable that is not set. If your workflows are "
-            "in Django's database, write None, or `… or None`"
-        )
     if values.get("URL") and "DATABASE" in values:
         raise Misconfigured("the setting DURABLE has both URL and DATABASE: keep one")
     alias = str(values.get("DATABASE", DEFAULT_DB_ALIAS))
@@ -103,13 +98,17 @@ def _function_in(key: str) -> object:
 
 
 def check_no_flat_settings() -> None:
-    """Refuses a setting in Celery's style, such as `DURABLE_URL`, unless `DURABLE` has that key."""
-    given: Mapping[str, object] = getattr(settings, "DURABLE", {})
+    """Refuses a setting in Celery's style, such as `DURABLE_URL`, in place of `DURABLE`.
+
+    Beside `DURABLE` it is the project's own variable, which the settings for tests may not use.
+    """
+    if hasattr(settings, "DURABLE"):
+        return
     for key in _KEYS:
-        if key not in given and getattr(settings, f"DURABLE_{key}", None):
+        if getattr(settings, f"DURABLE_{key}", None):
             raise Misconfigured(
                 f"the setting DURABLE_{key} has no effect: write DURABLE = {{{key!r}: …}}. If you "
-                "already have workflows, remove or rename the setting to keep them as they are"
+                "already have workflows, write DURABLE = {} to keep them as they are"
             )
 
 

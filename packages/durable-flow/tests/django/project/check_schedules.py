@@ -143,7 +143,6 @@ def test_the_checks_refuse_a_wrong_entry(settings, entry, message):
 @pytest.mark.parametrize(
     ("name", "value", "message"),
     [
-        ("DURABLE", {"URL": ""}, "DURABLE['URL'] is empty"),
         ("DURABLE", {"OPTIONS": "schema=flows"}, "DURABLE['OPTIONS'] is a str"),
         ("DURABLE_URL", "redis://cache", "DURABLE_URL has no effect"),
     ],
@@ -154,10 +153,10 @@ def test_the_checks_refuse_a_setting_that_would_be_ignored(settings, name, value
     assert message in error.msg
 
 
-@pytest.mark.parametrize("url", [None, "redis://cache"])
-def test_twin_the_url_may_come_from_a_setting_of_the_project(settings, url):
-    settings.DURABLE_URL = url
-    settings.DURABLE = {"URL": url}
+@pytest.mark.parametrize("durable", [{"URL": "redis://cache"}, {"URL": ""}, {"EAGER": True}, {}])
+def test_twin_the_url_may_come_from_a_setting_of_the_project(settings, durable):
+    settings.DURABLE_URL = "redis://cache"
+    settings.DURABLE = durable
     assert "durable.E001" not in [one.id for one in checks.run_checks()]
 
 
