@@ -127,6 +127,35 @@ async def test_a_schema_of_its_own_or_the_name_lets_it_open(hosted, url, operato
     assert await started(durable_postgres.open(url))
 
 
+async def test_a_refused_schema_is_not_migrated_and_one_revocation_mends_it(
+    anon, install, url, operator
+):
+    install(12)
+    operator.execute("GRANT ALL ON ALL TABLES IN SCHEMA public TO anon")
+    operator.execute("GRANT ALL ON ALL FUNCTIONS IN SCHEMA public TO anon")
+    error = await refusal(durable_postgres.open(url))
+    assert operator.execute("SELECT max(version) FROM workflow_schema").fetchone() == (12,)
+    operator.execute(advised(error))
+    assert await started(durable_postgres.open(url))
+
+
+async def test_a_role_that_may_log_in_counts_unless_the_store_logs_in_as_it(
+    durable, anon, operator, url
+):
+    operator.execute("ALTER ROLE anon LOGIN")
+    operator.execute("GRANT SELECT ON ALL TABLES IN SCHEMA public TO anon")
+    operator.execute("GRANT EXECUTE ON ALL FUNCTIONS IN SCHEMA public TO anon")
+    assert "web-roles" in str(await refusal(durable_postgres.open(url)))
+    assert await started(durable_postgres.open(url.replace("postgres@", "anon@")))
+
+
+async def test_a_server_that_hides_its_roles_and_settings_opens(durable, anon, operator, url):
+    operator.execute("ALTER ROLE anon LOGIN; REVOKE ALL ON pg_roles, pg_settings FROM PUBLIC")
+    operator.execute("GRANT SELECT ON ALL TABLES IN SCHEMA public TO anon")
+    operator.execute("GRANT EXECUTE ON ALL FUNCTIONS IN SCHEMA public TO anon")
+    assert await started(durable_postgres.open(url.replace("postgres@", "anon@")))
+
+
 async def test_a_half_is_refused_at_its_first_call(durable, anon, operator, pool):
     operator.execute("GRANT SELECT ON workflow_checkpoint TO anon")
     async with aclosing(PostgresCheckpointer(pool)) as checkpointer:
@@ -206,7 +235,8 @@ class TestAsynchronousCommits:
 
     async def test_an_applications_pool_is_refused(self, make_pool, operator, monkeypatch):
         async with make_pool() as pool:
-            error = await refusal(PostgresDurable.on(pool))
+            error = await refusal(PostgresDurable.on(pool, schema="unmade"))
+            assert operator.execute("SELECT to_regnamespace('unmade')").fetchone() == (None,)
             with monkeypatch.context() as accepting:
                 accepting.setenv("DURABLE_ACCEPT", "async-commit")
                 assert await self.survives_kill(PostgresDurable.on(pool)) == "no"

@@ -102,7 +102,7 @@ async def test_the_advice_keeps_the_workflows_of_a_server_that_has_some(tmp_path
             earlier.setenv("DURABLE_ACCEPT", "volatile-redis")
             await started(plain.url)
         said = await refusal(plain.url)
-        steps = ["CONFIG SET appendonly yes", "aof_base_size", "--appendonly yes"]
+        steps = ["first copy", "CONFIG SET appendonly yes", "aof_base_size", "--appendonly yes"]
         assert sorted(steps, key=said.index) == steps
 
         plain.call("CONFIG", "SET", "appendonly", "yes")

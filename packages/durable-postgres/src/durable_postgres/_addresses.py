@@ -44,7 +44,8 @@ _MEMORY = 300.0  # for which a silent address is tried last
 _FIRST_QUERY = b"""
 SELECT pg_backend_pid() WHERE CASE
     WHEN current_setting('synchronous_commit') <> 'off' OR pg_backend_pid() <> %d THEN true
-    WHEN (SELECT source FROM pg_settings WHERE name = 'synchronous_commit') = 'client' THEN true
+    WHEN (SELECT source = 'client' FROM pg_show_all_settings() WHERE name = 'synchronous_commit')
+        THEN true
     ELSE set_config('synchronous_commit', 'local', false) IS NOT NULL END
 """
 

@@ -16,14 +16,15 @@ from durable_postgres._statements import quoted
 # Returns the roles that web APIs give their visitors, if they may use the store, and the statements
 # that end this. Other roles do not count, because default privileges for the application's own role
 # are right. Nor do a table with row security, and a grant of only the functions `durable_…`.
+# A hardened server hides the views `pg_roles` and `pg_settings`, so an opening reads neither.
 _WEB_ACCESS = """
 WITH store AS (
     SELECT oid, quote_ident(nspname) || '.' AS prefix FROM pg_namespace
     WHERE oid = to_regnamespace({name})
 ), web AS (
-    SELECT r.oid, r.rolname FROM pg_roles r, store
-    WHERE r.rolname IN ('anon', 'anonymous', 'authenticated', 'web_anon') AND NOT r.rolcanlogin
-        AND has_schema_privilege(r.oid, store.oid, 'USAGE')
+    SELECT to_regrole(role)::oid AS oid, role
+    FROM store, unnest(ARRAY['anon', 'anonymous', 'authenticated', 'web_anon']) AS role
+    WHERE role <> session_user AND has_schema_privilege(to_regrole(role)::oid, store.oid, 'USAGE')
 ), objects (kind, name, owner, acl, is_private) AS (
     SELECT 'TABLE', store.prefix || quote_ident(c.relname), c.relowner, c.relacl, true
     FROM store JOIN pg_class c ON c.relnamespace = store.oid
@@ -38,7 +39,7 @@ WITH store AS (
     FROM store JOIN pg_proc p ON p.pronamespace = store.oid
     WHERE p.proname = ANY ('{{{functions}}}')
 ), grants AS (
-    SELECT objects.kind, objects.name, objects.is_private, web.rolname::text AS role,
+    SELECT objects.kind, objects.name, objects.is_private, web.role,
         CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE a.grantee::regrole::text END AS grantee
     FROM objects, aclexplode(objects.acl) AS a, web
     WHERE EXISTS (SELECT FROM web) AND a.grantee <> objects.owner
@@ -70,7 +71,7 @@ END $migration$;
 # choice. A server without `fsync` is one for tests.
 _QUERY = """
 SELECT CASE WHEN current_setting('synchronous_commit') = 'off' AND current_setting('fsync') = 'on'
-        THEN (SELECT source NOT IN ('client', 'session') FROM pg_settings
+        THEN (SELECT source NOT IN ('client', 'session') FROM pg_show_all_settings()
             WHERE name = 'synchronous_commit') ELSE false END,
     quote_ident(session_user), quote_ident(current_database()), roles, statements
 FROM ({web_access}) AS web_access

@@ -76,7 +76,9 @@ class RiskCheck:
             return
         raise risks.refusal(
             "volatile-redis",
-            "this Redis has no append-only file, so a crash would lose workflows. Run "
+            "this Redis has no append-only file, so a crash would lose workflows. (If a restart "
+            "has already lost some, first copy the server's folder, because the next command "
+            "replaces an earlier file.) Run "
             f"{_advise(self.server.client, 'CONFIG SET appendonly yes')} now, without a restart "
             "(in Docker: `docker exec CONTAINER redis-cli CONFIG SET appendonly yes`). Once `INFO "
             "persistence` shows an aof_base_size above 0, also add `--appendonly yes` to the "
