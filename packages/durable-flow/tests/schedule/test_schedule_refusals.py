@@ -63,6 +63,9 @@ def test_any_other_target_starts_the_last_missed_run(bench):
         ("0 */48 * * *", "*/48 means the same as 0."),
         ("0 */23 * * *", "*/23 means the same as 0,23."),
         ("0 0 */30 * *", "*/30 means the same as 1,31."),
+        ("0 0 */30 * mon", "*/30 means the same as */31,31."),
+        ("0 0 1-7 * */14", "*/14 means the same as */7."),
+        ("0 0 */90,15 * *", "*/90 means the same as 1."),
         ("0 0 1 march/18 *", "3/18 means the same as 3."),
         ("0 0 * * mon/14", "mon/14 means the same as 1."),
         ("0 0 L/2 * *", "L/2 means the same as L."),
@@ -83,6 +86,12 @@ def test_a_step_that_is_not_the_interval_it_looks_like_is_refused(bench, cron, m
 def test_an_ordinary_step_is_accepted(bench, cron, caplog):
     bench.schedule(tidy, cron)
     assert ([one.cron for one in bench.schedules()], caplog.messages) == ([cron], [])
+
+
+def test_a_long_step_that_only_joins_the_day_fields_is_accepted(bench):
+    bench.schedule(tidy, "0 0 */100,1-7 * mon")
+    (first_monday,) = [one.next_run for one in bench.schedules()]
+    assert (first_monday.weekday(), first_monday.day <= 7) == (0, True)
 
 
 def test_a_stored_plan_that_would_be_refused_keeps_running(bench):

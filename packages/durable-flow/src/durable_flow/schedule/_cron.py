@@ -92,24 +92,37 @@ def find_misread_step(expression: str) -> str | None:
     parts = expression.split()
     for position, field in zip(range(-len(parts), 0), _FIELDS[-len(parts) :], strict=True):
         size = len(field.values)
-        for term in parts[position].split(","):
+        terms = parts[position].split(",")
+        for term in terms:
             start, _, written = term.partition("/")
             step = int(written or 1)
             if step > 1 and start.upper() in ("L", "LW"):
                 return f"{term} means the same as {start}"
             is_never_kept_twice = size / 2 < step < size and "-" not in start
-            if step > size or is_never_kept_twice:
-                return f"{term} means the same as {_values_of(term, position)}"
+            if step <= size and not is_never_kept_twice:
+                continue
+            values = _values_of(term, position)
+            if term == terms[0] and _needs_star(parts, position):
+                if step > size and len(terms) > 1:  # `*/100,1-7 * mon` is the first Monday
+                    continue
+                values[0] = f"*/{size}"
+            return f"{term} means the same as {','.join(values)}"
     return None
 
 
-def _values_of(term: str, position: int) -> str:
-    """Returns the list that a term with a step stands for."""
+def _needs_star(parts: Sequence[str], position: int) -> bool:
+    """Returns whether only this field's `*` makes a day match both day fields, and not either."""
+    starred = [day for day in (_DAY_OF_MONTH, _DAY_OF_WEEK) if parts[day].startswith("*")]
+    return starred == [position]
+
+
+def _values_of(term: str, position: int) -> list[str]:
+    """Returns the values that a term with a step stands for."""
     parts = ["*"] * len(_FIELDS)
     parts[position] = term
     read = CronSim(" ".join(parts), _EPOCH)
     fields = read.seconds, read.minutes, read.hours, read.days, read.months, read.weekdays
-    return ",".join(map(str, sorted(fields[position])))
+    return [str(value) for value in sorted(fields[position])]
 
 
 def _translate(cron: str) -> str:
