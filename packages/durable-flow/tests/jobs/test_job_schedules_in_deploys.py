@@ -70,6 +70,34 @@ def test_the_plan_of_the_worker_that_remains_wins(bench, remaining):
     assert bench.schedules()[0].every == remaining
 
 
+@pytest.mark.parametrize("first_check", [0, 20])
+def test_a_period_gets_one_run_while_two_workers_undo_each_others_plan(bench, first_check):
+    """RUN-SCHEDULE-KEPT: the plans would take turns, and be due both or neither."""
+    old, new = (bench.declare(purge, cron=f"{minute} * * * *") for minute in (3, 4))
+    now = bench.clock.now()
+    bench.clock.advance(now.replace(minute=0, second=0) + HOUR + (first_check + 10) * SECOND - now)
+    _, *checks = (bench.start_worker(job) for job in (old, new, old))
+    for check in checks * 7:
+        bench.settle(old, after=20 * SECOND)
+        check()
+    assert states(bench) == ["finished"]
+
+
+@pytest.mark.parametrize("every", [10 * SECOND, HOUR])
+def test_a_worker_that_gives_way_still_wins_once_it_is_alone(bench, every):
+    old, new = (bench.declare(purge, every=one) for one in (2 * every, every))
+    bench.start_worker(old)
+    check = bench.start_worker(new)
+    bench.start_worker(old)
+    check()
+    bench.clock.advance(bench.schedules()[0].next_run - bench.clock.now() - SECOND)
+    bench.start_worker(old)
+    for _ in range(2):
+        check()
+        bench.settle(new, after=20 * SECOND)
+    assert bench.schedules()[0].every == every
+
+
 def test_a_replaced_process_still_deletes_a_removed_cron(bench):
     bench.start_worker(bench.declare(purge, every=HOUR))
     (declared,) = list_crons(bench.store(), [bench.declare(purge).workflow], "default")

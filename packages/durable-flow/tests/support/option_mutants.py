@@ -52,6 +52,11 @@ async def _(real, unwanted, _state):
     return await real(unwanted, None)
 
 
+@breaks("RUN-SCHEDULE-KEPT", f"{KEEPING}:_is_due_soon", "no worker gives way before a run")
+def _(_real, _plan, _now):
+    return False
+
+
 @breaks("RUN-TYPED-KEY", "durable_flow.blocking:id_from", "a key after an id is ignored")
 def _(real, call, workflow, key):
     return workflow if isinstance(workflow, str) else real(call, workflow, key)

@@ -8,7 +8,8 @@ Clauses: [RUN-SCHEDULE-KEPT]
 
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
-from datetime import timedelta
+from datetime import datetime, timedelta
+from itertools import islice
 from typing import Never, TypeAlias
 
 from durable_core import Durable, NotAsked, delete, status
@@ -16,6 +17,7 @@ from durable_core.contract import Catalog, Listed, offers
 from durable_core.events import log
 from durable_core.keys import SCHEDULE
 from durable_flow._history.ids import due_time
+from durable_flow.schedule._cron import normalize
 from durable_flow.schedule._declaring import Target, apply_plan, create, follow_job, id_of
 from durable_flow.schedule._listing import latest_state
 from durable_flow.schedule._options import NO_OPTIONS, RunOptions
@@ -26,6 +28,7 @@ from durable_flow.schedule._priority import priority_of
 from durable_flow.schedule._round import State
 
 _OVERDUE = timedelta(minutes=1)
+_TRUCE = timedelta(minutes=1)  # before a run: long enough for the other worker's next check
 
 
 @dataclass(slots=True)
@@ -40,6 +43,7 @@ class Wanted:
     may_move: bool = False
     _last_seen: State | None = field(default=None, init=False)
     _replaced: Plan | None = field(default=None, init=False)  # that of the previous deploy
+    _was_set_back: bool = field(default=False, init=False)
 
     @property
     def workflow(self) -> str:
@@ -65,18 +69,30 @@ class Wanted:
         if not await exists(self.store, self.workflow):
             await self._create_again()
         await self._remember()
+        now = await self.store.scheduler.now()
         if self._last_seen is not None and self._last_seen.plan == self._replaced:
-            log.warning("%s was set back by another worker, and is updated again", self.workflow)
-            await self._declare()
+            await self._update_again(self._last_seen.plan, now)
         state = self._last_seen
         if state is None or state.paused:
             return
-        now = await self.store.scheduler.now()
         if is_oversleeping(state.plan, state.due, now):
             warn_of_oversleeping(self.workflow.removeprefix(SCHEDULE), state.due)
         elif state.due < now - _OVERDUE and await self._is_misplaced(state):
             log.warning("%s is overdue in another queue, and moves to its job's", self.workflow)
             await self._move(state)
+
+    async def _update_again(self, other: Plan, now: datetime) -> None:
+        """Two running workers may undo each other's plan, so one of them gives way before a run.
+
+        Otherwise each plan could be out of force at its time, or in force, and the period would get
+        no run, or two. Both workers compare the plans alike, and so agree on which gives way.
+        """
+        gives_way = self._was_set_back and _rank(self.plan) < _rank(other)
+        if gives_way and (_is_due_soon(self.plan, now) or _is_due_soon(other, now)):
+            return
+        self._was_set_back = True
+        log.warning("%s was set back by another worker, and is updated again", self.workflow)
+        await self._declare()
 
     async def _declare(self) -> None:
         with suppress(NotAsked):  # another worker has just deleted it, which `mend` undoes
@@ -195,6 +211,16 @@ class Unwanted:
 
 
 Declaration: TypeAlias = Wanted | Unwanted
+
+
+def _rank(plan: Plan) -> tuple[str, timedelta, str]:
+    return plan.cron and normalize(plan.cron), plan.every or timedelta(0), plan.zone
+
+
+def _is_due_soon(plan: Plan, now: datetime) -> bool:
+    """A plan with frequent runs does not count, because it would never leave time for an update."""
+    first, second = islice(times(plan, now), 2)
+    return first - now <= _TRUCE and second - first >= 3 * _TRUCE
 
 
 async def _listed(store: Durable[Never], workflow: str) -> Listed | None:
