@@ -13,6 +13,7 @@ from durable_core import (
     Run,
     Worker,
     cancel,
+    send,
     signal,
     start,
 )
@@ -117,6 +118,28 @@ async def test_an_iteration_that_is_cancelled_in_the_line_cleans_up(shop):
     await cancel(shop.store, "order/1")
     await shop.go("other/1")
     assert shop.done == ["other/1 in", "order/1 undo"]
+    assert (await shop.result("order/1")).cancelled
+
+
+async def test_a_cleanup_that_has_begun_without_the_slot_goes_on(shop, monkeypatch):
+    """RUN-HOLD-WHOLE: a worker of 0.14 takes the first run of a message for an iteration."""
+
+    @shop.add
+    @workflow(limit=LOCK)
+    async def order(run: Run) -> None:
+        try:
+            await run.sleep("nap", HOUR)
+        finally:
+            await run.awaiting("go", bool)
+            await shop.step(run, "undo")
+
+    await send(shop.store, "order/1", "hello", start=None)
+    await cancel(shop.store, "order/1")
+    with monkeypatch.context() as older:
+        older.setattr("durable_flow.limit._holds.has_begun_again", lambda _: True)
+        await shop.settle()
+    await shop.go("order/1")
+    assert shop.done == ["order/1 undo"]
     assert (await shop.result("order/1")).cancelled
 
 
