@@ -3,10 +3,12 @@
 In virtual time no heartbeat or poll comes between the calls, however busy the machine is.
 """
 
+import asyncio
 import inspect
 from collections import Counter
 from contextvars import ContextVar
 
+import pytest
 from counting import counting_calls
 from timed_world import in_virtual_time
 
@@ -89,6 +91,47 @@ async def test_one_more_child_takes_two_turns_and_eight_other_requests():
         "pause": 1,  # the end of the parent's turn
         "finish": 1,  # the end of the child's turn
     }
+
+
+async def fan_out(run):
+    numbers = range(await run.input(int))
+    await asyncio.gather(
+        *(run.child(f"{one}", f"quick/{one}", one, returns=int) for one in numbers)
+    )
+
+
+@in_virtual_time
+async def test_children_that_start_together_share_a_read(monkeypatch):
+    store = await started_parent(50)
+    excerpt, reads = store.checkpointer.excerpt, []
+
+    async def slow_excerpt(*arguments, **options):
+        reads.append(arguments)
+        await asyncio.sleep(0.01)
+        return await excerpt(*arguments, **options)
+
+    monkeypatch.setattr(store.checkpointer, "excerpt", slow_excerpt)
+    await Worker(store).settle(BODIES | {"parent": fan_out})
+    assert await result(store, "parent/1") == Finished(None)
+    assert len(reads) == 2
+
+
+@pytest.mark.parametrize("body", [parent, fan_out])
+@in_virtual_time
+async def test_a_store_without_excerpts_reads_little_for_each_child(body, monkeypatch):
+    store = await started_parent(50)
+    monkeypatch.delattr(type(store.checkpointer), "excerpt")
+    load, sizes = store.checkpointer.load, []
+
+    async def measured_load(workflow, **options):
+        records = await load(workflow, **options)
+        sizes.append(len(records) if workflow == "parent/1" else 0)
+        return records
+
+    monkeypatch.setattr(store.checkpointer, "load", measured_load)
+    await Worker(store).settle(BODIES | {"parent": body})
+    assert await result(store, "quick/49") == Finished(49)
+    assert sum(sizes) < 10 * 50
 
 
 @in_virtual_time

@@ -95,9 +95,14 @@ async def test_a_parent_starts_no_child_during_its_deletion(monkeypatch):
     assert await status(shop.store, "shipment/1") is None
 
 
-async def test_a_child_that_a_running_pass_starts_during_the_deletion_is_cancelled(monkeypatch):
+@pytest.mark.parametrize("has_excerpts", [True, False])
+async def test_a_child_that_a_running_pass_starts_during_the_deletion_is_cancelled(
+    has_excerpts, monkeypatch
+):
     """RUN-CHILD-DELETE-RACE: the pass is in a step until `delete` has last read the history."""
     shop = Shipping()
+    if not has_excerpts:
+        monkeypatch.delattr(type(shop.store.checkpointer), "excerpt")
     in_step, go_on = asyncio.Event(), asyncio.Event()
 
     async def pack():
