@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from asking import ask
-from durable_core import Again, Run, StepFailed, Worker, signal
+from durable_core import Again, Run, StepFailed, Worker, delete, signal, start
 from durable_flow import entity
 
 
@@ -30,6 +30,21 @@ async def test_a_filter_that_selects_the_whole_family_needs_no_flag(outage):
     outage.down.clear()
     await outage.fail("order/1", "shipment/1")
     await outage.do("delete --all --yes")
+    assert await ids(outage) == []
+
+
+async def test_show_advises_to_repeat_a_deletion_that_holds_up_a_child(outage, monkeypatch):
+    async def refuse(_store, _workflow):
+        raise ConnectionError
+
+    await start(outage.store, "order/1", "shipment/1")
+    with monkeypatch.context() as patched:
+        patched.setattr(type(outage.store), "delete", refuse)
+        with pytest.raises(ConnectionError):
+            await delete(outage.store, "order/1")
+    await outage.work()
+    assert "interrupted, repeat it: durable delete order/1" in await outage.cli("show order/1")
+    await outage.do("delete order/1 --yes")
     assert await ids(outage) == []
 
 
