@@ -8,7 +8,7 @@ from contextvars import ContextVar
 import pytest
 from job_bench import Bench
 
-from durable_core import Finished, Retry, Run
+from durable_core import Finished, Retry, Run, Worker
 from durable_core.errors import Misconfigured, NotEncodable
 from durable_core.execution import step_context
 from durable_flow import CurrentRequest, entity, worker, workflow
@@ -187,6 +187,48 @@ def test_a_workflow_chooses_the_context_of_a_child(bench, flow):
     with carrying(lambda: {"tenant": "around the worker"}):
         bench.settle(flow, report)
     assert bench.result(flow, 1) == Finished([GLOBEX, ACME])
+
+
+def test_a_def_workflow_chooses_a_tenant_that_is_a_thread_local(bench):
+    local = threading.local()
+
+    @workflow
+    def resell(run) -> list[dict]:
+        local.values = GLOBEX
+        with carrying(lambda: getattr(local, "values", {})):
+            return [run.child("one", report, 1), *run.children("many", double_report, [1])]
+
+    @workflow
+    def double_report(run, number: int) -> dict:
+        return run.step("read", context)
+
+    bench.start(resell, 1)
+    bench.settle(resell, report, double_report)
+    assert bench.result(resell, 1) == Finished([GLOBEX, GLOBEX])
+
+
+def test_a_start_through_call_gets_the_context_of_the_calling_thread(tmp_path):
+    local = threading.local()
+    with BlockingClient(f"sqlite:///{tmp_path / 'store.db'}", carry=lambda: local.values) as client:
+        client.call(report.start, "outside a request")
+        local.values = ACME
+        client.call(report.start, "inside")
+        client.call(lambda store: Worker(store).settle([report]))
+        assert client.result(report, "outside a request") == Finished({})
+        assert client.result(report, "inside") == Finished(ACME)
+
+
+def test_a_job_passes_on_its_switch_through_call(bench):
+    @bench.declare
+    def resell():
+        with using(GLOBEX):
+            current_store().call(report.start, 1)
+
+    with using(ACME):
+        resell.delay()
+    with step_context(restore):
+        bench.settle(resell, report)
+    assert bench.result(report, 1) == Finished(GLOBEX)
 
 
 def test_an_entity_chooses_the_context_of_a_call_of_then():
