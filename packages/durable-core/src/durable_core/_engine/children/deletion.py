@@ -52,7 +52,10 @@ class DeletionReader:
         if (excerpts := excerpts_of(checkpointer)) is not None:
             found = await excerpts.excerpt(workflow, (keys.DELETING, keys.CANCEL, written))
         else:
-            newer = await checkpointer.load(workflow, skip=self._skip + len(self._later))
+            # The last known record is read again, because a deletion leaves nothing newer to see.
+            skip = self._skip + max(len(self._later) - 1, 0)
+            if not (newer := await checkpointer.load(workflow, skip=skip)):
+                return None
             self._later |= dict.fromkeys(newer)
             found = self._later
         return found if written in found else None
