@@ -88,12 +88,13 @@ async def in_the_transaction_of_the_application(bench: Bench) -> None:
     async with bench.harness.application(bench.at) as application:
         client = bench.as_a(Starter, application.client)
         await client.start_many([kept])
-        entry = await client.deliver_or_start(sent, 3)
+        entry = await client.deliver_or_start(sent, 3, once="id")
         await application.commit()
     load = bench.checkpointer.load
     same(await load(undone.workflow), {}, "load after a rollback")
     same(await load(kept.workflow), {STARTED: 2, INPUT: 1}, "load after the commit")
-    same(await load(sent.workflow), {STARTED: 2, INPUT: 1, entry.key: 3}, "load after the commit")
+    promised = {STARTED: 2, INPUT: 1, LIFE: first_life("id"), entry.key: 3}
+    same(await load(sent.workflow), promised, "load after the commit")
     woken = [(await bench.take()).workflow for _ in range(2)]
     same(sorted(woken), sorted((kept.workflow, sent.workflow)), "what is delivered")
 
