@@ -17,7 +17,7 @@ from durable_core._values.known_keys import dropped_keys
 from durable_core._values.narrowing import deferring_refusals, describe_narrowing, refuse_or_defer
 from durable_core._values.plain_form import is_plain
 from durable_core._values.plans import comes_back
-from durable_core._values.verification import read_instance, warn_of_losses
+from durable_core._values.verification import read_instance
 
 __all__ = [
     "Changed",
@@ -41,7 +41,6 @@ __all__ = [
     "real_class",
     "refuse_or_defer",
     "stored_keys",
-    "warn_of_losses",
     "written_annotations",
 ]
 

@@ -1,13 +1,9 @@
-"""Warns the caller of an argument that is accepted, although it loses its type.
-
-`delay` refuses most of these. A start as a workflow, and a dict in place of a class, only warn.
-"""
+"""Finds the part of an argument that would lose its type, because nothing declares it."""
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
 from contextlib import suppress
-from typing import Generic, Literal, cast, get_args, get_origin
+from typing import Literal, cast, get_args, get_origin
 
-from durable_core import keys
 from durable_core._flow import SCALARS
 from durable_core._flow.values import (
     Comparison,
@@ -17,7 +13,6 @@ from durable_core._flow.values import (
     fields_of,
     members_of,
     stored_keys,
-    warn_of_losses,
 )
 
 _CONTAINERS = (dict, list, tuple, set, frozenset)
@@ -55,17 +50,20 @@ def _keeps_other_keys(kind: type) -> bool:
     return hasattr(kind, "__required_keys__") or config.get("extra") == "allow"
 
 
-def warn_of_undeclared(workflow: str, declared: object, given: object, read: object) -> None:
-    """Logs core's warning, which a worker in the same process then does not repeat."""
+def describe_undeclared(declared: object, given: object, read: object) -> str | None:
+    """Describes the first part that the job would get as plain JSON, if there is one."""
     with suppress(Exception):  # of a class's own `__eq__`, or of a back reference
         if given == read:
-            return
+            return None
     comparison = Comparison(declared)
     for path, part, read_part in _converted(given, read, Path(None, "the value")):
         # a `UUID` for a declared `str` arrives as the job wants it
         if type(read_part) is dict or _is_free_form(comparison.annotations_at(path)):
-            comparison.untyped.append((path, part))
-    warn_of_losses(workflow, keys.INPUT, comparison)
+            return (
+                f"{path} is of type {type(part).__name__}, and the job would get it as plain JSON: "
+                "declare that type in the annotation of the parameter or field"
+            )
+    return None
 
 
 def _is_free_form(annotations: Sequence[object]) -> bool:
@@ -74,15 +72,12 @@ def _is_free_form(annotations: Sequence[object]) -> bool:
 
 
 def _converted(given: object, read: object, path: Path) -> Iterator[tuple[Path, object, object]]:
-    """Yields each part that is read as plain JSON.
-
-    The store's write checks inside instances, but for a field whose type is a type variable.
-    """
+    """Yields each part that is read as plain JSON."""
     fields = {field.name for field in fields_of(type(read)) or ()}
     for name, part, read_part in _paired(given, read):
         owner = type(read) if name in fields else None
-        is_generic = Generic in type(part).__mro__ and type(read_part) is type(part)
-        if is_generic or issubclass(type(part), _CONTAINERS):
+        is_instance = type(read_part) is type(part) and fields_of(type(part)) is not None
+        if is_instance or issubclass(type(part), _CONTAINERS):
             yield from _converted(part, read_part, Path(path, name, owner))
         elif type(part) not in SCALARS:
             is_json = type(read_part) in SCALARS or type(read_part) is dict
@@ -114,4 +109,8 @@ def _paired(given: object, read: object) -> Iterable[tuple[object, object, objec
 
 def _paired_fields(given: object, read: object) -> list[tuple[str, object, object]]:
     names = stored_keys(type(read)) if type(read) is type(given) else ()
-    return [(name, getattr(given, name, None), getattr(read, name, None)) for name in names]
+    return [
+        (name, getattr(given, name, None), field)
+        for name in names
+        if (field := getattr(read, name, None)) is not None  # a model may leave a field out
+    ]
