@@ -219,8 +219,7 @@ async def test_a_step_returns_what_the_store_holds_through_its_parser():
         return 1, 2
 
     async def body(run):
-        with pytest.warns(DeprecationWarning, match="third argument"):
-            assert await run.step("as stored", pair, lambda stored: stored) == [1, 2]
+        assert await run.step("as stored", pair, returns=lambda stored: stored) == [1, 2]
         await run.step("wrong", pair, returns=str)
 
     with pytest.raises(NotParsed, match="'wrong'"):

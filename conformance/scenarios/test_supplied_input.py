@@ -4,6 +4,7 @@ Clauses: [STA-ONCE]
 """
 
 import asyncio
+from contextlib import nullcontext
 from datetime import timedelta
 
 import pytest
@@ -11,7 +12,7 @@ import pytest
 import durable_flow
 from durable_core import start_many, status
 from durable_core.contract import Start
-from durable_flow import BlockingClient, Finished, Run, Worker, workflow
+from durable_flow import BlockingClient, Finished, OtherInput, Run, Worker, workflow
 
 W = "order/1"
 HOUR = timedelta(hours=1)
@@ -29,7 +30,8 @@ async def test_start_runs_the_supplied_input(durable, item, has_waited):
         await durable.scheduler.make_due(W)
         await Worker(durable).settle([order])
     await durable.checkpointer.supply(W, "input", "book")
-    await order.start(durable, 1, item)
+    with nullcontext() if item == "book" else pytest.raises(OtherInput):
+        await order.start(durable, 1, item)
     await Worker(durable).settle([order])
     assert await durable.result(W) == Finished("book")
 

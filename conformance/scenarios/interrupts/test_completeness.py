@@ -4,8 +4,6 @@ import inspect
 import pkgutil
 from importlib import import_module
 
-import pytest
-
 import durable_core
 import durable_flow
 from conformance.scenarios.interrupts.client_calls import CALLS
@@ -13,14 +11,15 @@ from conformance.scenarios.interrupts.client_calls import CALLS
 EXCLUDED = {
     "free_abandoned": "only a worker calls it",
     "accepts_former_name": "it is a part of `answer`",
-    "one_pass": "it is a tool for tests",
 }
 
 
 def public_objects():
     for package in (durable_core, durable_flow):
-        names = [one.name for one in pkgutil.iter_modules(package.__path__, f"{package.__name__}.")]
-        modules = [import_module(name) for name in names if "._" not in name]
+        found = pkgutil.walk_packages(package.__path__, f"{package.__name__}.")
+        # the modules inside `django` need a project
+        names = [one.name for one in found if "._" not in one.name and ".django." not in one.name]
+        modules = map(import_module, names)
         for module in (package, *modules):
             exported = getattr(module, "__all__", dir(module))
             yield from (getattr(module, name) for name in exported if not name.startswith("_"))
@@ -44,7 +43,6 @@ def is_client_function(function):
     return inspect.iscoroutinefunction(function) or "AsyncGenerator" in returns
 
 
-@pytest.mark.filterwarnings("ignore::DeprecationWarning")  # of the modules' former names
 def test_every_client_function_has_a_call_or_a_reason():
     functions = {one.__qualname__ for one in public_functions() if is_client_function(one)}
     assert functions == {name.partition("-")[0] for name in CALLS} | EXCLUDED.keys()

@@ -127,7 +127,7 @@ async def test_a_pass_that_is_not_kept_cannot_resume(probe):
 
 
 async def test_reading_ahead_leaves_doubtful_steps_to_the_run(probe):
-    """RUN-READ-AHEAD: a record that cannot be decoded, and a parser among the arguments."""
+    """RUN-READ-AHEAD: a record that cannot be decoded."""
 
     class Lazy(dict):
         def __getitem__(self, key):
@@ -143,8 +143,7 @@ async def test_reading_ahead_leaves_doubtful_steps_to_the_run(probe):
         ahead.take("plain", count, (), None)  # a miss, which has the next records decoded
         ahead.prepare()
         assert ahead.take("broken", count, (), None) is None
-        assert ahead.take("parsed", count, (str,), None) is None
         assert ahead.take("plain", count, (), None) == Finished(3)
 
-    records = Lazy(broken=1, parsed=2, plain=3)
+    records = Lazy(broken=1, plain=3)
     assert await resume(probe, await probe.take(), total, records=records) == Completed(None)
