@@ -88,8 +88,8 @@ def is_root_model(kind: type[object]) -> bool:
 
 
 def is_struct(kind: type[object]) -> bool:
-    """Returns whether this is a msgspec struct."""
-    return hasattr(kind, "__struct_fields__")
+    """Returns whether this is a msgspec struct. Its internal base class has no tuple of fields."""
+    return isinstance(getattr(kind, "__struct_fields__", None), tuple)
 
 
 def is_named_tuple(kind: type[object]) -> bool:
