@@ -32,9 +32,7 @@ class Durability(RunConfig):
             notified. With `False`, the run ends with `interruptions`, as it does outside a
             workflow.
         name: Distinguishes concurrent runs of one agent with the same input.
-        steps: Step options by tool name: `{"refund": StepOptions(at_most_once=True)}`. An
-            unknown name raises `Misconfigured`, unless an agent of the run has an MCP server or a
-            `Handoff` that is made by hand, or overrides `get_all_tools`.
+        steps: Step options by tool name: `{"refund": StepOptions(at_most_once=True)}`.
         requires_finish_reason: Pass `False` for a provider that never sends a finish reason.
 
     Example:
