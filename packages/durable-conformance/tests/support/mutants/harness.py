@@ -140,7 +140,8 @@ class Transaction:
     async def deliver_or_start(self, start, message, *, once=None):
         halves = self.durable.checkpointer
         encoded = halves.encoded(start.workflow, "inbox:", message)
-        entry = self._staged(_starts.deliver_or_start, start, encoded, once, None)
+        life = halves.encoded(start.workflow, "life:", self.store.first_life(start.workflow, once))
+        entry = self._staged(_starts.deliver_or_start, start, encoded, once, None, life)
         return halves.entry(start.workflow, entry)
 
     def _staged(self, transition, start, *rest):
