@@ -20,6 +20,8 @@ ACCEPTED = [
     "durable_flow.blocking.BlockingClient.schedule: parameter default was changed (missed)",
     "durable_flow.django.DjangoClient.schedule: parameter default was changed (missed)",
     "durable_flow.schedule.schedule: parameter default was changed (missed)",
+    # Only the store can call it, because its arguments are of private classes.
+    "durable_redis.RedisCheckpointer.within: parameter was added as required (risks)",
 ]
 
 

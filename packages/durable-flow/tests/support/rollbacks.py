@@ -139,5 +139,5 @@ class Rollback:
         if self._first <= number <= self._after:
             self.lost.append(name)
         if number == self._after:
+            self.has_happened = True  # first, because a lease that runs out cancels the call
             await self._backup.restore()
-            self.has_happened = True
