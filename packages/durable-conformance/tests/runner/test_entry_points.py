@@ -70,7 +70,7 @@ def ran(
     kept = {
         name: value
         for name, value in os.environ.items()
-        if not name.startswith(("PYTEST", "DURABLE"))
+        if name == "PYTEST_DEBUG_TEMPROOT" or not name.startswith(("PYTEST", "DURABLE"))
     }
     return subprocess.run(
         [sys.executable, "-m", *arguments],
