@@ -357,3 +357,68 @@ async def test_the_correction_of_a_typo_does_not_use_up_the_message():
     bench = Plan(Pause | Deposit | Discount)
     assert await bench.handle_typed({"cents": 5, "reson": "late"}) == []
     assert "Did you mean 'reason'" in await bench.failure()
+
+
+@dataclass
+class Upgrade:
+    plan: str
+    seats: int = 1
+    line1: str = ""
+
+
+@dataclass
+class Order:
+    upgrade: Upgrade
+
+
+@pytest.mark.parametrize(
+    ("annotation", "typed", "kind", "meant"),
+    [
+        (Upgrade, {"plan": "pro", "seat": 20}, {"kind": "Upgrade"}, "seats"),
+        (Upgrade, {"plan": "pro", "saets": 20}, {}, "seats"),
+        (Upgrade, {"plan": "pro", "SEATS": 20}, {}, "seats"),
+        (Order, {"upgrade": {"plan": "pro", "seat": 20}}, {"kind": "Order"}, "seats"),
+        (Chosen, {"seat": 20}, {"kind": "Chosen"}, "seats"),
+    ],
+)
+async def test_a_mistyped_field_does_not_get_its_default(annotation, typed, kind, meant):
+    """RUN-ENTITY-MESSAGE"""
+    bench = Plan(Pause | annotation)
+    assert await bench.handle_typed(typed, **kind) == []
+    assert f"skip this request, and send it again with {meant!r}" in await bench.failure()
+
+
+@pytest.mark.parametrize(
+    ("annotation", "typed"),
+    [
+        (Upgrade, {"plan": "pro", "seats": 2, "seat": "aisle"}),
+        (Upgrade, {"plan": "pro", "livemode": True, "line2": "floor 3"}),
+        (Chosen, {"n": 2, "seat": "aisle"}),
+    ],
+)
+async def test_twin_a_further_field_is_no_typo(annotation, typed):
+    name = annotation.__name__
+    assert await Plan(Pause | annotation).handle_typed(typed, kind=name) == [name]
+
+
+@pytest.mark.parametrize(
+    ("annotation", "named"),
+    [(Deposit | Withdraw | Literal["open"], "Withdraw"), (Deposit | Refund, "Refund")],
+)
+async def test_a_class_that_is_named_in_a_field_is_told_the_option(annotation, named):
+    bench = Plan(Pause | annotation)
+    assert await bench.handle_typed({"kind": named, "cents": 5}) == []
+    assert f"send it again with --kind {named}" in await bench.failure()
+
+
+async def test_twin_a_field_may_name_the_class_that_the_others_give():
+    assert await Plan(Pause | Deposit).handle_typed({"kind": "Deposit", "cents": 5}) == ["Deposit"]
+
+
+@pytest.mark.parametrize("kind", [{}, {"kind": "Cancel"}])
+async def test_null_is_told_how_a_class_without_fields_is_written(kind):
+    bench = Plan(Pause | Cancel)
+    assert await bench.handle_typed(None, **kind) == []
+    failure = await bench.failure()
+    assert "A class without fields is written as {}" in failure
+    assert "`return`" not in failure

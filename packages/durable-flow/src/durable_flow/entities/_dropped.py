@@ -7,11 +7,11 @@ from collections import deque
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import fields, is_dataclass
-from difflib import get_close_matches
 from functools import lru_cache
 from typing import NamedTuple, cast, get_args, get_type_hints
 
 from durable_core._flow.values import dropped_keys
+from durable_flow._values.typos import closest
 from durable_flow.entities._fields import Path
 
 _STORED_AS_LIST = (list, tuple, set, frozenset, deque)
@@ -38,6 +38,12 @@ class Unknown(NamedTuple):
     def dropped(self) -> list[str]:
         """Returns those of the keys that no alias or validator reads either."""
         return dropped_keys(self.read, self.stored, self.outer)
+
+    def meant_by(self, name: str) -> str | None:
+        """Returns the field that the dict lacks, and for which a dropped key may be a typo."""
+        spellings = _spellings_of_fields(self.kind)
+        absent = [key for keys in spellings if keys.isdisjoint(self.stored) for key in sorted(keys)]
+        return closest(name, absent)
 
 
 def unknown_fields(
@@ -87,9 +93,18 @@ def has_key(kind: type, name: str) -> bool:
 def corrected(name: str, classes: Iterable[type]) -> str | None:
     """Returns the field of one of these classes for which a name may be a typo."""
     known = [str(key) for kind in classes for key in _attributes_by_key(kind) or ()]
-    by_folded = {key.casefold(): key for key in known}
-    close = get_close_matches(name.casefold(), by_folded, n=1, cutoff=0.8)
-    return by_folded[close[0]] if close else None
+    return closest(name, known)
+
+
+def _spellings_of_fields(kind: type) -> list[set[str]]:
+    """Returns, for each field, the keys that it is stored under or read from."""
+    of_model = getattr(kind, "model_fields", {})
+    found: list[set[str]] = []
+    for key, attribute in (_attributes_by_key(kind) or {}).items():
+        alias = getattr(of_model.get(attribute), "validation_alias", None)
+        choices: list[object] = getattr(alias, "choices", [alias])
+        found.append({str(key), *(one for one in choices if isinstance(one, str))})
+    return found
 
 
 def find_typo(names: Iterable[str], classes: Collection[type]) -> tuple[str, str] | None:
