@@ -1,1 +1,1 @@
-"""What a job costs in durable, Celery, Dramatiq, huey and procrastinate."""
+"""What a job costs in durable and in other job queues."""

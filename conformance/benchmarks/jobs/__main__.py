@@ -1,6 +1,7 @@
-"""Compares a job of durable with one of Celery, Dramatiq, huey and procrastinate, on Linux.
+"""Compares a job of durable with one of other job queues, on Linux.
 
-    uv run --with celery,dramatiq,huey,procrastinate python -m conformance.benchmarks.jobs
+    uv run --python 3.13 --with 'celery,dramatiq,huey,procrastinate,oban,pgqueuer[asyncpg]' \\
+        python -m conformance.benchmarks.jobs
 
 `cost` measures CPU, throughput and latency. `snapshot` counts the pages that Postgres touches for
 a job while another session keeps a snapshot open. A system that is not installed is left out.
@@ -44,6 +45,8 @@ CONTENDERS = {
     "huey, Redis": Contender("with_huey", "redis", "huey"),
     "durable, Postgres": Contender("with_durable", "postgres", "durable_flow"),
     "procrastinate, Postgres": Contender("with_procrastinate", "postgres", "procrastinate"),
+    "Oban, Postgres": Contender("with_oban", "postgres", "oban"),
+    "PgQueuer, Postgres": Contender("with_pgqueuer", "postgres", "pgqueuer"),
 }
 
 
