@@ -1,5 +1,6 @@
 """The templates stay readable: their lines are short, and Python makes the decisions."""
 
+import re
 import tomllib
 from pathlib import Path
 
@@ -35,6 +36,23 @@ def test_no_line_is_longer_than_one_of_python(name):
 def test_a_template_neither_computes_nor_combines_conditions(name):
     found = filter(is_decision, JINJA.parse(SOURCES[name]).find_all(nodes.Node))
     assert list(found) == [], "move these to _web/presenters/"
+
+
+@pytest.mark.parametrize("name", SOURCES)
+def test_each_section_has_an_id_by_which_a_refresh_recognizes_it(name):
+    tags = re.findall(r'<(?:section|details|div class="entry)[^>]*>', SOURCES[name])
+    assert [tag for tag in tags if ' id="' not in tag] == []
+
+
+@pytest.mark.parametrize("name", SOURCES)
+def test_each_form_says_what_its_page_has_shown(name):
+    calls = JINJA.parse(SOURCES[name]).find_all(nodes.Call)
+    for call in calls:
+        if isinstance(call.node, nodes.Name) and call.node.name == "post":
+            assert "seen" in [keyword.key for keyword in call.kwargs], f"line {call.lineno}"
+    # a start has no item yet, and a bulk action sends the digest of its preview
+    if name not in ("forms.html", "start.html", "bulk.html"):
+        assert 'method="post"' not in SOURCES[name], "use the macro `post`"
 
 
 def test_indentation_and_joined_lines_add_nothing_to_a_page_and_take_nothing_from_a_value():

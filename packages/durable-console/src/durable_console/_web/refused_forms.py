@@ -6,21 +6,22 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from starlette.datastructures import FormData
-
 from durable_console._web.answer_form import PREFIX
-from durable_console._web.forms import page_of
 
 
 class _Layout(NamedTuple):
     button: str
     labels: Mapping[str, str]  # of the inputs that a person fills in
+    method: str = "post"
 
 
+_NAME_AND_QUEUE = {"name": "Name", "queue": "Queue"}
 _LAYOUTS = {
     "supply": _Layout("Record the result", {"value": "Result, as JSON"}),
     "answer": _Layout("Send", {"value": "Answer", "why": "Reason"}),
     "fork": _Layout("Fork", {"new": "New id"}),
+    "cancel": _Layout("Cancel the run", {"why": "Reason"}),
+    "backfill-schedule": _Layout("Start these runs", {"since": "From (UTC)", "until": "To (UTC)"}),
     "start": _Layout(
         "Start",
         {
@@ -32,6 +33,23 @@ _LAYOUTS = {
             "deadline": "Deadline",
         },
     ),
+    "list": _Layout(
+        "Find",
+        {
+            **_NAME_AND_QUEUE,
+            "contains": "Id contains",
+            "prefix": "Id begins with",
+            "tag": "Tags",
+            "reason": "Error contains",
+            "before": "Changed before (UTC)",
+        },
+        "get",
+    ),
+    "failed": _Layout(
+        "Find", {"since": "Since (UTC)", "reason": "Error contains", **_NAME_AND_QUEUE}, "get"
+    ),
+    "runs": _Layout("Search", {"name": "Name", "search": "In arguments and context"}, "get"),
+    "keys": _Layout("Find", {"name": "Name", "key": "Key"}, "get"),
 }
 
 
@@ -53,26 +71,23 @@ class RefusedForm:
     """A form to show again. `action` is its route."""
 
     action: str
+    method: str
     button: str
     typed: list[Typed] = field(default_factory=list[Typed])
     hidden: dict[str, str] = field(default_factory=dict[str, str])
 
-    @property
-    def page(self) -> str:
-        """The address of the workflow that it is for, or ""."""
-        return page_of(self.hidden["workflow"]) if "workflow" in self.hidden else ""
 
-
-def refused_form(action: str, form: FormData) -> RefusedForm | None:
+def refused_form(method: str, action: str, given: Mapping[str, object]) -> RefusedForm | None:
     """Returns what was submitted, or `None` for a form without inputs."""
     layout = _LAYOUTS.get(action)
-    if layout is None:
+    if layout is None or layout.method != method:
         return None
-    refused = RefusedForm(action, layout.button)
-    for name, value in form.items():
+    refused = RefusedForm(action, method, layout.button)
+    carried = ("state",) if method == "get" else ("workflow", "step", "key", "name", "seen")
+    for name, value in given.items():
         if name in layout.labels or name.startswith(PREFIX):
             label = layout.labels.get(name, name.removeprefix(PREFIX))
             refused.typed.append(Typed(name, label, str(value)))
-        elif name in ("workflow", "step", "key"):
+        elif name in carried:
             refused.hidden[name] = str(value)
     return refused if refused.typed else None

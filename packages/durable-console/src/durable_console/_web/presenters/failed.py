@@ -60,7 +60,7 @@ class Cause:
         runs, survey = group.workflows, page.survey
         self._page = page
         self.group = group
-        self.anchor = quote(group.body + group.reason)
+        self.anchor = quote(f"{group.body}/{group.reason}")
         self.runs = Shortlist(runs, _MOST_OF_CAUSE)
         self.last, self.first = runs[0], runs[-1]
         self.has_several = len(runs) > 1

@@ -1,0 +1,154 @@
+"""Refuses an action on something that is no longer what its page showed.
+
+A form has the hidden field `seen`, which describes its item as far as that matters to the decision.
+A script that posts without it acts on whatever is there.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Mapping, Sequence
+from datetime import datetime
+from typing import TYPE_CHECKING, NamedTuple
+
+from starlette.datastructures import FormData
+
+from durable_console._service.fleet import queues
+from durable_console._service.reading import other_queues
+from durable_console._service.reading.encoded import read_history
+from durable_console._service.reading.queries import Group
+from durable_console._service.run_view import RunView
+from durable_core import Store, keys, status
+from durable_core._flow.history import has_begun_again
+from durable_core.contract import Listed, Written
+
+if TYPE_CHECKING:
+    from durable_flow.schedule import Scheduled
+
+# These are for one call of a run, and their handlers refuse a call that is no longer open.
+_FOR_A_CALL = ("answer", "supply", "fork")
+
+
+class Changed(ValueError):
+    """The item of a form has changed, so sending that form again would not help."""
+
+    def __init__(self, change: str) -> None:
+        super().__init__(f"Nothing was done: {change} since the page showed it.")
+
+
+class _Run(NamedTuple):
+    """The steps of an unfinished run are left out, or nobody could cancel a busy one."""
+
+    began: str
+    life: str  # differs in each iteration of `Again`
+    ending: str  # "failed", "finished" or "open"
+    failed_at: str
+
+    @classmethod
+    def of(cls, one: Listed, history: Mapping[str, Written]) -> _Run:
+        life = history.get(keys.LIFE)
+        return cls(
+            began=_digest(one.first),
+            life=_digest(None if life is None else life.value),
+            ending=one.state if one.state in ("failed", "finished") else "open",
+            failed_at=_digest(one.failed_at if one.state == "failed" else None),
+        )
+
+
+def seen_run(view: RunView, workflow: str | None = None) -> str:
+    """Describes the run of a page, or the other `workflow` if the page shows its state."""
+    if workflow in (None, view.workflow):
+        return " ".join(_Run.of(view.listed, view.history))
+    request = None if view.entity is None else view.entity.request
+    return " ".join(_Run.of(request, {})) if request and request.workflow == workflow else ""
+
+
+def seen_schedule(schedule: Scheduled) -> str:
+    """Describes whether a schedule is paused, and which runs it starts."""
+    plan = schedule.cron, schedule.every, schedule.zone, schedule.input, schedule.overlap
+    return f"{'paused' if schedule.paused else 'active'} {_digest((*plan, schedule.queue))}"
+
+
+def seen_cause(group: Group) -> str:
+    """Describes the failures of a cause by their number, and the time of the last."""
+    last = max((one.failed_at for one in group.workflows if one.failed_at), default=None)
+    return f"{len(group.workflows)} {last.isoformat()}" if last else ""
+
+
+def those_seen(failed: Sequence[Listed], seen: str) -> Sequence[Listed]:
+    """Returns the failures that a page has counted, without later ones. Raises: `Changed`."""
+    if not seen:
+        return failed
+    number, _, time = seen.partition(" ")
+    last = datetime.fromisoformat(time).timestamp()
+    earlier = [one for one in failed if not one.failed_at or one.failed_at.timestamp() <= last]
+    if not earlier:
+        raise Changed("all runs of this cause have been retried, cancelled or deleted")
+    if len(earlier) > int(number):
+        raise Changed(f"this cause has grown from {number} to {len(earlier)} runs")
+    return earlier
+
+
+async def check_unchanged(store: Store, action: str, form: FormData) -> None:
+    """Compares the workflow, queue or schedule of a form with its `seen`. Raises: `Changed`."""
+    seen = str(form.get("seen", ""))
+    if not seen:
+        return
+    if action.endswith("-queue"):
+        await _check_queue(store, str(form.get("queue", "")), seen)
+    elif action.endswith("-schedule"):
+        await _check_schedule(store, str(form.get("name", "")), seen)
+    elif workflow := form.get("workflow"):
+        await _check_run(store, str(workflow), seen, is_for_a_call=action in _FOR_A_CALL)
+
+
+async def _check_run(store: Store, workflow: str, seen: str, *, is_for_a_call: bool) -> None:
+    if len(seen.split()) != len(_Run._fields):
+        raise ValueError("the field 'seen' does not describe a run: reload the page")
+    one = await status(store, workflow)
+    if one is None:
+        raise Changed(f"{workflow} has been deleted")
+    one = await other_queues.in_own_queue(store, one)
+    then, now = _Run(*seen.split()), _Run.of(one, {})
+    if is_for_a_call or now.began != then.began:
+        history = await read_history(store, workflow)
+        now = _Run.of(one, history)
+        goes_on = has_begun_again({key: written.value for key, written in history.items()})
+        if now.began != then.began and not goes_on:
+            raise Changed(f"{workflow} has been deleted and started again")
+    if is_for_a_call:
+        if (now.began, now.life) != (then.began, then.life):
+            raise Changed(f"{workflow} has begun again")
+    elif now.ending != then.ending:
+        change = "been resumed" if now.ending == "open" else now.ending
+        raise Changed(f"{workflow} has {change}")
+    elif now.failed_at != then.failed_at:
+        raise Changed(f"{workflow} has been retried, and has failed again")
+
+
+async def _check_queue(store: Store, queue: str, seen: str) -> None:
+    backlogs = await queues.read_backlogs(store)
+    is_paused = any(one.paused for one in backlogs.queues if one.queue == queue)
+    _check_pause(f"the queue {queue}", seen, is_paused=is_paused)
+
+
+async def _check_schedule(store: Store, name: str, seen: str) -> None:
+    from durable_flow.schedule import schedules  # its import is slow
+
+    schedule = next(iter(await schedules(store, name)), None)
+    if schedule is None:
+        raise Changed(f"the schedule {name} has been deleted")
+    if schedule.state == "finished":  # the action says how to begin again
+        return
+    _check_pause(f"the schedule {name}", seen, is_paused=schedule.paused)
+    if seen_schedule(schedule) != seen:
+        raise Changed(f"the schedule {name} has got other times, another input or other options")
+
+
+def _check_pause(item: str, seen: str, *, is_paused: bool) -> None:
+    if is_paused != seen.startswith("paused"):
+        raise Changed(f"{item} has been {'paused' if is_paused else 'resumed'}")
+
+
+def _digest(value: object) -> str:
+    return hashlib.blake2b(str(value).encode(errors="replace"), digest_size=6).hexdigest()
