@@ -54,6 +54,7 @@ RIGHT = {
     + order("await run.step('a', seat.ask, store, 7, 1)"),
     "unknown options": order("await run.step('a', reserve, 1, **options)"),
     "send": with_step("async def look() -> None: await stock.send(store, 7, 1, once='a')"),
+    "run.send": order("await run.send('a', stock, 7, 1)"),
     "a workflow": with_step("async def look() -> None: await chat.ask(store, 7, 'hello')"),
     "another ask": with_step("async def look() -> None: await model.ask('why')"),
     "recursion": with_step("async def look() -> None: await look()"),
@@ -95,6 +96,14 @@ WRONG = {
         "DUR205",
         "pass the reply to the step",
     ),
+    "run.send in a step": (
+        "async def tell(run: Run) -> None: await run.send('a', stock, 7, 1)\n"
+        + order("await run.step('tell', tell, run)"),
+        "DUR205",
+        "send in the workflow function",
+    ),
+    "one send": (order("for n in 1, 2: await run.send('a', stock, n, 1)"), "DUR202", "own name"),
+    "send without await": (order("run.send('a', stock, 7, 1)"), "DUR203", "add `await`"),
     "no await": (order("if run.ask('a', stock, 7, 1): pass"), "DUR203", "add `await`"),
     "one name": (order("for n in 1, 2: await run.ask('a', stock, n, 1)"), "DUR202", "own name"),
     "random name": (order("await run.ask(str(uuid.uuid4()), stock, 7, 1)"), "DUR101", "replay"),

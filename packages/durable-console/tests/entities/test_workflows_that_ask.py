@@ -9,7 +9,7 @@ from bank import HOUR, Deposit
 from desk import text_of
 
 from durable_core import Run, status
-from durable_flow import Refused, entity, workflow
+from durable_flow import Refused, entity, result_of, workflow
 
 
 @pytest.fixture
@@ -145,3 +145,28 @@ async def test_twin_a_retry_helps_a_workflow_that_has_caught_a_refusal(desk, ban
     await tolerant.start(desk.store, 1)
     await bank.work()
     assert "To retry it: durable retry order/1 --safe" in await desk.cli("show", "order/1")
+
+
+async def test_the_stuck_list_names_a_request_and_a_workflow_that_wait_for_each_other(desk, bank):
+    """RUN-ENTITY-CIRCLE"""
+
+    @entity
+    async def session(run: Run, awaited: str) -> None:
+        if awaited:
+            await result_of(run, "ended", awaited, object)
+
+    @workflow
+    async def task(run: Run, key: str) -> None:
+        await run.sleep("work", HOUR)
+        await run.ask("report", session, key, "")
+
+    bank.functions |= {"session": session, "task": task}
+    await task.start(desk.store, 1, "ada")
+    await session.send(desk.store, "ada", "task/1", once="stop")
+    await bank.work()
+    assert "task/1" not in await desk.cli("list", "--stuck")
+    await bank.work(HOUR)
+    assert "session/ada/stop and task/1 wait for each other" in await desk.cli("list", "--stuck")
+    listed = await desk.cli("list", "--stuck", "--json", "task/")
+    rows = [json.loads(line) for line in listed.splitlines() if line.startswith("{")]
+    assert [row["workflow"] for row in rows] == ["task/1"]

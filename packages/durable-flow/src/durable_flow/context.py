@@ -8,7 +8,7 @@ beside a workflow's input, through the store's codec, and may have 4,096 bytes a
     inherit the context. A run begun by a message or a call with `waiting_key` has the sender's
     context.
 [RUN-CONTEXT-CHOSEN] A `carrying` block that a workflow or an entity enters gives its context to
-    the children and the calls of `then` in the block.
+    the children, the messages to entities and the calls of `then` in the block.
 """
 
 import copy
@@ -79,7 +79,8 @@ def carrying(carry: Callable[[], Mapping[str, object] | None], /) -> AbstractCon
     - a workflow's `start` and `start_many`, and its `send` and `ask` with `start=`
     - a job's `delay` and `adelay`
     - an entity's `send` and `ask`
-    - `run.child` and `run.children` in a workflow, and `request.then` in an entity
+    - `run.child`, `run.children`, `run.send` and `run.ask` in a workflow
+    - `request.then` in an entity
 
     It replaces a client's own `carry` and, inside a step, the context that would be inherited. The
     calls raise `NotEncodable` for a context that is not JSON, and `TooLarge` for a context above

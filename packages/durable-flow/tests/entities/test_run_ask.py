@@ -231,7 +231,7 @@ async def test_a_workflow_whose_id_comes_back_gets_the_first_reply_with_a_warnin
         await delete(shop.store, "pay/1")
         shop.clock.advance(MINUTE)
     assert ends[:2] == [Finished(5), Finished(5)]
-    assert caplog.text.count("which an earlier run with this id has asked for") == 1
+    assert caplog.text.count("which an earlier run with this id has sent") == 1
     assert "has had a different message" in ends[2].reason
     assert shop.booked == [5]
 

@@ -371,6 +371,14 @@ class AskedDeposit(Story):
         assert await result(store, "order/1") == Finished(booked.cents)
 
 
+class SentDeposit(AskedDeposit):
+    """A key has the amount that the workflow has sent."""
+
+    async def order(self, run, cents):
+        await run.send("deposit", self.wallet, "ann", cents)
+        return cents
+
+
 class Refund(AskedDeposit):
     """A key has the refund that an undo has sent."""
 
@@ -425,6 +433,7 @@ STORIES = [
     ReplacedRun,
     Transfer,
     AskedDeposit,
+    SentDeposit,
     Refund,
     BlockingRefund,
     StartedRefund,

@@ -22,6 +22,7 @@ import limitation_mutants
 import log_mutants
 import option_mutants
 import saga_mutants
+import sending_mutants
 import start_next_mutants
 import waiting_mutants
 
@@ -44,6 +45,7 @@ MUTANTS.extend(limitation_mutants.MUTANTS)
 MUTANTS.extend(log_mutants.MUTANTS)
 MUTANTS.extend(option_mutants.MUTANTS)
 MUTANTS.extend(saga_mutants.MUTANTS)
+MUTANTS.extend(sending_mutants.MUTANTS)
 MUTANTS.extend(start_next_mutants.MUTANTS)
 MUTANTS.extend(waiting_mutants.MUTANTS)
 breaks = MUTANTS.breaks

@@ -24,8 +24,10 @@ from durable_core._introspection.tasks import (
     tasks_below,
 )
 from durable_core._marks import mark_out_of_group, take_step_of_group
+from durable_core._operations.carrying import context_within
 from durable_core.contract import Recorded, Wait
 from durable_core.errors import Cancelled, Nondeterministic
+from durable_core.history._context import Carried
 from durable_core.run import Run
 
 SagasT = TypeVar("SagasT", bound=SagaHooks)
@@ -45,6 +47,7 @@ class SagaPass:
 
     def __init__(self, run: Run[Never]) -> None:
         active = run._pass  # pyright: ignore[reportPrivateUsage]
+        self._around_worker = active._around_worker  # pyright: ignore[reportPrivateUsage]
         self._replay = active.replay
         self._calls = self._replay.calls
         self.records: Records = self._replay.records
@@ -92,6 +95,10 @@ class SagaPass:
     def is_in_step(self, call: Call | None = None) -> bool:
         """Returns whether a step function has made a call, or else is the caller."""
         return (scope.get() if call is None else call.made_in) is not self._calls.mark
+
+    def chosen_context(self, workflow: str) -> Carried | None:
+        """Returns the context that a `carrying` block around the caller gives to a workflow."""
+        return context_within(self._around_worker, workflow)
 
     def line_of_caller(self) -> str:
         """Returns the application's line that has called flow, or `""`."""

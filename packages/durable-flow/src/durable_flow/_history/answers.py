@@ -4,9 +4,11 @@ The step of the call records an *answer*. That is the entity's reply as it is, s
 operator can supply one, or else a mark that says why there is no reply.
 """
 
+import hashlib
 from collections.abc import Mapping
 from typing import Literal, NamedTuple, TypedDict, cast
 
+from durable_core._flow.history import NOTICE
 from durable_core.contract import Failed, Finished
 from durable_core.history import History
 from durable_core.history.waiters import end_record, read_end
@@ -16,6 +18,8 @@ ASKED = "life:entity:asked:"
 """Followed by the name of the call: a `Question`. A fork leaves it out, and so sends again."""
 HELD_UP = "life:entity:held-up:"
 """Followed by a digest of a request's id and of the advice that the log has given on it."""
+IN_CIRCLE = "life:entity:circle:"
+"""Followed by a digest of a `Circle` that the log has named."""
 LOOKED = "life:entity:looked:"
 """Followed by a digest that makes it new: a marker between two reads of a request."""
 
@@ -39,6 +43,11 @@ class Unanswered(NamedTuple):
     def as_answer(self) -> object:
         """Returns the stored form."""
         return {_NO_REPLY: list(self)}
+
+
+def notice_key(request: str) -> str:
+    """Returns the key under which the workflow that has asked gets the answer of a request."""
+    return NOTICE + hashlib.sha256(request.encode(errors="surrogatepass")).hexdigest()[:20]
 
 
 def answer_of(request: str, outcome: object, report: Report) -> object:

@@ -28,9 +28,12 @@ def blocking_ask(program: Program, scope: Scope) -> Iterator[Mistake]:
             if cause := _find_ask(program, _asks_any_entity, scope, call):
                 harm = "holds up the key, and may never get its reply"
                 yield Mistake(scope, call, f"{_describe(cause, call)} {harm}: {_IN_ENTITY}")
-        elif cause := _find_run_ask_in_step(program, scope, call):
+        elif cause := _find_in_step(program, _is_run_ask, scope, call):
             harm = "is in a step, where `run.ask` fails"
             yield Mistake(scope, call, f"{_describe(cause, call)} {harm}: {_BEFORE_STEP}")
+        elif cause := _find_in_step(program, _is_run_send, scope, call):
+            said = f"this `send`{cause.place_from(call)} is in a step, where `run.send` fails"
+            yield Mistake(scope, call, f"{said}: send in the workflow function")
         elif not _leaves_slots_free(program, scope, call) and (
             cause := _find_ask(program, _asks_in_default_queue, scope, call)
         ):
@@ -42,14 +45,18 @@ def _describe(cause: Site, blamed: ast.Call) -> str:
     return f"this `ask`{cause.place_from(blamed)}"
 
 
-def _find_run_ask_in_step(program: Program, scope: Scope, call: ast.Call) -> Site | None:
+def _find_in_step(program: Program, test: CallTest, scope: Scope, call: ast.Call) -> Site | None:
     is_step = program.kind(scope, call) in ("step", "each")
     step = program.step_function(scope, call) if is_step else None
-    return None if step is None else program.find_in_plain_function(_is_run_ask, step)
+    return None if step is None else program.find_in_plain_function(test, step)
 
 
 def _is_run_ask(program: Program, scope: Scope, call: ast.Call) -> bool:
     return program.kind(scope, call) == "ask"
+
+
+def _is_run_send(program: Program, scope: Scope, call: ast.Call) -> bool:
+    return program.kind(scope, call) == "send"
 
 
 def _leaves_slots_free(program: Program, scope: Scope, call: ast.Call) -> bool:

@@ -94,7 +94,7 @@ def _is_interruptible(program: Program, scope: Scope, call: ast.Call) -> bool:
 
 
 def _does_work(program: Program, scope: Scope, call: ast.Call) -> bool:
-    return program.kind(scope, call) in (*STEPS, *CHILDREN, "ask")
+    return program.kind(scope, call) in (*STEPS, *CHILDREN, "ask", "send")
 
 
 def _is_unguarded(
