@@ -56,7 +56,7 @@ async def test_the_pages_take_the_key(desk, bank):
 
 @pytest.mark.parametrize(
     ("option", "text"),
-    [("prefix", "account/acme/shop/"), ("contains", "account/acme/shop"), ("contains", "me/sh")],
+    [("prefix", "account/acme/shop/"), ("contains", "me/sh")],
 )
 async def test_a_list_that_finds_nothing_names_the_id(desk, bank, option, text):
     await fill(bank, "acme/shop")

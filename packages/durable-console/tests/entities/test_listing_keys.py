@@ -81,7 +81,7 @@ async def test_the_page_finds_a_whole_key(desk, bank):
 
 @pytest.mark.parametrize(
     ("name", "refusal"),
-    [("order", "`durable runs order` lists"), ("Account", "did you mean account?"), ("", "no key")],
+    [("order", "`durable runs order` lists"), ("Accoun", "did you mean account?"), ("", "no key")],
 )
 async def test_another_name_is_refused(desk, bank, name, refusal):
     await fill(bank, [7])

@@ -256,9 +256,8 @@ async def test_no_name_breaks_a_page(store, site, name):
         assert (await ask(site, f"/{page}name={name}")).status in (200, 400), page
 
 
-async def test_an_id_as_a_name_is_explained_and_selects_nothing(store, site):
-    listed = await ask(site, "/list?name=mail/0")
-    assert (listed.status, "is not a name" in listed.text) == (400, True)
+async def test_an_id_as_a_name_is_listed_and_selects_nothing_to_change(store, site):
+    assert "workflow?id=mail/0" in (await ask(site, "/list?name=mail/0")).text
     refused = await ask(site, "/bulk", form={"action": "cancel", "count": "9", "name": "mail/0"})
     assert (refused.status, "is not a name" in refused.text) == (400, True)
 

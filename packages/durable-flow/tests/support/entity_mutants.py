@@ -98,7 +98,8 @@ def _(real, request, state):
 
 
 @breaks("RUN-ENTITY-END", f"{ENTITIES}._current:CurrentRequest.end_entity", "the state stays")
-@breaks("RUN-ENTITY-MESSAGE", f"{MESSAGES}._refuse_mistyped", "a typo runs another class")
+@breaks("RUN-ENTITY-MESSAGE", f"{MESSAGES}._refuse_other_class", "a typo runs another class")
+@breaks("RUN-ENTITY-MESSAGE", f"{MESSAGES}._refuse_mistyped", "a typo gets the default")
 @breaks("RUN-ENTITY-WARN", f"{ENTITIES}._state:_warn_of_size", "nothing is logged")
 @breaks("RUN-ENTITY-WHOLE", f"{LOSSES}._loss_of_attribute", "an excluded field is reset")
 @breaks("RUN-ENTITY-WHOLE", f"{LOSSES}._loss_of_class", "a subclass becomes its base")

@@ -16,7 +16,7 @@ from durable_core.contract import Queues, offers
 
 @dataclass(frozen=True, slots=True)
 class QueueReport:
-    """A queue as in `QueueSeen`, and whether a worker serves it."""
+    """A queue as in `QueueSeen`, whether a worker serves it, and when one was last heard from."""
 
     queue: str
     paused: bool
@@ -26,6 +26,7 @@ class QueueReport:
     has_worker: bool
     is_estimate: bool = False
     is_full: bool = False
+    worker_seen: datetime | None = None
 
     @property
     def status(self) -> str:
@@ -70,6 +71,7 @@ def describe(backlogs: estimates.Backlogs, fleet: Fleet) -> list[QueueReport]:
             fleet.has_worker(one),
             is_estimate,
             fleet.is_full(one.queue),
+            fleet.last_seen(one),
         )
         for one in seen
     ]

@@ -7,7 +7,7 @@ cost nothing, and the constants below bound the rest.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Sequence, Set
 from typing import NamedTuple
 
 from durable_console._service.reading.catalogs import name_catalog
@@ -21,14 +21,19 @@ from durable_flow._history.entities import line_of
 _PAGE = 200
 _MOST_PAGES = 10  # of each state
 _MOST_NAMES = 50
+_ENOUGH = 20  # runs of a name, after which the end of a page skips its others
 
 
 class HeldUpKeys(NamedTuple):
-    """The held up keys of one entity. `first` is what holds up one of them: a request or a line."""
+    """The held up keys of one entity.
+
+    `first` is what holds up one of them: a request or a line. `failed` counts the failed requests.
+    """
 
     first: Listed
     number: int
     are_all: bool
+    failed: int
 
     @property
     def line(self) -> str:
@@ -53,17 +58,31 @@ class HeldUp(NamedTuple):
     are_all: bool
 
 
-async def find_held_up_keys(store: Store, queue: str = "") -> HeldUp:
-    """Searches all queues, or one. A run that has only just begun to retry does not count."""
+class Sample(NamedTuple):
+    """The first runs of each name in a state, the names with more, and whether none is missing."""
+
+    runs: Sequence[Listed]
+    cut_short: Set[str]
+    has_all_names: bool
+
+
+async def find_held_up_keys(
+    store: Store, queue: str = "", retrying: Sample | None = None
+) -> HeldUp:
+    """Searches all queues, or one. A run that has only just begun to retry does not count.
+
+    `retrying` spares a read, if the caller has it.
+    """
     began_before = await store.scheduler.now() - LATE
     by_name = defaultdict[str, list[Listed]](list)
     cut_short = set[str]()
     are_all = True
     for state in FAILING:
-        runs, skipped, has_all_names = await _sample(store, state, queue)
-        cut_short |= skipped
-        are_all = are_all and has_all_names
-        for one in runs:
+        known = retrying if state == "retrying" else None
+        sample = known or await sample_by_name(store, state, queue)
+        cut_short |= sample.cut_short
+        are_all = are_all and sample.has_all_names
+        for one in sample.runs:
             if state == "failed":  # a line never is
                 may_hold_up = one.workflow != line_of(one.workflow)
             else:
@@ -77,12 +96,13 @@ async def find_held_up_keys(store: Store, queue: str = "") -> HeldUp:
         runs = by_name[name]
         if runs[0].workflow in roles:
             lines = {line_of(one.workflow) for one in runs}
-            found.append(HeldUpKeys(runs[0], len(lines), name not in cut_short))
+            failed = sum(one.state == "failed" for one in runs)
+            found.append(HeldUpKeys(runs[0], len(lines), name not in cut_short, failed))
     return HeldUp(found, are_all and len(names) == len(by_name))
 
 
-async def _sample(store: Store, state: State, queue: str) -> tuple[list[Listed], set[str], bool]:
-    """Returns the first runs of each name, the names with more, and whether no name is missing."""
+async def sample_by_name(store: Store, state: State, queue: str = "") -> Sample:
+    """Searches all queues, or one."""
     catalog = name_catalog(store)  # `workflows` may not know the states in other queues
     runs: list[Listed] = []
     skipped = set[str]()
@@ -97,9 +117,10 @@ async def _sample(store: Store, state: State, queue: str) -> tuple[list[Listed],
             )
             runs += page
         if len(page) < _PAGE:
-            return runs, skipped, True
+            return Sample(runs, skipped, has_all_names=True)
         after = page[-1].workflow
-        if name := name_of(after):
+        name = name_of(after)
+        if name and sum(name_of(one.workflow) == name for one in runs) >= min(_ENOUGH, _PAGE):
             after = max(after, f"{name}/\U0010ffff")
             skipped.add(name)
-    return runs, skipped, False
+    return Sample(runs, skipped, has_all_names=False)

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from durable_core import Store
-from durable_core.contract import RecordSearch, offers
+from durable_core import Store, keys
+from durable_core._flow import agrees_with_load
+from durable_core._flow.history import CANCELLED_MENTION
+from durable_core.contract import RecordSearch, ValueSearch, offers
 
 _AT_ONCE = 500  # workflows in one search
 
@@ -18,4 +20,19 @@ async def may_have_record(store: Store, key: str, workflows: Sequence[str]) -> s
     found = set[str]()
     for first in range(0, len(workflows), _AT_ONCE):
         found.update(await checkpointer.having(key, workflows[first : first + _AT_ONCE]))
+    return found
+
+
+async def may_be_cancelled(store: Store, workflows: Sequence[str]) -> set[str]:
+    """Returns the finished workflows that may have been cancelled.
+
+    The first is always among them: a search with another codec finds nothing, and a read says so.
+    """
+    checkpointer = store.checkpointer
+    if not agrees_with_load(checkpointer, "mentioning", ValueSearch):
+        return set(workflows)
+    found = set(workflows[:1])
+    for first in range(0, len(workflows), _AT_ONCE):
+        batch = workflows[first : first + _AT_ONCE]
+        found.update(await checkpointer.mentioning(keys.OUTCOME, CANCELLED_MENTION, batch))
     return found

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from contextlib import suppress
+from datetime import datetime
 
+from durable_console._service.reading.concurrency import together
 from durable_console._service.reading.screening import may_have_record
 from durable_console._service.text.formatting import grouped
 from durable_core import NotParsed, Store, history
@@ -14,20 +16,40 @@ from durable_flow._history.sagas import FIRST_DECISION, dropped_in, left_out_in
 _LATEST = 1_000  # workflows that are searched
 _MOST_READ = 200  # histories of undone sagas
 _MOST_NAMED = 10
+_AT_ONCE = 20
 
 
 async def describe_left_out(store: Store, workflows: Sequence[Listed]) -> str:
     """Returns a sentence on those of some workflows that have left out an undo, or ""."""
+    found = await find_missing_undos(store, workflows)
+    return to_do_by_hand([f"{undo!r} of {one}" for one, undos in found.items() for undo in undos])
+
+
+async def find_missing_undos(store: Store, workflows: Sequence[Listed]) -> dict[str, list[str]]:
+    """Returns the undos that some workflows have left out, by id."""
     if not offers(store.checkpointer, RecordSearch):  # each history would have to be read
-        return ""
+        return {}
     begun = [one.workflow for one in workflows if one.moved is not None]
     undone = await may_have_record(store, FIRST_DECISION, begun)
-    found: list[str] = []
-    for workflow in [one for one in begun if one in undone][:_MOST_READ]:
-        with suppress(NotParsed):  # this process lacks the codec
-            records = await store.checkpointer.load(workflow)
-            found += [f"{undo!r} of {workflow}" for undo in missing_undos(records)]
-    return to_do_by_hand(found)
+    to_read = [one for one in begun if one in undone][:_MOST_READ]
+    found: dict[str, list[str]] = {}
+    for first in range(0, len(to_read), _AT_ONCE):
+        batch = to_read[first : first + _AT_ONCE]
+        read = await together(*(_read_missing_undos(store, workflow) for workflow in batch))
+        found |= {workflow: undos for workflow, undos in zip(batch, read, strict=True) if undos}
+    return found
+
+
+async def _read_missing_undos(store: Store, workflow: str) -> list[str]:
+    with suppress(NotParsed):  # this process lacks the codec
+        return missing_undos(await store.checkpointer.load(workflow))
+    return []
+
+
+async def find_lately_missing_undos(store: Store, since: datetime) -> dict[str, list[str]]:
+    """Is `find_missing_undos` for the workflows that have run last, and `since` a moment."""
+    latest = await store.recent(limit=_LATEST)
+    return await find_missing_undos(store, [one for one in latest if (one.moved or since) > since])
 
 
 async def describe_latest_left_out(store: Store) -> str:

@@ -2,17 +2,24 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from datetime import datetime
+from datetime import datetime, timedelta
 
 from durable_console._service.fleet.state_counts import correct_counts
 from durable_console._service.reading import estimates, queries
 from durable_console._service.reading.concurrency import together
-from durable_console._service.reading.held_up_keys import HeldUpKeys, find_held_up_keys
+from durable_console._service.reading.held_up_keys import (
+    HeldUpKeys,
+    find_held_up_keys,
+    sample_by_name,
+)
+from durable_console._service.reading.idle_keys import IdleKeys, count_idle_keys
 from durable_console._service.reading.known_names import KnownNames, known_names
 from durable_console._service.reading.long_retries import LongRetry, find_long_retries
 from durable_console._service.reading.search import Hung, WorkflowFilter
+from durable_console._service.reading.shared_errors import SharedError, shared_errors
+from durable_console._service.recovery.left_out import find_lately_missing_undos
 from durable_console._service.status.obstacles import Conditions
 from durable_console._service.summaries import names, schedules
 from durable_core import Store
@@ -20,6 +27,7 @@ from durable_core.contract import Listed, Minute, State
 
 _SUSPENDED: tuple[State, ...] = tuple(state for state in queries.MAY_ASK if state != "running")
 _READS_FOR_NAMES = 24
+_UNDOS_SHOWN_FOR = timedelta(days=1)  # nothing records that somebody has done one by hand
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,6 +37,8 @@ class Overview:
     Attributes:
         late: The first workflows that have waited too long for a worker.
         known: The first names of the store, healthy ones included.
+        counts: How many runs are in each state, without the `idle_keys`.
+        missing_undos: The undos that the latest runs have given up or left out, by id.
     """
 
     counts: estimates.Counts
@@ -42,6 +52,9 @@ class Overview:
     known: KnownNames
     long_retries: Sequence[LongRetry]
     held_up: Sequence[HeldUpKeys]
+    shared_errors: Sequence[SharedError]
+    idle_keys: IdleKeys
+    missing_undos: Mapping[str, Sequence[str]]
 
 
 async def read_overview(store: Store, since: datetime, most_late: int) -> Overview:
@@ -63,10 +76,21 @@ async def read_overview(store: Store, since: datetime, most_late: int) -> Overvi
         unended = {
             row.name for row in counted.rows if row.due + row.running + row.retrying + row.sleeping
         }
+    counts = correct_counts(store, counts, counted.rows)
+    table = names.build_table(counted, conditions)
+    retrying, idle_keys, missing_undos = await together(
+        sample_by_name(store, "retrying"),
+        count_idle_keys(store, counts),
+        find_lately_missing_undos(store, conditions.fleet.now - _UNDOS_SHOWN_FOR),
+    )
+    held_up = (await find_held_up_keys(store, retrying=retrying)).entities
+    explained = {queries.name_of(one.line) for one in held_up} | {
+        row.seen.name for row in table.rows if row.obstacle and row.obstacle.kind == "unknown name"
+    }
     return Overview(
-        correct_counts(store, counts, counted.rows),
+        idle_keys.subtracted_from(counts),
         conditions,
-        names.build_table(counted, conditions),
+        table,
         ended,
         late,
         hung=await Hung.among(store, running),
@@ -74,7 +98,10 @@ async def read_overview(store: Store, since: datetime, most_late: int) -> Overvi
         troubled_schedules=await schedules.in_trouble(store, conditions, unended),
         known=known,
         long_retries=(await find_long_retries(store)).runs,
-        held_up=(await find_held_up_keys(store)).entities,
+        held_up=held_up,
+        shared_errors=shared_errors(retrying, but=explained),
+        idle_keys=idle_keys,
+        missing_undos=missing_undos,
     )
 
 

@@ -17,6 +17,8 @@ from durable_console._service.text.formatting import (
 )
 from durable_console._web.pages import breakable, page_of_name, plain, visible
 
+_SYMBOLS = {"deleted": "cancelled", "cancelling": "cancelled", "idle": "sleeping"}
+
 
 def span(style: str, content: str) -> Markup:
     """Returns text with a CSS class."""
@@ -30,7 +32,7 @@ def clipped(text: str, most: int) -> Markup:
 
 def badge(state: str, number: int = 1) -> Markup:
     """Returns a state with its symbol. It has no colour if the `number` in that state is 0."""
-    name = "cancelled" if state in ("deleted", "cancelling") else state
+    name = _SYMBOLS.get(state, state)
     symbol = Markup('<svg class="symbol" aria-hidden="true"><use href="#{}"/></svg>').format(name)
     return span(f"state {state}" if number else "state", symbol + state)
 

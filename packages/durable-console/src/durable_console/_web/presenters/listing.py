@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
 from datetime import datetime
 from typing import NamedTuple
 from urllib.parse import urlencode
@@ -11,9 +10,11 @@ from urllib.parse import urlencode
 from durable_console._service.actions.bulk import APPLIES_TO
 from durable_console._service.reading import queries
 from durable_console._service.status.obstacles import Obstacle
-from durable_console._service.status.remarks import Remarks
+from durable_console._service.summaries.listing import Listing
+from durable_console._web.filters import respelled
 from durable_console._web.presenters.frame import Tab
-from durable_core.contract import Listed, State
+from durable_core.contract import Listed
+from durable_flow._timeline.entities import is_idle_line
 
 _MOST_OBSTACLES = 3
 
@@ -26,17 +27,42 @@ class ListRow(NamedTuple):
     result: queries.Result | None
     has_obstacle: bool
     changed: datetime | None
+    missing_undos: Sequence[str]
+
+    @property
+    def is_wrapped(self) -> bool:
+        """Whether what it says is too important to be cut off."""
+        return self.has_obstacle or bool(self.missing_undos)
 
 
-@dataclass(frozen=True, slots=True)
 class ListPage:
-    """`fields` is the filter as it was typed, and `states` are those that it admits."""
+    """`fields` is the filter as it was typed, or in the spelling that has found something."""
 
-    found: Sequence[Listed]
-    results: Mapping[str, queries.Result]
-    remarks: Remarks
-    fields: Mapping[str, str]
-    states: Sequence[State]
+    def __init__(self, listing: Listing, typed: Mapping[str, str], *, is_first: bool) -> None:
+        self._listing = listing
+        self._selection = selection = listing.selection
+        self._query = respelled(typed, selection) if listing.is_respelled else typed
+        is_before_a_cursor = selection.is_by_time and not is_first
+        self.fields: Mapping[str, str] = {} if is_before_a_cursor else self._query
+        self.found = listing.page.workflows
+        self.remarks = listing.remarks
+        self.is_respelled = listing.is_respelled
+        self.searched_to = listing.page.searched_to
+
+    @property
+    def next_page(self) -> str:
+        """The address at which the list or the search goes on, or ""."""
+        if self.searched_to is not None:
+            return f"list?{urlencode({**self._query, 'after': self.searched_to})}"
+        if not self._listing.page.has_more:
+            return ""
+        last = self.found[-1]
+        query = {**self._query, "after": last.workflow}
+        if self._selection.is_by_time and last.moved:
+            query["before"] = last.moved.isoformat()
+        elif self._selection.is_by_time:  # the page is full of runs that have not run, in id order
+            query["state"] = last.state
+        return f"list?{urlencode(query)}"
 
     @property
     def rows(self) -> list[ListRow]:
@@ -44,16 +70,19 @@ class ListPage:
         return [self._row(one) for one in self.found]
 
     def _row(self, one: Listed) -> ListRow:
-        result = self.results.get(one.workflow)
+        result = self._listing.results.get(one.workflow)
         state = result.state if result else self.remarks.state_of(one.workflow, one.state)
+        if state == "waiting" and is_idle_line(one):
+            state = "idle"
         has_obstacle = one.workflow in self.remarks.obstacles
-        return ListRow(one, state, result, has_obstacle, changed=one.moved or one.last)
+        undos = self._listing.missing_undos.get(one.workflow, ())
+        return ListRow(one, state, result, has_obstacle, one.moved or one.last, undos)
 
     def tab(self, state: str = "") -> Tab:
         """Returns the link to the same filter in another state, or in all."""
         query = {"state": state} if state else {}
         query |= {name: text for name, text in self.fields.items() if name != "state"}
-        if state == "finished":  # which belongs to no queue
+        if state in ("finished", "cancelled"):  # which belongs to no queue
             query.pop("queue", None)
         address = f"list?{urlencode(query)}" if query else "list"
         return Tab(address, state or "all", is_current=state == self.fields.get("state", ""))
@@ -62,6 +91,10 @@ class ListPage:
     def has_counts(self) -> bool:
         """Whether the counts of the whole store are those of the tabs."""
         return self.fields.keys() <= {"state"}
+
+    def shows(self, number: int | None) -> bool:
+        """Returns whether a tab shows its count. No store counts some of the states."""
+        return self.has_counts and number is not None
 
     @property
     def obstacles(self) -> list[Obstacle]:
@@ -78,7 +111,8 @@ class ListPage:
     @property
     def bulk_actions(self) -> list[str]:
         """The actions that apply to some of the states."""
-        return [action for action, states in APPLIES_TO.items() if {*states} & {*self.states}]
+        admitted = {*self._selection.states}
+        return [action for action, states in APPLIES_TO.items() if {*states} & admitted]
 
     @property
     def omits_finished(self) -> bool:

@@ -24,7 +24,7 @@ class ScheduleEntry:
 
 
 class SchedulesPage:
-    """`requested` is what the form that led here has asked for."""
+    """`requested` says what the form that led here has asked for."""
 
     def __init__(
         self,

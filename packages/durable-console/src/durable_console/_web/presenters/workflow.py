@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from markupsafe import Markup, escape
 
 from durable_console._service.reading import queries
+from durable_console._service.recovery.left_out import missing_undos
 from durable_console._service.run_view import EntityView, RunView
 from durable_console._service.status import activity, attempts
 from durable_console._service.text.formatting import as_text
@@ -18,6 +19,7 @@ from durable_console._web.presenters.phrases import awaits, running
 from durable_console._web.presenters.shortlist import Shortlist
 from durable_console._web.presenters.steps import StepChart
 from durable_core.contract import Listed, Written
+from durable_flow._history.entities import has_failed_before_work
 from durable_flow._timeline.entities import ThenCall, TimedMessage
 from durable_flow._timeline.waits import overdue_steps, snoozes_until
 from durable_flow._timeline.wording import error_first
@@ -125,6 +127,19 @@ class WorkflowPage:
         if request is None or not request.value:
             return Markup()
         return escape(": ") + clipped(as_text(request.value, lines=True), 200)
+
+    @property
+    def cancelled_without_steps(self) -> str:
+        """What is known of a cancelled run without a step. An end removes the last failure."""
+        records = {key: written.value for key, written in self.view.history.items()}
+        if has_failed_before_work(records):
+            return "It had failed before its first step, and was then skipped."
+        return "It was cancelled, and no step is recorded. It may have run or failed before that."
+
+    @property
+    def missing_undos(self) -> list[str]:
+        """The undos that were given up or left out."""
+        return missing_undos({key: written.value for key, written in self.view.history.items()})
 
     @property
     def overdue_advice(self) -> str:

@@ -1,0 +1,72 @@
+"""Tells how many of the workflows that a store counts as waiting are idle keys of entities.
+
+No store counts those, so this reads the first waiting workflows of each name.
+"""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from durable_console._service.reading.estimates import Counts
+from durable_console._service.reading.queries import name_of
+from durable_core import Store
+from durable_flow._timeline.entities import is_idle_line
+
+_PAGE = 200
+_MOST_PAGES = 10
+
+
+class IdleKeys(NamedTuple):
+    """The idle keys without a timer.
+
+    Attributes:
+        others: How many other workflows wait.
+        is_estimate: Whether `number` is what the store's count leaves of those.
+        is_lower_bound: Whether there are too many of both, so that `others` includes keys.
+    """
+
+    number: int = 0
+    others: int = 0
+    is_estimate: bool = False
+    is_lower_bound: bool = False
+
+    @property
+    def roughly(self) -> str:
+        """What stands before their number."""
+        if self.is_lower_bound:
+            return "at least "
+        return "about " if self.is_estimate else ""
+
+    def subtracted_from(self, counts: Counts) -> Counts:
+        """Returns the counts without them."""
+        if not self.number:
+            return counts
+        return Counts({**counts, "waiting": self.others}, is_estimate=counts.is_estimate)
+
+
+async def count_idle_keys(store: Store, counts: Counts) -> IdleKeys:
+    """Counts them exactly, unless a name fills a page."""
+    waiting = counts["waiting"]
+    if not waiting:
+        return IdleKeys()
+    idle = others = 0
+    has_skipped_keys = has_skipped_others = False
+    after: str | None = None
+    for _ in range(_MOST_PAGES):
+        page = await store.workflows(state="waiting", after=after, limit=_PAGE)
+        in_page = sum(map(is_idle_line, page))
+        idle, others = idle + in_page, others + len(page) - in_page
+        if len(page) < _PAGE:
+            break
+        after = page[-1].workflow
+        if (name := name_of(after)) and name == name_of(page[0].workflow):
+            after = max(after, f"{name}/\U0010ffff")
+            has_skipped_keys |= in_page > 0
+            has_skipped_others |= in_page == 0
+    else:
+        has_skipped_keys = has_skipped_others = True
+    if not has_skipped_keys:
+        return IdleKeys(idle, max(waiting - idle, 0) if has_skipped_others else others)
+    if has_skipped_others:
+        return IdleKeys(idle, max(waiting - idle, others), is_lower_bound=True)
+    return IdleKeys(max(waiting - others, idle), others, is_estimate=True)

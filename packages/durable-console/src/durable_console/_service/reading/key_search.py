@@ -1,0 +1,39 @@
+"""Finds the key of an entity that somebody has typed, or has pasted as an id."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+
+from durable_console._service.reading.entity_keys import KeySeen, read_key
+from durable_console._service.reading.search import WorkflowFilter
+from durable_console._service.reading.spellings import bare, respell
+from durable_core import Store
+from durable_flow._history.entities import key_in, line_id
+
+
+async def find_key(store: Store, name: str, typed: str) -> KeySeen | None:
+    """The very text comes first: a key may end in a space, or begin with the entity's name.
+
+    Raises: `ValueError`.
+    """
+    if found := await read_key(store, name, typed):
+        return found
+    text = bare(typed)
+    readings = [text]
+    if text.lower().startswith(f"{name.lower()}/"):
+        rest = text[len(name) + 1 :]
+        readings += [rest, key_in(f"{name}/{rest}")]  # also from the id of a request
+    else:
+        readings.append(key_in(f"{name}/{text}") if "/" not in text else text)
+    readings = [key for key in dict.fromkeys(readings) if key]
+    for search in (read_key, _read_in_any_case):
+        for key in readings:
+            with suppress(ValueError):  # that reading is no key
+                if found := await search(store, name, key):
+                    return found
+    return None
+
+
+async def _read_in_any_case(store: Store, name: str, key: str) -> KeySeen | None:
+    other = await respell(store, WorkflowFilter(name=name, prefix=line_id(name, key)))
+    return None if other is None else await read_key(store, name, key_in(other.prefix))

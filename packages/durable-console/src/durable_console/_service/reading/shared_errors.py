@@ -1,0 +1,34 @@
+"""Finds the errors on which many runs are retrying, for the overview and `durable doctor`."""
+
+from __future__ import annotations
+
+from collections.abc import Container
+from typing import NamedTuple
+
+from durable_console._service.reading import queries
+from durable_console._service.reading.held_up_keys import Sample
+from durable_console._service.text.formatting import grouped
+
+MANY = 10
+
+
+class SharedError(NamedTuple):
+    """The retrying runs of one name and cause. Unless `are_all`, there may be more."""
+
+    group: queries.Group
+    are_all: bool
+
+    @property
+    def number(self) -> str:
+        """How many they are."""
+        return f"{'' if self.are_all else 'at least '}{grouped(len(self.group.workflows))}"
+
+
+def shared_errors(retrying: Sample, *, but: Container[str] = ()) -> list[SharedError]:
+    """Returns the largest groups first, `but` none of some names whose trouble is known."""
+    runs = [one for one in retrying.runs if one.reason and queries.name_of(one.workflow)]
+    return [
+        SharedError(group, group.body not in retrying.cut_short)
+        for group in queries.groups(runs, error_first=True)
+        if len(group.workflows) >= MANY and group.body not in but
+    ]

@@ -1,0 +1,97 @@
+"""Finds how the store spells what somebody has typed or pasted into a search.
+
+A store compares ids and tags exactly, and only that is fast when it is large. So a search that
+finds nothing is repeated with other spellings. The result is an exact filter again, which a next
+page or a bulk action can use.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Iterable, Iterator
+from contextlib import suppress
+from dataclasses import replace
+
+from durable_console._service.reading.known_names import similar_names
+from durable_console._service.reading.search import WorkflowFilter
+from durable_console._service.reading.typed_ids import look_up
+from durable_core import Store, keys
+
+_SAMPLE = 1_000  # ids that show a spelling in mixed case: the latest, and the first
+_MOST_TRIED = 8
+_SECONDS = 0.25  # for each
+_QUOTES = "\"'`"
+
+
+def bare(typed: str) -> str:
+    """Returns a text without the white space and the quotes that were pasted with it."""
+    text = typed.strip()
+    is_quoted = len(text) > 2 and text[0] == text[-1] and text[0] in _QUOTES
+    return text[1:-1] if is_quoted else text
+
+
+async def respell(store: Store, typed: WorkflowFilter) -> WorkflowFilter | None:
+    """Returns a filter in another spelling that finds something, for one that finds nothing."""
+    if not (typed.name or typed.prefix or typed.contains or typed.tags):
+        return None
+    tried = [typed]
+    with suppress(ValueError):  # another case may be longer than a store allows
+        async for other in _spellings(store, typed):
+            if other not in tried and len(tried) <= _MOST_TRIED:
+                tried.append(other)
+                if (await other.page(store, 1, seconds=_SECONDS)).workflows:
+                    return other
+    return None
+
+
+async def _spellings(store: Store, typed: WorkflowFilter) -> AsyncIterator[WorkflowFilter]:
+    """Yields filters that may be meant, the likeliest first."""
+    name = await stored_name(store, typed.name) if typed.name else typed.name
+    given = replace(typed, name=name, prefix=bare(typed.prefix), contains=bare(typed.contains))
+    yield given
+    yield replace(
+        given,
+        prefix=await _as_id(store, given.prefix),
+        contains=await _as_id(store, given.contains),
+    )
+    for in_case in (str.lower, str.upper):
+        yield replace(
+            given,
+            prefix=await _with_stored_name(store, in_case(given.prefix)),
+            contains=await _with_stored_name(store, in_case(given.contains)),
+        )
+        yield replace(given, tags={tag.lower(): in_case(text) for tag, text in given.tags.items()})
+    if given.prefix or given.contains:
+        first = await store.workflows(prefix=f"{name}/" if name else "", limit=_SAMPLE)
+        ids = [one.workflow for one in (*await store.recent(limit=_SAMPLE), *first)]
+        for other in _as_in(ids, given):
+            yield other
+
+
+def _as_in(ids: Iterable[str], given: WorkflowFilter) -> Iterator[WorkflowFilter]:
+    """Yields the filter in the case of each id that it would match in any case."""
+    prefix, contains = given.prefix.lower(), given.contains.lower()
+    for workflow in ids:
+        lowered = workflow.lower()
+        if len(lowered) == len(workflow) and lowered.startswith(prefix) and contains in lowered:
+            at = lowered.index(contains)
+            part = workflow[at : at + len(contains)]
+            yield replace(given, prefix=workflow[: len(prefix)], contains=part)
+
+
+async def stored_name(store: Store, typed: str) -> str:
+    """Returns the name that differs from a text only in case, or else the text."""
+    similar = await similar_names(store, typed)
+    return next((name for name in similar if name.casefold() == typed.casefold()), typed)
+
+
+async def _with_stored_name(store: Store, text: str) -> str:
+    """A name and a key may differ in case, as in `order/A7`."""
+    name, slash, key = text.partition("/")
+    return f"{await stored_name(store, name)}/{key}" if name and slash else text
+
+
+async def _as_id(store: Store, text: str) -> str:
+    """Encodes the key in the id of an entity, as logs do not."""
+    if not text or len(text.encode()) > keys.MAX_BYTES:
+        return text
+    return (await look_up(store, text)).to_read
