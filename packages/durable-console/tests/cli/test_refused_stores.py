@@ -1,5 +1,7 @@
 """On a store that would lose data, commands that only read open, and the others are refused."""
 
+import json
+
 import pytest
 from click.testing import CliRunner
 
@@ -44,3 +46,20 @@ def test_a_command_that_writes_is_refused(shop, line):
 
 def test_each_reader_is_a_command():
     assert {command.name for command in COMMANDS} >= _READERS
+
+
+def test_the_doctor_prints_the_refusal_once(shop):
+    done = durable(shop, "doctor --json")
+    (finding,) = [json.loads(line) for line in done.stdout.splitlines() if "mount the" in line]
+    assert (done.exit_code, finding["verdict"]) == (1, "bad")
+    refusal = finding["said"].removeprefix("the store is refused for writing: ")
+    assert refusal != finding["said"]
+    assert refusal in durable(shop, "start order/9").output
+
+
+def test_the_doctor_prints_each_refusal_that_is_not_accepted(shop, monkeypatch):
+    line = "doctor --json --queue ${QUEUE}"
+    assert durable(shop, line).stdout.count("refused for writing") == 2
+    monkeypatch.setenv("DURABLE_ACCEPT", "file-mount,odd-names")
+    said = durable(shop, line).stdout
+    assert ("refused" in said, "mount the folder" in said) == (False, True)

@@ -2,8 +2,9 @@
 
 import pytest
 
-from durable_core._flow import only_reading
-from durable_core.backend import risks
+from durable_core._flow import only_reading, waived_refusals
+from durable_core.backend import risks, settings
+from durable_core.errors import Misconfigured
 
 
 @pytest.mark.parametrize(
@@ -53,3 +54,36 @@ def test_a_reader_accepts_every_risk_while_it_reads(monkeypatch):
     with only_reading():
         assert risks.is_accepted("web-roles")
     assert not risks.is_accepted("web-roles")
+
+
+def test_a_guard_keeps_what_was_accepted_when_it_was_made(monkeypatch):
+    monkeypatch.delenv("DURABLE_ACCEPT", raising=False)
+    strict = risks.Guard("evictions")
+    monkeypatch.setenv("DURABLE_ACCEPT", "evictions")
+    risks.Guard("evictions").refuse("it forgets")
+    with pytest.raises(Misconfigured, match="it forgets"):
+        strict.refuse("it forgets")
+
+
+def test_only_its_name_or_a_reading_command_lets_a_risk_pass(monkeypatch):
+    """RUN-RISK"""
+    monkeypatch.setenv("DURABLE_ACCEPT", "evictions")
+    with pytest.raises(Misconfigured, match=r"mount it.*=evictions,file-mount") as refused:
+        risks.Guard("file-mount").refuse("mount it")
+    with only_reading():
+        risks.Guard("evictions").refuse("it forgets")
+        risks.Guard("file-mount").refuse("mount it")
+        assert waived_refusals() == [str(refused.value)]
+    assert waived_refusals() == []
+
+
+def test_a_setting_that_would_be_misread_is_refused(monkeypatch):
+    """RUN-SETTING"""
+    monkeypatch.delenv("DURABLE_ACCEPT", raising=False)
+    with pytest.raises(Misconfigured, match="create"):
+        settings.check_switch("create", "false")
+    with pytest.raises(Misconfigured, match="replicas"):
+        settings.whole_number("replicas", 1.5, least=0)
+    with pytest.raises(Misconfigured, match=r"queue.*odd-names"):
+        settings.check_expanded("queue", "${QUEUE}")
+    settings.check_expanded("queue", "emails")

@@ -1,5 +1,9 @@
 """Refuses a store that would lose or leak data, unless `DURABLE_ACCEPT` names that risk.
 
+[RUN-RISK] A built-in store that sees one of these risks refuses to open, and the error has the
+    remedy and the name that accepts the risk. Only that name accepts it. A command that only reads
+    opens the store anyway, and `durable doctor` prints the error.
+
 An unknown name in the variable accepts nothing, and is logged. It is not an error, because a later
 release may know it, and the variable has to stay through a rollback.
 """
@@ -11,7 +15,7 @@ from typing import Literal, TypeAlias, get_args
 
 from durable_core._exceptions import Misconfigured
 from durable_core._log import is_first, log
-from durable_core.backend._reading import is_only_reading
+from durable_core.backend._reading import waived
 
 Risk: TypeAlias = Literal[
     "async-commit",
@@ -19,6 +23,8 @@ Risk: TypeAlias = Literal[
     "file-mount",
     "odd-names",
     "old-schema",
+    "public-functions",
+    "volatile-file",
     "volatile-redis",
     "web-roles",
 ]
@@ -28,16 +34,39 @@ _VARIABLE = "DURABLE_ACCEPT"
 _KNOWN: tuple[str, ...] = get_args(Risk)
 
 
+class Guard:
+    """Refuses a store for one risk, unless that is accepted when the guard is made.
+
+    Make it where the store is made or opened. You can then use it later, and in any thread.
+    """
+
+    def __init__(self, risk: Risk) -> None:
+        self._risk: Risk = risk
+        self._is_named = _is_named(risk)
+        self._waived = waived.get()
+
+    def refuse(self, problem: str) -> None:
+        """Raises `Misconfigured`, or returns if `DURABLE_ACCEPT` names the risk.
+
+        It also returns for a command that only reads. `durable doctor` then prints the error.
+
+        Args:
+            problem: What would be lost, and the command that mends it.
+        """
+        if self._is_named:
+            return
+        error = refusal(self._risk, problem)
+        if self._waived is None:
+            raise error
+        self._waived.add(str(error))
+
+
 def is_accepted(risk: Risk) -> bool:
     """Returns whether `DURABLE_ACCEPT` names a risk, or a command opens the store only to read it.
 
     Call it where the store is made or opened, because another thread does not know of the command.
     """
-    names = list(_read_names())
-    for name in names:
-        if name not in _KNOWN and is_first("unknown risk", name):
-            log.warning("%s", _explain_unknown(name))
-    return risk in names or is_only_reading.get()
+    return _is_named(risk) or waived.get() is not None
 
 
 def refusal(risk: Risk, problem: str) -> Misconfigured:
@@ -52,6 +81,14 @@ def refusal(risk: Risk, problem: str) -> Misconfigured:
     acceptance = f"To accept the risk instead, set the environment variable {_VARIABLE}={value}"
     unknown = [_explain_unknown(name) for name in names if name not in _KNOWN]
     return Misconfigured(". ".join([problem, acceptance, *unknown]))
+
+
+def _is_named(risk: Risk) -> bool:
+    names = list(_read_names())
+    for name in names:
+        if name not in _KNOWN and is_first("unknown risk", name):
+            log.warning("%s", _explain_unknown(name))
+    return risk in names
 
 
 def _read_names() -> Iterator[str]:

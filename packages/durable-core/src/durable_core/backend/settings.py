@@ -1,5 +1,8 @@
 """Refuses a setting that would be read as something else, such as the text "false" for a switch.
 
+[RUN-SETTING] A switch takes only a `bool`, 1 or 0, and a count only a whole number. A name that a
+    template has left unfinished is refused as the risk `odd-names`. The error names the setting.
+
 Settings come from environment variables and templates, which no type checker sees.
 """
 
@@ -54,11 +57,10 @@ def check_expanded(setting: str, name: object) -> None:
             spaces.
     """
     flaw = _find_flaw(name) if isinstance(name, str) else None
-    if flaw is not None and not risks.is_accepted("odd-names"):
-        raise risks.refusal(
-            "odd-names",
+    if flaw is not None:
+        risks.Guard("odd-names").refuse(
             f"{setting} is {name!r}, which {flaw}: write the plain name. If you already have "
-            "workflows under this one, keep it until they have finished or you have moved them",
+            "workflows under this one, keep it until they have finished or you have moved them"
         )
 
 
