@@ -5,6 +5,7 @@ does not wait.
 """
 
 import asyncio
+import re
 from datetime import timedelta
 
 import pytest
@@ -13,6 +14,7 @@ from redis.exceptions import ResponseError
 from redis.exceptions import TimeoutError as RedisTimeoutError
 
 from durable_conformance.servers import Replicated, redis
+from durable_core.errors import Misconfigured
 from durable_redis import open
 
 HOUR = timedelta(hours=1)
@@ -91,11 +93,12 @@ async def test_the_diagnosis_counts_replicas_only_if_writes_wait_for_them(own_re
     assert await verdicts_on_replicas(own_redis.url, 1) == ["unknown"]
 
 
-async def test_a_wait_for_the_disk(namespace: str) -> None:
+async def test_a_wait_for_the_disk(namespace: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """With `flushed` a write returns when it is on the disk, and fails where nothing goes there.
 
     Clauses: [DUR-DESCRIBE]
     """
+    monkeypatch.setenv("DURABLE_ACCEPT", "volatile-redis")  # the server may be a Valkey
     with redis(appendfsync="everysec", at_least="7.2") as server:
         async with open(server.url, namespace=namespace, flushed=True) as durable:
             await durable.arrive("w", "input", 1)
@@ -120,11 +123,14 @@ async def test_a_server_that_hides_its_version_may_not_wait_for_the_disk(namespa
 
 
 @pytest.mark.parametrize(("appendfsync", "survives"), [("everysec", "no"), ("always", "yes")])
-async def test_valkey_is_only_as_safe_as_its_own_setting(namespace, appendfsync, survives):
+async def test_valkey_is_only_as_safe_as_its_own_setting(
+    namespace, monkeypatch, appendfsync, survives
+):
     """It answers WAITAOF before the write is on the disk.
 
     Clauses: [DUR-DESCRIBE]
     """
+    monkeypatch.setenv("DURABLE_ACCEPT", "volatile-redis")
     with redis("valkey", appendfsync=appendfsync) as server:
         async with open(server.url, namespace=namespace, flushed=True) as durable:
             said = await durable.describe()
@@ -155,17 +161,28 @@ async def test_what_another_wrote_has_to_be_on_the_disk_too(namespace: str) -> N
                 await flushed.checkpointer.supply("w", "input", 1)
 
 
-@pytest.mark.parametrize(
-    ("appendfsync", "flushed", "warnings"),
-    [("everysec", True, 1), ("always", True, 0), ("everysec", False, 0)],
-)
-async def test_opening_warns_of_a_server_that_does_not_wait_for_the_disk(
-    caplog, appendfsync, flushed, warnings
+async def test_a_server_that_does_not_wait_for_the_disk_is_refused_until_it_does(
+    caplog, monkeypatch
 ):
-    with redis("valkey", appendfsync=appendfsync) as server:
-        async with open(server.url, flushed=flushed) as durable:
+    monkeypatch.delenv("DURABLE_ACCEPT", raising=False)
+    with redis("valkey", appendfsync="everysec") as server:
+        async with open(server.url):
+            pass
+        with pytest.raises(Misconfigured, match="before it is on the disk") as refused:
+            async with open(server.url, flushed=True):
+                pass
+        server.call(*re.search("(CONFIG SET .*?)`", str(refused.value))[1].split())
+        async with open(server.url, flushed=True) as durable:
             assert "bad" not in dict(await durable.diagnose())
-    assert len(caplog.messages) == caplog.text.count("before it is on the disk") == warnings
+    assert not caplog.messages
+
+
+async def test_opening_warns_if_such_a_server_hides_its_settings(caplog):
+    with redis("valkey", appendfsync="always") as server:
+        server.call("ACL", "SETUSER", "default", "-config")
+        async with open(server.url, flushed=True):
+            (warning,) = caplog.messages
+    assert "make sure that appendfsync is always" in warning
 
 
 @pytest.mark.parametrize(

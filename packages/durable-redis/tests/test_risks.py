@@ -8,11 +8,13 @@ from contextlib import aclosing
 
 import pytest
 from redis.asyncio import Redis
+from redis.exceptions import ConnectionError as RedisConnectionError
 
 import durable_redis
 from durable_conformance import servers
 from durable_conformance.servers.fixtures import or_say_so
-from durable_core import start, status
+from durable_core import Worker, start, status
+from durable_core.contract import Finished
 from durable_core.errors import Misconfigured
 from durable_redis import RedisCheckpointer, RedisDurable, RedisScheduler, _risks
 
@@ -130,3 +132,104 @@ async def test_each_node_of_a_cluster_that_has_a_partition_is_checked():
             assert "redis-cli --cluster call" in await refusal(url, partitions=16)
             node.call("CONFIG", "SET", "appendonly", "yes")
         assert await started(url, partitions=16)
+
+
+# -------------------------------------------------------------------------------- after an outage
+
+
+def come_back_with(server, *setting):
+    """Is a restart with another configuration, as its clients see it."""
+    server.call("CONFIG", "SET", *setting)
+    server.call("CLIENT", "KILL", "TYPE", "normal")
+
+
+def questions(server):
+    """Returns how often the server has run INFO, before this call."""
+    return int(re.search(r"calls=(\d+)", server.info("commandstats")["cmdstat_info"])[1])
+
+
+@each_risk
+async def test_an_open_store_writes_nothing_until_the_server_is_mended(own_redis, risk):
+    name, _ = SETTINGS[risk]
+    _, right = own_redis.call("CONFIG", "GET", name)
+    async with durable_redis.open(own_redis.url) as store:
+        await start(store, "order/0")
+        come_back_with(own_redis, *SETTINGS[risk])
+        at_opening = await refusal(own_redis.url)
+        for value in "short", "long" * 50_000:  # which take different connections
+            with pytest.raises(RedisConnectionError) as refused:
+                await store.arrive("order/1", "input", value)
+            assert str(refused.value) == at_opening
+
+        own_redis.call("CONFIG", "SET", name, right)
+        assert (await start(store, "order/1")).first
+
+
+@pytest.mark.slow
+async def test_a_worker_waits_for_a_server_that_has_restarted_without_its_file(caplog):
+    async def order(run):
+        return "done"
+
+    with or_say_so(servers.redis(appendonly=False)) as server:
+        server.call("CONFIG", "SET", "appendonly", "yes")  # but not in its configuration
+        async with durable_redis.open(server.url) as store, asyncio.timeout(120):
+            working = asyncio.create_task(Worker(store).run({"order": order}))
+            server.kill()
+            server.start()
+            with pytest.raises(RedisConnectionError, match="no append-only file"):
+                await start(store, "order/1")
+            while "no append-only file" not in caplog.text:  # noqa: ASYNC110
+                await asyncio.sleep(0.01)
+            assert server.call("DBSIZE") == 0
+
+            server.call("CONFIG", "SET", "appendonly", "yes")
+            await start(store, "order/1")
+            while await store.result("order/1") is None:  # noqa: ASYNC110
+                await asyncio.sleep(0.01)
+            assert await store.result("order/1") == Finished("done")
+            working.cancel()
+            await asyncio.wait([working])
+
+
+async def test_a_new_connection_is_checked_once(own_redis):
+    async with durable_redis.open(own_redis.url) as store:
+        come_back_with(own_redis, "appendonly", "yes")
+        before = questions(own_redis)
+        for wave in range(3):
+            await asyncio.gather(*(start(store, f"order/{wave}-{one}") for one in range(5)))
+        assert questions(own_redis) - before == 2  # one of them is the test's
+
+
+async def test_a_server_that_hides_its_settings_works_after_an_outage(own_redis):
+    own_redis.call("ACL", "SETUSER", "app", "on", ">secret", "~*", "+@all", "-info", "-config")
+    async with durable_redis.open(own_redis.url.replace("//", "//app:secret@")) as store:
+        come_back_with(own_redis, "appendonly", "no")
+        assert (await start(store, "order/1")).first
+
+
+async def test_an_accepted_risk_stays_accepted_after_an_outage(own_redis, monkeypatch):
+    monkeypatch.setenv("DURABLE_ACCEPT", "volatile-redis")
+    async with durable_redis.open(own_redis.url) as store:
+        come_back_with(own_redis, "appendonly", "no")
+        assert (await start(store, "order/1")).first
+
+
+@pytest.mark.parametrize("state", [{"loading": "1"}, {"role": "slave"}], ids=["loading", "replica"])
+async def test_a_server_that_is_not_ready_is_checked_when_it_is(own_redis, monkeypatch, state):
+    """Both have their append-only file off for a while."""
+    replies = [{"aof_enabled": "0"}, {**state, "aof_enabled": "0"}]
+
+    async def info(server):
+        return replies.pop()
+
+    async with durable_redis.open(own_redis.url) as store:
+        monkeypatch.setattr(_risks, "info", info)
+        come_back_with(own_redis, "appendonly", "yes")
+        with pytest.raises(RedisConnectionError, match="no append-only file"):
+            await _two_calls(store)
+        assert replies == []
+
+
+async def _two_calls(store):
+    await store.scheduler.now()
+    await store.scheduler.now()

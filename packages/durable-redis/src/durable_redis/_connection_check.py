@@ -1,0 +1,75 @@
+"""Checks the server behind a new connection, before that carries a script.
+
+A server that has restarted, or has taken over in a failover, is only reached by a new connection.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from typing import Protocol, TypeAlias
+
+from redis.exceptions import ConnectionError as RedisConnectionError
+
+from durable_core.errors import Misconfigured
+from durable_redis._connection import Reply, SharedConnection, flat, packed
+from durable_redis._tasks import shielded
+
+
+class Askable(Protocol):
+    """What reaches a server that is asked about itself."""
+
+    async def ask(self, *command: str, key: bytes = b"") -> Reply:
+        """Sends a command; on a cluster to the node that has the key."""
+        ...
+
+
+# raises `Misconfigured`, or returns whether its result holds for as long as the connection
+Check: TypeAlias = Callable[[Askable], Awaitable[bool]]
+
+
+class Refused(RedisConnectionError):
+    """An open store has reached a server on which it would not open.
+
+    It is not `Misconfigured`, which ends a worker. A worker waits this out, like any outage.
+    """
+
+
+class ConnectionCheck:
+    """Runs a check on each connection until it has passed.
+
+    `look_again` finds out whether keys have left a refused node, which gets no script to redirect.
+    """
+
+    def __init__(self, check: Check, look_again: Callable[[], Awaitable[None]]) -> None:
+        self._check = check
+        self._look_again = look_again
+        self._running: dict[SharedConnection, asyncio.Task[None]] = {}
+
+    async def wait_for(self, connection: SharedConnection) -> None:
+        """Concurrent callers share one check, which ends with its connection at the latest.
+
+        Raises: `Refused`, and the errors of the connection.
+        """
+        if connection not in self._running:
+            self._running[connection] = asyncio.create_task(
+                self._run(connection), name="durable-redis server check"
+            )
+        await shielded(self._running[connection])
+
+    async def _run(self, connection: SharedConnection) -> None:
+        try:
+            connection.is_checked = await self._check(_OneConnection(connection))
+        except Misconfigured as refusal:
+            await self._look_again()
+            raise Refused(str(refusal)) from None
+        finally:
+            self._running.pop(connection, None)
+
+
+class _OneConnection:
+    def __init__(self, connection: SharedConnection) -> None:
+        self._connection = connection
+
+    async def ask(self, *command: str, key: bytes = b"") -> Reply:
+        return flat(await self._connection.send(packed(*command)))
