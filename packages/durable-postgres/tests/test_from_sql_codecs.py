@@ -9,9 +9,11 @@ from datetime import timedelta
 import psycopg
 import pytest
 
+from durable_conformance.memory import MemoryDurable
 from durable_core import JsonCodec, Worker, result, start
-from durable_postgres import PostgresDurable, _sql
+from durable_postgres import PostgresCheckpointer, PostgresDurable, _sql
 from durable_postgres._connection import Connections
+from durable_split import SplitDurable
 
 NOW, HOUR = timedelta(0), timedelta(hours=1)
 WRITES = (
@@ -187,3 +189,25 @@ async def test_a_server_that_takes_no_writes_is_opened_with_a_codec(durable, mak
     read_only = make_pool(options="-c default_transaction_read_only=on")
     async with read_only as pool, PostgresDurable.on(pool, codec=Hiding(), create=False) as store:
         assert await store.workflows() == []
+
+
+@pytest.mark.parametrize(
+    "first_call",
+    [
+        pytest.param(lambda store: store.begin(NOW, HOUR), id="idle worker"),
+        pytest.param(lambda store: store.arrive("w/1", "input", 1), id="start"),
+        pytest.param(lambda store: store.deliver("w/1", 1), id="message"),
+        pytest.param(lambda store: store.checkpointer.claim("w/1", HOUR, HOUR), id="claim"),
+    ],
+)
+async def test_a_split_store_says_its_codec(durable, operator, pool, first_call):
+    """`durable` has made the schema, and has noted the default codec."""
+    async with aclosing(PostgresCheckpointer(pool, codec=HidingInJson())) as half:
+        await first_call(SplitDurable(half, MemoryDurable().scheduler))
+    assert_refused(operator, "has a codec")
+
+
+async def test_twin_a_split_store_without_a_codec_says_nothing(unopened, operator, pool):
+    async with aclosing(PostgresCheckpointer(pool)) as half:
+        await start(SplitDurable(half, MemoryDurable().scheduler), "w/1")
+    assert operator.execute("SELECT FROM workflow_codec").rowcount == 0

@@ -1,6 +1,5 @@
 """The store on servers that are set up as in production, and what `diagnose` says of them."""
 
-import logging
 import tomllib
 from collections.abc import Iterator
 from pathlib import Path
@@ -77,18 +76,6 @@ async def test_only_the_owner_is_advised_to_upgrade(
         "GRANT EXECUTE ON ALL FUNCTIONS IN SCHEMA old TO app"
     )
     assert await remarks(as_app, schema="old") == []
-
-
-async def test_functions_that_are_open_to_public(url, operator, caplog) -> None:
-    """As after `pg_restore --no-acl`. The log and the doctor give a remedy, and it works."""
-    assert await remarks(url) == []
-    assert not caplog.records
-    operator.execute("GRANT EXECUTE ON ALL FUNCTIONS IN SCHEMA public TO PUBLIC")
-    ((verdict, said),) = await remarks(url)
-    assert verdict == "bad"
-    assert ("durable_postgres", logging.WARNING, said) in caplog.record_tuples
-    operator.execute(said[said.index("REVOKE") :].encode())
-    assert await remarks(url) == []
 
 
 @pytest.mark.slow

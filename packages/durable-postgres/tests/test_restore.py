@@ -1,5 +1,6 @@
 """A backup of an older release, restored with Postgres's own programs."""
 
+import re
 import shutil
 import subprocess
 
@@ -8,7 +9,7 @@ import pytest
 
 import durable_postgres
 from durable_conformance import servers
-from durable_core.errors import SchemaMismatch
+from durable_core.errors import Misconfigured, SchemaMismatch
 from durable_postgres import _migrations
 from durable_postgres._schema import printed
 
@@ -99,3 +100,29 @@ async def test_dropped_tables_are_named_as_the_cause(url, operator):
     operator.execute(f"DROP TABLE {', '.join(name for (name,) in tables)} CASCADE")
     with pytest.raises(SchemaMismatch, match=r"workflow_schema, .* is missing"):
         await workflows_in(url)
+
+
+async def test_a_restore_without_privileges_is_refused_until_strangers_are_shut_out(
+    server, url, operator, tmp_path, run
+):
+    backup = tmp_path / "shop.dump"
+    assert await workflows_in(url) == []
+    operator.execute("SELECT durable_start('w')")
+    assert run("pg_dump", "--format=custom", "--file", backup, url) == 0
+    with servers.fresh_database(server) as restored:
+        assert run("pg_restore", "--no-acl", "--dbname", restored, backup) == 0
+        with pytest.raises(Misconfigured, match="public-functions") as refused:
+            await workflows_in(restored)
+
+        with psycopg.connect(restored, autocommit=True) as session:
+            stranger = "SET ROLE pg_signal_backend"  # which has no grant in any database
+            session.execute(stranger)
+            assert session.execute("SELECT state FROM durable_status('w')").fetchone() == ("due",)
+            assert session.execute("SELECT durable_start('theirs')").fetchone() == (True,)
+
+            session.execute("RESET ROLE")
+            session.execute(re.search("`(REVOKE.*?)`", str(refused.value))[1])
+            session.execute(stranger)
+            with pytest.raises(psycopg.errors.InsufficientPrivilege):
+                session.execute("SELECT durable_status('w')")
+        assert await workflows_in(restored) == ["theirs", "w"]

@@ -258,3 +258,32 @@ async def test_a_server_for_tests_opens_with_any_pool(make_pool, operator):
     operator.execute(f'ALTER DATABASE "{operator.info.dbname}" SET synchronous_commit = off')
     async with make_pool() as pool:
         assert await started(PostgresDurable.on(pool))
+
+
+# -------------------------------------------------------------------------------- public functions
+
+TO_PUBLIC = "GRANT EXECUTE ON ALL FUNCTIONS IN SCHEMA public TO PUBLIC"
+
+
+async def test_functions_that_are_open_to_public_are_refused_and_diagnosed(durable, operator, url):
+    operator.execute(TO_PUBLIC)
+    error = await refusal(durable_postgres.open(url))
+    assert str(error).endswith("DURABLE_ACCEPT=public-functions")
+    assert "bad" in [verdict for verdict, said in await durable.diagnose() if said in str(error)]
+    operator.execute(re.search("`(REVOKE.*?)`", str(error))[1])
+    assert await started(durable_postgres.open(url))
+
+
+async def test_a_half_is_refused_for_them_too(durable, operator, pool, monkeypatch):
+    operator.execute(TO_PUBLIC)
+    async with aclosing(PostgresCheckpointer(pool)) as half:
+        with pytest.raises(Misconfigured, match="public-functions"):
+            await half.supply("w", "input", 1)
+        monkeypatch.setenv("DURABLE_ACCEPT", "public-functions")
+        assert (await half.supply("w", "input", 1)).first
+
+
+async def test_twin_everybody_may_be_allowed_to_start(durable, operator, url, caplog):
+    operator.execute("GRANT EXECUTE ON FUNCTION durable_start TO PUBLIC")
+    assert await started(durable_postgres.open(url))
+    assert not caplog.records

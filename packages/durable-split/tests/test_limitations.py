@@ -64,6 +64,17 @@ async def test_the_worker_of_the_senders_queue_says_what_was_lost(function, call
     assert await gpu.result("gpu/1") is not None
 
 
+async def test_twin_a_worker_of_the_senders_queue_that_has_the_function_runs_it():
+    """As after a queue is renamed. To refuse or redirect this signal would strand the workflow."""
+    memory = Memory(ManualClock())
+    former, renamed = split(memory, "former"), split(memory, "renamed")
+    await start(former, "render/1")
+    await Worker(former).settle({"render": render})
+    await signal(renamed, "render/1", "approved", True)
+    await Worker(renamed).settle({"render": render})
+    assert await renamed.result("render/1") is not None
+
+
 async def test_twin_a_start_or_a_timer_that_an_old_worker_gets_is_no_loss(caplog):
     memory = Memory(ManualClock())
     store = split(memory)

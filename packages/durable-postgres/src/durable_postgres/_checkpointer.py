@@ -50,6 +50,7 @@ from durable_core.keys import (
 from durable_postgres import _effect as effect
 from durable_postgres import _sql
 from durable_postgres._catalog import find_newest
+from durable_postgres._codec_note import CodecNote
 from durable_postgres._coding import by_key, instant, number, span, text
 from durable_postgres._connection import READING, Connections
 from durable_postgres._describe import describe
@@ -98,6 +99,7 @@ class PostgresCheckpointer:
         self.connections: Connections = Connections(pool, schema, configure, refuse_unopened)
         self.coding: Coding[str] = Coding(codec, str)
         self.coding.capacity = _CAPACITY
+        self.codec_note: CodecNote = CodecNote(self.connections, is_json=self.coding.is_json)
         self.bell: Notifier = Notifier(self.connections)
         self.wakeups: Wakeups = Wakeups(self.connections, self.bell)
         self.footings: Footings = self.connections.footings
@@ -254,6 +256,7 @@ class PostgresCheckpointer:
         """
         check_key(workflow, key)
         stored, value = self.coding.encode(workflow, key, value)
+        await self.codec_note.write_for_half()
         reply = await self._writer.write(workflow, None, key, stored, None)
         return self._written(workflow, key, value, reply)
 
@@ -273,6 +276,7 @@ class PostgresCheckpointer:
         check_workflow(workflow)
         check_once(once)
         stored, value = self.coding.encode(workflow, INBOX, value)
+        await self.codec_note.write_for_half()
         params = workflow, None, None, stored, once, False, None, True
         return self.entry(workflow, value, await self.connections.call(_sql.ADD, params))
 
@@ -291,6 +295,7 @@ class PostgresCheckpointer:
             # Such a claim has expired before its commit. But a list compares it with the start of
             # the list's own transaction, and would show it as running.
             budget = -timedelta(days=1)
+        await self.codec_note.write_for_half()
         params = workflow, span(budget), span(alive), worker
         try:
             ((token, at),) = await self.connections.call(_sql.CLAIM, params, patience=_COMMITS)
@@ -485,6 +490,7 @@ class PostgresCheckpointer:
 
     async def describe(self, /) -> Description:
         """Returns the store's current guarantees. [DUR-DESCRIBE]"""
+        await self.codec_note.write_for_half()
         return await describe(self.connections, self.bell)
 
     async def aclose(self) -> None:

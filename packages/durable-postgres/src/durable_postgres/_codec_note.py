@@ -33,6 +33,14 @@ class CodecNote:
         if create or not self._is_json:
             await self.write()
 
+    async def write_for_half(self) -> None:
+        """Writes it for a checkpointer, which nobody opens, if that has a codec.
+
+        The default codec is not noted, because the functions cannot wake a split store's workflow.
+        """
+        if not self.is_written and not self._is_json:
+            await self.write()
+
     async def write(self) -> None:
         """Writes it, unless the server takes no writes.
 

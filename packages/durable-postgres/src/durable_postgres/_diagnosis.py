@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from durable_postgres import _crossings, _marks, _schema, _sql
+from durable_postgres import _crossings, _marks, _sql
 from durable_postgres._citus_diagnosis import Finding, diagnose_citus
 from durable_postgres._connection import ANSWER, Connections
 from durable_postgres._driver import fetched
@@ -26,9 +26,11 @@ async def diagnose(connections: Connections) -> list[Finding]:
     ):
         (settings,) = await fetched(connection, _sql.DIAGNOSIS.encode(), ())
         is_standby, is_read_only, vacuums, idle_timeout, awaits_standby = settings
+        fetch = fetching(connection)
+        risks = await Risks.read(fetch, name)
         findings = [
             _check_writes(is_standby=bool(is_standby), is_read_only=bool(is_read_only)),
-            _check_functions(await _schema.exposure(connection, name)),
+            _check_functions(risks.public_exposure),
             *await check_roles(connection, name),
             _check_pooler(has_pooler=await is_pooled(connection)),
             _check_vacuum(vacuums=bool(vacuums)),
@@ -37,11 +39,10 @@ async def diagnose(connections: Connections) -> list[Finding]:
         if awaits_standby and not is_standby:
             rows = await fetched(connection, _sql.STANDBYS.encode(), ())
             findings.append(_check_standbys([state for (state,) in rows]))
-        fetch = fetching(connection)
         layout = await Layout.read(fetch, name)
         findings += await diagnose_citus(fetch, layout)
-        if web_exposure := (await Risks.read(fetch, name)).web_exposure:
-            findings.append(("bad", web_exposure))
+        if risks.web_exposure is not None:
+            findings.append(("bad", risks.web_exposure))
     if 0 < connections.version < KEEPERS_ADDED_IN and not layout.is_distributed:
         findings.append(_warn_of_missing_keepers(layout))
     elif 0 < connections.version < _sql.SHARED_START_ADDED_IN:
@@ -80,7 +81,7 @@ def _check_writes(*, is_standby: bool, is_read_only: bool) -> Finding:
 def _check_functions(exposure: str | None) -> Finding:
     if exposure is not None:
         return "bad", exposure
-    return "good", "PUBLIC may not execute the functions that change workflows"
+    return "good", "PUBLIC may not execute the store's internal functions"
 
 
 def _check_pooler(*, has_pooler: bool) -> Finding:

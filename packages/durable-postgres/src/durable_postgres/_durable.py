@@ -54,7 +54,6 @@ from durable_postgres._catalog import PostgresCatalog
 from durable_postgres._checkpointer import PostgresCheckpointer
 from durable_postgres._citus_diagnosis import Finding
 from durable_postgres._client import PostgresClient
-from durable_postgres._codec_note import CodecNote
 from durable_postgres._coding import by_key, instant, number, span, tags_as_json, text
 from durable_postgres._consumers import PollResult, seconds_until
 from durable_postgres._driver import Configure, Pool, Rows
@@ -137,7 +136,7 @@ class PostgresDurable(PostgresClient, PostgresHost, PostgresCatalog, PostgresWai
         self._create, self._coding = create, checkpointer.coding
         self._layout: LayoutName | None = layout
         self._single_node = single_node
-        self._codec_note = CodecNote(self._connections, is_json=self._coding.is_json)
+        self._codec_note = checkpointer.codec_note
         self._ranks = Ranks()
         self._footings = checkpointer.footings
         self._filing = Filing(checkpointer)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from durable_core.backend import risks
-from durable_core.errors import SchemaMismatch
+from durable_core.errors import Misconfigured, SchemaMismatch
 from durable_postgres import _crossings, _sql
 from durable_postgres._driver import Rows
 from durable_postgres._format import OldSchema
@@ -16,6 +16,8 @@ from durable_postgres._statements import quoted
 # Returns the roles that web APIs give their visitors, if they may use the store, and the statements
 # that end this. Other roles do not count, because default privileges for the application's own role
 # are right. Nor do a table with row security, and a grant of only the functions `durable_…`.
+# Also returns the functions that PUBLIC may execute, if an internal one is among them. That counts
+# in a private schema too, which a role that may only read, or has `pg_read_all_data`, can use.
 # A hardened server hides the views `pg_roles` and `pg_settings`, so an opening reads neither.
 _WEB_ACCESS = """
 WITH store AS (
@@ -50,12 +52,19 @@ WITH store AS (
     FROM grants WHERE role IN (SELECT role FROM grants WHERE is_private) GROUP BY kind
 )
 SELECT (SELECT string_agg(DISTINCT role, ', ') FROM grants WHERE is_private) AS roles,
-    (SELECT string_agg(statement, ' ' ORDER BY statement DESC) FROM revocations) AS statements
+    (SELECT string_agg(statement, ' ' ORDER BY statement DESC) FROM revocations) AS statements,
+    (SELECT string_agg(name, ', ' ORDER BY name) FROM objects, aclexplode(objects.acl) AS a
+        WHERE kind = 'FUNCTION' AND a.grantee = 0 HAVING bool_or(is_private)) AS public_functions
 """
 _WEB_PROBLEM = (
     "a web API's visitors can read or change workflows, because the store's schema is open to "
     "{roles}. Give a new store a schema of its own with schema=, or run as the owner: "
     "`{statements}`"
+)
+_PUBLIC_PROBLEM = (
+    "every role that may use the schema can read, change and delete workflows, because PUBLIC may "
+    "execute the store's functions, as after `pg_restore --no-acl`. Grant EXECUTE to the roles "
+    "that need it, and run as the owner: `REVOKE ALL ON FUNCTION {functions} FROM PUBLIC`"
 )
 _WEB_CHECK = """DO $migration$
 DECLARE
@@ -73,7 +82,7 @@ _QUERY = """
 SELECT CASE WHEN current_setting('synchronous_commit') = 'off' AND current_setting('fsync') = 'on'
         THEN (SELECT source NOT IN ('client', 'session') FROM pg_show_all_settings()
             WHERE name = 'synchronous_commit') ELSE false END,
-    quote_ident(session_user), quote_ident(current_database()), roles, statements
+    quote_ident(session_user), quote_ident(current_database()), roles, statements, public_functions
 FROM ({web_access}) AS web_access
 """
 _LACKS_MARKS = """
@@ -90,6 +99,7 @@ class Risks(NamedTuple):
     login: str
     database: str
     web_exposure: str | None  # with its remedy
+    public_exposure: str | None  # with its remedy
 
     @staticmethod
     def query(schema: str) -> tuple[str, tuple[str]]:
@@ -99,9 +109,10 @@ class Risks(NamedTuple):
     @classmethod
     def of(cls, rows: Rows) -> Risks:
         """Reads the result of `query`."""
-        ((commits_early, login, database, roles, statements),) = rows
-        exposure = _WEB_PROBLEM.format(roles=roles, statements=statements) if roles else None
-        return cls(bool(commits_early), str(login), str(database), exposure)
+        ((commits_early, login, database, roles, statements, functions),) = rows
+        to_web = _WEB_PROBLEM.format(roles=roles, statements=statements) if roles else None
+        to_public = _PUBLIC_PROBLEM.format(functions=functions) if functions else None
+        return cls(bool(commits_early), str(login), str(database), to_web, to_public)
 
     @classmethod
     async def read(cls, fetch: Fetch, schema: str) -> Risks:
@@ -110,15 +121,17 @@ class Risks(NamedTuple):
 
     def refuse(self) -> None:
         """Raises `Misconfigured` for a risk that is not accepted."""
-        if not risks.is_accepted("web-roles") and self.web_exposure is not None:
-            raise risks.refusal("web-roles", self.web_exposure)
-        if not risks.is_accepted("async-commit") and self.commits_early:
-            raise risks.refusal(
-                "async-commit",
+        web_roles = risks.Guard("web-roles")  # also logs an unknown name in DURABLE_ACCEPT
+        if self.web_exposure is not None:
+            web_roles.refuse(self.web_exposure)
+        if self.public_exposure is not None:
+            risks.Guard("public-functions").refuse(self.public_exposure)
+        if self.commits_early:
+            risks.Guard("async-commit").refuse(
                 "synchronous_commit is off, so a crash of the server would lose workflows, and the "
                 "store cannot change that for your own pool or behind a pooler. Run `ALTER ROLE "
                 f"{self.login} IN DATABASE {self.database} SET synchronous_commit = local`, and "
-                "have the pool or the pooler connect again",
+                "have the pool or the pooler connect again"
             )
 
 
@@ -146,14 +159,15 @@ def is_too_old(layout: Layout, version: int) -> bool:
 
 def refuse_old_schema(layout: Layout) -> None:
     """Raises `SchemaMismatch` for a schema that `is_too_old`, unless that is accepted."""
-    if risks.is_accepted("old-schema"):
-        return
     problem = (
         f"schema {layout.schema!r} lacks some migrations up to {_crossings.ADDED_IN}, which guard "
         "against lost writes, so after a failover a workflow could skip steps or miss messages. "
         f"Have its owner run {layout.command()}"
     )
-    raise SchemaMismatch(str(risks.refusal("old-schema", problem)))
+    try:
+        risks.Guard("old-schema").refuse(problem)
+    except Misconfigured as refusal:
+        raise SchemaMismatch(str(refusal)) from None
 
 
 async def refuse_unopened(fetch: Fetch, layout: Layout) -> None:

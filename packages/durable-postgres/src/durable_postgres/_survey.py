@@ -24,7 +24,6 @@ class Installed(NamedTuple):
     version: int  # zero for none
     oldest: int  # the oldest version whose code works on it
     lacking: Rows  # the name and the problem of each object that this role cannot use
-    exposed: Rows  # as of `_sql.EXPOSED`
 
 
 class Survey(NamedTuple):
@@ -68,23 +67,21 @@ class Survey(NamedTuple):
         if not self.is_usable:
             raise SchemaMismatch(f"{unusable} by this role: grant USAGE on it")
         if not self.has_versions:
-            return Installed(0, 0, [], [])
+            return Installed(0, 0, [])
         if not self.can_read_versions:
             raise SchemaMismatch(
                 f"{unusable} by this role: grant SELECT on its tables and EXECUTE on its functions"
             )
-        functions = made("function")
         names = {
             "schema": schema,
             "quoted": quoted(schema),
             "tables": made("table", "view"),
-            "functions": functions,
+            "functions": made("function"),
         }
-        ((version, oldest),), lacking, exposed = await fetch_all(
+        ((version, oldest),), lacking = await fetch_all(
             connection,
             (_sql.VERSION.replace("{schema}", quoted(schema).replace("%", "%%") + "."), ()),
             (_sql.LACKING, names),
-            (_sql.EXPOSED, (schema, functions)),
         )
         if version == 0:
             raise SchemaMismatch(
@@ -93,7 +90,7 @@ class Survey(NamedTuple):
             )
         expected = made("table", "view", "function", up_to=number(version))
         lacking = [(name, problem) for name, problem in lacking if name in expected]
-        return Installed(number(version), number(oldest), lacking, exposed)
+        return Installed(number(version), number(oldest), lacking)
 
 
 async def fetch_all(connection: Connection, *queries: tuple[str, Params]) -> list[Rows]:

@@ -126,6 +126,7 @@ class SplitDurable(Generic[E_contra]):
     ) -> None:
         self._checkpointer, self._scheduler = checkpointer, scheduler
         self.monotonic: Callable[[], float] = monotonic
+        self._has_reached_checkpointer = False
         if offers(self._checkpointer, KeptSlots):
             # Attributes and not methods, so that the store has the protocol only if its half has.
             self.kept: Callable[..., Awaitable[Sequence[KeptSlot]]] = self._checkpointer.kept
@@ -211,6 +212,7 @@ class SplitDurable(Generic[E_contra]):
         keys.check_duration(budget, "budget")
         keys.check_limit(limit)
         began, turns = self.monotonic(), list[Turn]()
+        await self._reach_checkpointer()
         try:
             while len(turns) < limit:
                 waited = timedelta(seconds=self.monotonic() - began)
@@ -377,6 +379,15 @@ class SplitDurable(Generic[E_contra]):
             lists=False,
             poll=max(one.poll, other.poll, timedelta(seconds=_LONGEST_PAUSE)),
         )
+
+    async def _reach_checkpointer(self) -> None:
+        """Makes a first call, at which the checkpointer may check its server and note its codec.
+
+        A worker without work would otherwise never call the checkpointer.
+        """
+        if not self._has_reached_checkpointer:
+            await self._checkpointer.describe()
+            self._has_reached_checkpointer = True
 
     async def _turn(self, delivery: Delivery, budget: timedelta, worker: str) -> Turn | None:
         """Claims and loads what was taken.
