@@ -222,3 +222,40 @@ async def test_a_file_that_is_mounted_alone_is_refused_if_it_can_get_data(
     with refusal if may_write else nullcontext():
         async with SqliteDurable.at(path) as store:
             assert await store.checkpointer.load("w") == {"key": 1}
+
+
+@pytest.fixture
+def all_in_memory(monkeypatch):
+    monkeypatch.delenv("DURABLE_ACCEPT", raising=False)
+    monkeypatch.setattr(_mounts, "mounts", lambda: "1 0 0:1 / / rw - tmpfs none rw")
+
+
+@pytest.mark.skipif(os.name != "posix", reason="Windows has no table of mounts")
+@pytest.mark.usefixtures("all_in_memory")
+class TestAFileInMemory:
+    async def test_twin_it_opens_in_the_temporary_folder(self):
+        with tempfile.TemporaryDirectory() as folder:
+            async with SqliteDurable.at(Path(folder, "trial.db")) as store:
+                assert (await store.arrive("w", "key", 1)).first
+
+    async def test_elsewhere_it_is_refused_until_that_is_accepted(self, path, monkeypatch):
+        monkeypatch.setattr(_mounts, "_is_temporary", lambda _: False)
+        with pytest.raises(Misconfigured, match=r"lost at a reboot.*DURABLE_ACCEPT=volatile-file"):
+            async with SqliteDurable.at(path):
+                pass
+        assert not path.exists()
+
+        monkeypatch.setenv("DURABLE_ACCEPT", "volatile-file")
+        async with SqliteDurable.at(path) as store:
+            assert (await store.arrive("w", "key", 1)).first
+
+    @pytest.mark.parametrize("folder", ["/run/shop", "/dev/shm", "/tmpfs"])
+    def test_tmpdir_makes_a_folder_temporary(self, monkeypatch, folder):
+        for name in "TMPDIR", "TEMP", "TMP":
+            monkeypatch.setenv(name, "")
+        file = os.path.realpath(f"{folder}/shop.db")
+        with pytest.raises(Misconfigured, match="volatile-file"):
+            _mounts.PlaceCheck().run(file, may_write=True)
+        _mounts.PlaceCheck().run(file, may_write=False)
+        monkeypatch.setenv("TMPDIR", folder)
+        _mounts.PlaceCheck().run(file, may_write=True)

@@ -7,12 +7,12 @@ import os
 import sqlite3
 import sys
 
-from durable_core.backend import risks
 from durable_core.backend.commands import CommandParser
 from durable_core.errors import DurableError, Misconfigured
 from durable_sqlite import _access, _schema
 from durable_sqlite._connection import BUSY_TIMEOUT
 from durable_sqlite._file import Options, open_file
+from durable_sqlite._mounts import PlaceCheck
 
 
 def main(arguments: list[str]) -> int:
@@ -63,7 +63,7 @@ def _migrate(path: str) -> None:
         BUSY_TIMEOUT.total_seconds(),
         create=True,
         foreign_keys=False,
-        accepts_file_mount=risks.is_accepted("file-mount"),
+        place_check=PlaceCheck(),
     )
     opened = open_file(os.path.realpath(path), options)
     opened.connection.close()

@@ -15,7 +15,6 @@ Check: TypeAlias = tuple[Literal["good", "warning", "bad", "unknown"], str]
 _MEGABYTE = 1_000_000
 _LONG_LOG = 256 * _MEGABYTE  # the store empties it long before, unless a reader prevents that
 _LITTLE_SPACE = 100 * _MEGABYTE
-_VOLATILE = ("tmpfs", "ramfs")
 
 
 def diagnose(tx: Tx, path: str) -> list[Check]:
@@ -51,8 +50,8 @@ def _check_file_system(path: str) -> Check:
     found = _mounts.file_system(path, mounts)
     if found is None:
         return "unknown", "whether the file is on a local disk: do not put it on a network drive"
-    if found in _VOLATILE:
-        return "bad", f"the file is in memory ({found}), and is lost at a reboot: move it to a disk"
+    if problem := _mounts.explain_volatile(path, mounts):
+        return "bad", problem
     if found == "overlay":
         return "warning", "the file is lost when its container is removed: move it to a volume"
     return "good", f"the file is on a local file system ({found})"

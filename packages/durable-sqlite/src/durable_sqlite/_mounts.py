@@ -6,6 +6,7 @@ import logging
 import os
 import sys
 from collections.abc import Iterator
+from pathlib import Path
 
 from durable_core.backend import risks
 from durable_core.errors import Misconfigured
@@ -18,6 +19,7 @@ fuse.rclone fuse.s3fs fuse.sshfs glusterfs gpfs lustre ncpfs nfs nfs4 prl_fs smb
 vboxsf virtiofs
 """
 _NETWORK = frozenset(_NETWORK_NAMES.split())
+_VOLATILE = ("tmpfs", "ramfs")
 
 MOUNTED_ALONE = (
     "the file is mounted without its folder, so the latest commits are in a log that is lost with "
@@ -26,25 +28,58 @@ MOUNTED_ALONE = (
 _warned: set[str] = set()  # the paths for which that was logged
 
 
-def check(path: str, *, may_be_alone: bool) -> None:
-    """Refuses a network file system, and a file that is mounted alone.
+class PlaceCheck:
+    """Refuses a place where a file would be lost. Make it in the thread that makes the store."""
 
-    With `may_be_alone` it warns of such a file once, because a reader misses its latest commits.
+    def __init__(self) -> None:
+        self._file_mount = risks.Guard("file-mount")
+        self._volatile_file = risks.Guard("volatile-file")
+
+    def run(self, path: str, *, may_write: bool) -> None:
+        """Refuses a network file system, and a writable file that is in memory or mounted alone.
+
+        If one that is mounted alone passes, it warns once: a reader misses its latest commits.
+        """
+        mounted = mounts()
+        refuse_network(path, mounted)
+        if may_write:
+            self._refuse_memory(path, mounted)
+        if not is_mounted_alone(path, mounted):
+            return
+        if may_write:
+            self._file_mount.refuse(
+                f"{path!r}: {MOUNTED_ALONE}, as in `docker run -v ./data:/data`, and open the file "
+                "in it. First stop each container that uses the file gracefully, so that it writes "
+                "its log into the file"
+            )
+        if path not in _warned:
+            _warned.add(path)
+            log.warning("%r: %s", path, MOUNTED_ALONE)
+
+    def _refuse_memory(self, path: str, mounted: str) -> None:
+        problem = explain_volatile(path, mounted)
+        if problem is not None and not _is_temporary(path):
+            self._volatile_file.refuse(
+                f"{path!r}: {problem}. If it has workflows, stop the programs that use it, and "
+                "move its `-wal` file with it"
+            )
+
+
+def explain_volatile(path: str, mounts: str) -> str | None:
+    """Returns the harm and the remedy if a file is in memory, or else `None`."""
+    found = file_system(path, mounts)
+    if found not in _VOLATILE:
+        return None
+    return f"the file is in memory ({found}), and is lost at a reboot: move it to a disk"
+
+
+def _is_temporary(path: str) -> bool:
+    """Whether a file is where tests and trials put theirs, and nobody expects it to last.
+
+    `tempfile.gettempdir` would not do, because it falls back to the current folder.
     """
-    mounted = mounts()
-    refuse_network(path, mounted)
-    if not is_mounted_alone(path, mounted):
-        return
-    if not may_be_alone:
-        raise risks.refusal(
-            "file-mount",
-            f"{path!r}: {MOUNTED_ALONE}, as in `docker run -v ./data:/data`, and open the file in "
-            "it. First stop each container that uses the file gracefully, so that it writes its "
-            "log into the file",
-        )
-    if path not in _warned:
-        _warned.add(path)
-        log.warning("%r: %s", path, MOUNTED_ALONE)
+    folders = "/tmp", "/var/tmp", *filter(None, map(os.environ.get, ("TMPDIR", "TEMP", "TMP")))
+    return any(Path(path).is_relative_to(os.path.realpath(folder)) for folder in folders)
 
 
 def refuse_network(path: str, mounts: str) -> None:
