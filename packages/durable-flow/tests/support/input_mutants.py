@@ -22,6 +22,11 @@ def _(*_):
     return None
 
 
+@breaks("RUN-TYPED-WHOLE-RESULT", f"{NARROWING}:with_refusal", "no reader is told")
+def _(_real, stored, *_):
+    return stored
+
+
 @breaks("RUN-TYPED-WHOLE-REPLAY", f"{NARROWING}:refuse_or_defer", "a replay is refused")
 def _(_real, refusal):
     raise refusal

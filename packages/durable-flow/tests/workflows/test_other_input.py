@@ -208,6 +208,31 @@ def test_a_job_that_is_started_as_a_workflow_is_compared_too(bench):
     assert [call.arguments for call in calls] == [{"user": 7}, {"user": 9}]
 
 
+async def test_what_is_refused_is_not_logged_as_well(store, caplog):
+    """RUN-TYPED-OTHER-INPUT"""
+    take = taking(Event)
+    await take.start_many(store, {1: Event(1), 2: Event(2)})
+    with pytest.raises(OtherInput):
+        await take.start(store, 1, Event(9))
+    with pytest.raises(OtherInput):
+        await take.start_many(store, {1: Event(9), 2: Event(2, attempt=2)})
+    assert [line.split()[0] for line in caplog.messages] == ["take/2"]
+
+
+def test_a_refused_job_is_not_logged_as_well(either, caplog):
+    """RUN-TYPED-OTHER-INPUT"""
+
+    @either.declare
+    def book(event: Event) -> None: ...
+
+    book.options(key=1).delay(Event(1))
+    with pytest.raises(OtherInput):
+        book.options(key=1).delay(Event(9))
+    assert "another input" not in caplog.text
+    book.options(key=1).delay(Event(1, attempt=2))
+    assert caplog.text.count("another input") == 1
+
+
 def test_in_a_job_it_is_only_logged(either, caplog):
     """RUN-TYPED-OTHER-INPUT-RUNNING"""
 

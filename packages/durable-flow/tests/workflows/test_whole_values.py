@@ -248,16 +248,6 @@ def test_such_a_result_of_a_job_is_not_stored(client):
         find.delay().result()
 
 
-async def test_the_result_of_a_workflow_is_stored_whole(store):
-    @workflow
-    async def find(run: Run) -> Payment:
-        return CARD
-
-    await find.start(store, 1)
-    await Worker(store).settle([find])
-    assert await durable_core.result(store, "find/1", Card) == Finished(CARD)
-
-
 async def test_again_fails_the_attempt_and_keeps_the_iteration(store):
     """RUN-TYPED-WHOLE"""
 

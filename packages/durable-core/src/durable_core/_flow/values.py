@@ -2,6 +2,7 @@
 
 from durable_core import keys
 from durable_core._engine.records.copies import copy_of
+from durable_core._values.ambiguity import comparing_with
 from durable_core._values.classes import (
     annotation_of,
     cached_by_class,
@@ -14,10 +15,17 @@ from durable_core._values.conversions import unread
 from durable_core._values.hints import annotation_of as parameter_annotation
 from durable_core._values.hints import class_of, members_of, written_annotations
 from durable_core._values.known_keys import dropped_keys
-from durable_core._values.narrowing import deferring_refusals, describe_narrowing, refuse_or_defer
+from durable_core._values.narrowing import (
+    deferring_refusals,
+    describe_narrowing,
+    refuse_or_defer,
+    with_refusal,
+)
 from durable_core._values.plain_form import is_plain
 from durable_core._values.plans import comes_back
+from durable_core._values.readers import form_of
 from durable_core._values.verification import read_instance
+from durable_core.client._start import log_other_inputs, logging_later
 
 __all__ = [
     "Changed",
@@ -27,20 +35,25 @@ __all__ = [
     "cached_by_class",
     "class_of",
     "comes_back",
+    "comparing_with",
     "copy_of",
     "deferring_refusals",
     "describe_narrowing",
     "difference_from_record",
     "dropped_keys",
     "fields_of",
+    "form_of",
     "is_plain",
     "is_sure_input",
+    "log_other_inputs",
+    "logging_later",
     "members_of",
     "parameter_annotation",
     "read_instance",
     "real_class",
     "refuse_or_defer",
     "stored_keys",
+    "with_refusal",
     "written_annotations",
 ]
 

@@ -7,14 +7,29 @@ refuse: reading a subclass as its base may be meant, and the first member of a u
 right member.
 """
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Generator, Iterable, Iterator, Mapping
+from contextvars import ContextVar
 from enum import Enum
 from typing import Literal, get_args, get_origin
 
 from durable_core._log import is_first, log
 from durable_core._values.classes import fields_of, is_model
 from durable_core._values.hints import class_of, members_of, name_of
-from durable_core._values.plain_form import is_dict
+from durable_core._values.notes import metadata_of
+from durable_core._values.plain_form import is_dict, is_plain
+from durable_core.frozen import contextmanager
+
+_is_compared: ContextVar[bool] = ContextVar("durable_is_compared", default=False)
+
+
+@contextmanager
+def comparing_with(given: object) -> Generator[None]:
+    """Mutes these warnings for a writer who has the instances, and refuses what they would lose."""
+    token = _is_compared.set(not is_plain(given))
+    try:
+        yield
+    finally:
+        _is_compared.reset(token)
 
 
 def warn_of_subclass(kind: type[object], stored: object) -> None:
@@ -22,7 +37,7 @@ def warn_of_subclass(kind: type[object], stored: object) -> None:
     if not (type.__subclasses__(kind) and is_dict(stored)) or _keeps_extra_fields(kind):
         return
     dropped = stored.keys() - _keys_of(kind)
-    if not dropped:
+    if not dropped or "refusal" in metadata_of(stored):
         return
     for subclass in _subclasses_of(kind):
         if dropped <= _keys_of(subclass):
@@ -83,5 +98,5 @@ def _keeps_extra_fields(kind: type[object]) -> bool:
 
 
 def _warn_once(message: str) -> None:
-    if is_first("ambiguous", message):
+    if not _is_compared.get() and is_first("ambiguous", message):
         log.warning("%s", message)

@@ -15,6 +15,9 @@ from typing import cast
 from durable_core._exceptions import NotEncodable
 from durable_core._values.aliases import config_of
 from durable_core._values.classes import SCALARS, fields_of, is_mapping, is_sequence, stored_keys
+from durable_core._values.comparison import difference_from_record
+from durable_core._values.hints import name_of
+from durable_core._values.notes import Refusal, with_metadata
 from durable_core._values.shape_checks import Problem
 from durable_core._values.shapes import Shape
 from durable_core.frozen import contextmanager
@@ -50,6 +53,13 @@ def describe_narrowing(given: type, read: type, dropped: Iterable[object]) -> st
         f"{', '.join(map(repr, dropped))}: declare {what}{own}, alone or in a union, or pass an "
         f"instance of {other}"
     )
+
+
+def with_refusal(stored: object, declared: object, read: object, reason: str) -> object:
+    """Returns a plain form that a reader refuses, unless its type loses less than `read` has."""
+    is_lost = difference_from_record(read, stored, may_add_fields=True) is None
+    refusal = Refusal(reason=reason, parser=name_of(declared), is_lost=is_lost)
+    return with_metadata(stored, {"refusal": refusal})
 
 
 def narrowed_parts(

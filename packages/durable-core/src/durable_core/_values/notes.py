@@ -30,7 +30,7 @@ _TO_SPACE, _FROM_SPACE = str.maketrans("01", " \t"), str.maketrans(" \t", "01")
 
 
 class Refusal(TypedDict):
-    """Why the declared type did not give back the result of a step."""
+    """Why the declared type did not give back a result or a reply."""
 
     reason: str
     parser: str

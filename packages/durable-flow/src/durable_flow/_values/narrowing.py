@@ -10,25 +10,33 @@ check the rest.
     without further fields is read as its base class, and a dict may have further keys.
 [RUN-TYPED-WHOLE-REPLAY] A `run.child`, `run.children` or `run.ask` that has begun is not refused
     for that reason, and neither is a call that a cancellation stops before it begins.
+[RUN-TYPED-WHOLE-RESULT] Such a result of a `@workflow`, or reply of an entity, is stored whole, and
+    the work has ended as usual. If the codec keeps the notes of `JsonCodec`, a reader whose type
+    would drop the part raises `NotParsed`, and gets the value once its type is corrected.
 """
 
-from collections.abc import Iterable, Mapping, Set
+from collections.abc import Iterable, Iterator, Mapping, Set
 from enum import Enum
-from typing import NamedTuple, cast
+from typing import NamedTuple, Never, cast
 
 from durable_core._flow import SCALARS
 from durable_core._flow.values import (
     Comparison,
     Path,
     class_of,
+    comes_back,
+    comparing_with,
     describe_narrowing,
     dropped_keys,
     fields_of,
+    form_of,
     is_plain,
     members_of,
     refuse_or_defer,
     stored_keys,
+    with_refusal,
 )
+from durable_core.contract import Checkpointer
 from durable_core.errors import NotEncodable
 from durable_flow._values.parts import parts_of
 
@@ -57,6 +65,39 @@ def check_whole(workflow: str, key: str, declared: object, given: object, read: 
         return
     if (loss := _find_loss(declared, _Pair(_ROOT, given, read, ()))) is not None:
         refuse_or_defer(NotEncodable(loss, workflow, key))
+
+
+def note_loss(
+    checkpointer: Checkpointer[Never], declared: object, given: object, to_store: object
+) -> object:
+    """Returns what to store of a result, with a note for its readers if they would lose a part.
+
+    The work is done by now, so a refusal of the write would lose the result, or repeat the work.
+    """
+    if declared is object or is_plain(given) or comes_back(declared, given):
+        return to_store
+    try:
+        if _has_iterator(given):  # which the trial would use up
+            return to_store
+        stored = checkpointer.roundtrip(to_store)
+        with comparing_with(given):
+            read = form_of(declared).read(stored)
+        loss = _find_loss(declared, _Pair(_ROOT, given, read, ()))
+    except Exception:  # the write or the reader raises it again
+        return to_store
+    return to_store if loss is None else with_refusal(stored, declared, read, loss)
+
+
+def _has_iterator(value: object) -> bool:
+    parts = [value]
+    seen: set[int] = set()
+    for part in parts:  # which grows, and so keeps each id in use
+        if isinstance(part, Iterator):
+            return True
+        if type(part) not in SCALARS and id(part) not in seen:
+            seen.add(id(part))
+            parts += parts_of(part).values()
+    return False
 
 
 def _find_loss(declared: object, whole: _Pair) -> str | None:

@@ -4,7 +4,8 @@
     if the key has another input, also in eager mode. The inputs are compared as their declared
     types read them, without dicts, fields that have `compare=False`, and parts that differ between
     two reads of one input. An input from `Again`, or one that this code cannot read, is not
-    compared. `start_many` first makes all other starts. The error holds no value.
+    compared. `start_many` first makes all other starts. The error holds no value, and what
+    it reports is not logged as well.
 [RUN-TYPED-OTHER-INPUT-RUNNING] In a step, a job or a workflow function, such a start is only
     logged. `start_next`, `then`, a schedule, a `waiting_key` and a start by id never raise it.
 """
@@ -15,6 +16,7 @@ from typing import TypeAlias
 
 from durable_core._flow import WithAttributes, attempting, begun_again, can_read
 from durable_core._flow.history import has_begun_again
+from durable_core._flow.values import log_other_inputs
 from durable_core.codec import plain
 from durable_core.contract import Client, JoinedReader, Recorded, offers
 from durable_core.errors import DurableError
@@ -92,20 +94,33 @@ def differences_of(
     return differences
 
 
+def accepted_among(
+    starts: Sequence[tuple[str, object]], recorded: Sequence[Recorded], refused: Collection[str]
+) -> list[str]:
+    """Returns the workflows that keep another input without an error."""
+    both = zip(starts, recorded, strict=True)
+    return [workflow for (workflow, _), kept in both if not kept.first and workflow not in refused]
+
+
 async def refuse_other_inputs(
     client: Client,
     read: ReadInput,
     starts: Sequence[tuple[str, object]],
     recorded: Sequence[Recorded],
 ) -> None:
-    """Raises `OtherInput` unless each start that was written is new or a repeat."""
+    """Raises `OtherInput` unless each start that was written is new or a repeat.
+
+    It logs the other inputs that it accepts, for starts that were made under `logging_later`.
+    """
     if all(kept.first for kept in recorded):
         return
     # a joined client need not show its codec
     roundtrip = getattr(getattr(client, "checkpointer", client), "roundtrip", plain)
     if differences := differences_of(read, starts, recorded, roundtrip):
         continued = await _may_have_continued(client, list(differences))
-        refuse_differences({one: part for one, part in differences.items() if one not in continued})
+        differences = {one: part for one, part in differences.items() if one not in continued}
+    await log_other_inputs(client, accepted_among(starts, recorded, differences))
+    refuse_differences(differences)
 
 
 async def _may_have_continued(client: Client, workflows: Sequence[str]) -> Collection[str]:
