@@ -66,6 +66,38 @@ async def test_a_used_once_runs_nothing_and_ask_notices_another_message():
     assert bank.booked == [100, 5]
 
 
+@pytest.mark.parametrize("later", [0, 1, 100], ids=["waiting", "handled", "long ago"])
+async def test_a_different_message_is_logged_and_a_repeat_is_not(later, caplog):
+    """RUN-ENTITY-HIDDEN"""
+    bank = hiding_bank()
+    await bank.send(1000)
+    if later:
+        await bank.handle(*range(1, later + 1))
+    await bank.send(1000)
+    assert not caplog.text
+    await bank.account.send(bank.store, 1, 999, once=1000)
+    await bank.work()
+    assert caplog.messages == ["account/1/1000: ignores a different message with the same once="]
+    assert 999 not in bank.booked
+
+
+async def test_a_message_for_a_deleted_request_is_logged(caplog):
+    """RUN-ENTITY-HIDDEN"""
+    bank = hiding_bank()
+    await bank.handle(1000, *range(1, 100))
+    await durable_core.delete(bank.store, "account/1/1000")
+    await bank.account.send(bank.store, 1, 999, once=1000)
+    assert "account/1/1000: this once= was used, and its request is deleted" in caplog.text
+
+
+async def test_a_different_message_in_a_transaction_is_logged(tmp_path, caplog):
+    file = tmp_path / "bank.db"
+    async with durable_core.open(f"sqlite:///{file}", codec=Hiding()) as store:
+        for pin in "1234", "1234", "4711":
+            await send_in_a_transaction(store, file, pin)
+    assert caplog.messages == ["card/1/set: ignores a different message with the same once="]
+
+
 async def test_a_repeat_that_has_waited_is_dropped_although_retention_was_first():
     bank = hiding_bank({5: "before"})
     await bank.handle(100, 5)

@@ -1,9 +1,11 @@
 """What the records say about the deadline of a start, which no fork has. [RUN-START-DEADLINE]"""
 
+from collections.abc import Mapping
 from datetime import datetime
 
 from durable_core import keys
-from durable_core.history._calls import cancel_marks
+from durable_core.contract import Written
+from durable_core.history._calls import calls_in, cancel_marks
 from durable_core.history._context import is_deadline_lifted
 from durable_core.history._records import History
 from durable_core.history.signals import signals_in
@@ -19,6 +21,16 @@ def current_deadline(records: History, started: datetime) -> datetime | None:
     if deadline is None or is_deadline_lifted(records, signals_in(records)):
         return None
     return deadline
+
+
+def first_late_call(records: History, history: Mapping[str, Written]) -> str | None:
+    """Returns the first message with `start=` that `history` has stamped after the deadline."""
+    started = history.get(keys.STARTED)  # it is missing if the workflow was just deleted
+    deadline = None if started is None else current_deadline(records, started.at)
+    if deadline is None:
+        return None
+    stored_calls = (call for call in calls_in(records) if call in history)
+    return next((call for call in stored_calls if history[call].at >= deadline), None)
 
 
 def is_cancelled_by_deadline(records: History) -> bool:

@@ -47,7 +47,8 @@ async def note_codec(
     [RUN-CODEC-NOTE] With a custom codec, a worker records `None` under `life:codec` before the
         workflow function runs if the workflow has no records, or if the codec's output is valid
         JSON for another value. So the default codec fails on every workflow that has run, or reads
-        something else than `None` there.
+        something else than `None` there. With a codec of the second kind, a start on a `Starter`
+        always records `life:start`, which shows the codec until a worker has run the workflow.
     """
     if not sealer.has_custom_codec or CODEC_NOTE in records:
         return

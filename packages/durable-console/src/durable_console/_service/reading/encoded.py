@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import replace
 from datetime import datetime
 from functools import partial
 from typing import cast
 
-from durable_core import NotParsed, Store, status
+from durable_core import NotParsed, Store, keys, status
 from durable_core._flow.history import is_of_other_codec
 from durable_core.contract import Failure, Listed, Written
 from durable_core.history.sealing import CODEC_NOTE, Sealer, is_sealed, label_of
@@ -18,6 +18,7 @@ UNREADABLE = f"(encoded: {ADVICE})"
 
 _IF_DEFAULT = "If it uses the default codec, pass --app durable_core:JsonCodec"
 _NEIGHBOURS = 20
+_IN_START_NOTES = frozenset({"ahead", "begins", "by_message", "context", "deadline", "delay"})
 
 
 class Revealing:
@@ -177,13 +178,31 @@ async def has_wrong_codec(store: Store) -> bool:
 async def _has_readable_records(store: Store, workflow: str, *, is_assumed: bool) -> bool:
     """Returns whether a workflow has records. Raises: `NotParsed` if they have another codec."""
     try:
-        return bool(await read_history(store, workflow))
+        history = await read_history(store, workflow)
+        if is_assumed and _has_wrapped_start(history):
+            raise NotParsed(workflow, keys.STARTED, "", "another codec wrote it")
+        return bool(history)
     except NotParsed as unreadable:
         # A codec that somebody named and that reads the first record is the right one. A damaged
         # record must not block `cancel`.
         if is_assumed or not await _comes_after_the_first(store, workflow, unreadable.key):
             raise
         return True
+
+
+def _has_wrapped_start(history: Mapping[str, Written]) -> bool:
+    """Returns whether a codec has made other JSON of the note of a start. [RUN-CODEC-NOTE]
+
+    The note is a dict. A codec that wraps values in a dict gives the input the same keys.
+    """
+    if keys.STARTED not in history or keys.INPUT not in history:
+        return False
+    note, given = history[keys.STARTED].value, history[keys.INPUT].value
+    if not isinstance(note, dict):
+        return True
+    names = set(cast("dict[str, object]", note))
+    is_like_input = isinstance(given, dict) and names == set(cast("dict[str, object]", given))
+    return is_like_input and bool(names) and names.isdisjoint(_IN_START_NOTES)
 
 
 async def _comes_after_the_first(store: Store, workflow: str, unreadable_key: str) -> bool:
