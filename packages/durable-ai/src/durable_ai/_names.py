@@ -41,9 +41,14 @@ class StepOptions(TypedDict, total=False):
 
 
 class Names:
-    """The names that the agents of one pass have used."""
+    """The names that the agents of one pass have used.
+
+    Attributes:
+        tools: The tools of its runs of the OpenAI Agents SDK, or `None` if some are unknown.
+    """
 
     def __init__(self) -> None:
+        self.tools: set[str] | None = set()
         self._done: Counter[str] = Counter()
         self._runs: dict[str, tuple[ref[Task], int]] = {}
         self._given: dict[str, ref[Task]] = {}

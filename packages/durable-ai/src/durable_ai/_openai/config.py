@@ -32,7 +32,11 @@ class Durability(RunConfig):
             notified. With `False`, the run ends with `interruptions`, as it does outside a
             workflow.
         name: Distinguishes concurrent runs of one agent with the same input.
-        steps: Step options by tool name: `{"refund": StepOptions(at_most_once=True)}`.
+        steps: Step options by tool name: `{"refund": StepOptions(at_most_once=True)}`. An
+            unknown name raises `Misconfigured`. A name is known if an agent of this or an earlier
+            run in the workflow can reach the tool, or if the tool or its agent is a variable of a
+            module. Nothing is checked beside an MCP server, a `Handoff` that is made by hand, or
+            your own `get_all_tools`.
         requires_finish_reason: Pass `False` for a provider that never sends a finish reason.
 
     Example:

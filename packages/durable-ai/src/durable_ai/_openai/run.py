@@ -75,6 +75,7 @@ from durable_ai._openai.stand_ins import (
     replace_agents_in,
     without_proxy,
 )
+from durable_ai._openai.tool_names import check_tool_names, note_tools
 from durable_ai._past import Note, has_note, has_run, make_note, was_asked
 from durable_ai._provider_errors import classified
 from durable_ai._questions import ask, together
@@ -121,8 +122,11 @@ def begin(
             agent.name, asked, "Runner.run(..., run_config=Durability(name=...))"
         )
     begun = AgentRun(run, name, config, outer, waits=can_wait and config.waits is not False)
+    note_tools(run, agent)
     if isinstance(input, RunState):
         begun.resume(cast("RunState[Any]", input))
+    elif outer is None or config.steps is not outer.config.steps:
+        begun.first_agent = agent
     options["run_config"] = begun.recording_config()
     if options.get("session") is not None:
         options["session"] = begun.recording_session(options["session"])
@@ -152,6 +156,7 @@ class AgentRun:
         self.waits = waits  # for approvals; otherwise the application gets them as interruptions
         self.place = name  # and the turn or the call of a tool, in which another agent may run
         self.answers = Answers(run)
+        self.first_agent: Agent[Any] | None = None  # unless `steps` is that of an earlier run
         self._context: Watch | None = None
         self._turn = 0
         self._guardrails: Counter[str] = Counter()
@@ -232,6 +237,8 @@ class AgentRun:
         """Calls the model for the next turn, and returns the record of its response."""
 
         async def ask_model() -> object:
+            if self._turn == 0 and self.first_agent is not None:  # in the step, so not in a replay
+                check_tool_names(self.run, self.first_agent, self.config.steps)
             with classified(from_model=True):
                 return await step_function()
 
