@@ -1,5 +1,7 @@
 """The hooks with which flow checks a value, or spares itself a walk of it."""
 
+# The package comes before its modules, or two threads that import them can deadlock.
+from durable_core import client as client
 from durable_core import keys
 from durable_core._engine.records.copies import copy_of
 from durable_core._values.ambiguity import comparing_with
