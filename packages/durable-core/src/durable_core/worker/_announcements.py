@@ -3,6 +3,8 @@
 [RUN-WORK-ANNOUNCE] A named worker announces its limit and function names to a `Roster`: at startup,
     every twenty seconds, also while full, and as inactive once the worker takes no more work.
     `settle` announces nothing. A failure to announce never disturbs the work.
+[RUN-WORK-SHARED-NAME] A worker that retires for a replacement of the same name does not announce
+    itself as inactive. So the name counts as alive in between.
 """
 
 import asyncio
@@ -30,12 +32,17 @@ class Announcer:
         self._settings = settings
         self._router = router
         self._task: asyncio.Task[None] | None = None
+        self._is_replaced = False
 
     def start(self, polling: asyncio.Task[None]) -> None:
         """Announces the worker as active for as long as the task takes turns."""
         store = self._settings.durable
         if self._settings.name and offers(store, Roster):
             self._task = asyncio.create_task(self._announce_during(store, polling))
+
+    def leave_to_replacement(self) -> None:
+        """Lets the last active announcement stand, for the next worker of this name to renew."""
+        self._is_replaced = True
 
     @staticmethod
     async def close(announcers: Iterable["Announcer"]) -> None:
@@ -49,7 +56,8 @@ class Announcer:
         while not polling.done():
             is_stored = await self._announce(store, _ACTIVE_FOR)
             await asyncio.wait((polling,), timeout=_INTERVAL if is_stored else _RETRY)
-        await self._announce(store, timedelta(0))
+        if not self._is_replaced:
+            await self._announce(store, timedelta(0))
 
     async def _announce(self, store: Roster, keep: timedelta) -> bool:
         """Returns whether the store has the announcement."""

@@ -120,6 +120,11 @@ def _install_handler(
                 _handled.remove(number)
 
 
+def reset_in_forks(signals: Sequence[Signals]) -> None:
+    """Extends RUN-WORK-FORK to handlers that the caller installs for the rest of the process."""
+    _handled.extend(signals)
+
+
 def _is_main_thread() -> bool:
     return threading.current_thread() is threading.main_thread()
 
