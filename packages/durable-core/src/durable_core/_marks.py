@@ -6,6 +6,7 @@ A mark, unlike a wrapper, lets the exception keep its type for the workflow.
 | --- | --- | --- |
 | `durable_final`, `retry_after` | applications and `durable-ai`: both are public | retries |
 | `durable_needs_restart` | stores: it is public | the worker |
+| `durable_closed_limit` | a `Limit` of 0 | the worker |
 | `durable_step` | the call that raises | the log, revivals, cancellation and sagas |
 | `durable_killed` | `--kill-after` | the attempt that records the failure |
 | `_durable_undone`, `_durable_open_saga` | a saga | the worker's log |
@@ -42,6 +43,19 @@ def retry_after_of(error: BaseException) -> object:
 def needs_restart(error: BaseException) -> bool:
     """Returns whether a store's exception says that the store cannot recover in this process."""
     return getattr(error, "durable_needs_restart", False) is True
+
+
+def mark_closed_limit(error: BaseException) -> None:
+    """Notes that an exception refuses a limit that admits nothing."""
+    vars(error)["durable_closed_limit"] = True
+
+
+def is_of_closed_limit(error: BaseException | None) -> bool:
+    """Returns whether an exception, or each one of a group, has that mark."""
+    if isinstance(error, BaseExceptionGroup):
+        group = cast("BaseExceptionGroup[BaseException]", error)  # any group
+        return all(map(is_of_closed_limit, group.exceptions))
+    return error is not None and vars(error).get("durable_closed_limit") is True
 
 
 # Where an exception comes from
