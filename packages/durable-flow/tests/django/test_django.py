@@ -113,7 +113,7 @@ def test_tasks(database):
 
 
 def test_jobs(database):
-    run("pytest", "check_jobs.py", database=database)
+    run("pytest", "check_jobs.py", "check_withdraw.py", database=database)
 
 
 ENQUEUE = """

@@ -11,6 +11,7 @@ from invoice_bench import SECOND, Invoices
 import durable_core
 from durable_core import Retry, Run
 from durable_flow import Limit, Snooze, workflow
+from durable_flow.jobs._withdrawing import withdraw
 
 COUNTED = Retry(attempts=1, count_lost=True)
 KINDS = {
@@ -381,3 +382,18 @@ async def test_no_withdrawn_invoice_is_paid_wherever_the_worker_dies(bench, kind
         assert shop.decided == ["dropped"]
         if not has_died:
             return
+
+
+@pytest.mark.parametrize(
+    ("kind", "expected"), [("count_lost and key", "withdrawn"), ("key", "begun")]
+)
+async def test_a_job_that_waits_for_its_key_is_withdrawn_unless_it_has_begun(bench, kind, expected):
+    shop = Invoices(bench, **KINDS[kind])
+    await shop.approve()
+    await shop.send("noted")
+    await shop.work()
+    assert await withdraw(shop.store, (await shop.job()).workflow) == expected
+    await shop.handle()
+    await shop.work(SECOND)
+    assert (shop.begun == 0) == (expected == "withdrawn")
+    assert (await shop.job()).state == "finished"

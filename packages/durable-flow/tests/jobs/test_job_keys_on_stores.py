@@ -331,3 +331,29 @@ def test_a_snooze_rolls_back_the_rows_and_the_jobs_of_a_transactional_job(client
     assert (handle.status().state, mail.handle(1).status()) == ("sleeping", None)
     with sessions.begin() as session:
         session.add(Row(id=1))  # which neither a row nor a lock prevents
+
+
+def test_each_job_is_either_withdrawn_or_runs_and_a_withdrawn_one_can_run_again(url, client):
+    """RUN-JOB-WITHDRAW, RUN-JOB-RERUN"""
+    ran = []
+
+    @client.job(name="export")
+    async def export(month: int) -> None:
+        ran.append(month)
+
+    def enqueue_and_withdraw(month):
+        handle = export.options(delay=timedelta(milliseconds=2 * month) or None).delay(month)
+        return handle, handle.withdraw()
+
+    wait = timedelta(seconds=PATIENCE)
+    with working(url, export), ThreadPoolExecutor(4) as pool:
+        calls = list(pool.map(enqueue_and_withdraw, range(20)))
+        calls.append(enqueue_and_withdraw(1_000_000))
+        assert calls[-1][1]
+        for handle, is_withdrawn in calls:
+            assert isinstance(handle.result(wait=wait), Failed if is_withdrawn else Finished)
+        assert len(ran) == sum(not is_withdrawn for _, is_withdrawn in calls)
+        for handle, is_withdrawn in calls:
+            assert handle.rerun() == bool(is_withdrawn)
+            assert handle.result(wait=wait) == Finished(None)
+    assert sorted(ran) == [*range(20), 1_000_000]

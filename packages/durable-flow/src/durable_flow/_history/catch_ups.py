@@ -29,6 +29,7 @@ class Round(TypedDict):
     count: int  # this and the next two are as in `Unhandled`
     newest: str
     entry: str | None
+    is_before_function: NotRequired[bool]  # as with `count_lost`
     is_logged: NotRequired[bool]
 
 
@@ -58,6 +59,12 @@ def open_round(records: History) -> Round | None:
     count = count_numbered(records, _AWAITED)
     # as `CatchUp` has written it
     return cast("Round | None", records[f"{_AWAITED}{count}"]) if count else None
+
+
+def has_waited_in_function(records: History) -> bool:
+    """Returns whether the job has begun, and has then found that it must wait for a key."""
+    first = f"{_AWAITED}1"
+    return first in records and "is_before_function" not in cast("Round", records[first])
 
 
 def next_round_key(records: History) -> str:

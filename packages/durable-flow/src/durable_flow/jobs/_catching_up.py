@@ -152,6 +152,8 @@ class CatchUp:
                     newest=unhandled.newest.isoformat(),
                     entry=unhandled.entry,
                 )
+                if self._counts_lost:
+                    self.awaited["is_before_function"] = True
                 return loaded
         self._unchecked.discard(line)
         return loaded

@@ -1,0 +1,63 @@
+"""Runs a cancelled job again under its id, which is its idempotency key.
+
+[RUN-JOB-RERUN] A job that has ended as cancelled begins anew in one commit: in its queue, with its
+    arguments, context, tags and priority, and without its delay and deadline. The new run replaces
+    the records of the cancelled one. Concurrent calls start one run.
+"""
+
+from collections.abc import Mapping
+from typing import cast
+
+from durable_core import Failed, Store, keys
+from durable_core._flow import copying, refuse_real_store, starter_of
+from durable_core._flow.history import (
+    cancel_reason,
+    has_ended_as_cancelled,
+    start_without_options,
+)
+from durable_core._flow.jobs import CANCELLED_JOB, LAST_END, end_record
+from durable_core.contract import Start, Tags, offers
+from durable_core.errors import Misconfigured
+from durable_core.history.signals import Signal
+from durable_core.history.starts import StartNote, start_note
+from durable_flow._history.withdrawals import why_not_rerun
+
+
+def refusal(workflow: str, why: str) -> Misconfigured:
+    """Returns the error for a reason of `why_not_rerun`."""
+    return Misconfigured(f"{workflow} was cancelled, and cannot run again: {why}")
+
+
+async def rerun(store: Store, job: str) -> bool:
+    """Returns whether the job had ended as cancelled. Raises: `Misconfigured`."""
+    refuse_real_store(store)
+    history = await store.checkpointer.history(job)
+    records = {key: written.value for key, written in history.items()}
+    if not has_ended_as_cancelled(records):
+        return False
+    if why := why_not_rerun(job, records):
+        raise refusal(job, why)
+    start = await _start_like(store, job, records)
+    # Only a message restarts a finished workflow. The engine passes over this one.
+    last_end = end_record(Failed(cancel_reason(records), cancelled=True))
+    message = Signal(LAST_END, last_end, has_id=True).as_message()
+    once = f"durable:rerun/{history[keys.OUTCOME].token}"
+    with copying():
+        await starter_of(store, "running a cancelled job again").deliver_or_start(
+            start, message, once=once
+        )
+    return True
+
+
+async def _start_like(store: Store, job: str, records: Mapping[str, object]) -> Start:
+    ahead = start_note(records).ahead
+    others = start_without_options(job, records).get(keys.STARTED, {})
+    note = cast("dict[str, object]", others) | (StartNote(ahead=ahead).as_record() or {})
+    return Start(
+        job,
+        records[keys.INPUT],
+        queue=str(records[CANCELLED_JOB] or ""),
+        ahead=ahead,
+        tags=await store.tags_of(job) if offers(store, Tags) else {},
+        note=note or None,
+    )

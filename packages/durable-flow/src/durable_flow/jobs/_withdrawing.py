@@ -1,0 +1,121 @@
+"""Withdraws a job unless it has begun.
+
+A job records nothing before its function begins. So the caller competes with the workers for the
+job's claim, and records the cancellation under that claim. Every later pass loads it first, also
+that of a worker which knows nothing of withdrawals.
+
+[RUN-JOB-WITHDRAW] After `withdraw` has returned `WITHDRAWN`, the job's function never begins, and
+    the job ends as cancelled. After any other result the job goes on as if there had been no call.
+    A job counts as begun while a worker keeps it, and after any attempt: one that has failed,
+    snoozed or was interrupted, or whose worker has died.
+"""
+
+from asyncio.tasks import sleep
+from collections.abc import Mapping
+from contextlib import suppress
+from datetime import timedelta
+from enum import StrEnum
+from time import monotonic
+
+from durable_core import NotAsked, Store, cancel, keys, status
+from durable_core._flow import refuse_real_store
+from durable_core._flow.history import calls_in, has_waiting_key, last_cancelled, role_of
+from durable_core.contract import Listed, Pass
+from durable_core.errors import Fenced, Misconfigured
+from durable_flow._history.withdrawals import WITHDRAWN, is_withdrawn, may_have_begun
+
+# A worker also takes a job for a moment, only to find that it must wait for a limit or a delay.
+_PATIENCE = timedelta(seconds=2)
+_POLL = 0.05  # seconds
+
+
+class Withdrawal(StrEnum):
+    """The result of `JobHandle.withdraw`. Only `WITHDRAWN` is true in an `if`."""
+
+    WITHDRAWN = "withdrawn"
+    """The job never runs, because of this call or an earlier one."""
+    BEGUN = "begun"
+    """A worker is running the job, or has made an attempt. The job goes on."""
+    ENDED = "ended"
+    """The job has already finished, failed or been cancelled."""
+    UNKNOWN = "unknown"
+    """The store has no such job, or its transaction has not committed yet."""
+
+    def __bool__(self) -> bool:
+        return self is Withdrawal.WITHDRAWN
+
+
+async def withdraw(store: Store, job: str, call: str | None = None) -> Withdrawal:
+    """Implements RUN-JOB-WITHDRAW. `call` is the key of a `delay` with a `waiting_key`."""
+    refuse_real_store(store)
+    until = monotonic() + _PATIENCE.total_seconds()
+    while True:
+        listed = await status(store, job)
+        if listed is None:
+            return Withdrawal.UNKNOWN
+        found = _read_verdict(listed, await store.checkpointer.load(job), call)
+        if found is None and listed.state != "running":
+            found = await _try_to_withdraw(store, job, call)
+        if found is Withdrawal.WITHDRAWN:  # also in a repeat, as the first call may have died here
+            with suppress(NotAsked):  # it has ended
+                await store.arrive(job, keys.INPUT, None, asked=True)  # which only wakes it
+        if found is not None:
+            return found
+        if monotonic() >= until or await _is_kept_by_worker(store, listed):
+            return Withdrawal.BEGUN
+        await sleep(_POLL)
+
+
+async def _is_kept_by_worker(store: Store, listed: Listed) -> bool:
+    if listed.state != "running" or listed.moved is None:
+        return False
+    return await store.scheduler.now() - listed.moved >= _PATIENCE
+
+
+async def _try_to_withdraw(store: Store, job: str, call: str | None) -> Withdrawal | None:
+    """Returns `None` if somebody else has the job."""
+    lease = store.scheduler.lease
+    holder = await store.checkpointer.claim(job, lease, lease)
+    if holder is None:
+        return None
+    try:
+        return await _withdraw_claimed(store, holder, call)
+    except Fenced:  # this process has stalled, or the job was deleted
+        return None
+    finally:
+        await store.checkpointer.release(holder)
+
+
+async def _withdraw_claimed(store: Store, holder: Pass, call: str | None) -> Withdrawal:
+    job = holder.workflow
+    records = await store.checkpointer.load(job)
+    listed = await status(store, job)
+    if listed is None:
+        return Withdrawal.UNKNOWN
+    if (found := _read_verdict(listed, records, call)) is not None:
+        return found
+    await store.checkpointer.record(holder, keys.CANCEL, WITHDRAWN)
+    if keys.CANCEL in records and has_waiting_key(job):  # that does not cover the later calls
+        await cancel(store, job, WITHDRAWN)
+    return Withdrawal.WITHDRAWN
+
+
+def _read_verdict(
+    listed: Listed, records: Mapping[str, object], call: str | None
+) -> Withdrawal | None:
+    """Returns `None` if nothing shows that the job has begun, ended or been withdrawn."""
+    job = listed.workflow
+    if role_of(records) or job.startswith(keys.OWN_WORKFLOWS):
+        raise Misconfigured(f"{job!r} is not a job, so it cannot be withdrawn")
+    last_call = max(calls_in(records), default="") if has_waiting_key(job) else ""
+    if keys.INPUT not in records or (call is not None and call > last_call):
+        return Withdrawal.UNKNOWN
+    if call is not None and call not in records:  # the key is at a later run
+        return Withdrawal.ENDED
+    if is_withdrawn(records) and (call or last_call) <= (last_cancelled(records) or ""):
+        return Withdrawal.WITHDRAWN
+    if keys.OUTCOME in records or listed.state in ("finished", "failed"):
+        return Withdrawal.ENDED
+    has_been_tried = listed.lapses > 0 or (listed.attempt or 1) > 1
+    has_asked = any(wait.kind != "time" for wait in listed.waiting)  # as no job does
+    return Withdrawal.BEGUN if has_been_tried or has_asked or may_have_begun(records) else None
