@@ -39,10 +39,14 @@ _FLAGS = (
 
 
 class Browser:
-    """One window. Times out with what was there instead of what was waited for."""
+    """One window. Times out with what was there instead of what was waited for.
+
+    An error of a page's script fails the next call that opens, waits, or reads the complaints.
+    """
 
     def __init__(self, port: int, profile: str) -> None:
         self._port = port
+        self._complaints: list[str] = []
         flags = [
             *_FLAGS,
             f"--user-data-dir={profile}",
@@ -58,6 +62,7 @@ class Browser:
     def open(self, url: str) -> None:
         """Goes to a page, and returns when it is there."""
         self._do("/url", url=url)
+        self._read_log()
 
     def run(self, script: str, *arguments: object) -> object:
         """Runs JavaScript in the page, and returns what it returns."""
@@ -85,11 +90,31 @@ class Browser:
         until = time.monotonic() + _PATIENCE
         while not is_there():
             assert time.monotonic() < until, f"waited for {what()}"
+            self._read_log()
             time.sleep(0.05)
 
     def click(self, selector: str) -> None:
-        """Clicks the first element, as a mouse does."""
+        """Clicks the first element, with a mouse that comes from a corner and returns there."""
+        self.point_at(0, 0)
         self._do(f"/element/{self._element(selector)}/click")
+        self.point_at(0, 0)
+
+    def point_at(self, x: float, y: float) -> None:
+        """Moves the mouse to a place in the window."""
+        self._tell("Input.dispatchMouseEvent", {"type": "mouseMoved", "x": x, "y": y})
+
+    def click_at(self, x: float, y: float, *, when: float, count: int = 1) -> None:
+        """Clicks a place. For the page, that has happened at the time `when` of `time.time`."""
+        click = {"x": x, "y": y, "button": "left", "clickCount": count, "timestamp": when}
+        for kind in ("mousePressed", "mouseReleased"):
+            self._tell("Input.dispatchMouseEvent", {"type": kind, **click})
+
+    def enter(self, *, when: float, is_held: bool = False) -> None:
+        """Presses Enter. For the page, that has happened at the time `when` of `time.time`."""
+        key = {"key": "Enter", "windowsVirtualKeyCode": 13, "timestamp": when}
+        down = {"type": "keyDown", "text": "\r", "autoRepeat": is_held}
+        self._tell("Input.dispatchKeyEvent", {**down, **key})
+        self._tell("Input.dispatchKeyEvent", {"type": "keyUp", **key})
 
     def type(self, selector: str, text: str) -> None:
         """Types into a field; `\\ue007` is Enter."""
@@ -121,12 +146,19 @@ class Browser:
         """Returns what the page wrote to the console since the last call: errors, and what the
         policy refused.
         """
-        entries = cast("list[dict[str, str]]", self._do("/se/log", type="browser"))
-        return [entry["message"] for entry in entries]
+        self._read_log()
+        found, self._complaints = self._complaints, []
+        return found
 
     def close(self) -> None:
         """Ends the browser."""
         self._send("DELETE", self._session)
+
+    def _read_log(self) -> None:
+        entries = cast("list[dict[str, str]]", self._do("/se/log", type="browser"))
+        self._complaints += [entry["message"] for entry in entries]
+        errors = [entry["message"] for entry in entries if entry.get("source") == "javascript"]
+        assert not errors, f"the page's script has failed: {errors}"
 
     def _element(self, selector: str) -> str:
         found = self._do("/element", using="css selector", value=selector)
@@ -166,6 +198,7 @@ def chromium() -> Generator[Browser]:
                 browser = Browser(int(line.rpartition("port ")[2].rstrip(".\n")), profile)
                 try:
                     yield browser
+                    browser.complaints()
                 finally:
                     browser.close()
             finally:

@@ -3,100 +3,29 @@
 import asyncio
 import os
 import signal
-import socket
 import subprocess
 import sys
-import threading
-from collections.abc import Coroutine, Generator
+from collections.abc import Generator
 from contextlib import AsyncExitStack, contextmanager
-from dataclasses import dataclass
 from pathlib import Path
-from typing import TypeVar
 
 import busy_shop
 import pytest
-import uvicorn
 from outage import Outage
+from served import served
 
 import durable_core
 import little_shop
-from asking import console
-from browser import MISSING, Browser, chromium
-from durable_conformance.memory import MemoryDurable
+from browser import MISSING, Browser
 from durable_console._service.run_history import run_search
 from durable_core import Worker, start, start_many
 from durable_flow._history.ids import new_key
-from little_shop import BODIES, fill
-
-T = TypeVar("T")
 
 pytestmark = pytest.mark.skipif(bool(MISSING), reason=MISSING)
 
 ENTER = "\ue007"
 END = "\ue010"
 FINISHED = ".tiles a[href$=finished] b"
-
-
-@dataclass(frozen=True, slots=True)
-class Served:
-    """A console that a thread serves, with its store."""
-
-    url: str
-    store: MemoryDurable
-    loop: asyncio.AbstractEventLoop
-
-    def do(self, work: Coroutine[object, object, T]) -> T:
-        """Does something with the store, in its own event loop."""
-        return asyncio.run_coroutine_threadsafe(work, self.loop).result(60)
-
-    def settle(self) -> None:
-        """Lets a worker do what there is to do."""
-        self.do(Worker(self.store, name="web-2", log_messages=False).settle(BODIES))
-
-
-@contextmanager
-def served() -> Generator[Served]:
-    """A shop and its console."""
-    is_up, loops = threading.Event(), list[asyncio.AbstractEventLoop]()
-    store = MemoryDurable()
-    listening = socket.create_server(("127.0.0.1", 0))
-    server = uvicorn.Server(
-        uvicorn.Config(
-            console(store, name="shop", may_write=True),
-            log_level="warning",
-            lifespan="off",
-            ws="none",
-        )
-    )
-
-    async def serve() -> None:
-        loops.append(asyncio.get_running_loop())
-        await fill(store)
-        is_up.set()
-        await server.serve(sockets=[listening])
-
-    thread = threading.Thread(target=asyncio.run, args=(serve(),))
-    thread.start()
-    assert is_up.wait(60)
-    try:
-        yield Served(f"http://127.0.0.1:{listening.getsockname()[1]}", store, loops[0])
-    finally:
-        server.should_exit = True
-        thread.join(60)
-        listening.close()
-
-
-@pytest.fixture(scope="module")
-def window() -> Generator[Browser]:
-    with chromium() as opened:
-        yield opened
-
-
-@pytest.fixture
-def browser(window: Browser) -> Browser:
-    window.open("about:blank")  # the last page asks for a server that is gone
-    window.complaints()
-    return window
 
 
 def test_a_page_follows_the_store_and_an_answer_is_typed_into_it(browser: Browser) -> None:
@@ -310,26 +239,20 @@ def test_an_operator_starts_finds_and_deletes_and_pauses(browser: Browser) -> No
 
 
 @pytest.mark.slow
-def test_a_file_name_leads_to_its_run(window: Browser, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_file_name_leads_to_its_run(browser: Browser, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(run_search, "_MOST_READ", 200)
     monkeypatch.setattr(run_search, "_SECONDS", 600)
     uploads = {f"scan/{new_key()}": {"path": f"/in/Größe {rank}.pdf"} for rank in range(300)}
     with served() as shop:
         shop.do(start_many(shop.store, uploads))
-        window.open(f"{shop.url}/runs?name=scan")
-        window.type("[name=search]", f" größe 7.PDF{ENTER}")
-        window.wait_for("#reach", "No match in 200 runs")
-        window.click("#go-on")
-        window.wait_for("#reach", "1 match in 100 more runs")
-        window.click(".history li > a")
-        window.wait_for(".value", "/in/Größe 7.pdf")
-        assert window.text("h1") == list(uploads)[7]
-
-
-@pytest.fixture
-def site() -> Generator[Served]:
-    with served() as opened:
-        yield opened
+        browser.open(f"{shop.url}/runs?name=scan")
+        browser.type("[name=search]", f" größe 7.PDF{ENTER}")
+        browser.wait_for("#reach", "No match in 200 runs")
+        browser.click("#go-on")
+        browser.wait_for("#reach", "1 match in 100 more runs")
+        browser.click(".history li > a")
+        browser.wait_for(".value", "/in/Größe 7.pdf")
+        assert browser.text("h1") == list(uploads)[7]
 
 
 @pytest.mark.slow

@@ -17,7 +17,7 @@ from bank import Bank, Deposit
 from troubles import MINUTE, Office
 
 from asking import console
-from browser import MISSING, chromium
+from browser import MISSING
 from durable_core import Worker, cancel, start, status
 from durable_flow import Saga
 
@@ -57,12 +57,6 @@ class Operator:
         if folder := os.environ.get("DURABLE_SCREENSHOTS"):
             page = self.browser.run("return location.pathname.slice(1)")
             self.browser.picture(Path(folder, f"{self._label}-{page}.png"))
-
-
-@pytest.fixture(scope="module")
-def window():
-    with chromium() as opened:
-        yield opened
 
 
 @pytest.fixture(params=[1_200, 390], ids=["desktop", "phone"])

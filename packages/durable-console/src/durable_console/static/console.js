@@ -2,6 +2,9 @@
 "use strict";
 
 const EVERY = 2000;
+const SLOW = 10_000; // after which the page says that it has no answer
+const LONGEST = 120_000; // after which it asks again
+const AT_REST = 1000; // for which the pointer has to rest before anything moves
 let tag = "";
 let failures = 0;
 let took = 0; // by the last answer, in milliseconds
@@ -25,84 +28,101 @@ function countOn() {
   }
 }
 
-// `form.id` would be the field of that name, if there is one.
-const idOf = (node) => (node.nodeType === Node.ELEMENT_NODE ? node.getAttribute("id") : null);
+let pointer = null; // where the mouse is
+let movedAt = -Infinity;
+for (const sign of ["pointerover", "pointermove", "pointerdown"]) {
+  addEventListener(sign, (event) => {
+    pointer = event.pointerType === "touch" ? null : { x: event.clientX, y: event.clientY };
+    if (sign !== "pointerover") movedAt = performance.now();
+  });
+}
+document.documentElement.addEventListener("pointerleave", () => (pointer = null));
 
-// Changes `old` into `fresh` where they differ. What a person has opened stays open, and a form that is in use stays as it is.
-function update(old, fresh) {
-  if (old.nodeType !== fresh.nodeType || old.nodeName !== fresh.nodeName || idOf(old) !== idOf(fresh)) {
-    old.replaceWith(fresh);
-    return;
+const isSent = () => "sent" in document.documentElement.dataset; // see presses.js
+
+function say(sentence, isLost = false) {
+  if (isSent()) return;
+  const notice = document.getElementById("notice");
+  if (notice.textContent !== sentence) notice.textContent = sentence;
+  document.getElementById("as-of").classList.toggle("lost", isLost);
+}
+
+function sayLost(sentence) {
+  say(`${sentence} This page is from ${document.querySelector("#as-of time").textContent} UTC.`, true);
+}
+
+// Returns whether it has shown the newer page. It does not while that would move what somebody is about to press.
+function show(fresh) {
+  if (isSent() || performance.now() - movedAt < AT_REST) return false;
+  const [page, freshPage] = [document.getElementById("page"), document.adoptNode(fresh.getElementById("page"))];
+  const control = pointer && all(page, "a[href], button, summary, input, select, textarea").find((one) => one.contains(document.elementFromPoint(pointer.x, pointer.y)));
+  if (control && wouldMove(page, freshPage, control, pointer)) {
+    say("This page has changed. Move the pointer aside to see that.");
+    return false;
   }
-  if (old.nodeType !== Node.ELEMENT_NODE) {
-    if (old.data !== fresh.data) old.data = fresh.data;
-    return;
-  }
-  if (old.nodeName === "FORM" && old.contains(document.activeElement)) return;
-  if (old.nodeName === "TIME" && old.dateTime === fresh.dateTime) return;
-  for (const name of new Set([...old.getAttributeNames(), ...fresh.getAttributeNames()])) {
-    if (name === "open") continue;
-    if (!fresh.hasAttribute(name)) old.removeAttribute(name);
-    else if (old.getAttribute(name) !== fresh.getAttribute(name)) old.setAttribute(name, fresh.getAttribute(name));
-  }
-  const named = new Map([...old.children].filter(idOf).map((child) => [idOf(child), child]));
-  let place = old.firstChild;
-  for (const child of [...fresh.childNodes]) {
-    const same = named.get(idOf(child));
-    if (same && same !== place) {
-      old.insertBefore(same, place);
-      place = same;
-    }
-    if (!place || (idOf(child) && !same)) {
-      old.insertBefore(child, place);
-      continue;
-    }
-    const next = place.nextSibling;
-    update(place, child);
-    place = next;
-  }
-  while (place) {
-    const next = place.nextSibling;
-    place.remove();
-    place = next;
+  const top = scrollY;
+  document.body.style.minHeight = control ? `${top + innerHeight}px` : ""; // a shorter page would scroll
+  mergePage(page, freshPage);
+  if (control) scrollTo(scrollX, top);
+  document.title = fresh.title;
+  return true;
+}
+
+// Returns the answer and its text, or null if none comes.
+async function ask() {
+  const patience = setTimeout(sayLost, SLOW, "The console has not answered yet.");
+  try {
+    const headers = tag ? { "If-None-Match": tag } : {};
+    const answer = await fetch(location.href, { headers, cache: "no-store", signal: AbortSignal.timeout(LONGEST) });
+    return { answer, text: await answer.text() };
+  } catch {
+    return null;
+  } finally {
+    clearTimeout(patience);
   }
 }
 
-// Rows do not move away under somebody who is about to choose one.
-let moved = 0;
-for (const sign of ["pointermove", "keydown"]) document.addEventListener(sign, () => (moved = Date.now()));
-const isChoosing = () => Date.now() - moved < EVERY && document.querySelector(":is(.workflows, .lines, .names):is(:hover, :focus-within)");
+function describeRefusal(answer, fresh) {
+  const sentence = fresh.getElementById("why-refused")?.textContent.replace(/\.?$/, ".");
+  if (!sentence) return `The console cannot be reached, or you are logged out (status ${answer.status}).`;
+  return answer.status === 404 ? `It has been deleted. ${sentence}` : `The refresh has failed: ${sentence}`;
+}
 
 async function look() {
-  if (document.hidden || isChoosing() || "static" in document.body.dataset) return;
-  const asOf = document.querySelector("#as-of");
+  if (document.hidden || isSent() || "static" in document.body.dataset) return;
   const began = Date.now();
-  try {
-    const answer = await fetch(location.href, { headers: tag ? { "If-None-Match": tag } : {}, cache: "no-store" });
-    if (answer.status === 200) {
-      tag = answer.headers.get("ETag") ?? "";
-      const fresh = new DOMParser().parseFromString(await answer.text(), "text/html");
-      for (const part of ["#top nav", "#content"]) update(document.querySelector(part), document.adoptNode(fresh.querySelector(part)));
-      document.title = fresh.title;
-    } else if (answer.status !== 304) {
-      throw new Error(`status ${answer.status}`);
-    }
-    ahead = Date.parse(answer.headers.get("X-Now")) - Date.now();
-    asOf.querySelector("time").textContent = new Date(Date.now() + ahead).toISOString().slice(11, 19);
-    asOf.classList.remove("lost");
-    failures = 0;
-    took = Date.now() - began;
-  } catch {
-    failures += 1;
-    if (failures > 1) asOf.classList.add("lost"); // the time stands still, and takes the colour of trouble
+  const got = await ask();
+  failures += 1;
+  if (!got) return sayLost("The console has stopped, or cannot be reached.");
+  const { answer, text } = got;
+  const fresh = new DOMParser().parseFromString(text, "text/html");
+  if (!answer.headers.has("X-Now")) return sayLost(describeRefusal(answer, fresh));
+  failures = 0;
+  took = Date.now() - began;
+  ahead = Date.parse(answer.headers.get("X-Now")) - Date.now();
+  if (answer.status === 200) {
+    if (!show(fresh)) return;
+    const { typed, focused } = formsInUse(document.body);
+    tag = typed.length || focused.length ? "" : answer.headers.get("ETag"); // those forms are yet to be updated
   }
+  document.querySelector("#as-of time").textContent = new Date(Date.now() + ahead).toISOString().slice(11, 19);
+  say(document.querySelector("[data-gone]") ? "The form in which you have typed no longer applies. Reload the page to remove it." : "");
+}
+
+let looking = Promise.resolve(); // one at a time, so that an older answer never replaces a newer one
+
+function refresh() {
+  looking = looking.then(look).then(countOn).catch((error) => {
+    reportError(error);
+    sayLost("The refresh has failed: reload the page.");
+  });
+  return looking;
 }
 
 async function keepLooking() {
-  await look();
-  countOn();
+  await refresh();
   setTimeout(keepLooking, Math.max(EVERY * Math.min(1 + failures, 15), 10 * took)); // a busy store is asked less often
 }
 
 setTimeout(keepLooking, EVERY);
-document.addEventListener("visibilitychange", look);
+document.addEventListener("visibilitychange", refresh);

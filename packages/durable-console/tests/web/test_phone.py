@@ -1,0 +1,55 @@
+"""At a phone's width, no text is printed over another, or outside the window.
+
+With DURABLE_SCREENSHOTS set to a folder, it leaves a picture of each page there.
+"""
+
+import os
+import re
+from pathlib import Path
+
+import pytest
+from served import EVERY_PAGE, fill_every_page
+
+from browser import MISSING
+
+pytestmark = [pytest.mark.slow, pytest.mark.skipif(bool(MISSING), reason=MISSING)]
+
+_OVERPRINTS = """
+for (const details of document.querySelectorAll("details")) details.open = true;
+const pieces = [];
+const texts = document.createTreeWalker(document.getElementById("page"), NodeFilter.SHOW_TEXT);
+while (texts.nextNode()) {
+  const node = texts.currentNode;
+  if (!node.data.trim() || !node.parentElement.checkVisibility()) continue;
+  const range = new Range();
+  range.selectNode(node);
+  for (let {left, right, top, bottom} of range.getClientRects()) {
+    for (let around = node.parentElement; around; around = around.parentElement) {
+      if (getComputedStyle(around).overflow == "visible") continue;
+      const clip = around.getBoundingClientRect();
+      [right, bottom] = [Math.min(right, clip.right), Math.min(bottom, clip.bottom)];
+    }
+    pieces.push({text: node.data, left, right, top, bottom});
+  }
+}
+const overlap = (a, b) => Math.min(a.right, b.right) - Math.max(a.left, b.left) > 1 &&
+  Math.min(a.bottom, b.bottom) - Math.max(a.top, b.top) > 5;
+return pieces.flatMap((one, place) => [
+  ...(one.left < 0 || one.right > 390 ? [[one.text, "the edge"]] : []),
+  ...pieces.slice(0, place).filter((other) => overlap(one, other))
+    .map((other) => [one.text, other.text]),
+]);
+"""
+
+
+def test_nothing_overprints(browser, site):
+    site.do(fill_every_page(site.store))
+    browser.look(390, 844, "light")
+    found = {}
+    for page in (*EVERY_PAGE, "list?contains=ann&before=soon"):
+        browser.open(f"{site.url}/{page}")
+        if overprints := browser.run(_OVERPRINTS):
+            found[page] = overprints
+        if folder := os.environ.get("DURABLE_SCREENSHOTS"):
+            browser.picture(Path(folder, re.sub(r"\W", "-", page) + ".png"))
+    assert found == {}
