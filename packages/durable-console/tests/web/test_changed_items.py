@@ -23,7 +23,7 @@ async def order(run):
 
 async def loop(run):
     await run.awaiting("approved", bool)
-    raise Again(None)
+    return Again(None)
 
 
 async def work(desk):

@@ -3,6 +3,7 @@
 With DURABLE_SCREENSHOTS set to a folder, it leaves a picture of each page there.
 """
 
+import asyncio
 import os
 import re
 from pathlib import Path
@@ -11,11 +12,19 @@ import pytest
 from served import EVERY_PAGE, fill_every_page
 
 from browser import MISSING
+from durable_core import Worker, start
 
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(bool(MISSING), reason=MISSING)]
 
 _OVERPRINTS = """
 for (const details of document.querySelectorAll("details")) details.open = true;
+const grow = (selector, text) => document.querySelectorAll(selector).forEach((one) => {
+  one.lastChild.data = text;
+});
+grow(".reason > b, .tiles b, .tabs b, #top nav b", "1\\u202f234\\u202f567");
+grow(".names td.number > a:not(:has(time))", "~123\\u202f456");
+grow("li > .state:has(svg)", "cancelling");
+grow(".ruler .middle:not(.dim)", "45 min");
 const pieces = [];
 const texts = document.createTreeWalker(document.getElementById("page"), NodeFilter.SHOW_TEXT);
 while (texts.nextNode()) {
@@ -29,10 +38,11 @@ while (texts.nextNode()) {
       const clip = around.getBoundingClientRect();
       [right, bottom] = [Math.min(right, clip.right), Math.min(bottom, clip.bottom)];
     }
-    pieces.push({text: node.data, left, right, top, bottom});
+    pieces.push({node, text: node.data, left, right, top, bottom});
   }
 }
-const overlap = (a, b) => Math.min(a.right, b.right) - Math.max(a.left, b.left) > 1 &&
+const overlap = (a, b) => a.node != b.node &&
+  Math.min(a.right, b.right) - Math.max(a.left, b.left) > 1 &&
   Math.min(a.bottom, b.bottom) - Math.max(a.top, b.top) > 5;
 return pieces.flatMap((one, place) => [
   ...(one.left < 0 || one.right > 390 ? [[one.text, "the edge"]] : []),
@@ -42,14 +52,30 @@ return pieces.flatMap((one, place) => [
 """
 
 
+async def pause_often(store):
+    """Leaves a run whose time axis has many folds."""
+
+    async def course(run):
+        for lesson in range(8):
+            await run.step(f"lesson {lesson}", asyncio.sleep, 0)
+            await run.awaiting(f"passed {lesson}", bool)
+
+    await start(store, "course/1")
+    for lesson in range(8):
+        await Worker(store).settle({"course": course})
+        await asyncio.sleep(0.55)  # a shorter pause has no fold
+        await store.arrive("course/1", f"passed {lesson}", True)
+
+
 def test_nothing_overprints(browser, site):
     site.do(fill_every_page(site.store))
+    site.do(pause_often(site.store))
     browser.look(390, 844, "light")
     found = {}
-    for page in (*EVERY_PAGE, "list?contains=ann&before=soon"):
+    for page in (*EVERY_PAGE, "workflow?id=course/1", "list?contains=ann&before=soon"):
         browser.open(f"{site.url}/{page}")
         if overprints := browser.run(_OVERPRINTS):
             found[page] = overprints
         if folder := os.environ.get("DURABLE_SCREENSHOTS"):
             browser.picture(Path(folder, re.sub(r"\W", "-", page) + ".png"))
-    assert found == {}
+    assert not found, str(found)
