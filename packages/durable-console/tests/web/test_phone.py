@@ -13,6 +13,7 @@ from served import EVERY_PAGE, fill_every_page
 
 from browser import MISSING
 from durable_core import Worker, start
+from little_shop import done
 
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(bool(MISSING), reason=MISSING)]
 
@@ -57,7 +58,7 @@ async def pause_often(store):
 
     async def course(run):
         for lesson in range(8):
-            await run.step(f"lesson {lesson}", asyncio.sleep, 0)
+            await run.step(f"lesson {lesson}", done, lesson)
             await run.awaiting(f"passed {lesson}", bool)
 
     await start(store, "course/1")
