@@ -1,8 +1,9 @@
 """Lets the work that a step starts follow the step's switch to another tenant.
 
-[RUN-CONTEXT-SWITCH] A start inside a step context inherits the step's context, with what the step
-    has changed in the result of `carry`. An inherited value that no step context has restored stays
-    as it is. A start in another thread than that of the step context inherits every value.
+[RUN-CONTEXT-SWITCH] A start in a step inherits the step's context, with what the step has changed
+    in the result of `carry`. An inherited value that no step context has restored stays as it is,
+    unless the step sets it to something other than `None`. A start in another thread than that of
+    the step inherits every value.
 
 Reason for RUN-CONTEXT-SWITCH: For a value that nothing has restored, `carry` returns a default in
 a worker. In another thread it does so for a restored value too, if that is a thread-local.
@@ -11,13 +12,14 @@ a worker. In another thread it does so for a restored value too, if that is a th
 import json
 import threading
 from collections.abc import Mapping, Sequence
-from contextlib import AbstractContextManager, nullcontext, suppress
+from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass
 
 from durable_core._flow import attempting, carried_block
-from durable_core._flow.engine import innermost_factories
+from durable_core._flow.engine import innermost_factories, step_factories
 from durable_flow._carry import Calling, Carry, StepContext, is_json, starts_carry, steps_carry
 from durable_flow._client_hooks import has_applications_context, hooks_with_carry
+from durable_flow._step_contexts import add_step_context
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,6 +28,22 @@ class _Baseline:
 
     carry: Carry
     values: Mapping[str, object]
+    has_raised: bool = False
+
+    def read_again(self) -> Mapping[str, object]:
+        """A `carry` that works only in a web request may work once the step has switched."""
+        try:
+            return self.carry() or {}
+        except Exception:
+            if self.has_raised:
+                return {}
+            raise
+
+    def was_set(self, name: str, value: object) -> bool:
+        """Returns whether the step has set a value, which `carry` does not make up each time."""
+        if value is None or _as_stored({name: value}) == {name: self.values.get(name)}:
+            return False
+        return self.read_again().get(name) == value
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,11 +62,12 @@ class _Following:
         return context
 
     def _apply_changes(self, context: dict[str, object], baseline: _Baseline) -> None:
-        before, now = baseline.values, baseline.carry() or {}
+        before, now = baseline.values, baseline.read_again()
         for name, inherited in self.inherited.items():
             if name not in before or before[name] != inherited:
-                continue
-            if name not in now:
+                if baseline.was_set(name, now.get(name)):
+                    context[name] = now[name]
+            elif name not in now:
                 context.pop(name, None)
             elif now[name] != inherited:
                 context[name] = now[name]
@@ -58,10 +77,21 @@ class _Following:
                 context[name] = value
 
 
+def watch_for_switches() -> None:
+    """Makes sure that the calling workflow's steps get to `following_switches`."""
+    if not step_factories.get() and hooks_with_carry():
+        add_step_context(_no_step_context)
+
+
+def _no_step_context() -> AbstractContextManager[None]:
+    """Stands in for the step context of an application that has only `carry`."""
+    return nullcontext()
+
+
 def following_switches(factories: Sequence[StepContext]) -> AbstractContextManager[None]:
     """Returns the block for a step function, inside the step contexts of these factories."""
     attempt = attempting.get()
-    if attempt is None or not has_applications_context(factories):
+    if attempt is None or not (attempt.context or has_applications_context(factories)):
         return nullcontext()
     block = carried_block.get()
     is_chosen = block is not None and block[1] is attempt  # by `carrying` in a step context
@@ -70,15 +100,18 @@ def following_switches(factories: Sequence[StepContext]) -> AbstractContextManag
     following = _Following(attempt.context, baselines, threading.get_ident())
     if attempt.context:
         return starts_carry(Calling(following))
-    attempt.capture = Calling(following, yields_to_client=True)
+    if not all(baseline.has_raised for baseline in baselines):
+        attempt.capture = Calling(following, yields_to_client=True)
     return nullcontext()
 
 
 def _read_baselines() -> list[_Baseline]:
     baselines: list[_Baseline] = []
     for carry in _carries():
-        with suppress(Exception):  # it may work only in a web request
+        try:
             baselines.append(_Baseline(carry, _as_stored(carry() or {})))
+        except Exception:  # it may work only in a web request
+            baselines.append(_Baseline(carry, {}, has_raised=True))
     return baselines
 
 

@@ -175,9 +175,7 @@ def test_retries_on_failure_and_jobs_inside_inherit_it(either):
     @either.declare(retry=Retry(attempts=2), on_failure=on_failure)
     def outer():
         current_step().context["tenant"] = current_job().context["tenant"] = "changed"
-        token = tenant.set("the worker's")
         inner.delay("inherited")
-        tenant.reset(token)
         with as_tenant("other"):
             inner.delay("replaced")
         raise OSError

@@ -4,16 +4,18 @@ import asyncio
 import threading
 from contextlib import contextmanager, nullcontext, suppress
 from contextvars import ContextVar
+from uuid import uuid4
 
 import pytest
 from job_bench import Bench
 
-from durable_core import Finished, Retry, Run, Worker
+from durable_core import Finished, Retry, Run, Worker, workflows
 from durable_core.errors import Misconfigured, NotEncodable
 from durable_core.execution import step_context
 from durable_flow import CurrentRequest, entity, worker, workflow
 from durable_flow.blocking import BlockingClient
 from durable_flow.context import carrying, current_step
+from durable_flow.jobs import eager
 from durable_flow.store import current_store
 
 bound = ContextVar("bound", default=None)
@@ -82,6 +84,29 @@ def test_a_job_passes_on_what_it_has_changed(either, inherited, switched, expect
             inner.delay()
 
     assert passed_on(either, inherited, enqueue) == [expected]
+
+
+@pytest.mark.parametrize("carry", [capture, lambda: dict(bound.get())], ids=["default", "strict"])
+@pytest.mark.parametrize(
+    ("is_eager", "switched", "expected"),
+    [(False, GLOBEX, GLOBEX), (False, None, ACME), (True, GLOBEX, GLOBEX)],
+)
+def test_a_job_without_a_step_context_passes_on_its_switch(carry, is_eager, switched, expected):
+    """RUN-CONTEXT-SWITCH"""
+    bench = Bench(carry=carry)
+    bench.is_eager = is_eager
+
+    def enqueue(inner):
+        with using(switched):
+            inner.delay()
+
+    with eager() if is_eager else nullcontext():
+        assert passed_on(bench, ACME, enqueue) == [expected]
+
+
+def test_a_value_that_carry_makes_up_each_time_is_inherited():
+    bench = Bench(carry=lambda: bound.get() or {"request": uuid4().hex})
+    assert passed_on(bench, {"request": "r1"}, lambda inner: inner.delay()) == [{"request": "r1"}]
 
 
 def test_a_switch_to_a_tenant_that_cannot_be_stored_is_refused(bench):
@@ -210,7 +235,13 @@ def test_a_def_workflow_chooses_a_tenant_that_is_a_thread_local(bench):
 def test_a_start_through_call_gets_the_context_of_the_calling_thread(tmp_path):
     local = threading.local()
     with BlockingClient(f"sqlite:///{tmp_path / 'store.db'}", carry=lambda: local.values) as client:
-        client.call(report.start, "outside a request")
+        with pytest.raises(
+            Misconfigured, match=r"'report/lost' .* carry has raised AttributeError"
+        ):
+            client.call(report.start, "lost")
+        assert client.call(workflows) == []  # which starts nothing, and so needs no context
+        with carrying(dict):
+            client.call(report.start, "outside a request")
         local.values = ACME
         client.call(report.start, "inside")
         client.call(lambda store: Worker(store).settle([report]))
