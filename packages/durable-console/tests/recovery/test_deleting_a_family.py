@@ -193,8 +193,29 @@ async def test_a_child_from_before_again_is_not_in_the_tree_and_keeps_its_cleanu
     await outage.work()
     await outage.do("cancel subscription/1 --yes")
     assert "descendants: none" in await outage.cli("tree subscription/1")
-    await outage.do("delete subscription/1 --yes")
+    assert "payment/1" in await outage.cli("delete subscription/1 --yes", 1)
+    await outage.do("delete subscription/1 --keep-children --yes")
 
     outage.down.clear()
     await outage.follow(await outage.cli("show payment/1"), "retry")
     assert outage.done == ["refund"]
+
+
+@pytest.mark.parametrize("selection", ["loop/1", "--name loop"])
+async def test_the_children_from_before_an_again_are_deleted_too(outage, selection):
+    async def loop(run):
+        if (month := await run.input(int)) == 2:
+            return await run.awaiting("stop", bool)
+        await run.child("bill", f"bill/{run.workflow[-1]}.{month}", returns=object)
+        return Again(month + 1)
+
+    async def bill(run):
+        if run.workflow == "bill/1.0":
+            await run.child("mail", "mail/1", returns=object)
+
+    await start(outage.store, "loop/1", 0)
+    await start(outage.store, "other/2", 1)
+    await Worker(outage.store).settle({"loop": loop, "other": loop, "bill": bill, "mail": bill})
+    assert "3 descendants" in await outage.cli(f"delete {selection} --yes", 1)
+    await outage.do(f"delete {selection} --children --yes")
+    assert await ids(outage) == ["bill/2.1", "other/2"]

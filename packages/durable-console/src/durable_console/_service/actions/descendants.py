@@ -7,12 +7,13 @@ from contextlib import suppress
 from typing import Literal, NamedTuple, TypeAlias
 
 import durable_core
+from durable_console._service.actions.former_children import FormerChildren
 from durable_console._service.reading import other_queues
 from durable_console._service.reading.concurrency import together
 from durable_console._service.reading.entities import read_roles
 from durable_console._service.text.formatting import count
 from durable_core import NotParsed, Store, history, keys
-from durable_core._flow.history import role_of, started_by
+from durable_core._flow.history import has_begun_again, has_waiting_key, role_of, started_by
 from durable_core.contract import Listed
 from durable_flow._history.entities import line_of
 
@@ -36,7 +37,7 @@ async def find_descendants(store: Store, workflows: Sequence[str]) -> dict[str, 
     """
     return {
         one.workflow: one.parent
-        async for level in _read_levels(store, workflows, marks=False)
+        async for level in _read_levels(store, workflows, FormerChildren(), marks=False)
         for one in level
     }
 
@@ -63,13 +64,13 @@ def describe_left(parents: Mapping[str, str]) -> str:
     )
 
 
-async def delete_descendants(store: Store, workflow: str) -> int:
+async def delete_descendants(store: Store, workflow: str, former: FormerChildren) -> int:
     """Deletes the descendants of a workflow that is deleted next, and counts their records.
 
     The lowest go first, so that a repeated call finds the rest. Before that, each member gets the
     marker of a deletion, or it would take the end of its child for a failure, and compensate.
     """
-    levels = [level async for level in _read_levels(store, [workflow], marks=True)]
+    levels = [level async for level in _read_levels(store, [workflow], former, marks=True)]
     records = 0
     for level in reversed(levels):
         for batch in _batches([one.workflow for one in level]):
@@ -78,7 +79,7 @@ async def delete_descendants(store: Store, workflow: str) -> int:
 
 
 async def _read_levels(
-    store: Store, workflows: Sequence[str], *, marks: bool
+    store: Store, workflows: Sequence[str], former: FormerChildren, *, marks: bool
 ) -> AsyncIterator[list[_Relative]]:
     """Yields the descendants in batches, each after that of its parent."""
     seen: set[str] = set()
@@ -86,7 +87,7 @@ async def _read_levels(
     while unread:
         batch = unread[:_AT_ONCE]
         del unread[:_AT_ONCE]
-        named_by_each = await together(*(_read(store, one, marks=marks) for one in batch))
+        named_by_each = await together(*(_read(store, one, former, marks=marks) for one in batch))
         found: list[_Relative] = []
         for one, named in zip(batch, named_by_each, strict=True):
             if named is None:
@@ -99,7 +100,9 @@ async def _read_levels(
         yield found
 
 
-async def _read(store: Store, one: _Relative, *, marks: bool) -> list[_Relative] | None:
+async def _read(
+    store: Store, one: _Relative, former: FormerChildren, *, marks: bool
+) -> list[_Relative] | None:
     """Returns whom a workflow names, or `None` if it is gone or is the child of another."""
     with suppress(NotParsed):  # which its deletion then reports
         records = await store.checkpointer.load(one.workflow)
@@ -112,7 +115,10 @@ async def _read(store: Store, one: _Relative, *, marks: bool) -> list[_Relative]
             records = await store.checkpointer.load(one.workflow)
         if role_of(records) == "line":
             return await _requests_of(store, one.workflow)
-        return [_Relative(child, one.workflow) for child in started_by(records).values()]
+        children = [*started_by(records).values()]
+        if has_begun_again(records) and not has_waiting_key(one.workflow):  # a job has no children
+            children += await former.of(store, one.workflow)
+        return [_Relative(child, one.workflow) for child in dict.fromkeys(children)]
     return []
 
 

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import NamedTuple, Never, cast
+from typing import NamedTuple
 
 from durable_console._service.reading.concurrency import together
 from durable_console._service.reading.search import WorkflowFilter
 from durable_core import Store
-from durable_core.contract import Checkpointer, Listed
+from durable_core.contract import Listed
 from durable_flow._history.circles import Circle, find_circle
 from durable_flow._history.entities import line_of
 from durable_flow._timeline.entities import is_busy_line
@@ -31,11 +31,10 @@ async def search(store: Store, selection: WorkflowFilter) -> Circles:
     if not {"sleeping", "waiting"} & {*selection.states}:
         return Circles([], [], is_complete=True)
     requests, is_complete = await _open_requests(store)
-    checkpointer = cast("Checkpointer[Never]", store.checkpointer)  # no transaction is used
     circles = Circles([], [], is_complete)
     for first in range(0, len(requests), _AT_ONCE):
         batch = requests[first : first + _AT_ONCE]
-        found = await together(*(find_circle(checkpointer, one) for one in batch))
+        found = await together(*(find_circle(store.checkpointer, one) for one in batch))
         for circle in filter(None, found):
             if members := await _matching(store, selection, circle):
                 circles.found.append(circle)

@@ -1,0 +1,61 @@
+"""Finds the children that a workflow has started before its last `Again`, or in an earlier run.
+
+A restart removes the records that name them. Only each child still names its parent, and no store
+has an index for that, so all workflows are searched.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import defaultdict
+from contextlib import suppress
+from datetime import datetime
+
+import durable_core
+from durable_console._service.reading.concurrency import together
+from durable_core import NotParsed, Store, history, keys
+from durable_core._flow import load_at_least, prefers
+from durable_core.contract import RecordSearch
+
+_PAGE = 200  # workflows
+
+
+class FormerChildren:
+    """One search of the store, which the deletions of a command share."""
+
+    def __init__(self) -> None:
+        self._by_parent: dict[str, list[str]] = {}
+        self._searched_at: datetime | None = None
+        self._searching = asyncio.Lock()
+
+    async def of(self, store: Store, parent: str) -> list[str]:
+        """Returns the children of a workflow, with at least those from before its last restart."""
+        life = (await store.checkpointer.history(parent)).get(keys.LIFE)
+        if life is None:
+            return []
+        async with self._searching:
+            if self._searched_at is None or self._searched_at <= life.at:
+                began = await store.scheduler.now()
+                self._by_parent, self._searched_at = await _search(store), began
+            return self._by_parent.get(parent, [])
+
+
+async def _search(store: Store) -> dict[str, list[str]]:
+    by_parent: defaultdict[str, list[str]] = defaultdict(list)
+    after = None
+    while page := await durable_core.workflows(store, after=after, limit=_PAGE):
+        workflows = [one.workflow for one in page]
+        if prefers(checkpointer := store.checkpointer, RecordSearch, to="load"):
+            workflows = [*await checkpointer.having(keys.PARENT, workflows)]
+        parents = await together(*(_parent_of(store, one) for one in workflows))
+        for child, parent in zip(workflows, parents, strict=True):
+            if parent is not None:
+                by_parent[parent].append(child)
+        after = page[-1].workflow
+    return by_parent
+
+
+async def _parent_of(store: Store, workflow: str) -> str | None:
+    with suppress(NotParsed):  # it has another codec, which its parent would have too
+        return history.parent_of(await load_at_least(store.checkpointer, workflow, [keys.PARENT]))
+    return None
