@@ -56,4 +56,3 @@ async def test_the_notes_of_a_release_keep_their_meaning(fixture, caplog):
 
     assert sorted(workflows.ran) == ["refund", "reserve", "write"]
     assert [one.message for one in caplog.records if one.name == "auction"] == ["bid 6"]
-    assert any(notes.WITH_OPTIONS in line and "tags" in line for line in caplog.messages)

@@ -332,7 +332,7 @@ def _(real, records, key):
 
 @breaks(
     "RUN-SEND-OPTIONS",
-    "durable_core.worker._next_run:warn_of_ignored_options",
+    "durable_core.worker._next_run:apply_options",
     "options are ignored in silence",
 )
 async def _(_real, *_):

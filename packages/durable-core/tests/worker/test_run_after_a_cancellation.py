@@ -210,8 +210,8 @@ async def test_the_last_run_gets_each_of_its_payments_once(store, clock, policy,
         ({}, ""),
         ({"queue": "default", "tags": {"shop": 1}, "ahead": HOUR, "delay": None}, ""),
         ({"queue": "gpu"}, "queue="),
-        ({"tags": {"shop": 2}}, "tags="),
-        ({"delay": HOUR, "ahead": timedelta(0)}, "delay=, ahead="),
+        ({"tags": {"shop": 2}}, ""),
+        ({"delay": HOUR, "ahead": timedelta(0)}, "delay="),
     ],
 )
 async def test_the_worker_warns_of_other_options_in_the_message(store, options, ignored, caplog):
@@ -222,6 +222,30 @@ async def test_the_worker_warns_of_other_options_in_the_message(store, options, 
     await send(store, ID, "go", start="new", **options)
     assert await finish(store) == Finished(["new", False])
     assert "".join(re.findall("ignores (.*) of its message", caplog.text)) == ignored
+
+
+@pytest.mark.parametrize("tags", [{"plan": "paid"}, {}])
+async def test_the_next_run_has_the_tags_of_its_message(store, tags):
+    """RUN-SEND-OPTIONS"""
+    await send(store, ID, "go", start="old", tags={"plan": "free", "by": "ada"})
+    await settle(store)
+    await cancel(store, ID)
+    await send(store, ID, "go", start="new", tags=tags)
+    assert await finish(store) == Finished(["new", False])
+    assert await store.tags_of(ID) == tags
+
+
+async def test_the_next_run_has_the_priority_of_its_message(store, clock):
+    """RUN-SEND-OPTIONS"""
+    await send(store, ID, "go", start="old")
+    await settle(store)
+    await cancel(store, ID)
+    await send(store, ID, "go", start="new", ahead=HOUR)
+    await settle(store)
+    await send(store, "other", "go", start="earlier")
+    clock.advance(HOUR / 2)
+    await send(store, ID, "more")
+    assert (await store.scheduler.next_delivery(timedelta(0))).workflow == ID
 
 
 async def test_a_deadline_covers_a_signal_that_came_during_the_last_step(store, clock):

@@ -154,7 +154,7 @@ def chat(shop):
 
 
 @pytest.mark.parametrize(
-    ("key", "plan"), [(1, "free"), (2, "paid")], ids=["same options", "own id"]
+    ("key", "plan"), [(1, "free"), (1, "paid"), (2, "paid")], ids=["same", "other tags", "own id"]
 )
 async def test_a_next_run_has_the_options_of_its_message(shop, chat, key, plan, caplog):
     await chat.send(shop.store, 1, "first", start=None, tags={"plan": "free"})

@@ -1,6 +1,6 @@
 """How a message with `start=` notes the start options that its sender has named.
 
-The store applies the options only if the message starts a run at once. The note lets a worker warn
+The store applies the options only if the message starts a run at once. The note is for the worker
 in the other case. Without options nothing is added. [RUN-SEND-OPTIONS]
 """
 
