@@ -7,7 +7,7 @@ from conformance.compatibility.test_stored_in_flight import ends_of, restored
 from durable_core import Finished, Worker, revive, signal, status
 from durable_flow._timeline.lost_workers import losses
 from durable_flow.schedule import schedules
-from durable_flow.schedule._listing import latest_state
+from durable_flow.schedule._reading import latest_state
 
 
 async def check_failures_are_shown(store):

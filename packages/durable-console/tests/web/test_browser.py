@@ -232,6 +232,8 @@ def test_an_operator_starts_finds_and_deletes_and_pauses(browser: Browser) -> No
         browser.click(".entry summary")
         browser.type("[name=since]", "2020-01-01")
         browser.type("[name=until]", f"2020-06-01{ENTER}")
+        browser.wait_for("#question-report", "The backfill has 1 run")
+        browser.click("#question-report button")
         browser.wait_for(".lead", "The backfill is requested")
         shop.do(Worker(shop.store).settle(busy_shop.BODIES))
         assert len(shop.do(shop.store.workflows(prefix="report/"))) == 3

@@ -35,6 +35,8 @@ def first_times(cron, after, count, zone="Europe/Berlin"):
         ("0 9 * * monday#2", "0 9 * * 1#2"),
         ("0 22-2 * * *", "0 22,23,0,1,2 * * *"),
         ("0 0 L november-feb *", "0 0 L 11,12,1,2 *"),
+        ("0 9 * * FRIL", "0 9 * * 5L"),
+        ("0 9 * jul fridayL", "0 9 * 7 5L"),
         ("0 9 ? * 1-5", "0 9 * * 1-5"),
         ("30 0 9 ? * MON#2", "30 0 9 * * 1#2"),
     ],

@@ -78,7 +78,7 @@ def test_the_last_call_wins(bench, caplog):
     for options in {}, OPTIONS, {"tags": {}}:
         bench.schedule(health, "@yearly", missed="last", **options)
         run = bench.trigger(health)
-        bench.settle(health, after=MINUTE)
+        bench.settle(health, after=MINUTE, queue=options.get("queue", "default"))
         (one,) = set(bench.schedules())
         shown = one.queue, one.tags, one.deadline, one.input
         started = bench.status(run).other_queue, bench.tags_of(run)
@@ -98,24 +98,6 @@ def test_a_deadline_ends_a_run_behind_which_the_next_is_queued(bench):
         bench.settle(health, after=MINUTE)
     *_, second, first = bench.runs(health)
     assert [bench.result(health, one.key) for one in (first, second)] == [TIMED_OUT] * 2
-
-
-@pytest.mark.parametrize("queue", ["gpu", None])
-def test_a_schedule_says_once_that_it_stays_in_its_queue_until_it_is_deleted(bench, caplog, queue):
-    bench.schedule(health, "@yearly", missed="last", queue="checks")
-    for _ in range(2):
-        bench.schedule(health, "@yearly", missed="last", queue=queue)
-    (warning,) = caplog.messages
-    assert "schedule:health no longer has queue='checks', but stays in that queue" in warning
-    run = bench.trigger(health)
-    bench.settle(health, queue="checks", after=MINUTE)
-    assert bench.status(run).other_queue == (queue or "checks")
-
-    bench.delete("schedule:health")
-    bench.schedule(health, "@yearly", missed="last", queue=queue)
-    run = bench.trigger(health)
-    bench.settle(health, queue=queue or "default")
-    assert bench.status(run).other_queue == (queue or "")
 
 
 @pytest.mark.parametrize(

@@ -9,7 +9,7 @@ from durable_conformance.testing import Messages, crash_everywhere
 from durable_core import Cancelled, NotAsked, Run, delete, start, workflows
 from durable_flow.schedule import Plan, State, backfill, pause, resume, schedule, schedules, trigger
 from durable_flow.schedule._operations import turns_of
-from durable_flow.schedule._round import Change
+from durable_flow.schedule._state import Change
 
 MINUTE = timedelta(minutes=1)
 

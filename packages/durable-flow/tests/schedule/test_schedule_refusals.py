@@ -8,7 +8,7 @@ import pytest
 from durable_core import Run, start
 from durable_flow import BlockingRun, workflow
 from durable_flow.schedule._plan import Plan
-from durable_flow.schedule._round import State
+from durable_flow.schedule._state import State
 
 HOUR = timedelta(hours=1)
 

@@ -11,7 +11,7 @@ from durable_core._values.notes import with_metadata
 from durable_flow.schedule import Scheduled, backfill, pause, schedule, schedules, trigger
 from durable_flow.schedule._overlap import LastRun, Span
 from durable_flow.schedule._plan import Plan
-from durable_flow.schedule._round import Change, State
+from durable_flow.schedule._state import Change, State
 
 DUE = datetime(2030, 1, 1, 9, tzinfo=UTC)
 PLAN = Plan("0 9 * * *", "UTC", "last")
@@ -77,6 +77,8 @@ async def test_a_sealed_input_and_a_message_with_a_newer_plan_are_read():
         ("schedule._overlap", Span),
         ("schedule._round", Change),
         ("schedule._round", State),
+        ("schedule._state", Change),
+        ("schedule._state", State),
         ("schedule._listing", Scheduled),
     ],
 )

@@ -9,10 +9,12 @@ breaks = MUTANTS.breaks
 
 FOR_START = "durable_flow.schedule._options:RunOptions.for_start"
 DECLARING = "durable_flow.schedule._declaring"
+PLACING = "durable_flow.schedule._placing"
+ROUND = "durable_flow.schedule._round"
 KEEPING = "durable_flow.schedule._keeping"
 
 
-@breaks("RUN-SCHEDULE-OPTIONS", FOR_START, "runs stay in the schedule's queue")
+@breaks("RUN-SCHEDULE-OPTIONS", FOR_START, "runs stay in the queue of their job")
 def _(real, options, target):
     return real(replace(options, queue=None), target)
 
@@ -27,7 +29,7 @@ def _(real, options, target):
     return real(replace(options, deadline=None), target)
 
 
-@breaks("RUN-SCHEDULE-OPTIONS", f"{DECLARING}:_own_queue", "it is created in the caller's queue")
+@breaks("RUN-SCHEDULE-OPTIONS", f"{PLACING}:_own_queue", "it is created in the caller's queue")
 def _(_real, _plan):
     return None
 
@@ -37,13 +39,13 @@ def _(_real, _workflow, _target):
     return None
 
 
-@breaks("RUN-SCHEDULE-OVERLAP", f"{DECLARING}:find_open_run", "a new schedule knows no run")
+@breaks("RUN-SCHEDULE-OVERLAP", f"{PLACING}:find_open_run", "a new schedule knows no run")
 async def _(_real, *_arguments, **_options):
     return None
 
 
-@breaks("RUN-SCHEDULE-KEPT", f"{KEEPING}:Wanted._restore", "a schedule stays deleted")
-async def _(_real, _wanted, _former):
+@breaks("RUN-SCHEDULE-KEPT", f"{KEEPING}:restore", "a schedule stays deleted")
+async def _(_real, *_arguments):
     return None
 
 
@@ -55,6 +57,41 @@ async def _(real, unwanted, _state):
 @breaks("RUN-SCHEDULE-KEPT", f"{KEEPING}:_is_due_soon", "no worker gives way before a run")
 def _(_real, _plan, _now):
     return False
+
+
+@breaks("RUN-SCHEDULE-JITTER", "durable_flow.schedule._plan:offset_of", "runs start on time")
+def _(real, name, _jitter):
+    return real(name, None)
+
+
+@breaks("RUN-SCHEDULE-RETRY", f"{ROUND}:Round._must_wait", "retried runs begin together")
+async def _(real, this, step, plan):
+    return not this._retries and await real(this, step, plan)
+
+
+@breaks("RUN-SCHEDULE-BY-HAND", f"{ROUND}:Round._is_spared", "a regular run cancels a backfill")
+def _(_real, _round, _last):
+    return False
+
+
+@breaks("RUN-SCHEDULE-STOP", f"{ROUND}:Round._drop_backfills", "a backfill goes on")
+async def _(_real, _round, *, has_plan):
+    return None
+
+
+@breaks("RUN-SCHEDULE-ZONE", f"{ROUND}:find_offsets", "only the present zone counts")
+async def _(_real, *_arguments):
+    return ()
+
+
+@breaks("RUN-SCHEDULE-MOVE", f"{PLACING}:move", "a schedule stays in its first queue")
+async def _(_real, *_arguments):
+    return None
+
+
+@breaks("RUN-SCHEDULE-CANCELLED", f"{PLACING}:read_memo", "an expired schedule begins anew")
+async def _(_real, *_arguments):
+    return None
 
 
 @breaks("RUN-TYPED-KEY", "durable_flow.blocking:id_from", "a key after an id is ignored")

@@ -13,7 +13,6 @@ from datetime import datetime
 from durable_core.backend.microseconds import micros_at
 
 GENERATED_KEY = re.compile(r"[0-9a-f]{8}-[0-9a-f]{4}-7[0-9a-f]{3}-[89ab][0-9a-f]{3}-[0-9a-f]{12}")
-SCHEDULED_KEY = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?[+-]\d\d:\d\d")
 RUN_NUMBER = re.compile(r"#([0-9]+)\Z")
 
 _COUNTER = "durable:runs/"

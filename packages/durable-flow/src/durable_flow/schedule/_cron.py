@@ -23,7 +23,7 @@ _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _MONTHS = "january february march april may june july august september october november december"
 _WEEKDAYS = "sunday monday tuesday wednesday thursday friday saturday"
 _RANGE = re.compile(r"(?P<first>\d+)-(?P<last>\d+)(/(?P<step>[1-9]\d*))?", re.ASCII)
-_LONGEST = 2_000  # characters: enough to list every value of every field
+LONGEST = 2_000  # characters: enough to list every value of every field
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,6 +42,8 @@ class _Field:
         for value, name in zip(self.values, self.names, strict=False):
             if name.startswith(word):
                 return str(value)
+            if self is _WEEKDAY and word in (f"{name[:3]}l", f"{name}l"):  # the last of a month
+                return f"{value}L"
         return word
 
     def _unwrap(self, term: str) -> str:
@@ -66,7 +68,7 @@ _FIELDS = (
     _Field(range(1, 13), _MONTHS.split()),
     _WEEKDAY,
 )
-_HOUR, _DAY_OF_MONTH, _DAY_OF_WEEK = -4, -3, -1  # from the end, because the seconds are optional
+_HOUR, DAY_OF_MONTH, DAY_OF_WEEK = -4, -3, -1  # from the end, because the seconds are optional
 
 
 def normalize(cron: str) -> str:
@@ -112,7 +114,7 @@ def find_misread_step(expression: str) -> str | None:
 
 def _needs_star(parts: Sequence[str], position: int) -> bool:
     """Returns whether only this field's `*` makes a day match both day fields, and not either."""
-    starred = [day for day in (_DAY_OF_MONTH, _DAY_OF_WEEK) if parts[day].startswith("*")]
+    starred = [day for day in (DAY_OF_MONTH, DAY_OF_WEEK) if parts[day].startswith("*")]
     return starred == [position]
 
 
@@ -126,8 +128,8 @@ def _values_of(term: str, position: int) -> list[str]:
 
 
 def _translate(cron: str) -> str:
-    if len(cron) > _LONGEST:
-        raise ValueError(f"it is too long: the limit is {_LONGEST} characters")
+    if len(cron) > LONGEST:
+        raise ValueError(f"it is too long: the limit is {LONGEST} characters")
     text = re.sub(r"\s*,\s*", ",", cron.strip().lower())
     if text in _ALIASES:
         return _ALIASES[text]
@@ -143,13 +145,13 @@ def _translate(cron: str) -> str:
             "write five fields, for minute, hour, day of month, month and day of week, as in '0 8 "
             "* * mon-fri'"
         )
-    is_quartz = len(parts) == 6 and parts[_DAY_OF_MONTH] == "?"
-    if is_quartz and re.search(r"(?<![#/])\d", parts[_DAY_OF_WEEK]):
+    is_quartz = len(parts) == 6 and parts[DAY_OF_MONTH] == "?"
+    if is_quartz and re.search(r"(?<![#/])\d", parts[DAY_OF_WEEK]):
         raise ValueError(
             "Quartz and cron number the days of the week differently: write their names, as in "
             "'mon-fri'"
         )
-    for day in (_DAY_OF_MONTH, _DAY_OF_WEEK):
+    for day in (DAY_OF_MONTH, DAY_OF_WEEK):
         if parts[day] == "?":
             parts[day] = "*"
     fields = _FIELDS[-len(parts) :]
@@ -190,6 +192,15 @@ def multiples_after(every: timedelta, zone: str, after: datetime) -> Iterator[da
     return _strictly_increasing(((_EPOCH + n * every).astimezone(clocks) for n in numbers), after)
 
 
+def in_zone(moment: datetime, zone: str) -> datetime:
+    """Returns a moment with the offset that a due time would have. Raises: `ValueError`."""
+    return _with_fixed_offset(moment.astimezone(_clocks_of(zone)))
+
+
+def _with_fixed_offset(time: datetime) -> datetime:
+    return time.replace(tzinfo=timezone(time.utcoffset() or timedelta(0)))
+
+
 def _clocks_of(zone: str) -> ZoneInfo:
     try:
         return ZoneInfo(zone)
@@ -216,7 +227,7 @@ def _strictly_increasing(times: Iterator[datetime], after: datetime) -> Iterator
     """
     latest = after
     for time in times:
-        fixed = time.replace(tzinfo=timezone(time.utcoffset() or timedelta(0)))
+        fixed = _with_fixed_offset(time)
         if fixed > latest:
             latest = fixed
             yield fixed

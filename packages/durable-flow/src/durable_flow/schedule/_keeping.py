@@ -16,16 +16,16 @@ from durable_core import Durable, NotAsked, delete, status
 from durable_core.contract import Catalog, Listed, offers
 from durable_core.events import log
 from durable_core.keys import SCHEDULE
-from durable_flow._history.ids import due_time
 from durable_flow.schedule._cron import normalize
-from durable_flow.schedule._declaring import Target, apply_plan, create, follow_job, id_of
-from durable_flow.schedule._listing import latest_state
-from durable_flow.schedule._options import NO_OPTIONS, RunOptions
-from durable_flow.schedule._overlap import exists, find_open_run
+from durable_flow.schedule._declaring import Target, apply_plan, follow_job, id_of
+from durable_flow.schedule._options import NO_OPTIONS, RunOptions, pack_input
+from durable_flow.schedule._overlap import exists
 from durable_flow.schedule._oversleeping import is_oversleeping, warn_of_oversleeping
+from durable_flow.schedule._placing import move, restore
 from durable_flow.schedule._plan import Plan, problem_with, times
 from durable_flow.schedule._priority import priority_of
-from durable_flow.schedule._round import State
+from durable_flow.schedule._reading import latest_state
+from durable_flow.schedule._state import State
 
 _OVERDUE = timedelta(minutes=1)
 _TRUCE = timedelta(minutes=1)  # before a run: long enough for the other worker's next check
@@ -55,7 +55,7 @@ class Wanted:
         await self._remember()
         before = self._last_seen
         if before is not None and await self._is_misplaced(before):
-            await self._move(before)
+            await self._move()
         await self._declare()
         after = self._last_seen
         if before and after and before.plan != after.plan and self._is_declared(before.plan):
@@ -75,11 +75,13 @@ class Wanted:
         state = self._last_seen
         if state is None or state.paused:
             return
+        name = self.workflow.removeprefix(SCHEDULE)
+        starts_at = state.due + state.plan.offset(name)
         if is_oversleeping(state.plan, state.due, now):
-            warn_of_oversleeping(self.workflow.removeprefix(SCHEDULE), state.due)
-        elif state.due < now - _OVERDUE and await self._is_misplaced(state):
-            log.warning("%s is overdue in another queue, and moves to its job's", self.workflow)
-            await self._move(state)
+            warn_of_oversleeping(name, state.due)
+        elif starts_at < now - _OVERDUE and await self._is_misplaced(state):
+            log.warning("%s is overdue in another queue, and moves to this worker's", self.workflow)
+            await self._move()
 
     async def _update_again(self, other: Plan, now: datetime) -> None:
         """Two running workers may undo each other's plan, so one of them gives way before a run.
@@ -116,7 +118,7 @@ class Wanted:
         )
         former = self._last_seen
         if former is not None:
-            await self._restore(former)
+            await restore(self.store, self.workflow, former, priority_of(self.target))
         if former is None or not self._is_declared(former.plan):
             await self._declare()
 
@@ -126,30 +128,15 @@ class Wanted:
         return (plan.is_of_job, plan.is_of_settings) == (own.is_of_job, own.is_of_settings)
 
     async def _is_misplaced(self, state: State) -> bool:
-        """The job has moved to this queue, and the other may have no worker any more."""
+        """The job or the project has moved to this queue, and the other may have no workers."""
         if not self.may_move or not self._is_declared(state.plan):
             return False
         listed = await _listed(self.store, self.workflow)
         return listed is not None and bool(listed.other_queue)
 
-    async def _move(self, state: State) -> None:
-        await delete(self.store, self.workflow)
-        await self._restore(state)
-
-    async def _restore(self, former: State) -> None:
-        """Creates the schedule with its pause, its queued runs and those that were due since."""
-        name = self.workflow.removeprefix(SCHEDULE)
-        now = await self.store.scheduler.now()
-        settled = min(former.due - timedelta.resolution, now)
-        last = former.last
-        if former.plan.overlap != "allow":  # it may have started a run since it was seen
-            since = min([settled, *(span.first for span in former.queued)])
-            if (found := await find_open_run(self.store, name, now, since=since)) is not None:
-                last = found
-                # or that run would be due again, and cancel itself
-                settled = max(settled, due_time(name, found.workflow) or settled)
-        state = replace(former, due=next(times(former.plan, settled)), last=last)
-        await create(self.store, self.workflow, state, priority_of(self.target))
+    async def _move(self) -> None:
+        plan = replace(self.plan, input=pack_input(None, self.options))
+        await move(self.store, self.workflow, plan, priority_of(self.target))
 
 
 @dataclass(slots=True)

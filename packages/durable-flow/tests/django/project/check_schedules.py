@@ -8,7 +8,7 @@ from django.core import checks
 from django.core.management import call_command
 from pasting import each_awkward_name, pasted
 
-from durable_core import Run, Worker
+from durable_core import Run, Worker, status
 from durable_core.errors import Misconfigured
 from durable_flow import workflow
 from durable_flow.django import client, job
@@ -50,6 +50,21 @@ def deploy(settings, caplog):
 
 def names():
     return [one.name for one in client.schedules()]
+
+
+def test_an_entry_has_a_jitter(deploy):
+    deploy({"purge": {"cron": "@yearly", "jitter": timedelta(hours=1)}})
+    assert client.schedules()[0].jitter == timedelta(hours=1)
+    with pytest.raises(Misconfigured, match=r"\['purge'\]: schedule:purge has jitter=60"):
+        deploy({"purge": {"cron": "@yearly", "jitter": 60}})
+
+
+def test_a_schedule_follows_the_queue_of_the_project(deploy, settings):
+    deploy({"purge": "@yearly"})
+    settings.DURABLE = {"SCHEDULES": {"purge": "@yearly"}, "OPTIONS": {"queue": "shop"}}
+    client.call(lambda store: apply_schedules(store.in_queue("shop"), "shop"))
+    listed = client.call(lambda store: status(store.in_queue("shop"), "schedule:purge"))
+    assert listed.other_queue == ""
 
 
 @pytest.mark.parametrize("rest", [{}, {"cron": "@yearly"}, {"cron": "disable"}])

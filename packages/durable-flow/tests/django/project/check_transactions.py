@@ -203,6 +203,21 @@ def test_a_step_replaces_a_run_by_a_schedule_in_another_queue(ending, commits):
     assert [one.other_queue for one in client.workflows(prefix="schedule:")] == ["checks"] * commits
 
 
+@pytest.mark.parametrize("commits", [False, True])
+def test_a_step_moves_a_paused_schedule_to_another_queue(ending, commits):
+    @atomic
+    def moves():
+        client.schedule("report", "@daily", queue="gpu")
+        if not commits:
+            raise GiveUp("undone")
+
+    client.schedule("report", "@daily", queue="checks")
+    client.pause_schedule("report")
+    assert (ending(moves) == Finished(None)) == commits
+    assert client.status("schedule:report").other_queue == ("gpu" if commits else "checks")
+    assert client.schedules()[0].paused
+
+
 def test_a_step_deletes_a_workflow_with_a_parent_and_a_child(settle):
     @workflow
     def nested(run, depth: int) -> int:

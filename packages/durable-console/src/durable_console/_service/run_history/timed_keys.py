@@ -15,10 +15,10 @@ from typing import NamedTuple
 
 from durable_console._service.text.prefixes import common_prefix
 from durable_core import Store
+from durable_core._flow.history import SCHEDULED_KEY
 from durable_core.contract import Listed, State
 from durable_flow._history.ids import (
     GENERATED_KEY,
-    SCHEDULED_KEY,
     generated_cursor,
     scheduled_cursor,
 )

@@ -12,14 +12,14 @@ from durable_console._service.reading.concurrency import together
 from durable_console._service.reading.encoded import check_codec
 from durable_console._service.status.obstacles import Conditions, Obstacle
 from durable_console._service.summaries.schedule_runs import last_runs
-from durable_console._service.text.formatting import count
+from durable_console._service.text.formatting import count, grouped
 from durable_core import Store, keys, status
 from durable_core._flow.history import command_line
 from durable_core.contract import Listed
 from durable_flow._timeline.status import ended_at
 
 if TYPE_CHECKING:
-    from durable_flow.schedule import Scheduled
+    from durable_flow.schedule import BackfillCount, Scheduled
 
 _RUNS = 5  # that are listed for a schedule
 _MOST_WITH_RUNS = 50  # schedules; the others show only the run that was started last
@@ -27,6 +27,7 @@ _AT_ONCE = 10  # schedules whose runs are read concurrently
 _PAGE = 1_000
 _UNITS = ((86_400, "d"), (3_600, "h"), (60, "min"), (1, "s"))
 _MANY_SKIPS = 3  # in a row
+_MOST_QUEUED = 1_000  # where `Scheduled` stops counting
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,6 +76,13 @@ class ScheduleReport:
         return f"has skipped {count(self.schedule.skipped, 'run')} in a row"
 
     @property
+    def queued(self) -> str:
+        """How many runs wait for their turn, as in "3 queued", or "" if none does."""
+        number = self.schedule.queued
+        or_more = " or more" if number >= _MOST_QUEUED else ""
+        return f"{grouped(number)}{or_more} queued" if number else ""
+
+    @property
     def status(self) -> str:
         """One of "active", "paused", "failed" and "cancelled"."""
         if self.schedule.state == "finished":
@@ -98,6 +106,7 @@ class ScheduleReport:
             "queue": one.queue or "",
             "tags": ", ".join(f"{name}={value}" for name, value in (one.tags or {}).items()),
             "deadline": "" if one.deadline is None else _exact_length(one.deadline),
+            "jitter": "" if one.jitter is None else _exact_length(one.jitter),
         }
         return {name: text for name, text in texts.items() if text}
 
@@ -238,6 +247,38 @@ async def backfill(store: Store, name: str, since: datetime, until: datetime) ->
     from durable_flow import schedule
 
     await schedule.backfill(store, await _checked(store, name), since, until)
+
+
+async def count_backfill(
+    store: Store, name: str, since: datetime, until: datetime
+) -> BackfillCount:
+    """Counts the runs of a past period. Raises: `ValueError`."""
+    from durable_flow import schedule
+
+    try:
+        return await schedule.count_backfill(store, await _checked(store, name), since, until)
+    except LookupError as error:
+        raise ValueError(str(error)) from None
+
+
+def describe_backfill(size: BackfillCount) -> str:
+    """Says how many runs a period has, with the first and the last in the schedule's zone."""
+    if size.first is None or size.last is None:
+        return "no run that was due in that period"
+    number = f"{'more than ' if size.is_capped else ''}{count(size.runs, 'run')}"
+    first, last = size.first.isoformat(), size.last.isoformat()
+    said = f"{number}, due at {first}" if first == last else f"{number}, due from {first} to {last}"
+    if not size.existing:
+        return said
+    existing = f"{'at least ' if size.is_capped else ''}{grouped(size.existing)}"
+    return f"{said}, of which {existing} will be left out as already started"
+
+
+async def stop_backfill(store: Store, name: str) -> None:
+    """Has a schedule drop the runs of its backfills that it has not started."""
+    from durable_flow import schedule
+
+    await schedule.stop_backfill(store, await _checked(store, name))
 
 
 async def _checked(store: Store, typed: str) -> str:

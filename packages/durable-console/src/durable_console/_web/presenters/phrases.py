@@ -70,6 +70,8 @@ def awaits(
             return said + (comma or "waits") + of_step("in", step)
         limit = Markup('for a <a href="limits">concurrency or rate limit</a>')
         return said + comma + limit + of_step("in", step)
+    if turn := activity.awaited_turn(one):
+        return escape(turn)
     if end_of_snooze := snoozes_until(one):
         return said + "snoozes " + until(end_of_snooze, now)
     if due := own_due(one):

@@ -3,10 +3,25 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from datetime import datetime
+from typing import TYPE_CHECKING
 
 from durable_console._service.status.remarks import Remarks
-from durable_console._service.summaries.schedules import ScheduleReport
+from durable_console._service.summaries.schedules import ScheduleReport, describe_backfill
 from durable_console._service.text.formatting import count
+
+if TYPE_CHECKING:
+    from durable_flow.schedule import BackfillCount
+
+
+class BackfillQuestion:
+    """A backfill that has been counted, and waits for its confirmation."""
+
+    def __init__(self, name: str, since: datetime, until: datetime, size: BackfillCount) -> None:
+        self.name = name
+        self.period = {"since": since.isoformat(), "until": until.isoformat()}
+        self.runs = describe_backfill(size)
+        self.has_runs = bool(size.runs)
 
 
 class ScheduleEntry:
@@ -32,10 +47,12 @@ class SchedulesPage:
         remarks: Remarks,
         requested: str | None,
         own_queue: str,
+        question: BackfillQuestion | None = None,
     ) -> None:
         self.entries = [ScheduleEntry(report, own_queue) for report in reports]
         self.remarks = remarks
         self.requested = requested
+        self.question = question
 
     @property
     def alarm(self) -> str:

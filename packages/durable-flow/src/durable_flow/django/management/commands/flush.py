@@ -3,7 +3,8 @@
 from django.core.management.commands import flush
 from django.db.models.signals import post_migrate
 
-from durable_core import Store
+from durable_core import Store, keys
+from durable_core._flow.history import memo_id
 from durable_flow.django._client import client
 from durable_flow.django._settings import configuration, is_in_memory
 from durable_flow.workflows._numbered import counter_of_run
@@ -38,4 +39,6 @@ async def _delete_all(store: Store) -> None:
             await store.delete(listed.workflow)
             if counter := counter_of_run(listed.workflow):
                 await store.delete(counter)
+            if listed.workflow.startswith(keys.SCHEDULE):
+                await store.delete(memo_id(listed.workflow))
         last = page[-1].workflow

@@ -1,0 +1,101 @@
+"""A backfill is counted and can be stopped, and a retry respects the schedule's `overlap`."""
+
+import asyncio
+from datetime import timedelta
+
+import pytest
+from desk import Desk, text_of
+
+from asking import ask
+from durable_core import GiveUp, Run, Worker, workflows
+from durable_flow.schedule import schedule, schedules, trigger
+
+MINUTE = timedelta(minutes=1)
+MARCH = ("--since", "2020-03-01T00:00Z", "--until", "2020-03-04T00:00Z")
+THREE_RUNS = "3 runs, due from 2020-03-02T00:00:00+01:00 to 2020-03-04T00:00:00+01:00"
+
+
+@pytest.fixture
+def desk(monkeypatch):
+    return Desk(monkeypatch)
+
+
+async def slow(run: Run):
+    await run.sleep("work", 5 * MINUTE)
+
+
+async def broken(_run):
+    raise GiveUp("a bug")
+
+
+async def work(desk, function=slow):
+    await Worker(desk.store).settle({"load": function})
+    return await workflows(desk.store, prefix="load/")
+
+
+async def test_the_command_counts_before_it_asks_and_stops_a_backfill(desk):
+    await schedule(desk.store, "load", "@daily", zone="Europe/Berlin", overlap="queue")
+    assert f"Backfill load with {THREE_RUNS}?" in await desk.cli(
+        "schedule", "backfill", "load", *MARCH
+    )
+    assert await work(desk) == []
+    assert THREE_RUNS in await desk.cli("schedule", "backfill", "load", *MARCH, "--yes")
+    assert len(await work(desk)) == 1
+    await desk.cli("schedule", "backfill", "load", "--stop")
+    desk.clock.advance(10 * MINUTE)
+    await work(desk)
+    assert (await schedules(desk.store))[0].queued == 0
+    assert "of which 1 will be left out" in await desk.cli("schedule", "backfill", "load", *MARCH)
+
+
+@pytest.mark.parametrize("words", [(), ("--stop", *MARCH), ("--stop", "--until", "1d")])
+async def test_the_command_takes_a_period_or_a_stop(desk, words):
+    assert "give either a period" in await desk.cli("schedule", "backfill", "load", *words)
+
+
+async def test_a_capped_number_is_shown_as_one(desk):
+    await schedule(desk.store, "load", every=MINUTE, overlap="skip")
+    said = await desk.cli("schedule", "backfill", "load", "--since", "365d", "--yes")
+    assert "more than 10 000 runs" in " ".join(said.split())
+    await work(desk)
+    assert "1 000 or more queued" in " ".join((await desk.cli("schedules")).split())
+    assert "1 000 or more queued" in text_of(await desk.page("schedules"))
+
+
+async def test_the_form_counts_before_it_starts_and_a_button_stops_the_backfill(desk):
+    await schedule(desk.store, "load", "@daily", zone="Europe/Berlin", overlap="queue")
+    page = await desk.page("schedules")
+    assert "Stop the backfill" not in page
+    assert 'name="asks_first"' in page
+    form = {"name": "load", "since": "2020-03-01", "until": "2020-03-04", "asks_first": "yes"}
+    answer = await ask(desk.site, "/backfill-schedule", form, sec_fetch_site="same-origin")
+    question = await desk.page(answer.headers["location"].partition("#")[0])
+    assert f"The backfill has {THREE_RUNS}." in text_of(question)
+    assert await work(desk) == []
+
+    await desk.submit(question, "backfill-schedule")
+    await work(desk)
+    assert (await schedules(desk.store))[0].queued == 2
+    await desk.submit(await desk.page("schedules"), "stop-backfill-schedule")
+    await work(desk)
+    assert (await schedules(desk.store))[0].queued == 0
+
+
+@pytest.mark.parametrize("how", ["plain", "safe", "button"])
+async def test_retried_runs_go_one_at_a_time(desk, how):
+    await schedule(desk.store, "load", "@yearly", overlap="skip")
+    for _ in range(3):
+        desk.clock.advance(MINUTE)
+        await trigger(desk.store, "load")
+        await work(desk, broken)
+    if how == "button":
+        await desk.submit(await desk.page("failed"), "revive-group")
+        async with asyncio.timeout(60):  # the console retries them in a task
+            while await workflows(desk.store, state="failed"):  # noqa: ASYNC110
+                await asyncio.sleep(0.01)
+    else:
+        await desk.cli("retry", "--name", "load", "--yes", *["--safe"] * (how == "safe"))
+    waits = sorted(one.waiting[0].key for one in await work(desk))
+    assert waits == ["its turn in the schedule"] * 2 + ["work"]
+    assert "its turn in the schedule" in await desk.cli("list", "load/")
+    assert "its turn in the schedule" in await desk.page("list")

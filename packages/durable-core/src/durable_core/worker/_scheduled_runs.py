@@ -1,0 +1,46 @@
+"""Holds back a retried run of a schedule until the schedule's `overlap` lets the run begin."""
+
+from datetime import timedelta
+from functools import partial
+from typing import Protocol, cast
+
+from durable_core import keys
+from durable_core._engine.records.records import Records
+from durable_core.contract import Durable, E, Wait
+from durable_core.history._records import LAST_END
+from durable_core.history._schedules import SCHEDULES_TURN, missing_admission, schedule_name_of
+from durable_core.worker._decisions import Pause
+from durable_core.worker._routing import function_of_schedules
+
+_ASK_AGAIN = timedelta(minutes=1)
+
+
+class _Schedules(Protocol):
+    """The workflow function of all schedules."""
+
+    async def holds_back(self, schedule: str, workflow: str, key: str, /) -> bool:
+        """Returns whether a run has to wait until its schedule sends a record with that key."""
+        ...
+
+
+async def wait_for_schedule(store: Durable[E], records: Records[E]) -> Pause | None:
+    """Returns a pause if the workflow is a retried run whose turn has not come."""
+    workflow = records.workflow
+    name = schedule_name_of(workflow)
+    if name is None or keys.CANCEL in records:  # a cleanup does not wait
+        return None
+    is_restarted = keys.LIFE in records and bool(records.signals.of(LAST_END))
+    key = missing_admission(records, is_restarted=is_restarted)
+    if key is None or (make := function_of_schedules()) is None:
+        return None
+    schedules = cast("_Schedules", make(store, _find_nothing))  # as the entry point promises
+    ask = partial(schedules.holds_back, keys.SCHEDULE + name, workflow, key)
+    if not await records.claim.insist(None, ask):
+        await records.note(key, None)  # or a later policy could stop the run halfway
+        return None
+    due = records.claim.now() + _ASK_AGAIN
+    return Pause(due, (Wait("time", SCHEDULES_TURN, due),), "sleeping")
+
+
+def _find_nothing(_workflow: str) -> None:
+    return None

@@ -1,0 +1,159 @@
+"""Creates a schedule in its queue: a new one, one that is gone, or one that has to move.
+
+A store cannot move a workflow. So a move writes a memo, deletes the schedule, and creates it from
+the memo. If the caller dies in between, the next declaration finds the memo.
+
+Clauses: [RUN-SCHEDULE-MOVE] [RUN-SCHEDULE-CANCELLED]
+"""
+
+from dataclasses import replace
+from datetime import timedelta
+
+from durable_core import Durable, send, status
+from durable_core._flow import describe_start, prefers, starter_of
+from durable_core._flow.history import memo_id
+from durable_core.contract import Catalog, E, NamedQueue, Starter, offers
+from durable_core.events import log
+from durable_core.history.starts import StartOptions
+from durable_core.keys import CANCEL, INPUT, OUTCOME, SCHEDULE
+from durable_flow._history.ids import due_time
+from durable_flow.schedule._memo import Memo, locked_memo, memo_of_cancelled, read_memo
+from durable_flow.schedule._options import pack_input, unpack_input
+from durable_flow.schedule._overlap import exists, find_open_run
+from durable_flow.schedule._plan import Plan, problem_with, times
+from durable_flow.schedule._priority import set_priority
+from durable_flow.schedule._reading import latest_state, read_schedule
+from durable_flow.schedule._state import State
+
+
+async def place(durable: Durable[E], workflow: str, plan: Plan, ahead: timedelta | None) -> None:
+    """Makes sure that a schedule exists, in the queue that a plan asks for, and wakes it."""
+    if plan.options.needs_starter:
+        starter_of(durable, _what_needs_starter(workflow))  # which refuses before any write
+    stored = await latest_state(durable, workflow)
+    if stored is not None and await _has_other_queue(durable, workflow, stored.plan, plan):
+        await move(durable, workflow, plan, ahead)
+        return
+    if stored is not None:  # which counts only if another caller deletes it now, for a move
+        await _create(durable, workflow, _in_queue_of(plan, stored), ahead)
+        return
+    now = await durable.scheduler.now()
+    state = State(plan, next(times(plan, now)))
+    if not await exists(durable, workflow):
+        if (memo := await read_memo(durable, workflow)) is not None:
+            await _restore_from(durable, workflow, memo, plan, ahead)
+            return
+        if plan.overlap != "allow":
+            last = await find_open_run(durable, workflow.removeprefix(SCHEDULE), now)
+            state = replace(state, last=last)
+    await _create(durable, workflow, state, ahead)
+
+
+async def _has_other_queue(durable: Durable[E], workflow: str, old: Plan, new: Plan) -> bool:
+    """Returns whether `queue=`, or its removal, asks for another queue than the schedule's.
+
+    A schedule that has never had `queue=` stays in the queue of the store that has created it.
+    """
+    wanted, former = _own_queue(new), _own_queue(old)
+    if not offers(durable, Catalog):
+        return wanted != former
+    return (wanted, former) != (None, None) and not await _is_known_in(durable, workflow, wanted)
+
+
+async def _is_known_in(durable: Durable[E], workflow: str, queue: str | None) -> bool:
+    """Returns whether the catalog has a schedule in a queue, where `None` is the store's."""
+    listed = await status(durable, workflow) if offers(durable, Catalog) else None
+    if listed is None:
+        return False
+    if listed.other_queue or queue is None:
+        return listed.other_queue == (queue or "")
+    scheduler = durable.scheduler
+    return not offers(scheduler, NamedQueue) or scheduler.queue == queue
+
+
+async def move(durable: Durable[E], workflow: str, plan: Plan, ahead: timedelta | None) -> None:
+    """Moves a schedule to the queue that a plan asks for, unless another caller does so."""
+    async with locked_memo(durable, workflow) as write:
+        if write is None or await _is_known_in(durable, workflow, _own_queue(plan)):
+            return
+        records = await durable.checkpointer.load(workflow)
+        state, unread = await read_schedule(durable, workflow)
+        if state is None or OUTCOME in records:
+            return
+        memo = memo_of_cancelled(state) if CANCEL in records else Memo(state, tuple(unread))
+        await write(memo)
+        await durable.delete(workflow)
+        await _restore_from(durable, workflow, memo, plan, ahead)
+
+
+async def _restore_from(
+    durable: Durable[E], workflow: str, memo: Memo, plan: Plan, ahead: timedelta | None
+) -> None:
+    former = memo.state
+    if memo.is_cancelled:
+        log.warning("%s %s", workflow, former.notice)
+    if memo.is_cancelled or problem_with(former.plan, former.due) is not None:
+        former = replace(former, plan=plan).due_after(await durable.scheduler.now())
+    await restore(durable, workflow, _in_queue_of(plan, former), ahead)
+    for number, change in enumerate(memo.unread):
+        await send(durable, workflow, change.to_store(), once=f"memo {number}")
+    await durable.delete(memo_id(workflow))
+
+
+def _in_queue_of(plan: Plan, state: State) -> State:
+    """Returns a state with the `queue=` of a plan, as the former queue may have no workers."""
+    text, options = unpack_input(state.plan.input)
+    packed = pack_input(text, replace(options, queue=plan.options.queue))
+    return replace(
+        state, plan=replace(state.plan, input=packed, is_of_settings=plan.is_of_settings)
+    )
+
+
+async def restore(
+    durable: Durable[E], workflow: str, former: State, ahead: timedelta | None
+) -> None:
+    """Creates a schedule with its pause, its queued runs and those that were due since."""
+    name = workflow.removeprefix(SCHEDULE)
+    now = await durable.scheduler.now()
+    settled = min(former.due - timedelta.resolution, now)
+    last = former.last
+    if former.plan.overlap != "allow":  # it may have started a run since it was seen
+        since = min([settled, *(span.first for span in former.queued)])
+        found = await find_open_run(durable, name, now, since=since)
+        if found is not None and (last is None or last.workflow != found.workflow):
+            last = found
+            # or that run would be due again, and cancel itself
+            settled = max(settled, due_time(name, found.workflow) or settled)
+    await _create(durable, workflow, replace(former, last=last).due_after(settled), ahead)
+
+
+async def _create(
+    durable: Durable[E], workflow: str, state: State, ahead: timedelta | None
+) -> None:
+    """Creates a schedule if missing, and wakes it. Without `ahead` the priority stays."""
+    stored = state.to_store()
+    if state.plan.options.needs_starter:
+        with_options = starter_of(durable, _what_needs_starter(workflow))
+        own: StartOptions = {"queue": _own_queue(state.plan), "ahead": ahead or timedelta(0)}
+        await with_options.start_many([describe_start(workflow, stored, own)])
+    if ahead is not None:
+        await set_priority(durable, workflow, ahead)
+    if not ahead:
+        await durable.arrive(workflow, INPUT, stored)
+        return
+    starter: object = durable  # `prefers` would narrow `durable` itself to a `Starter`
+    if prefers(starter, Starter, to="arrive"):
+        await starter.start_many([describe_start(workflow, stored, {"ahead": ahead})])
+    await durable.arrive(workflow, INPUT, stored, ahead=ahead)  # it may wait behind a backlog now
+
+
+def _what_needs_starter(workflow: str) -> str:
+    return f"queue=, tags= or deadline= of {workflow}"
+
+
+def _own_queue(plan: Plan) -> str | None:
+    """Returns the queue of a schedule, or `None` for the store's.
+
+    The caller's queue may have no workers, unless the caller is a worker that applies settings.
+    """
+    return None if plan.is_of_settings else plan.options.queue

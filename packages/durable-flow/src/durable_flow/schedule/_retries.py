@@ -1,0 +1,28 @@
+"""A failed run that somebody has retried, and that waits for its turn. [RUN-SCHEDULE-RETRY]
+
+`revive` leaves a request in the run. Before the run's function is called again, the worker sends a
+`Retry` to the schedule, and lets the run wait. The schedule answers with a record in the run, which
+then is its last run.
+
+The run asks again at intervals. So it does not matter if the schedule has had no room, or a worker
+that does not know retries has dropped the message.
+"""
+
+from contextlib import suppress
+
+from durable_core import Durable, NotAsked, send
+from durable_core.contract import E
+from durable_flow.schedule._overlap import Retry, is_running
+from durable_flow.schedule._reading import latest_state
+from durable_flow.schedule._state import Change
+
+
+async def ask_for_turn(durable: Durable[E], schedule: str, retry: Retry) -> bool:
+    """Queues a retried run in its schedule. Returns false if the run does not have to wait."""
+    state = await latest_state(durable, schedule)
+    if state is None or state.plan.overlap == "allow" or not await is_running(durable, schedule):
+        return False
+    if state.with_retry(retry) != state:
+        with suppress(NotAsked):  # it has just ended, or is moving: the next look tells
+            await send(durable, schedule, Change(retry=retry).to_store())
+    return True

@@ -1,0 +1,113 @@
+"""The input of a schedule's round, and the messages to a schedule.
+
+Workers of different releases continue each other's rounds, so a new field has a default. Both are
+written as plain dicts, so that a codec that pickles stores no path of a module.
+"""
+
+from dataclasses import dataclass, replace
+from datetime import datetime, timedelta
+from typing import cast
+
+from durable_core._flow import without_metadata
+from durable_core.codec import plain
+from durable_flow._pickles import reads_older_pickles
+from durable_flow.schedule._overlap import LastRun, Retry, Span
+from durable_flow.schedule._plan import Plan, times
+
+_MOST_RETRIES = 100  # each round writes them all, and further runs ask again later
+
+
+@reads_older_pickles
+@dataclass(frozen=True, slots=True)
+class State:
+    """The input of one round of a schedule.
+
+    `due` is the next run, and `notice` the latest notice for operators. `queued` are the runs that
+    are due and wait for their turn. `skipped` counts the runs skipped in a row, of which the first
+    was due at `skipped_since`. `retries` are the retried runs that wait, ahead of `queued`.
+    """
+
+    plan: Plan
+    due: datetime
+    paused: bool = False
+    notice: str = ""
+    last: LastRun | None = None
+    queued: tuple[Span, ...] = ()
+    skipped: int = 0
+    skipped_since: datetime | None = None
+    retries: tuple[Retry, ...] = ()
+
+    def changed_by(self, change: "Change") -> "State":
+        """Returns the state with the plan and the pause that a message asks for."""
+        paused = self.paused if change.paused is None else change.paused
+        return replace(self, plan=change.plan or self.plan, paused=paused)
+
+    def with_retry(self, retry: Retry) -> "State":
+        """Returns the state with a retried run in line, unless that is there or there is no room.
+
+        There is always room for the last run, because all others wait for that.
+        """
+        if retry in self.retries:
+            return self
+        others = tuple(one for one in self.retries if one.workflow != retry.workflow)
+        is_last = self.last is not None and self.last.workflow == retry.workflow
+        has_room = is_last or len(others) < _MOST_RETRIES
+        return replace(self, retries=(*others, retry)) if has_room else self
+
+    def moment_of_change(self, name: str, sent: datetime) -> datetime:
+        """Returns up to which due time the runs precede a message. [RUN-SCHEDULE-CHANGE]
+
+        That is the moment of sending, unless `jitter=` still holds back a run that is due.
+        """
+        settled = min(sent, self.due - timedelta.resolution)
+        return max(settled, sent - self.plan.offset(name))
+
+    def due_after(self, moment: datetime) -> "State":
+        """Returns the state whose next run is the first after a moment."""
+        return replace(self, due=next(times(self.plan, moment)))
+
+    def to_store(self) -> object:
+        """Returns the value to write as the input of a round."""
+        return without_metadata(plain(self))
+
+
+def unsealed(stored: object) -> object:
+    """Returns the state in the input of a round.
+
+    A stored input may be *sealed*: `{"state": ..., "due": ..., "paused": ...}`, with metadata that
+    refuses the parser `object`.
+    """
+    if not isinstance(stored, dict):
+        return stored
+    fields = cast("dict[str, object]", stored)  # as every stored dict is
+    return fields.get("state", fields)
+
+
+@reads_older_pickles
+@dataclass(frozen=True, slots=True)
+class Change:
+    """A message to a schedule. `backfill` has the first and the last moment, both included.
+
+    A stored message may have its plan in `newer_plan`, beside a `backfill` that means nothing.
+    """
+
+    plan: Plan | None = None
+    paused: bool | None = None
+    trigger: datetime | None = None
+    backfill: tuple[datetime, datetime] | None = None
+    newer_plan: Plan | None = None
+    stops_backfill: bool = False
+    retry: Retry | None = None
+
+    @property
+    def is_about_runs(self) -> bool:
+        """Whether the message adds runs to the queue, or drops some."""
+        return self.trigger is not None or self.backfill is not None or self.stops_backfill
+
+    def to_store(self) -> object:
+        """Returns the value to send."""
+        return without_metadata(plain(self))
+
+    def as_meant(self) -> "Change":
+        """Returns a message that was read, with its plan in `plan`."""
+        return self if self.newer_plan is None else Change(self.newer_plan)
