@@ -1,0 +1,55 @@
+"""What the commands do only to a job: withdraw it, or run a cancelled one again."""
+
+from __future__ import annotations
+
+import click
+
+from durable_console._cli.options import Trouble, check_chosen_queue, known, with_store
+from durable_console._cli.typed_ids import changes_workflow
+from durable_console._service.actions import jobs
+from durable_console._service.recovery.members import Member
+from durable_console._service.text.formatting import one_line
+from durable_core import Store
+from durable_core._flow.history import command_line
+from durable_flow._history.withdrawals import why_not_rerun
+
+
+@click.command()
+@click.argument("workflow", metavar="JOB")
+@with_store
+@changes_workflow
+async def withdraw(store: Store, workflow: str) -> None:
+    """Cancel a job unless it has begun.
+
+    A job that waits in its queue, for its delay or for a limit never runs, and ends as cancelled.
+    One that is running, or waits for its next attempt, is left alone, and the command exits with 1.
+    """
+    await check_chosen_queue(store, workflow)
+    await known(store, workflow)
+    match await jobs.withdraw(store, workflow):
+        case "withdrawn":
+            click.echo(f"{one_line(workflow)} is withdrawn: it had not begun")
+        case "begun":
+            cancel = command_line("cancel", workflow)
+            raise Trouble(f"{workflow} has begun, and goes on: `{cancel}` stops it all the same")
+        case "ended":
+            raise Trouble(f"{workflow} has ended already")
+        case _:
+            raise Trouble(f"{workflow} has not been enqueued")
+
+
+async def retry_cancelled(store: Store, member: Member, *, is_safe: bool, dry_run: bool) -> None:
+    """Is `retry` for a job or a workflow that has ended as cancelled."""
+    workflow = member.workflow
+    if why := why_not_rerun(workflow, member.records):
+        raise Trouble(f"{workflow} has not failed, but was cancelled, and cannot run again: {why}")
+    if is_safe:
+        raise Trouble(
+            f"left out {workflow}, which was cancelled: if its work is still wanted, omit --safe"
+        )
+    if dry_run:
+        click.echo(f"would retry {one_line(workflow)}, which was cancelled")
+    elif await jobs.rerun(store, workflow):
+        click.echo("it was cancelled, and runs again from the beginning")
+    else:
+        raise Trouble(f"left out {workflow}, which has changed meanwhile")

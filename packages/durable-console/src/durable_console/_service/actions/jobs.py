@@ -1,0 +1,25 @@
+"""Withdraws a job, or runs a cancelled one again.
+
+The imports are late, because flow's jobs load the engine, and the CLI starts faster without it.
+"""
+
+from __future__ import annotations
+
+from durable_console._service.reading.encoded import check_codec
+from durable_core import Store
+
+
+async def withdraw(store: Store, job: str) -> str:
+    """Returns the value of the `Withdrawal`."""
+    from durable_flow.jobs import _withdrawing
+
+    await check_codec(store, job)
+    return (await _withdrawing.withdraw(store, job)).value
+
+
+async def rerun(store: Store, job: str) -> bool:
+    """Returns whether the job had ended as cancelled. Raises: `Misconfigured`."""
+    from durable_flow.jobs import _rerunning
+
+    await check_codec(store, job)
+    return await _rerunning.rerun(store, job)
