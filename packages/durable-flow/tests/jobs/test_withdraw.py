@@ -5,7 +5,7 @@ from datetime import timedelta
 
 import pytest
 
-from durable_core import Failed, Finished, Retry
+from durable_core import Failed, Finished, GiveUp, Retry
 from durable_flow import Limit, Snooze
 from durable_flow.jobs import JobFailed, Withdrawal, _withdrawing, eager
 
@@ -149,11 +149,14 @@ def test_an_ended_or_unknown_job_stays_as_it_is(either):
     assert export.handle("other").withdraw() is Withdrawal.UNKNOWN
 
 
-def test_a_failed_job_stays_failed(bench):
-    export, _ = declare(bench, ValueError())
+@pytest.mark.parametrize("error", [ValueError(), GiveUp("no")], ids=["raised", "given up"])
+def test_a_failed_job_stays_failed_and_has_begun_once_it_is_retried(bench, error):
+    export, _ = declare(bench, error)
     handle = export.delay()
     bench.settle(export)
     assert (handle.withdraw(), handle.status().state) == (Withdrawal.ENDED, "failed")
+    bench.revive(handle.id)
+    assert handle.withdraw() is Withdrawal.BEGUN
 
 
 def test_the_handle_of_an_earlier_run_does_not_withdraw_a_later_call(bench):

@@ -5,7 +5,7 @@ A fork copies neither record.
 
 from durable_core import keys
 
-LOST_WORKER = f"{keys.LIFE}lost worker"
-"""A worker has died with the job, so its function may have begun."""
+TRIED = f"{keys.LIFE}tried"
+"""The job has lost a worker or has failed, so its function may have begun without a record."""
 CANCELLED_JOB = f"{keys.LIFE}cancelled job"
 """The workflow is a job, and ends as cancelled. The value is its queue, or `None` if unknown."""

@@ -3,16 +3,23 @@
 An undisturbed job gets no such note. `durable_flow.jobs._withdrawing` and `_rerunning` read them.
 """
 
+from contextlib import suppress
+
 from durable_core._engine.records.records import Records
-from durable_core.history._jobs import CANCELLED_JOB, LOST_WORKER
-from durable_core.worker._decisions import Decision, Finish
+from durable_core._marks import is_of_closed_limit
+from durable_core.errors import Fenced
+from durable_core.history._jobs import CANCELLED_JOB, TRIED
+from durable_core.worker._decisions import Decision, Fail, Finish
 from durable_core.worker._settings import queue_of_pass
 
 
 async def note_for_operators(records: Records, decision: Decision, *, lapses: int) -> None:
-    """Notes what the decision makes the store forget: the queue, or the lease expiries."""
+    """Notes what the store will forget: the queue, a lease expiry, or an unrecorded failure."""
     if isinstance(decision, Finish):
         if decision.ending == "cancelled" and CANCELLED_JOB not in records:
             await records.note(CANCELLED_JOB, queue_of_pass.get())
-    elif lapses and LOST_WORKER not in records:
-        await records.note(LOST_WORKER, None)
+        return
+    has_failed = isinstance(decision, Fail) and not is_of_closed_limit(decision.error)
+    if (lapses or has_failed) and not records.has_failures and TRIED not in records:
+        with suppress(Exception, Fenced):  # a marker must not keep the decision from the store
+            await records.checkpointer.record(records.claim.holder, TRIED, None)

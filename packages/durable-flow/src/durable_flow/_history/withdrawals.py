@@ -1,8 +1,8 @@
 """Whether the records of a job show that it has begun, was withdrawn, or can run again."""
 
 from durable_core import keys
-from durable_core._flow.history import cancel_reason, has_waiting_key
-from durable_core._flow.jobs import CANCELLED_JOB, LOST_WORKER
+from durable_core._flow.history import ADMITTED, cancel_reason, has_waiting_key
+from durable_core._flow.jobs import CANCELLED_JOB, TRIED
 from durable_core.history import History, parent_of
 from durable_core.history.bad_ends import count_bad_ends
 from durable_flow._history.catch_ups import has_waited_in_function
@@ -15,8 +15,8 @@ WITHDRAWN = "withdrawn before it began"
 WAITING_KEY_IS_FREE = "its waiting key is free, so enqueue it again"
 
 _OF_DELAY = (keys.CLOCK + WOKEN, keys.SLEEP + DELAY)
-_OF_WAITING = (DECLARED, keys.LIFE, keys.INBOX, keys.PARENT, keys.CANCEL, keys.CANCELLED)
-_OF_ATTEMPTS = (keys.ATTEMPT, keys.CHECKPOINT, LOST_WORKER)  # among the markers under `life:`
+_OF_WAITING = (ADMITTED, DECLARED, keys.LIFE, keys.INBOX, keys.PARENT, keys.CANCEL, keys.CANCELLED)
+_OF_ATTEMPTS = (keys.ATTEMPT, keys.CHECKPOINT, TRIED)  # among the markers under `life:`
 
 
 def is_withdrawn(records: History) -> bool:
