@@ -309,6 +309,8 @@ class RedisDurable(Opened, RedisCatalog, RedisQueues, RedisRoster, RedisWaitList
         for start in encoded:
             if any(isinstance(argument, LargeValue) for argument in start.arguments):
                 await self._server.check_size(self._layout.of(start.workflow)[0], start.arguments)
+        if self._crossings.sender():  # which other tasks would not have
+            return [await self._start(start) for start in encoded]
         inputs = list[Recorded]()
         for batch in batches(encoded):
             inputs += await together([self._start(start) for start in batch])
