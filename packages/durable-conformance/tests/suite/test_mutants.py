@@ -5,6 +5,7 @@ import pytest
 from durable_conformance._runner.discovery import cases
 from durable_conformance._runner.engine import Session
 from durable_conformance.harness import AnyHarness
+from mutants.crossings import GuardedHarness, StampingHarness
 from mutants.footed import FootedHarness
 from mutants.harness import (
     FileHarness,
@@ -14,6 +15,7 @@ from mutants.harness import (
     SplitHarness,
     TearingHarness,
 )
+from mutants.hooks import HookedHarness
 from mutants.keeping import KeepingHarness
 from mutants.processes import StreamingFileHarness
 from mutants.registry import Mutant
@@ -43,6 +45,9 @@ def test_a_case_of_its_clause_sees_the_mutant(mutant: Mutant) -> None:
         (SplitHarness, ""),
         (KeepingHarness, "AFF"),
         (FootedHarness, "FOOTING STR FIL"),
+        (GuardedHarness, "GUARD"),
+        (StampingHarness, "GUARD"),
+        (HookedHarness, "ESTIMATE JOINED GST WATCHING PIPELINE"),
         (NeverHarness, "TRANSACT DESCRIBE"),
         (TearingHarness, "TRANSACT DESCRIBE"),
         (FileHarness, "processes KILLED TOGETHER"),

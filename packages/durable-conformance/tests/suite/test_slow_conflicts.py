@@ -34,4 +34,6 @@ async def late(call):
 @pytest.mark.parametrize("case", ["a_pass_beside_an_open", "also_beside_an_open"])
 def test_an_optimistic_store_may_be_slow(case):
     report = check(DistantHarness, only=case)
-    assert [result.verdict for result in report.results] == ["held"], str(report)
+    (result,) = report.results
+    assert result.verdict == "not applicable", str(result)
+    assert result.left_out.endswith("since each commit has failed")

@@ -60,7 +60,7 @@ def in_time(bench: Bench, subjects: Sequence[Subject]) -> Iterator[Subject]:
 async def path_of(stage: Stage, subject: Subject) -> Path:
     """Returns the path of a call with small values."""
     waits = await _waits_of(stage, subject)
-    return Path(subject, _chosen(stage.bench, waits.count) if waits else [])
+    return Path(subject, some_waits(stage.bench, waits.count) if waits else [])
 
 
 async def paths_of(stage: Stage, subject: Subject, *, every_size: bool = False) -> list[Path]:
@@ -79,9 +79,17 @@ async def paths_of(stage: Stage, subject: Subject, *, every_size: bool = False) 
         is_plain = (is_known or waits.count <= of_one_request) and not waits.has_only_yielded
         counts.append(waits.count)
         if one.size != HUGE or not is_known or every_size or stage.bench.long:
-            chosen = _chosen(stage.bench, waits.count)
+            chosen = some_waits(stage.bench, waits.count)
             paths.append(Path(one, chosen, is_plain, is_known, waits.has_only_yielded))
     return paths
+
+
+async def largest(stage: Stage, subject: Subject) -> Subject:
+    """Returns the call with the largest values that the store takes."""
+    found = (await paths_of(stage, subject, every_size=True))[-1].subject
+    if found.size < HUGE and Own.EFFECT not in subject.example.args:
+        stage.bench.leave_out(f"values of {HUGE:,} characters", "which the store refuses")
+    return found
 
 
 async def _waits_of_one_request(stage: Stage) -> int:
@@ -119,7 +127,7 @@ async def _follow(stage: Stage, subject: Subject) -> Waits | None:
     return None if subject.size == HUGE and answer in ("TooLarge", "NotEncodable") else waits
 
 
-def _chosen(bench: Bench, count: int) -> Sequence[int]:
+def some_waits(bench: Bench, count: int) -> Sequence[int]:
     """Returns all waits, or of many the first, the last and some between."""
     waits = range(1, max(count, 1) + 1)
     most = _MOST_WAITS * (6 if bench.long else 1)

@@ -7,11 +7,10 @@ until it has changed something. By then it must have changed everything.
 from __future__ import annotations
 
 from asyncio.tasks import sleep
-from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequence
-from contextlib import aclosing, suppress
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextlib import aclosing
 from dataclasses import dataclass
 from functools import partial
-from typing import TypeAlias
 
 from durable_conformance._models.programs.model import find, has_method
 from durable_conformance._suite._common import begun, for_each, require, survives_kill
@@ -22,21 +21,17 @@ from durable_conformance._suite._edges import (
     exactly,
     in_batches,
 )
-from durable_conformance._suite._later_writes import write_after_a_kill
+from durable_conformance._suite._ever_later import Interruptions, cancellations, kills
 from durable_conformance._suite._trials import settling_time
-from durable_conformance._support.cancelling import at_each_turn
 from durable_conformance._support.case import shows
 from durable_conformance._support.context import LONG, NOW, Bench
 from durable_conformance._support.expect import Broken, answers, same
-from durable_conformance._support.processes import Died
 from durable_conformance._support.progress import note_milestone
 from durable_core.contract import Durable, Start, Starter, Turn
 from durable_core.keys import INBOX, INPUT, LIFE
 
 _NAMES = [f"n{number}" for number in range(OVER_A_PAGE)]
 _SECONDS = 3
-_FIRST_KILL = 0.0005  # seconds after the call has begun
-_LATER = 1.5  # times as late comes each further kill
 
 
 @dataclass(frozen=True)
@@ -138,38 +133,7 @@ class _Large:
         exactly(await self.keys(), promised, f"the records {after} and repeated messages")
 
 
-_Interruptions: TypeAlias = Callable[[_Large, str], AsyncGenerator[str]]
-"""Makes a call again and again, and yields what has happened to it."""
-
-
-async def _cancellations(large: _Large, method: str) -> AsyncGenerator[str]:
-    call = partial(large.remove, method, await large.bench.open())
-    for cancellation in at_each_turn():
-        await answers(cancellation.interrupt(call), f"{method}, {cancellation}", times=LARGE_CALL)
-        yield str(cancellation)
-
-
-async def _kills(large: _Large, method: str) -> AsyncGenerator[str]:
-    bench, delay, has_returned = large.bench, _FIRST_KILL, False
-
-    async def returns(through: Durable[object]) -> bool:
-        with suppress(Died):
-            await large.remove(method, through)
-            return True
-        return False
-
-    while not has_returned:
-        process = await answers(bench.process(), "a new process that opens the store", times=6)
-        await process.durable.delete(bench.workflow())  # a first call takes longer
-        process.die_in_next_call(after=delay)
-        has_returned = await answers(returns(process.like(bench.durable)), method, times=LARGE_CALL)
-        await process.aclose()
-        await write_after_a_kill(bench, large.workflow, method)
-        yield f"killed after {delay * 1000:.1f} ms"
-        delay *= _LATER
-
-
-async def _interrupt_each(bench: Bench, interruptions: _Interruptions, kind: str) -> None:
+async def _interrupt_each(bench: Bench, interruptions: Interruptions, kind: str) -> None:
     candidates = (*_REMOVALS, *_OF_THE_CHECKPOINTER) if bench.description.co_commits else _REMOVALS
     removals = [one for one in candidates if has_method(bench, one.method)]
     is_time_up = bench.allow(_SECONDS)
@@ -186,9 +150,10 @@ async def _interrupt_each(bench: Bench, interruptions: _Interruptions, kind: str
         await bench.durable.delete(large.workflow)
 
 
-async def _interrupt(large: _Large, removal: _Removal, interruptions: _Interruptions) -> None:
+async def _interrupt(large: _Large, removal: _Removal, interruptions: Interruptions) -> None:
     before = await large.keys()
-    async with aclosing(interruptions(large, removal.method)) as series:
+    call = partial(large.remove, removal.method)
+    async with aclosing(interruptions(large.bench, call, removal.method, large.workflow)) as series:
         async for what in series:
             note_milestone()
             await sleep(settling_time().total_seconds())
@@ -222,14 +187,14 @@ async def _complete(large: _Large, removal: _Removal) -> None:
 @shows("ANY-WHOLE-LARGE")
 async def when_a_removal_is_cancelled(bench: Bench) -> None:
     """A delete, a restart, a purge or a new run removes all of a long history, or none of it."""
-    await _interrupt_each(bench, _cancellations, "cancellations")
+    await _interrupt_each(bench, cancellations, "cancellations")
 
 
 @shows("ANY-WHOLE-LARGE", real=True, when=survives_kill)
 async def when_a_removal_is_killed(bench: Bench) -> None:
     """The same holds where the call never suspends, and so cannot be cancelled."""
     require(bench, "processes")
-    await _interrupt_each(bench, _kills, "kills")
+    await _interrupt_each(bench, kills, "kills")
 
 
 @shows("ANY-WHOLE-LARGE")

@@ -1,14 +1,14 @@
 """Each write meets an open transaction of the application that has written to its workflow.
 
 The write may wait for the commit, the message may get its place and its time at the commit, or the
-commit may fail.
+commit may fail. A commit that also fails without a rival is an error.
 """
 
 from __future__ import annotations
 
 from asyncio.tasks import sleep
 from collections.abc import Awaitable, Callable, Iterator
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import partial
 from itertools import product
 
@@ -31,6 +31,7 @@ from durable_conformance.harness import Application
 from durable_core.contract import Start, Turn
 
 _DONE = "committed"
+_MISTAKES = (TypeError, AttributeError, NameError, NotImplementedError)  # which are no conflicts
 _ENDS = ("finish", "restart", "pause", "file_and_restart", "sweep")
 _OF_A_CLIENT = ("arrive", "deliver", "start_many", "deliver_or_start")
 _TIMED = frozenset({*AFTER_A_LOSS, *MESSAGES})  # an entity compares the times of these
@@ -47,6 +48,54 @@ class _Joined:
         """Makes the call outside a transaction."""
         await self.send(play, play.rival.durable)
         yield _DONE
+
+
+@dataclass
+class _Commits:
+    """Tells a conflict from a commit that would have failed anyway.
+
+    Attributes:
+        count: How many commits have succeeded beside a rival.
+    """
+
+    count: int = 0
+    _controlled: set[str] = field(default_factory=set[str])
+
+    async def commit_after(self, rival: Intruder, application: Application) -> bool:
+        """Lets a rival go as far as it can, and returns whether the transaction then commits."""
+        await rival.let_in()
+        try:
+            await application.commit()
+        except _MISTAKES:
+            raise
+        except Exception:  # perhaps a conflict with the rival, whose reply may be on its way
+            await application.rollback()
+            return False
+        self.count += 1
+        return True
+
+    async def control(self, stage: Stage, subject: Subject, joined: _Joined, *, ages: bool) -> None:
+        """Commits such a transaction without a rival, and lets its error through."""
+        what = f"the commit of a transaction that has {joined.name}, without a rival"
+        kind = f"{what} {subject}" if joined is _THE_SAME_CALL else what
+        if kind in self._controlled:
+            return
+        async with stage.play(subject) as play:
+            async with stage.bench.harness.application(stage.bench.at) as application:
+                await joined.send(play, application.client)
+                if ages:
+                    await _let_it_age(stage.bench)
+                await answers(application.commit(), what)
+        self._controlled.add(kind)
+
+    def require_one(self, bench: Bench, what: str) -> None:
+        """Ends the case without a verdict if no transaction has got past its rival."""
+        if not self.count:
+            bench.give_up(f"{what} beside an open transaction", "since each commit has failed")
+
+
+async def _let_it_age(bench: Bench) -> None:
+    await (bench.elapse(SECOND) if bench.manual else sleep(3 * AT_ONCE.total_seconds()))
 
 
 async def _deliver(play: Play, client: Dynamic) -> None:
@@ -79,9 +128,11 @@ def _joined_calls(subject: Subject, client: object) -> Iterator[_Joined]:
         yield _THE_SAME_CALL
 
 
-async def _write_beside_transactions(bench: Bench, is_wanted: Callable[[Row], bool]) -> None:
+async def _write_beside_transactions(
+    bench: Bench, what: str, is_wanted: Callable[[Row], bool]
+) -> None:
     require(bench, "joined")
-    stage = Stage(bench, bench.durable, await bench.open())
+    stage, commits = Stage(bench, bench.durable, await bench.open()), _Commits()
     subjects = [one for one in subjects_of(bench, is_wanted) if one.scene == one.example.scenes[0]]
     async with bench.harness.application(bench.at) as application:
         client = application.client
@@ -89,36 +140,27 @@ async def _write_beside_transactions(bench: Bench, is_wanted: Callable[[Row], bo
         for subject in in_time(bench, [one for one in subjects if one.scene != "long"]):
             for joined in _joined_calls(subject, client):
                 how = f"beside an open transaction that has {joined.name}"
-                await judge.check(
-                    subject, joined.as_a_rival, how, partial(_write_beside, subject, joined)
-                )
+                run = partial(_write_beside, commits, subject, joined)
+                await judge.check(subject, joined.as_a_rival, how, run)
+    commits.require_one(bench, what)
 
 
-async def _write_beside(subject: Subject, joined: _Joined, stage: Stage) -> Seen:
+async def _write_beside(commits: _Commits, subject: Subject, joined: _Joined, stage: Stage) -> Seen:
     bench = stage.bench
     async with stage.play(subject) as play:
         async with bench.harness.application(bench.at) as application:
             await joined.send(play, application.client)
-            await (bench.elapse(SECOND) if bench.manual else sleep(3 * AT_ONCE.total_seconds()))
+            await _let_it_age(bench)
             async with intruding(play.call) as write:
-                if await _commit_after(write, application):
+                if await commits.commit_after(write, application):
                     play.rival_answers.append(_DONE)
         if subject.method in _TIMED:
             await _check_times(play)
         has_passed_over = subject.method in TAKES and not play.answer  # a locked workflow
         outcome = await play.outcome()
-        return Seen(outcome, bench.description.co_commits, may_be_absent=has_passed_over)
-
-
-async def _commit_after(write: Intruder, application: Application) -> bool:
-    """Lets a write go as far as it can, and returns whether the transaction then commits."""
-    await write.let_in()
-    try:
-        await application.commit()
-    except Exception:  # a conflict with the write, whose reply may still be on its way
-        await application.rollback()
-        return False
-    return True
+    if _DONE not in play.rival_answers:
+        await commits.control(stage, subject, joined, ages=True)
+    return Seen(outcome, bench.description.co_commits, may_be_absent=has_passed_over)
 
 
 async def _check_times(play: Play) -> None:
@@ -131,7 +173,9 @@ async def _check_times(play: Play) -> None:
 @shows("CKP-HISTORY-RISING", when=joins)
 async def also_beside_an_open_transaction(bench: Bench) -> None:
     """A message is not stamped before a write that it follows, or a timer would overtake it."""
-    await _write_beside_transactions(bench, lambda row: row.method in _TIMED - set(FILINGS))
+    await _write_beside_transactions(
+        bench, "the times of writes", lambda row: row.method in _TIMED - set(FILINGS)
+    )
 
 
 @shows("FIL-ATOMIC", when=joins)
@@ -139,20 +183,20 @@ async def filing_beside_an_open_transaction(bench: Bench) -> None:
     """The message is kept and wakes the workflow, and the times rise."""
     if not can_file(bench.durable):
         raise NotApplicable("the store cannot file")
-    await _write_beside_transactions(bench, lambda row: row.method in FILINGS)
+    await _write_beside_transactions(bench, "filing", lambda row: row.method in FILINGS)
 
 
 @shows("ANY-RACE", when=joins)
 async def no_write_undoes_an_open_transaction(bench: Bench) -> None:
     """It ends as if it had come before the transaction, or after it."""
-    await _write_beside_transactions(bench, lambda row: row.method in WRITES - _TIMED)
+    await _write_beside_transactions(bench, "writes", lambda row: row.method in WRITES - _TIMED)
 
 
 @shows("ANY-RACE", when=joins)
 async def a_pass_beside_an_open_transaction_misses_no_wakeup(bench: Bench) -> None:
     """A worker uses up an earlier wakeup before the commit, so the commit must bring its own."""
     require(bench, "joined")
-    stage = Stage(bench, bench.durable, await bench.open())
+    stage, commits = Stage(bench, bench.durable, await bench.open()), _Commits()
     async with bench.harness.application(bench.at) as application:
         sends_to_entities = hasattr(application.client, "deliver_or_start")
     calls = [_A_SIGNAL, _A_MESSAGE, *([_A_MESSAGE_THAT_STARTS] if sends_to_entities else [])]
@@ -160,11 +204,18 @@ async def a_pass_beside_an_open_transaction_misses_no_wakeup(bench: Bench) -> No
     for joined, scene, pauses_first in product(calls, scenes, (True, False)):
         subject = Subject(BEGIN, BEGIN.examples[0], scene)
         what = f"a pass [{scene}] beside an open transaction that has {joined.name}"
-        await answers(_pass_beside(stage, subject, joined, pauses_first, what), what, times=12)
+        run = _pass_beside(commits, stage, subject, joined, pauses_first, what)
+        await answers(run, what, times=12)
+    commits.require_one(bench, "a pass")
 
 
 async def _pass_beside(
-    stage: Stage, subject: Subject, joined: _Joined, pauses_first: bool, what: str
+    commits: _Commits,
+    stage: Stage,
+    subject: Subject,
+    joined: _Joined,
+    pauses_first: bool,
+    what: str,
 ) -> None:
     bench, store = stage.bench, stage.store
     async with stage.play(subject) as play:
@@ -188,9 +239,11 @@ async def _pass_beside(
         async with bench.harness.application(bench.at) as application:
             await joined.send(play, application.client)
             async with intruding(run_pass) as worker:
-                has_committed = await _commit_after(worker, application)
+                has_committed = await commits.commit_after(worker, application)
         await pause()
         if has_committed and RIVAL_VALUE not in read:
             await stage.settle()
             again = await store.begin(NOW if bench.manual else EVENTUALLY, LONG)
             holds(bool(again), f"the workflow is due after {what}", "it is not")
+    if not has_committed:
+        await commits.control(stage, subject, joined, ages=False)

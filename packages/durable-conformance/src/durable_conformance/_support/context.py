@@ -9,9 +9,9 @@ from collections.abc import AsyncGenerator, Callable, Iterator
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import replace
 from datetime import timedelta
-from typing import TypeVar, cast
+from typing import NoReturn, TypeVar, cast
 
-from durable_conformance._support.expect import Broken, NotShown, answers, holds
+from durable_conformance._support.expect import Broken, NotApplicable, NotShown, answers, holds
 from durable_conformance._support.processes import Process
 from durable_conformance._support.progress import allowing, note_milestone, note_progress
 from durable_conformance._support.suspensions import Waits
@@ -245,8 +245,13 @@ class Bench:
 
     def leave_out(self, what: str, why: str = "for lack of time (--quick)") -> None:
         """Has the summary list a part of the case as not tested."""
-        earlier = f"{self.left_out}; " if self.left_out else ""
-        self.left_out = f"{earlier}{what}, {why}"
+        if (entry := f"{what}, {why}") not in self.left_out:
+            self.left_out += f"; {entry}" if self.left_out else entry
+
+    def give_up(self, what: str, why: str) -> NoReturn:
+        """Ends a case that cannot make its check with this store, and has the summary list it."""
+        self.leave_out(what, why)
+        raise NotApplicable(f"{what}, {why}", left_out=self.left_out)
 
     def stopwatch(self) -> Callable[[], timedelta]:
         """Returns a function that gives an upper bound of the store's time since now."""

@@ -114,7 +114,11 @@ def alike(one: object, other: object) -> bool:
 
 
 class NotApplicable(Exception):
-    """The store has no such thing, and why."""
+    """The store has no such thing, and why. `left_out` is for the list of what was not tested."""
+
+    def __init__(self, why: str, *, left_out: str = "") -> None:
+        super().__init__(why)
+        self.left_out = left_out
 
 
 async def raises(call: Awaitable[object], kind: type[X], what: str) -> X:

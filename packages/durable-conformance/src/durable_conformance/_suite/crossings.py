@@ -1,0 +1,273 @@
+"""Guarded: what a pass writes to another workflow is fenced as its own records are."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping, Sequence
+from functools import partial
+
+from durable_conformance._models.programs.model import find, has_method
+from durable_conformance._suite._common import for_each, require, together
+from durable_conformance._suite._crossings import (
+    cross,
+    crossings_of,
+    guarded_stage,
+    is_refused,
+    one_of_each_call,
+    other_fenced_senders,
+    rightful_senders,
+    running_turn,
+    stale_senders,
+    take_over,
+)
+from durable_conformance._suite._footing import ENDS, HEARTBEATS, RECORDS, WAITS, require_footing
+from durable_conformance._suite._full_batches import MOST_STARTS, sample_of, with_largest_batch
+from durable_conformance._suite._interrupting import hold_at, in_time, intruding, largest, paths_of
+from durable_conformance._suite._plays import Outcome, Play, Stage
+from durable_conformance._suite._subjects import Subject
+from durable_conformance._support.case import shows
+from durable_conformance._support.context import LONG, Bench
+from durable_conformance._support.expect import NotApplicable, answers, fenced, holds, same
+from durable_conformance._support.suspensions import Waits
+from durable_core.backend.crossings import Sender, on_behalf_of
+from durable_core.backend.footing import Footing, Footings
+from durable_core.contract import Pass, Start, Starter, Turn
+from durable_core.errors import Fenced
+
+
+async def _outcome(stage: Stage, subject: Subject, *senders: Sender | None) -> Outcome:
+    """Returns what becomes of a workflow after a call for each sender. `None` is a client."""
+    async with stage.play(subject) as play:
+        for sender in senders:
+            await (cross(play, sender) if sender else play.call())
+        return await play.outcome()
+
+
+async def _all_are_refused(
+    stage: Stage, subjects: Sequence[Subject], senders: Mapping[str, Sender]
+) -> None:
+    async def check(subject: Subject) -> None:
+        untouched = await _outcome(stage, subject)
+        async with stage.play(subject) as play:
+            for state, sender in senders.items():
+                await cross(play, sender)
+                same(play.answer, Fenced.__name__, f"{subject}, for a pass that {state}")
+            play.answer = untouched["answer"]
+            same(await play.outcome(), untouched, f"the workflow after a refused {subject}")
+
+    for subject in in_time(stage.bench, subjects):
+        await answers(check(subject), f"{subject}, for passes that are fenced", times=12)
+
+
+@shows("DUR-GUARD")
+async def a_stale_pass_writes_to_no_other_workflow(bench: Bench) -> None:
+    """Each call is refused, with any options, and with values of any size."""
+    stage = await guarded_stage(bench)
+    senders = await stale_senders(stage)
+    await _all_are_refused(stage, crossings_of(bench), senders)
+    larger = [await largest(stage, one) for one in one_of_each_call(bench) if any(one.larger())]
+    await _all_are_refused(stage, larger, {"is superseded": senders["is superseded"]})
+
+
+@shows("DUR-GUARD")
+async def nor_does_any_pass_that_cannot_record(bench: Bench) -> None:
+    """It has given up its claim, or has never had one."""
+    stage = await guarded_stage(bench)
+    await _all_are_refused(stage, one_of_each_call(bench), await other_fenced_senders(stage))
+
+
+@shows("DUR-GUARD")
+async def nor_through_a_view_of_a_queue(bench: Bench) -> None:
+    """A worker with several queues makes its calls through views."""
+    stage = await guarded_stage(bench)
+    if not has_method(bench, "put_back"):
+        raise NotApplicable("the store does not offer QueueViews")
+    view, holder = find(stage.store, "in_queue")("away"), (await running_turn(stage)).holder
+    await take_over(stage, holder)
+    for method in (one.method for one in one_of_each_call(bench) if one.method != "revive"):
+        await bench.checkpointer.supply(workflow := bench.workflow(), "earlier", 1)
+        what = f"whether a view refuses {method} for a superseded pass"
+        same(await answers(is_refused(view, holder, method, workflow), method), True, what)
+
+
+@shows("DUR-GUARD", of=Starter)
+async def nor_starts_any_of_a_full_batch(bench: Bench) -> None:
+    """The pass is superseded before the call, or after one of its first waits."""
+    stage = await guarded_stage(bench)
+
+    async def check(wait: int, count: int) -> None:
+        holder = (await running_turn(stage)).holder
+        starts = [Start(bench.workflow(), 1, delay=LONG) for _ in range(count)]
+        sample = [one.workflow for one in sample_of(starts)]
+        at_the_takeover: list[object] = []
+
+        async def supersede() -> None:
+            if await take_over(stage, holder):
+                at_the_takeover.extend(await for_each(sample, stage.other.checkpointer.load))
+
+        async def start() -> None:
+            try:
+                with on_behalf_of(bench.checkpointer, holder):
+                    await bench.as_a(Starter).start_many(starts)
+            except Fenced:
+                return
+            holds(bool(wait), f"{count} starts for a superseded pass are refused", "they are not")
+
+        async with intruding(supersede) as successor:
+            if not wait:
+                await successor.finish()
+            await hold_at(wait, start(), successor)
+        if at_the_takeover:
+            what = f"some of {count} starts, whose pass was superseded after {wait} waits"
+            same(await for_each(sample, bench.checkpointer.load), at_the_takeover, what)
+
+    for wait in (0, 1, 2):
+        await with_largest_batch(bench, "start_many", MOST_STARTS, partial(check, wait))
+
+
+async def _written_by(play: Play) -> object:
+    other, workflow = play.stage.other, play.on.workflow
+    histories = [list(await other.checkpointer.load(one)) for one in (workflow, *play.neighbours)]
+    return histories, await other.scheduler.given_up(workflow)
+
+
+async def _supersede_at(wait: int, stage: Stage, subject: Subject, what: str) -> None:
+    bench = stage.bench
+    holder = await bench.claim(bench.workflow())
+    async with stage.play(subject) as play:
+        at_the_takeover: list[object] = []
+
+        async def supersede() -> None:
+            if await take_over(stage, holder):
+                at_the_takeover.append(await _written_by(play))
+
+        async with intruding(supersede) as successor:
+            await hold_at(wait, cross(play, Sender(holder, has_ended=False)), successor)
+        for written in at_the_takeover:
+            same(await _written_by(play), written, f"what the successor has read, after {what}")
+
+
+@shows("DUR-GUARD")
+async def nothing_is_written_after_a_takeover(bench: Bench) -> None:
+    """The pass is superseded at each wait of each call, so the check is in the write's commit."""
+    stage = await guarded_stage(bench)
+    for subject in in_time(bench, one_of_each_call(bench)):
+        for path in await paths_of(stage, subject):
+            if path.is_known and path.is_plain and not bench.long:
+                continue
+            # The guard may make requests that the call of a client does not.
+            holder, waits = await bench.claim(bench.workflow()), Waits()
+            async with stage.play(path.subject) as play:
+                await waits.follow(cross(play, Sender(holder, has_ended=False)))
+            for wait in sorted({*path.waits, *range(1, min(waits.count, 8) + 1)}):
+                what = f"{path.subject}, whose pass was superseded after wait {wait}"
+                await answers(_supersede_at(wait, stage, path.subject, what), what, times=12)
+
+
+@shows("DUR-GUARD")
+async def of_concurrent_senders_only_the_stale_one_is_refused(bench: Bench) -> None:
+    """A store may send the calls of several passes in one request."""
+    stage = await guarded_stage(bench)
+    holders = [(await running_turn(stage)).holder for _ in range(3)]
+    await take_over(stage, stale := holders.pop())
+    for method in (one.method for one in one_of_each_call(bench) if one.method != "revive"):
+        for position in range(3):
+            senders = [*holders[:position], stale, *holders[position:]]
+            calls = [is_refused(stage.store, one, method, bench.workflow()) for one in senders]
+            what = f"which of three concurrent calls of {method} is fenced"
+            refused = await answers(together(*calls), what, times=3)
+            if method != "delete" or any(refused):  # there is nothing to delete
+                same(refused, [one is stale for one in senders], what)
+
+
+@shows("DUR-GUARD-KEPT")
+async def a_rightful_pass_writes_as_a_client_does(bench: Bench) -> None:
+    """Also with an expired claim, and after its end. A running pass then goes on."""
+    stage = await guarded_stage(bench)
+    turn, others = await running_turn(stage), await rightful_senders(stage)
+    subjects = crossings_of(bench) if bench.long else one_of_each_call(bench)
+
+    async def check(subject: Subject) -> None:
+        of_a_client = await _outcome(stage, subject, None)
+        senders = {"is running": Sender(turn.holder, has_ended=False)}
+        if bench.long or subject.method == "arrive":  # with which the engine reports an end
+            senders |= others
+        for state, sender in senders.items():
+            what = f"{subject}, for a pass that {state}"
+            same(await _outcome(stage, subject, sender), of_a_client, what)
+
+    for subject in in_time(bench, subjects):
+        await answers(check(subject), f"{subject}, for passes that may write", times=30)
+    for name, call in {**HEARTBEATS, **RECORDS, "finish": ENDS["finish"]}.items():
+        what = f"{name} after writes to other workflows"
+        holds(bool(await answers(call(stage.store, turn), what)), f"{what} works", "a lost claim")
+
+
+@shows("DUR-GUARD-KEPT")
+async def other_callers_are_not_guarded(bench: Bench) -> None:
+    """Another task or store object writes during the block, and the same task afterwards."""
+    stage = await guarded_stage(bench)
+    store, holder = stage.store, (await running_turn(stage)).holder
+    await take_over(stage, holder)
+    workflow = bench.workflow()
+    with on_behalf_of(store.checkpointer, holder):
+        beside = asyncio.create_task(store.deliver(workflow, "task"))
+        try:
+            await fenced(store.deliver(workflow, "pass"), "a message of a superseded pass")
+        finally:
+            await asyncio.wait([beside])
+        await answers(beside, "a message of another task")
+        await answers(stage.other.deliver(workflow, "object"), "a message of another store object")
+    await answers(store.deliver(workflow, "later"), "a message after the block")
+    messages = list((await store.checkpointer.load(workflow)).values())
+    same(messages, ["task", "object", "later"], "the messages")
+
+
+@shows("DUR-GUARD-LOSS")
+async def nothing_is_written_over_a_gap(bench: Bench) -> None:
+    """The server has lost a record that the pass has seen, or the end of the pass."""
+    require_footing(bench, loses=False)
+    stage = await guarded_stage(bench)
+    require(bench, "rewind")
+    for subject in one_of_each_call(bench):  # a store may remember its first refusal
+        lost, unended = [(await running_turn(stage)).holder for _ in range(2)]
+        await bench.checkpointer.record(lost, "seen", 1)
+        await bench.harness.lose_records(bench.at, lost.workflow, 1)
+        senders = {
+            "has lost a record": Sender(lost, has_ended=False),
+            "has lost its end": Sender(unended, has_ended=True),
+        }
+        await _all_are_refused(stage, [subject], senders)
+        await fenced(bench.checkpointer.record(lost, "next", 1), f"a record after {subject}")
+
+
+def _footing_of(bench: Bench, holder: Pass) -> Footing:
+    footings: Footings = find(bench.checkpointer, "footings")
+    return footings.of(holder)
+
+
+@shows("DUR-GUARD-LOSS")
+async def a_pass_builds_on_its_crossings(bench: Bench) -> None:
+    """Each call leaves a mark, and a pass is fenced if the server lacks its latest one."""
+    require_footing(bench, loses=False)
+    stage = await guarded_stage(bench)
+    holder = (await running_turn(stage)).holder
+    for subject in one_of_each_call(bench):
+        before = set(_footing_of(bench, holder).marks)
+        async with stage.play(subject) as play:
+            await cross(play, Sender(holder, has_ended=False))
+        new = _footing_of(bench, holder).marks - before
+        holds(any(not key for key, _ in new), f"{subject} is noted with `Footing.crossed`", new)
+
+    async def after_a_lost_crossing() -> Turn:
+        turn = await running_turn(stage)
+        footing = _footing_of(bench, turn.holder)
+        footing.crossed(*footing.begin_crossing())  # as if the server had accepted and lost one
+        return turn
+
+    for name, call in {**RECORDS, **ENDS, **WAITS}.items():
+        what = f"{name} after the loss of a write to another workflow"
+        await fenced(call(stage.store, await after_a_lost_crossing()), what)
+    holder = (await after_a_lost_crossing()).holder
+    what = "whether a write to another workflow is refused after the loss of an earlier one"
+    same(await is_refused(stage.store, holder, "deliver", bench.workflow()), True, what)
