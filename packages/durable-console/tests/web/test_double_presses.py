@@ -19,6 +19,7 @@ return [...document.querySelectorAll("form[method=post]:has(button:enabled)")]
   .map((form) => form.getAttribute("action"))
 """
 _AIM = """
+show = countOn = () => false;  // so that no refresh moves the control
 for (const details of document.querySelectorAll("details")) details.open = true;
 for (const field of document.querySelectorAll("[required]")) field.required = false;
 const control = document.querySelector(arguments[0]);
@@ -27,7 +28,6 @@ control.focus();
 const box = control.getClientRects()[0];
 return [box.x + box.width / 2, box.y + box.height / 2];
 """
-_IS_SENT = "return 'sent' in document.documentElement.dataset"
 
 
 class Counter:
@@ -57,6 +57,13 @@ def press_and_load(browser, press):
     browser.run("return new Promise((shown) => requestAnimationFrame(shown))")
 
 
+def is_ignored(browser, press):
+    """Returns whether a press leaves the page as it is, and sends nothing."""
+    browser.run("window.isOld = true")
+    press()
+    return browser.run("return window.isOld && !('sent' in document.documentElement.dataset)")
+
+
 def press_twice(browser, counter, button, *, by_key):
     """Presses a button, and at once the one in its place on the next page."""
     when = time.time()
@@ -68,8 +75,7 @@ def press_twice(browser, counter, button, *, by_key):
     counter.leads_to = browser.run("return location.href")
     press_and_load(browser, lambda: press(when))
     counter.leads_to = None
-    press(when)
-    assert not browser.run(_IS_SENT), f"the second press of {button} was taken"
+    assert is_ignored(browser, lambda: press(when)), button
 
 
 def test_each_form_is_sent_once(browser):
@@ -115,8 +121,8 @@ def test_a_double_click_pauses_a_queue_and_a_later_click_resumes_it(browser, sit
     press_and_load(browser, lambda: browser.click_at(*place, when=when))
     assert browser.run("return location.hash") == "#queue-gpu"
     place = browser.run(_AIM, "#queue-gpu [action=resume-queue] button")
-    browser.click_at(*place, when=when + 60, count=2)  # the system has counted it as the second
-    assert not browser.run(_IS_SENT)
+    # however late it is, if the system has counted it as the second
+    assert is_ignored(browser, lambda: browser.click_at(*place, when=when + 60, count=2))
 
     press_and_load(browser, lambda: browser.click_at(*place, when=time.time() + 60))
     assert "paused" not in browser.text("#queue-gpu h2")
@@ -133,8 +139,7 @@ def test_the_second_click_on_a_link_does_not_press_the_button_of_its_page(browse
     assert (
         browser.run("return document.elementFromPoint(...arguments).localName", *place) == "button"
     )
-    browser.click_at(*place, when=when)
-    assert not browser.run(_IS_SENT)
+    assert is_ignored(browser, lambda: browser.click_at(*place, when=when))
 
 
 def test_a_held_enter_does_not_send_a_refused_form_again(browser, site):
@@ -143,5 +148,4 @@ def test_a_held_enter_does_not_send_a_refused_form_again(browser, site):
     browser.type("[name=delay]", "soon")
     press_and_load(browser, lambda: browser.enter(when=time.time()))
     browser.run(_AIM, "[name=delay]")
-    browser.enter(when=time.time() + 60, is_held=True)
-    assert not browser.run(_IS_SENT)
+    assert is_ignored(browser, lambda: browser.enter(when=time.time() + 60, is_held=True))
