@@ -49,7 +49,7 @@ def test_a_move_that_is_cut_off_is_completed_with_the_pause(bench, monkeypatch):
     bench.schedule(health, every=HOUR, queue="checks")
     bench.pause_schedule(health)
     with monkeypatch.context() as patch:
-        patch.setattr(_placing, "restore", die)
+        patch.setattr(_placing, "restore_schedule", die)
         with pytest.raises(ConnectionError):
             bench.schedule(health, every=HOUR, queue="gpu")
     bench.schedule(health, every=HOUR, queue="gpu")

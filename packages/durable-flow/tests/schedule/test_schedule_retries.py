@@ -6,6 +6,7 @@ import pytest
 from shop import HOUR, Shop
 
 from durable_core import Failed, GiveUp, Run, cancel, delete, result, revive, start, status
+from durable_flow.jobs import Snooze, current_job
 from durable_flow.schedule import _state, pause, schedule, trigger
 
 MINUTE = timedelta(minutes=1)
@@ -136,3 +137,27 @@ async def test_twin_a_workflow_with_a_time_as_its_key_needs_no_schedule():
     incident.has_bug = False
     await revive(incident.store, run)
     assert await incident.pass_by(1) == "+"
+
+
+def test_a_cancelled_job_that_is_run_again_takes_its_turn(bench):
+    begun = []
+
+    @bench.declare
+    def sync():
+        begun.append(current_job().id)
+        raise Snooze(HOUR)
+
+    bench.schedule(sync, "@yearly", overlap="cancel")
+    runs = []
+    for _ in range(2):
+        runs.append(bench.trigger(sync))
+        for _ in range(2):
+            bench.settle(sync, after=MINUTE)
+    first, second = (sync.handle(run.removeprefix("sync/")) for run in runs)
+    assert first.rerun()
+    bench.settle(sync, after=MINUTE)
+    assert begun == runs
+    second.cancel()
+    for _ in range(2):
+        bench.settle(sync, after=MINUTE)
+    assert begun == [*runs, first.id]

@@ -44,7 +44,7 @@ async def _(_real, *_arguments, **_options):
     return None
 
 
-@breaks("RUN-SCHEDULE-KEPT", f"{KEEPING}:restore", "a schedule stays deleted")
+@breaks("RUN-SCHEDULE-KEPT", f"{KEEPING}:restore_schedule", "a schedule stays deleted")
 async def _(_real, *_arguments):
     return None
 
@@ -84,7 +84,7 @@ async def _(_real, *_arguments):
     return ()
 
 
-@breaks("RUN-SCHEDULE-MOVE", f"{PLACING}:move", "a schedule stays in its first queue")
+@breaks("RUN-SCHEDULE-MOVE", f"{PLACING}:move_schedule", "a schedule stays in its first queue")
 async def _(_real, *_arguments):
     return None
 

@@ -21,7 +21,7 @@ from durable_flow.schedule._declaring import Target, apply_plan, follow_job, id_
 from durable_flow.schedule._options import NO_OPTIONS, RunOptions, pack_input
 from durable_flow.schedule._overlap import exists
 from durable_flow.schedule._oversleeping import is_oversleeping, warn_of_oversleeping
-from durable_flow.schedule._placing import move, restore
+from durable_flow.schedule._placing import move_schedule, restore_schedule
 from durable_flow.schedule._plan import Plan, problem_with, times
 from durable_flow.schedule._priority import priority_of
 from durable_flow.schedule._reading import latest_state
@@ -118,7 +118,7 @@ class Wanted:
         )
         former = self._last_seen
         if former is not None:
-            await restore(self.store, self.workflow, former, priority_of(self.target))
+            await restore_schedule(self.store, self.workflow, former, priority_of(self.target))
         if former is None or not self._is_declared(former.plan):
             await self._declare()
 
@@ -136,7 +136,7 @@ class Wanted:
 
     async def _move(self) -> None:
         plan = replace(self.plan, input=pack_input(None, self.options))
-        await move(self.store, self.workflow, plan, priority_of(self.target))
+        await move_schedule(self.store, self.workflow, plan, priority_of(self.target))
 
 
 @dataclass(slots=True)

@@ -26,13 +26,15 @@ from durable_flow.schedule._reading import latest_state, read_schedule
 from durable_flow.schedule._state import State
 
 
-async def place(durable: Durable[E], workflow: str, plan: Plan, ahead: timedelta | None) -> None:
+async def place_schedule(
+    durable: Durable[E], workflow: str, plan: Plan, ahead: timedelta | None
+) -> None:
     """Makes sure that a schedule exists, in the queue that a plan asks for, and wakes it."""
     if plan.options.needs_starter:
         starter_of(durable, _what_needs_starter(workflow))  # which refuses before any write
     stored = await latest_state(durable, workflow)
     if stored is not None and await _has_other_queue(durable, workflow, stored.plan, plan):
-        await move(durable, workflow, plan, ahead)
+        await move_schedule(durable, workflow, plan, ahead)
         return
     if stored is not None:  # which counts only if another caller deletes it now, for a move
         await _create(durable, workflow, _in_queue_of(plan, stored), ahead)
@@ -71,7 +73,9 @@ async def _is_known_in(durable: Durable[E], workflow: str, queue: str | None) ->
     return not offers(scheduler, NamedQueue) or scheduler.queue == queue
 
 
-async def move(durable: Durable[E], workflow: str, plan: Plan, ahead: timedelta | None) -> None:
+async def move_schedule(
+    durable: Durable[E], workflow: str, plan: Plan, ahead: timedelta | None
+) -> None:
     """Moves a schedule to the queue that a plan asks for, unless another caller does so."""
     async with locked_memo(durable, workflow) as write:
         if write is None or await _is_known_in(durable, workflow, _own_queue(plan)):
@@ -94,7 +98,7 @@ async def _restore_from(
         log.warning("%s %s", workflow, former.notice)
     if memo.is_cancelled or problem_with(former.plan, former.due) is not None:
         former = replace(former, plan=plan).due_after(await durable.scheduler.now())
-    await restore(durable, workflow, _in_queue_of(plan, former), ahead)
+    await restore_schedule(durable, workflow, _in_queue_of(plan, former), ahead)
     for number, change in enumerate(memo.unread):
         await send(durable, workflow, change.to_store(), once=f"memo {number}")
     await durable.delete(memo_id(workflow))
@@ -109,7 +113,7 @@ def _in_queue_of(plan: Plan, state: State) -> State:
     )
 
 
-async def restore(
+async def restore_schedule(
     durable: Durable[E], workflow: str, former: State, ahead: timedelta | None
 ) -> None:
     """Creates a schedule with its pause, its queued runs and those that were due since."""
