@@ -138,6 +138,13 @@ async def test_a_schedule_that_somebody_has_changed(desk):
     assert (await schedules(desk.store))[0].paused
 
 
+async def test_a_corrected_form_has_all_its_hidden_fields(desk):
+    await schedule(desk.store, "order", "0 8 * * *", missed="last")
+    form = await form_of(desk, "schedules", "backfill-schedule")
+    refusal = await ask(desk.site, "/backfill-schedule", form | {"since": "soon"})
+    assert hidden_in(refusal.text, "backfill-schedule") == form
+
+
 @pytest.mark.parametrize(
     ("path", "form", "field"),
     [

@@ -83,11 +83,10 @@ def refused_form(method: str, action: str, given: Mapping[str, object]) -> Refus
     if layout is None or layout.method != method:
         return None
     refused = RefusedForm(action, method, layout.button)
-    carried = ("state",) if method == "get" else ("workflow", "step", "key", "name", "seen")
     for name, value in given.items():
         if name in layout.labels or name.startswith(PREFIX):
             label = layout.labels.get(name, name.removeprefix(PREFIX))
             refused.typed.append(Typed(name, label, str(value)))
-        elif name in carried:
+        elif method == "post" or name == "state":  # the rest of a search may be what is wrong
             refused.hidden[name] = str(value)
     return refused if refused.typed else None

@@ -54,6 +54,10 @@ class SchedulesPage:
         self.requested = requested
         self.question = question
 
+    def asks_about(self, name: str) -> bool:
+        """Returns whether the question is about a backfill of this schedule."""
+        return self.question is not None and self.question.name == name
+
     @property
     def alarm(self) -> str:
         """The most urgent trouble, or "" if there is none."""
