@@ -179,6 +179,19 @@ async def test_a_primary_without_an_append_only_file_is_refused(watched, monkeyp
             pass
 
 
+async def test_a_successor_without_an_append_only_file_gets_no_write(watched, monkeypatch):
+    monkeypatch.delenv("DURABLE_ACCEPT", raising=False)
+    monkeypatch.setattr("durable_redis._sentinels._GRACE", 30.0)
+    watched.replica.call("CONFIG", "SET", "appendonly", "no")
+    async with open(url_of(watched, watched.sentinels[-1:])) as store:
+        await asyncio.to_thread(switch, watched)
+        watched.primary.kill()
+        with pytest.raises(RedisError, match="no append-only file"):
+            await store.arrive("w", "input", 1)
+        watched.replica.call("CONFIG", "SET", "appendonly", "yes")
+        assert (await store.arrive("w", "input", 1)).first
+
+
 async def test_a_switch_is_noticed_after_the_event_loop_stood_still(watched, monkeypatch):
     monkeypatch.setattr("durable_redis._sentinels._GRACE", 30.0)
     async with open(url_of(watched, watched.sentinels[-1:])) as store:
