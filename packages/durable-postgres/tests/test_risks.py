@@ -274,6 +274,17 @@ async def test_functions_that_are_open_to_public_are_refused_and_diagnosed(durab
     assert await started(durable_postgres.open(url))
 
 
+async def test_the_remedy_covers_the_functions_of_the_citus_layout(durable, operator, url):
+    """One of them is made by hand, so that the test needs no Citus."""
+    operator.execute(
+        "CREATE FUNCTION workflow_expire_v1() RETURNS void SECURITY DEFINER LANGUAGE sql AS ''"
+    )
+    operator.execute(TO_PUBLIC)
+    operator.execute(re.search("`(REVOKE.*?)`", str(await refusal(durable_postgres.open(url))))[1])
+    may_call = "SELECT has_function_privilege('public', 'workflow_expire_v1'::regproc, 'EXECUTE')"
+    assert operator.execute(may_call).fetchone() == (False,)
+
+
 async def test_a_half_is_refused_for_them_too(durable, operator, pool, monkeypatch):
     operator.execute(TO_PUBLIC)
     async with aclosing(PostgresCheckpointer(pool)) as half:

@@ -10,7 +10,7 @@ from durable_postgres import _crossings, _sql
 from durable_postgres._driver import Rows
 from durable_postgres._format import OldSchema
 from durable_postgres._layout import Fetch, Layout
-from durable_postgres._migrations import made, rendered
+from durable_postgres._migrations import functions_of_any_layout, made, rendered
 from durable_postgres._statements import quoted
 
 # Returns the roles that web APIs give their visitors, if they may use the store, and the statements
@@ -136,7 +136,7 @@ class Risks(NamedTuple):
 
 
 def _web_access(name: str) -> str:
-    relations, functions = ",".join(made("table", "view")), ",".join(made("function"))
+    relations, functions = ",".join(made("table", "view")), ",".join(functions_of_any_layout())
     return _WEB_ACCESS.format(name=name, relations=relations, functions=functions)
 
 
