@@ -1,5 +1,6 @@
 """A result of which its declared type would drop a part is stored, and refused to that reader."""
 
+import asyncio
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 from datetime import timedelta
@@ -13,7 +14,7 @@ import durable_core
 from durable_conformance.memory import MemoryDurable
 from durable_conformance.testing import ManualClock
 from durable_core import JsonCodec, NotParsed
-from durable_flow import Finished, NotEncodable, Run, Worker, entity, workflow
+from durable_flow import BlockingRun, Finished, NotEncodable, Run, Saga, Worker, entity, workflow
 
 LOSS = "is of type Card, and would come back as Payment, without 'number': declare the subclass"
 
@@ -145,6 +146,96 @@ async def test_a_caller_goes_on_after_the_fix_and_no_effect_is_repeated(by_child
     await Worker(store).settle(paying(Card, effects))
     assert await order.result(store, 1) == Finished("4242")
     assert len(effects) == 1
+
+
+CALLS = {
+    "child": lambda run, pay, _: run.child("pay", pay, 1),
+    "children": lambda run, pay, _: run.children("pay", pay, {1: None}),
+    "ask": lambda run, _, till: run.ask("pay", till, 1, 5),
+}
+
+
+def careful(style, call, declared, effects):
+    """Returns a program that refunds after any failure of its payment."""
+    _, *others = paying(declared, effects)
+
+    def refund() -> None:
+        effects.append("refunded")
+
+    async def catching(run: Run) -> None:
+        try:
+            await CALLS[call](run, *others)
+        except Exception:
+            await run.step("refund", refund)
+
+    def blocking(run: BlockingRun) -> None:
+        try:
+            CALLS[call](run, *others)
+        except Exception:
+            run.step("refund", refund)
+
+    async def gathering(run: Run) -> None:
+        (paid,) = await asyncio.gather(CALLS[call](run, *others), return_exceptions=True)
+        if isinstance(paid, Exception):
+            await run.step("refund", refund)
+
+    async def undoing(run: Run) -> None:
+        async with Saga(run) as saga:
+            saga.undo("refund", refund)
+            await CALLS[call](run, *others)
+
+    function = {"except": catching, "def": blocking, "gather": gathering, "saga": undoing}[style]
+    return workflow(name="order")(function), *others
+
+
+async def refused_order(style, call, effects):
+    """Returns the store and its clock once the order's first attempt has failed."""
+    clock, program = ManualClock(), careful(style, call, Payment, effects)
+    store = MemoryDurable(clock=clock)
+    await program[0].start(store, 1)
+    await Worker(store).settle(program)
+    assert LOSS in (await program[0].failure(store, 1)).reason
+    return store, clock
+
+
+@pytest.mark.parametrize("call", CALLS)
+@pytest.mark.parametrize("style", ["except", "def", "gather", "saga"])
+async def test_a_caller_cannot_take_the_refusal_for_a_failure(style, call):
+    """RUN-TYPED-WHOLE-RESULT"""
+    effects = []
+    store, clock = await refused_order(style, call, effects)
+    clock.advance(timedelta(minutes=1))
+    await Worker(store).settle(careful(style, call, Card, effects))
+    assert await durable_core.result(store, "order/1") == Finished(None)
+    assert effects in (["charged"], ["booked"])
+
+
+@pytest.mark.parametrize("call", CALLS)
+async def test_a_saga_that_is_held_up_by_the_refusal_can_be_cancelled(call):
+    effects = []
+    store, clock = await refused_order("saga", call, effects)
+    await durable_core.cancel(store, "order/1")
+    for _ in range(25):
+        await Worker(store).settle(careful("saga", call, Payment, effects))
+        clock.advance(timedelta(hours=1))
+    assert (await durable_core.result(store, "order/1")).cancelled
+    assert effects[1:] == ["refunded"]
+
+
+async def test_twin_a_parent_catches_a_result_of_another_type():
+    find = finding(str, "five")
+
+    @workflow
+    async def order(run: Run) -> int:
+        try:
+            return await run.child("find", find, 1, returns=int)
+        except NotParsed:
+            return 0
+
+    store = MemoryDurable()
+    await order.start(store, 1)
+    await Worker(store).settle([order, find])
+    assert await order.result(store, 1) == Finished(0)
 
 
 @pytest.mark.parametrize("steps", [True, False])
