@@ -76,3 +76,16 @@ def test_a_command_without_the_codec_is_refused(tmp_path, codec, first_write):
 def test_twin_with_the_default_codec_it_writes(tmp_path, first_write):
     ended = start_by_command(tmp_path / "shop.db", JsonCodec(), first_write)
     assert ended.exit_code == 0, ended.output
+
+
+def test_twin_a_job_may_have_a_parameter_with_the_name_of_its_note(tmp_path):
+    url = f"sqlite:///{tmp_path}/shop.db"
+    with BlockingClient(url) as client:
+
+        @client.job(name="parse")
+        def parse(positional: bool = False) -> None: ...
+
+        parse.options(key=1).delay(positional=True)
+    environment = {"DURABLE_URL": url, "DURABLE_APP": None}
+    ended = CliRunner().invoke(main, ["start", "order/2", "{}"], env=environment)
+    assert ended.exit_code == 0, ended.output
