@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Iterable
+from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import timedelta
 from enum import Enum
@@ -14,7 +15,17 @@ import durable_core
 from durable_conformance.memory import MemoryDurable
 from durable_conformance.testing import ManualClock
 from durable_core import JsonCodec, NotParsed
-from durable_flow import BlockingRun, Finished, NotEncodable, Run, Saga, Worker, entity, workflow
+from durable_flow import (
+    BlockingRun,
+    Finished,
+    NotEncodable,
+    Run,
+    Saga,
+    Worker,
+    entity,
+    result_of,
+    workflow,
+)
 
 LOSS = "is of type Card, and would come back as Payment, without 'number': declare the subclass"
 
@@ -220,6 +231,20 @@ async def test_a_saga_that_is_held_up_by_the_refusal_can_be_cancelled(call):
         clock.advance(timedelta(hours=1))
     assert (await durable_core.result(store, "order/1")).cancelled
     assert effects[1:] == ["refunded"]
+
+
+async def test_a_waiter_cannot_catch_the_refusal():
+    """RUN-TYPED-WHOLE-RESULT"""
+    store, find = MemoryDurable(), finding(Payment, CARD)
+    await run_to_end(store, find)
+
+    @workflow
+    async def order(run: Run) -> None:
+        with suppress(Exception):
+            await result_of(run, "found", find, 1)
+
+    await run_to_end(store, order)
+    assert LOSS in (await order.failure(store, 1)).reason
 
 
 async def test_twin_a_parent_catches_a_result_of_another_type():

@@ -13,8 +13,8 @@ check the rest.
 [RUN-TYPED-WHOLE-RESULT] Such a result of a `@workflow`, or reply of an entity, is stored whole, and
     the work has ended as usual. If the codec keeps the notes of `JsonCodec`, a reader whose type
     would drop the part raises `NotParsed`, and gets the value once its type is corrected. In
-    `run.child`, `run.children` and `run.ask`, that error fails the attempt, and only a cancelled
-    workflow can catch it.
+    `run.child`, `run.children`, `run.ask` and `result_of`, that error fails the attempt, and only a
+    cancelled workflow can catch it.
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Set
