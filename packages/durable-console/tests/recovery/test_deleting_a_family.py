@@ -1,10 +1,12 @@
 """A deletion neither leaves children behind nor deletes them, unless the operator says so."""
 
 import asyncio
+from unittest.mock import AsyncMock
 
 import pytest
 
 from asking import ask
+from durable_console._service.reading import former_children
 from durable_core import Again, Run, StepFailed, Worker, delete, signal, start
 from durable_flow import entity
 
@@ -193,16 +195,17 @@ async def test_a_child_from_before_again_is_not_in_the_tree_and_keeps_its_cleanu
     await outage.work()
     await outage.do("cancel subscription/1 --yes")
     assert "descendants: none" in await outage.cli("tree subscription/1")
-    assert "payment/1" in await outage.cli("delete subscription/1 --yes", 1)
-    await outage.do("delete subscription/1 --keep-children --yes")
+    await outage.do("delete subscription/1 --yes")
 
     outage.down.clear()
     await outage.follow(await outage.cli("show payment/1"), "retry")
     assert outage.done == ["refund"]
 
 
-@pytest.mark.parametrize("selection", ["loop/1", "--name loop"])
-async def test_the_children_from_before_an_again_are_deleted_too(outage, selection):
+@pytest.fixture
+async def searches(outage, monkeypatch):
+    """Lets two loops have children before an `Again`, and lists the searches of the store."""
+
     async def loop(run):
         if (month := await run.input(int)) == 2:
             return await run.awaiting("stop", bool)
@@ -216,6 +219,28 @@ async def test_the_children_from_before_an_again_are_deleted_too(outage, selecti
     await start(outage.store, "loop/1", 0)
     await start(outage.store, "other/2", 1)
     await Worker(outage.store).settle({"loop": loop, "other": loop, "bill": bill, "mail": bill})
-    assert "3 descendants" in await outage.cli(f"delete {selection} --yes", 1)
+    search = AsyncMock(wraps=former_children._search)
+    monkeypatch.setattr(former_children, "_search", search)
+    return search.await_args_list
+
+
+@pytest.mark.parametrize("selection", ["loop/1", "--name loop"])
+async def test_one_search_finds_the_children_from_before_an_again(outage, searches, selection):
     await outage.do(f"delete {selection} --children --yes")
+    assert (await ids(outage), len(searches)) == (["bill/2.1", "other/2"], 1)
+
+
+@pytest.mark.parametrize("selection", ["loop/1", "--name loop"])
+async def test_a_plain_deletion_searches_nothing_and_says_what_may_stay(
+    outage, searches, selection
+):
+    assert "loop/1 has begun again" in await outage.cli(f"delete {selection} --yes")
+    assert ("loop/1" in await ids(outage), searches) == (False, [])
+
+
+async def test_the_console_offers_to_delete_the_children_from_before_an_again(outage, searches):
+    assert 'name="children" value="delete"' in await outage.page("workflow?id=loop/1")
+    assert searches == []
+    form = {"workflow": "loop/1", "children": "delete"}
+    await ask(outage.site, "/delete", form, sec_fetch_site="same-origin")
     assert await ids(outage) == ["bill/2.1", "other/2"]

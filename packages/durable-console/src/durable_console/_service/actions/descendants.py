@@ -7,13 +7,16 @@ from contextlib import suppress
 from typing import Literal, NamedTuple, TypeAlias
 
 import durable_core
-from durable_console._service.actions.former_children import FormerChildren
 from durable_console._service.reading import other_queues
 from durable_console._service.reading.concurrency import together
 from durable_console._service.reading.entities import read_roles
+from durable_console._service.reading.former_children import (
+    FormerChildren,
+    may_have_former_children,
+)
 from durable_console._service.text.formatting import count
 from durable_core import NotParsed, Store, history, keys
-from durable_core._flow.history import has_begun_again, has_waiting_key, role_of, started_by
+from durable_core._flow.history import role_of, started_by
 from durable_core.contract import Listed
 from durable_flow._history.entities import line_of
 
@@ -30,14 +33,16 @@ class _Relative(NamedTuple):
     is_request: bool = False
 
 
-async def find_descendants(store: Store, workflows: Sequence[str]) -> dict[str, str]:
+async def find_descendants(
+    store: Store, workflows: Sequence[str], former: FormerChildren
+) -> dict[str, str]:
     """Returns the parent of each descendant, from the top down.
 
     Those of an entity's key are the descendants of its requests, which go with the key anyway.
     """
     return {
         one.workflow: one.parent
-        async for level in _read_levels(store, workflows, FormerChildren(), marks=False)
+        async for level in _read_levels(store, workflows, former, marks=False)
         for one in level
     }
 
@@ -116,7 +121,7 @@ async def _read(
         if role_of(records) == "line":
             return await _requests_of(store, one.workflow)
         children = [*started_by(records).values()]
-        if has_begun_again(records) and not has_waiting_key(one.workflow):  # a job has no children
+        if may_have_former_children(one.workflow, records):
             children += await former.of(store, one.workflow)
         return [_Relative(child, one.workflow) for child in dict.fromkeys(children)]
     return []

@@ -1,7 +1,7 @@
 """Finds the children that a workflow has started before its last `Again`, or in an earlier run.
 
 A restart removes the records that name them. Only each child still names its parent, and no store
-has an index for that, so all workflows are searched.
+has an index for that. So all workflows are searched, but only for a deletion of the children.
 """
 
 from __future__ import annotations
@@ -13,23 +13,49 @@ from datetime import datetime
 
 import durable_core
 from durable_console._service.reading.concurrency import together
+from durable_console._service.text.formatting import count
 from durable_core import NotParsed, Store, history, keys
 from durable_core._flow import load_at_least, prefers
+from durable_core._flow.history import has_begun_again, has_waiting_key, role_of
 from durable_core.contract import RecordSearch
 
 _PAGE = 200  # workflows
 
 
-class FormerChildren:
-    """One search of the store, which the deletions of a command share."""
+def may_have_former_children(workflow: str, records: history.History) -> bool:
+    """Jobs, schedules and the keys of entities begin again too, but start no children."""
+    if has_waiting_key(workflow) or workflow.startswith(keys.SCHEDULE):
+        return False
+    return has_begun_again(records) and role_of(records) != "line"
 
-    def __init__(self) -> None:
+
+class FormerChildren:
+    """One search of the store, which the question and the deletions of a command share."""
+
+    def __init__(self, *, searches: bool) -> None:
+        self._searches = searches
+        self._unsearched: set[str] = set()
         self._by_parent: dict[str, list[str]] = {}
         self._searched_at: datetime | None = None
         self._searching = asyncio.Lock()
 
+    @property
+    def notes(self) -> list[str]:
+        """What to say before the question, if children may stay for want of a search."""
+        if not self._unsearched:
+            return []
+        first, others = min(self._unsearched), len(self._unsearched) - 1
+        who = f"{first} and {count(others, 'other workflow')} have" if others else f"{first} has"
+        return [
+            f"{who} begun again, as with Again. Any children from before that stay, unless "
+            "`durable delete --children` searches the store for them."
+        ]
+
     async def of(self, store: Store, parent: str) -> list[str]:
         """Returns the children of a workflow, with at least those from before its last restart."""
+        if not self._searches:
+            self._unsearched.add(parent)
+            return []
         life = (await store.checkpointer.history(parent)).get(keys.LIFE)
         if life is None:
             return []
