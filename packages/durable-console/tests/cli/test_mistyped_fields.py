@@ -1,11 +1,11 @@
-"""A field with a typo does not become its default in an input, a message or an answer."""
+"""A field is refused where the store knows the type, and never by what other runs have got."""
 
 from dataclasses import dataclass
 
 import pytest
 
 from asking import ask
-from durable_core import Run, Worker, send, start, status
+from durable_core import Run, Worker, send, start
 
 
 @dataclass
@@ -14,54 +14,28 @@ class Upgrade:
     seats: int = 1
 
 
-async def team(run: Run) -> None:
-    await run.receive("change", Upgrade, after=None)
-    await run.awaiting("ok", Upgrade)
+async def test_an_answer_with_a_typo_is_refused(desk):
+    async def team(run: Run) -> None:
+        await run.awaiting("ok", Upgrade)
 
-
-@pytest.fixture
-async def desk(desk):
-    await start(desk.store, "team/1", Upgrade("basic", 5))
-    await start(desk.store, "bulk/1", {"items": [Upgrade("basic", 5)], "line1": ""})
-    await send(desk.store, "team/1", Upgrade("basic", 6))
+    await start(desk.store, "team/1", None)
     await Worker(desk.store).settle({"team": team})
-    return desk
-
-
-TYPO = '{"plan": "pro", "seat": 20}'
-
-
-@pytest.mark.parametrize(
-    ("workflow", "typed"), [("team/2", TYPO), ("bulk/2", f'{{"items": [{TYPO}]}}')]
-)
-async def test_an_input_with_a_typo_starts_nothing(desk, workflow, typed):
-    assert "Write 'seats'" in await desk.cli("start", workflow, typed)
-    form = {"workflow": workflow, "value": typed}
-    assert (await ask(desk.site, "/start", form, sec_fetch_site="same-origin")).status == 400
-    assert await status(desk.store, workflow) is None
-    assert await desk.cli("start", workflow, typed, "--as-typed") == f"{workflow} started\n"
+    said = await desk.cli("answer", "team/1", "ok", '{"plan": "pro", "seat": 20}')
+    assert "'seat' is not a field: write 'seats'" in said
 
 
 @pytest.mark.parametrize(
-    ("workflow", "typed"),
+    ("earlier", "typed"),
     [
-        ("team/2", '{"plan": "pro"}'),
-        ("team/2", '{"plan": "pro", "coupon": "X"}'),
-        ("team/2", '{"plan": "pro", "seats": 2, "seat": "aisle"}'),
-        ("bulk/2", '{"line2": ""}'),
-        ("flight/1", TYPO),
+        ({"include_tags": ["a"]}, '{"exclude_tags": ["b"]}'),
+        ({"stock": {"shirt-m": 1}}, '{"stock": {"shirt-l": 1}}'),
     ],
 )
-async def test_twin_an_absent_or_a_further_field_is_no_typo(desk, workflow, typed):
-    assert await desk.cli("start", workflow, typed) == f"{workflow} started\n"
-
-
-async def test_a_message_with_a_typo_is_not_sent(desk):
-    await start(desk.store, "team/2", None)
-    assert "Write 'seats'" in await desk.cli("send", "team/2", TYPO)
-    assert (await status(desk.store, "team/2")).records == 1
-    assert await desk.cli("send", "team/2", TYPO, "--as-typed") == "sent\n"
-
-
-async def test_an_answer_with_a_typo_is_refused(desk):
-    assert "'seat' is not a field: write 'seats'" in await desk.cli("answer", "team/1", "ok", TYPO)
+async def test_twin_a_field_may_resemble_one_of_an_earlier_run(desk, earlier, typed):
+    await start(desk.store, "export/1", earlier)
+    await send(desk.store, "export/1", earlier)
+    assert await desk.cli("send", "export/1", typed) == "sent\n"
+    form = {"workflow": "export/2", "value": typed}
+    assert (await ask(desk.site, "/start", form, sec_fetch_site="same-origin")).status == 303
+    await start(desk.store, "import/1", earlier)
+    assert await desk.cli("start", "import/2", typed) == "import/2 started\n"
