@@ -105,8 +105,8 @@ async def heartbeats(bench):
     await bench.start(page["mirror"], 4)
 
 
-async def batch(bench, months=range(12), queue="gpu"):
-    @bench.client.job(name="export", retry=ONCE, queue=queue)
+async def batch(bench, months=range(12)):
+    @bench.client.job(name="export", retry=ONCE)
     async def export(month: int) -> None:
         await bench.do(month)
 
@@ -231,7 +231,7 @@ async def test_a_graph_that_does_not_nest_needs_one_retry_as_steps(bench):
 
 
 async def test_a_batch_does_not_hold_up_a_later_job(bench):
-    await batch(bench, range(40), queue=None)
+    await batch(bench, range(40))
     bench.faults = {0: partial(bench.workflows[1].start, bench.store, "other", {"month": -1})}
     await Worker(bench.store, limit=2).settle(bench.workflows)
     assert len(bench.done) == 41
