@@ -7,7 +7,8 @@ from datetime import timedelta
 import pytest
 from desk import text_of
 
-from asking import ask
+import durable_core
+from asking import ask, console
 from durable_core import Again, GiveUp, Worker, delete, start, status
 from durable_flow.schedule import pause, schedule, schedules
 
@@ -158,3 +159,26 @@ async def test_an_error_page_has_the_menu_and_the_form(desk, path, form, field):
     assert answer.status == 400
     assert field in answer.text
     assert '<a href="schedules">Schedules</a>' in answer.text
+
+
+@pytest.mark.slow
+async def test_each_store_tells_a_run_that_has_gone_on_from_another_one(url):
+    async with durable_core.open(url) as store:
+        site = console(store, may_write=True)
+
+        async def send(page, action, **typed):
+            return (await ask(site, f"/{action}", hidden_in(page.text, action) | typed)).status
+
+        await start(store, "order/1", "book")
+        await start(store, "loop/1")
+        await Worker(store).settle([order, loop])
+        of_order = await ask(site, "/workflow?id=order/1")
+        of_loop = await ask(site, "/workflow?id=loop/1")
+        assert await send(of_order, "answer", value="true") == 303
+        assert await send(of_loop, "answer", value="true") == 303
+        await Worker(store).settle([order, loop])
+        assert await send(of_loop, "answer", value="true") == 409
+        assert await send(of_loop, "cancel") == 303
+        assert await send(of_order, "delete") == 303
+        await start(store, "order/1", "piano")
+        assert await send(of_order, "delete") == 409
