@@ -1,6 +1,7 @@
 """Trouble leads the overview, has a filter, and is found by what people type."""
 
 import html
+import itertools
 import re
 from datetime import timedelta
 from urllib.parse import unquote, urlencode
@@ -130,8 +131,35 @@ async def test_idle_keys_are_counted_and_listed_apart(filled):
     for path in ("overview", "list"):
         assert "Not counted as waiting: 3 idle keys." in text_of(await filled.page(path))
     assert ids_in(await filled.page("list?state=idle")) == ["ledger/0", "ledger/1", "ledger/2"]
-    assert "--state idle lists them" in await filled.cli("list", "--state", "waiting")
+    assert "--state idle selects them" in await filled.cli("list", "--state", "waiting")
+    assert "idle" not in await filled.cli("list", "--state", "waiting", "--name", "order")
+    deletion = "delete", "--state", "waiting", "--name", "ledger", "--dry-run"
+    assert "--state idle selects them" in await filled.cli(*deletion)
     assert " 2  waiting" in await filled.cli("stats")
+
+
+async def test_a_key_with_a_timer_is_not_deleted_as_idle(filled):
+    bank = Bank(filled.store)
+    await bank.deposit("first", 1, key="timed")
+    await bank.work()
+    assert ids_in(await filled.page("list?state=idle")) == ["ledger/0", "ledger/1", "ledger/2"]
+    await filled.cli("delete", "--name", "account", "--state", "idle", "--yes")
+    assert "account/timed" in ids_in(await filled.page("list?state=sleeping"))
+
+
+@pytest.mark.slow
+async def test_idle_keys_do_not_make_other_queues_count_as_waiting(url):
+    async def naps(run: Run) -> None:
+        await run.sleep("nap", HOUR)
+
+    async with durable_flow.open(url) as store, durable_flow.open(url, queue="other") as other:
+        await ledger.send(store, 1, 1, once="a")
+        await Worker(store).settle({"ledger": ledger})
+        for function in (asks, mail, naps):
+            await run_some(other, function.__name__, function, [1])
+        await start(other, "asks/2", None)
+        assert await ids_on(store, "list?state=waiting") == ["asks/1"]
+        assert "waiting1" in await text_on(store, "overview")
 
 
 async def test_many_idle_keys_are_not_all_read(filled, monkeypatch):
@@ -149,6 +177,8 @@ async def test_many_idle_keys_are_not_all_read(filled, monkeypatch):
     [
         ({"contains": " AB7 "}, "order/aB7"),
         ({"contains": "'order/aB7'"}, "order/aB7"),
+        ({"contains": "\u201c order/aB7\u201d"}, "order/aB7"),
+        ({"name": "\ufefforder/aB7\u200b\r\n"}, "order/aB7"),
         ({"prefix": " Order/C\t"}, "order/c"),
         ({"name": " MAIL "}, "mail/1"),
         ({"name": "order/aB7 "}, "order/aB7"),
@@ -165,6 +195,17 @@ async def test_only_what_reads_takes_another_spelling(filled):
     assert "order/aB7" in await filled.cli("list", "--contains", "ab7")
     assert "order/aB7" not in await filled.cli("list", "--contains", "ab7", "--json")
     assert "order/aB7" not in await filled.cli("cancel", "--contains", "ab7", "--dry-run")
+
+
+async def test_a_bulk_action_takes_the_name_that_the_list_has_found_and_no_other(filled):
+    assert "bulk?action=delete&amp;name=mail" in await filled.page("list?name=MAIL")
+    assert ids_in(await filled.page("bulk?action=delete&name=mail")) == ["mail/1"]
+    assert ids_in(await filled.page("bulk?action=delete&name=MAIL")) == []
+
+
+@pytest.mark.parametrize("typed", [" ", "' '"])
+async def test_a_blank_is_not_respelled_to_everything(filled, typed):
+    assert "order/" not in await filled.cli("list", typed)
 
 
 @pytest.mark.parametrize(
@@ -198,3 +239,15 @@ async def test_a_search_that_runs_out_of_time_goes_on_from_there(desk, monkeypat
         addresses += map(html.unescape, re.findall(r'href="([^"]*)">Search further', page))
     assert found == [f"mail/{n}" for n in range(3)] + [f"order/{n}" for n in (0, 1, 2, 3, 4, 6)]
     assert len(addresses) > 2
+
+
+async def test_the_states_of_a_search_share_its_time(desk, monkeypatch):
+    async def declined(_run):
+        raise GiveUp("declined")
+
+    await run_some(desk.store, "order", declined, range(100, 160, 2))
+    await run_some(desk.store, "order", mail, range(101, 160, 2))
+    monkeypatch.setattr(search, "_LARGEST_READ", 2)
+    monkeypatch.setattr(search, "monotonic", itertools.count().__next__)  # a second for each read
+    page = await search.WorkflowFilter(reason="no such text").page(desk.store, 1, seconds=12)
+    assert "order/110" < page.searched_to < "order/159"

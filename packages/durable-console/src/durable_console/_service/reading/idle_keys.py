@@ -8,8 +8,10 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from durable_console._service.reading.estimates import Counts
+from durable_console._service.reading.other_queues import may_be_due
 from durable_console._service.reading.queries import name_of
 from durable_core import Store
+from durable_core.contract import Listed, Locator, offers
 from durable_flow._timeline.entities import is_idle_line
 
 _PAGE = 200
@@ -54,8 +56,9 @@ async def count_idle_keys(store: Store, counts: Counts) -> IdleKeys:
     after: str | None = None
     for _ in range(_MOST_PAGES):
         page = await store.workflows(state="waiting", after=after, limit=_PAGE)
-        in_page = sum(map(is_idle_line, page))
-        idle, others = idle + in_page, others + len(page) - in_page
+        counted = [one for one in page if not _is_in_other_state(store, one)]
+        in_page = sum(map(is_idle_line, counted))
+        idle, others = idle + in_page, others + len(counted) - in_page
         if len(page) < _PAGE:
             break
         after = page[-1].workflow
@@ -70,3 +73,10 @@ async def count_idle_keys(store: Store, counts: Counts) -> IdleKeys:
     if has_skipped_others:
         return IdleKeys(idle, max(waiting - idle, others), is_lower_bound=True)
     return IdleKeys(max(waiting - others, idle), others, is_estimate=True)
+
+
+def _is_in_other_state(store: Store, one: Listed) -> bool:
+    """A `Locator` lists the due, retrying and sleeping workflows of other queues as waiting."""
+    if not one.other_queue or not offers(store, Locator):
+        return False
+    return may_be_due(one) or not one.waiting or any(wait.due for wait in one.waiting)

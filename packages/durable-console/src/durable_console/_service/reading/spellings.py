@@ -19,14 +19,23 @@ from durable_core import Store, keys
 _SAMPLE = 1_000  # ids that show a spelling in mixed case: the latest, and the first
 _MOST_TRIED = 8
 _SECONDS = 0.25  # for each
-_QUOTES = "\"'`"
+_QUOTES = ('""', "''", "``", "\u201c\u201d", "\u2018\u2019")
+_INVISIBLE = "\u200b\u200e\u200f\u202a\u202c\u2060\u2066\u2068\u2069\ufeff"  # from chats and mails
 
 
 def bare(typed: str) -> str:
-    """Returns a text without the white space and the quotes that were pasted with it."""
-    text = typed.strip()
-    is_quoted = len(text) > 2 and text[0] == text[-1] and text[0] in _QUOTES
-    return text[1:-1] if is_quoted else text
+    """Returns a text without the white space and the quotes that were pasted with it.
+
+    A text that has nothing else stays as it is, because an empty filter would match everything.
+    """
+    text = _trimmed(typed)
+    if text[:1] + text[-1:] in _QUOTES:
+        text = _trimmed(text[1:-1])
+    return text or typed
+
+
+def _trimmed(text: str) -> str:
+    return text.strip(_INVISIBLE + "".join(filter(str.isspace, {*text})))
 
 
 async def respell(store: Store, typed: WorkflowFilter) -> WorkflowFilter | None:
@@ -45,7 +54,7 @@ async def respell(store: Store, typed: WorkflowFilter) -> WorkflowFilter | None:
 
 async def _spellings(store: Store, typed: WorkflowFilter) -> AsyncIterator[WorkflowFilter]:
     """Yields filters that may be meant, the likeliest first."""
-    name = await stored_name(store, typed.name) if typed.name else typed.name
+    name = await stored_name(store, bare(typed.name)) if typed.name else typed.name
     given = replace(typed, name=name, prefix=bare(typed.prefix), contains=bare(typed.contains))
     yield given
     yield replace(
