@@ -4,6 +4,7 @@ import html
 import itertools
 import re
 from datetime import timedelta
+from unittest import mock
 from urllib.parse import unquote, urlencode
 
 import pytest
@@ -13,7 +14,7 @@ from office_views import ids_on, page_of, run_command
 from office_views import text_of as text_on
 
 import durable_flow
-from durable_console._service.reading import idle_keys, search
+from durable_console._service.reading import idle_keys, search, spellings
 from durable_console._service.reading.shared_errors import MANY
 from durable_console._service.summaries import listing
 from durable_core import GiveUp, Retry, Run, Worker, cancel, start
@@ -201,6 +202,24 @@ async def test_a_bulk_action_takes_the_name_that_the_list_has_found_and_no_other
     assert "bulk?action=delete&amp;name=mail" in await filled.page("list?name=MAIL")
     assert ids_in(await filled.page("bulk?action=delete&name=mail")) == ["mail/1"]
     assert ids_in(await filled.page("bulk?action=delete&name=MAIL")) == []
+
+
+@pytest.mark.parametrize(
+    ("query", "lists"), [("prefix=Order/x", 0), ("prefix=X/y&contains=Y/z", 1)]
+)
+async def test_a_search_without_a_match_lists_the_names_at_most_once(
+    filled, monkeypatch, query, lists
+):
+    known_names = mock.AsyncMock(wraps=spellings.known_names)
+    monkeypatch.setattr(spellings, "known_names", known_names)
+    assert ids_in(await filled.page(f"list?{query}")) == []
+    assert known_names.await_count == lists
+
+
+async def test_a_name_in_mixed_case_is_found(desk):
+    await start(desk.store, "sendMail/A7", None)
+    for query in ("name=SENDMAIL", "prefix=sendmail/a7", "contains=MAIL/a"):
+        assert ids_in(await desk.page(f"list?{query}")) == ["sendMail/A7"]
 
 
 @pytest.mark.parametrize("typed", [" ", "' '"])

@@ -7,16 +7,17 @@ page or a bulk action can use.
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Iterable, Iterator
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator
 from contextlib import suppress
 from dataclasses import replace
 
-from durable_console._service.reading.known_names import similar_names
+from durable_console._service.reading.known_names import known_names
 from durable_console._service.reading.search import WorkflowFilter
 from durable_console._service.reading.typed_ids import look_up
 from durable_core import Store, keys
 
 _SAMPLE = 1_000  # ids that show a spelling in mixed case: the latest, and the first
+_MOST_NAMES = 300
 _MOST_TRIED = 8
 _SECONDS = 0.25  # for each
 _QUOTES = ('""', "''", "``", "\u201c\u201d", "\u2018\u2019")
@@ -54,7 +55,10 @@ async def respell(store: Store, typed: WorkflowFilter) -> WorkflowFilter | None:
 
 async def _spellings(store: Store, typed: WorkflowFilter) -> AsyncIterator[WorkflowFilter]:
     """Yields filters that may be meant, the likeliest first."""
-    name = await stored_name(store, bare(typed.name)) if typed.name else typed.name
+    names = _Names(store)
+    name = typed.name
+    if name and (name := await names.find(bare(name))) is None:
+        return
     given = replace(typed, name=name, prefix=bare(typed.prefix), contains=bare(typed.contains))
     yield given
     yield replace(
@@ -65,8 +69,8 @@ async def _spellings(store: Store, typed: WorkflowFilter) -> AsyncIterator[Workf
     for in_case in (str.lower, str.upper):
         yield replace(
             given,
-            prefix=await _with_stored_name(store, in_case(given.prefix)),
-            contains=await _with_stored_name(store, in_case(given.contains)),
+            prefix=await names.recase(given.prefix, in_case),
+            contains=await names.recase(given.contains, in_case),
         )
         yield replace(given, tags={tag.lower(): in_case(text) for tag, text in given.tags.items()})
     if given.prefix or given.contains:
@@ -89,14 +93,30 @@ def _as_in(ids: Iterable[str], given: WorkflowFilter) -> Iterator[WorkflowFilter
 
 async def stored_name(store: Store, typed: str) -> str:
     """Returns the name that differs from a text only in case, or else the text."""
-    similar = await similar_names(store, typed)
-    return next((name for name in similar if name.casefold() == typed.casefold()), typed)
+    return await _Names(store).find(typed) or typed
 
 
-async def _with_stored_name(store: Store, text: str) -> str:
-    """A name and a key may differ in case, as in `order/A7`."""
-    name, slash, key = text.partition("/")
-    return f"{await stored_name(store, name)}/{key}" if name and slash else text
+class _Names:
+    """Finds names in any case. It lists them at most once, because each costs a read."""
+
+    def __init__(self, store: Store) -> None:
+        self._store = store
+        self._known: list[str] | None = None
+
+    async def find(self, typed: str) -> str | None:
+        """Returns the name that differs from a text at most in case."""
+        for name in dict.fromkeys([typed, typed.lower()]):
+            if await self._store.workflows(prefix=f"{name}/", limit=1):
+                return name
+        if self._known is None:
+            self._known = (await known_names(self._store, _MOST_NAMES)).names
+        return next((name for name in self._known if name.casefold() == typed.casefold()), None)
+
+    async def recase(self, text: str, in_case: Callable[[str], str]) -> str:
+        """Changes the case of an id, but not of a name that is stored, as in `order/A7`."""
+        name, slash, key = text.partition("/")
+        stored = await self.find(name) if name and slash else None
+        return f"{stored}/{in_case(key)}" if stored else in_case(text)
 
 
 async def _as_id(store: Store, text: str) -> str:
