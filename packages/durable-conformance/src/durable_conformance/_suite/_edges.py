@@ -45,6 +45,7 @@ Probe: TypeAlias = Callable[[Bench, T], Awaitable[None]]
 FULL_PAGE = 1_000  # the largest `limit` whose callers take a shorter page for the last
 LARGE_CALL = 30  # a call on much data may take so many times as long as an ordinary one
 OVER_A_PAGE = 1_100
+SEVERAL = 6  # items where the engine passes a few: a limit with every rate has five slots
 CENTURY = timedelta(days=36_500)
 
 ALIKE = (

@@ -80,9 +80,11 @@ class Batch:
 Prepare: TypeAlias = Callable[[], Awaitable[Batch]]
 
 
-async def filing(bench: Bench, method: str, size: int = 0, *, last: object = 1) -> Batch:
+async def filing(
+    bench: Bench, method: str, size: int = 0, *, most: int = _MOST_FILED, last: object = 1
+) -> Batch:
     """Prepares many records and workflows, or fewer with large values. `last` is an outcome."""
-    turn, count = await begun(bench), _HEAVY if size else _MOST_FILED
+    turn, count = await begun(bench), _HEAVY if size else most
     records = {f"own {number}": number for number in range(count)}
     filed = [bench.workflow("filed") for _ in range(count)]
     finished = {one: {INPUT: sized(1, size), OUTCOME: 1} for one in filed}

@@ -20,6 +20,7 @@ from durable_conformance._suite._crossings import (
     stale_senders,
     take_over,
 )
+from durable_conformance._suite._edges import LARGE_CALL
 from durable_conformance._suite._footing import ENDS, HEARTBEATS, RECORDS, WAITS, require_footing
 from durable_conformance._suite._full_batches import MOST_STARTS, sample_of, with_largest_batch
 from durable_conformance._suite._interrupting import hold_at, in_time, intruding, largest, paths_of
@@ -27,12 +28,22 @@ from durable_conformance._suite._plays import Outcome, Play, Stage
 from durable_conformance._suite._subjects import Subject
 from durable_conformance._support.case import shows
 from durable_conformance._support.context import LONG, Bench
-from durable_conformance._support.expect import NotApplicable, answers, fenced, holds, same
+from durable_conformance._support.expect import (
+    Broken,
+    NotApplicable,
+    answers,
+    fenced,
+    good_time,
+    holds,
+    same,
+)
+from durable_conformance._support.progress import allowing
 from durable_conformance._support.suspensions import Waits
 from durable_core.backend.crossings import Sender, on_behalf_of
 from durable_core.backend.footing import Footing, Footings
-from durable_core.contract import Pass, Start, Starter, Turn
+from durable_core.contract import Pass, Recorded, Start, Starter, Turn
 from durable_core.errors import Fenced
+from durable_core.keys import INPUT
 
 
 async def _outcome(stage: Stage, subject: Subject, *senders: Sender | None) -> Outcome:
@@ -201,6 +212,28 @@ async def a_rightful_pass_writes_as_a_client_does(bench: Bench) -> None:
     for name, call in {**HEARTBEATS, **RECORDS, "finish": ENDS["finish"]}.items():
         what = f"{name} after writes to other workflows"
         holds(bool(await answers(call(stage.store, turn), what)), f"{what} works", "a lost claim")
+
+
+@shows("DUR-GUARD-KEPT", of=Starter)
+async def also_with_a_full_batch(bench: Bench) -> None:
+    """Each start is made, each reply is at its position, and the pass goes on."""
+    stage = await guarded_stage(bench)
+
+    async def check(count: int) -> None:
+        holder, what = (await running_turn(stage)).holder, f"{count} starts of a running pass"
+        starts = [Start(bench.workflow(), number, delay=LONG) for number in range(count)]
+        try:
+            with on_behalf_of(bench.checkpointer, holder), allowing(good_time.get() * LARGE_CALL):
+                replies = await bench.as_a(Starter).start_many(starts)
+            await bench.checkpointer.record(holder, "next", 1)
+        except Fenced:
+            raise Broken(f"{what}, and its next record, are accepted", "Fenced") from None
+        same(list(replies), [Recorded(one.value, True) for one in starts], f"the replies to {what}")
+        for start in sample_of(starts):
+            records = await bench.checkpointer.load(start.workflow)
+            same(records, {INPUT: start.value}, f"the records of one of {what}")
+
+    await with_largest_batch(bench, "start_many", MOST_STARTS, check)
 
 
 @shows("DUR-GUARD-KEPT")

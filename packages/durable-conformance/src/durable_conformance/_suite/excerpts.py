@@ -62,6 +62,8 @@ async def it_has_the_entries_that_mention_a_text(bench: Bench) -> None:
         await has_at_least(bench, workflow, entries[text], mentioning=[text])
     both = entries[TEXTS[0]] + entries[TEXTS[-1]]
     await has_at_least(bench, workflow, [*both, TEXTS[1]], TEXTS[1:2], mentioning=TEXTS[::5])
+    every = [key for keys in entries.values() for key in keys]
+    await has_at_least(bench, workflow, every, mentioning=TEXTS)
 
 
 @shows("CKP-EXCERPT", of=Excerpts)

@@ -14,7 +14,7 @@ from durable_conformance._models.programs.model import has_method
 from durable_conformance._models.programs.table import FILINGS
 from durable_conformance._suite._common import require, survives_kill, unencodable
 from durable_conformance._suite._crossings import take_over
-from durable_conformance._suite._edges import LARGE_CALL
+from durable_conformance._suite._edges import LARGE_CALL, OVER_A_PAGE
 from durable_conformance._suite._ever_later import Interruptions, cancellations, kills
 from durable_conformance._suite._full_batches import (
     Batch,
@@ -227,6 +227,7 @@ async def the_last_value_stops_a_full_batch(bench: Bench) -> None:
     """All are encoded before the first is written."""
     _require_filer(bench)
     for method in FILINGS:
-        batch, what = await filing(bench, method, last=unencodable(bench)), "with a refused value"
+        batch = await filing(bench, method, most=OVER_A_PAGE, last=unencodable(bench))
+        what = "with a refused value"
         await raises(batch.call(bench.durable), NotEncodable, f"{batch.name}, {what}")
         same(await _is_stored(batch, what), False, f"whether {batch.name}, {what}, is stored")

@@ -10,7 +10,7 @@ from functools import partial
 from durable_conformance._models.programs.examples import AT_ONCE
 from durable_conformance._models.programs.model import find, has_method
 from durable_conformance._suite._common import for_each, unencodable
-from durable_conformance._suite._edges import LARGE_CALL
+from durable_conformance._suite._edges import LARGE_CALL, OVER_A_PAGE
 from durable_conformance._suite._ever_later import cancellations
 from durable_conformance._suite._full_batches import MOST_STARTS, sample_of, with_largest_batch
 from durable_conformance._suite._interrupting import hold_at, intruding, some_waits
@@ -77,14 +77,16 @@ async def a_full_batch_is_cancelled(bench: Bench) -> None:
 
 
 async def _spoil_the_last(bench: Bench, count: int) -> None:
+    """A store may refuse more than a client sends with another error, but starts none of them."""
     *starts, last = _starts(bench, count)
     wrong: dict[type[Exception], Start] = {
         NotEncodable: replace(last, value=unencodable(bench)),
         ValueError: replace(last, workflow=""),
     }
     for error, start in wrong.items():
+        promised = error if count <= MOST_STARTS else Exception
         what = f"start_many of {count}, of which the last is wrong"
-        await raises(bench.as_a(Starter).start_many([*starts, start]), error, what)
+        await raises(bench.as_a(Starter).start_many([*starts, start]), promised, what)
         made = await for_each([one.workflow for one in sample_of(starts)], bench.checkpointer.load)
         holds(not any(made), f"{what}, starts nothing", made)
 
@@ -93,6 +95,7 @@ async def _spoil_the_last(bench: Bench, count: int) -> None:
 async def the_last_start_stops_a_full_batch(bench: Bench) -> None:
     """All are checked and encoded before the first is written."""
     await with_largest_batch(bench, "start_many", MOST_STARTS, partial(_spoil_the_last, bench))
+    await _spoil_the_last(bench, OVER_A_PAGE)
 
 
 async def _race(bench: Bench, rival: Starter, count: int, wait: int) -> int:

@@ -46,6 +46,7 @@ class _Removal:
 _REMOVALS = (
     _Removal("delete"),
     _Removal("restart", [INPUT, LIFE]),
+    _Removal("file_and_restart", [INPUT, LIFE]),
     _Removal("sweep", needs_an_end=True),
     _Removal("deliver_or_start", [INPUT, LIFE, INBOX], needs_an_end=True),
 )
@@ -102,6 +103,8 @@ class _Large:
                 await call(self.turn, 2, after=last_message)
             case "checkpointer.restart":
                 await call(self.turn.holder, 2, after=last_message)
+            case "file_and_restart":
+                await call(self.turn, 2, {}, {}, None, after=last_message)
             case "sweep":
                 await call(self.turn.holder.at + 24 * LONG)
             case "deliver_or_start":

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from datetime import datetime, timedelta
 
+from durable_conformance._suite.tags import nearly_alike
 from durable_conformance._support.case import shows
 from durable_conformance._support.context import Bench
 from durable_conformance._support.expect import answers, same
@@ -98,6 +99,8 @@ async def every_tag_counts(bench: Bench) -> None:
         await bench.durable.finish(turn, None)
     same(await _ids(bench, "a/", {"x": "1"}), ["a/1", "a/2"], "what one tag finds")
     same(await _ids(bench, "a/", both), ["a/2"], "what two tags find")
+    several, workflow = await nearly_alike(bench)
+    same(await _ids(bench, "alike/", several), [workflow], f"what {len(several)} tags find")
 
 
 @shows("CAT-NEWEST-PAGE", of=StartOrder)

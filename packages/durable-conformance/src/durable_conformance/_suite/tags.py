@@ -6,10 +6,12 @@ from collections.abc import Mapping
 from datetime import timedelta
 
 from durable_conformance._suite._common import begun, started, superseded
+from durable_conformance._suite._edges import SEVERAL
 from durable_conformance._support.case import shows
 from durable_conformance._support.context import LONG, NOW, Bench
 from durable_conformance._support.expect import answers, fenced, holds, raises, same
 from durable_core.contract import Start, Starter, State, Tags, Turn
+from durable_core.keys import INPUT
 
 
 async def tagged(bench: Bench, tags: Mapping[str, str]) -> Turn:
@@ -17,6 +19,16 @@ async def tagged(bench: Bench, tags: Mapping[str, str]) -> Turn:
     turn = await begun(bench)
     await answers(bench.as_a(Tags).tag(turn.holder, tags), "tag")
     return turn
+
+
+async def nearly_alike(bench: Bench) -> tuple[dict[str, str], str]:
+    """Returns several tags and the only workflow with all. For each, another differs only in it."""
+    tags = {f"tag {number}": "1" for number in range(SEVERAL)}
+    workflows = [bench.workflow("alike/") for _ in range(SEVERAL + 1)]
+    for workflow, own in zip(workflows, [tags, *(tags | {one: "2"} for one in tags)], strict=True):
+        await bench.durable.arrive(workflow, INPUT, 1)
+        await bench.as_a(Tags).tag((await bench.turn(workflow)).holder, own)
+    return tags, workflows[0]
 
 
 async def has(bench: Bench, workflow: str, promised: Mapping[str, str], when: str) -> None:
@@ -121,6 +133,13 @@ async def every_filter_counts(bench: Bench) -> None:
     await bench.as_a(Tags).tag(turns[0].holder, {"shop": "c"})
     await bench.as_a(Tags).tag(turns[1].holder, {"shop": None})
     same(await found(bench, shop), sorted(ids[2:]), "what a tag finds after it was changed")
+
+
+@shows("TAG-FIND", of=Tags)
+async def each_of_several_tags_counts(bench: Bench) -> None:
+    """A workflow that differs in any one of them is left out."""
+    tags, workflow = await nearly_alike(bench)
+    same(await found(bench, tags), [workflow], f"what {len(tags)} tags find")
 
 
 @shows("TAG-FIND", of=Tags)

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from datetime import timedelta
+from functools import partial
 
 from durable_conformance._suite._common import begun, superseded, together
+from durable_conformance._suite._edges import SEVERAL
 from durable_conformance._support.case import shows
 from durable_conformance._support.context import EVENTUALLY, LONG, NOW, Bench
 from durable_conformance._support.expect import Broken, answers, fenced, holds, same
@@ -71,6 +73,32 @@ async def shared_with_enter_and_all_or_none(bench: Bench) -> None:
     await refused(bench, rivals[1], [rate], "while one with `keep` was only vacated")
     old, _ = await superseded(bench)
     await fenced(bench.as_a(WaitList).acquire(old, TWO, LONG), "acquire by a superseded pass")
+
+
+def _several(prefix: str, keep: timedelta | None) -> list[Slot]:
+    return [Slot(f"{prefix}, {number}", "s", 1, keep) for number in range(SEVERAL)]
+
+
+async def _are_free(bench: Bench, slots: Sequence[Slot]) -> list[bool]:
+    """Returns which of the slots a new pass gets, which then has those."""
+    enter = partial(bench.places.enter, await bench.claim(bench.workflow()))
+    return [await enter(one.name, one.step, most=one.most, keep=one.keep) is None for one in slots]
+
+
+@shows("LIM-SLOTS", "places", of=WaitList)
+async def each_of_several_slots_counts(bench: Bench) -> None:
+    """Each is taken and vacated, and stops the whole call if it is full."""
+    for kind, keep in (("concurrency", None), ("rate", LONG)):
+        holder = await holding(bench, slots := _several(kind, keep))
+        same(await _are_free(bench, slots), [False] * SEVERAL, "which slots are free after acquire")
+        await bench.as_a(WaitList).vacate(holder, slots, LONG)
+        same(await _are_free(bench, slots), [not keep] * SEVERAL, "which are free after vacate")
+        for full in range(SEVERAL):
+            slots = _several(f"{kind} {full}", keep)
+            await _are_free(bench, [slots[full]])
+            await refused(bench, holder, slots, f"while slot {full + 1} of {SEVERAL} is taken")
+            promised = [number != full for number in range(SEVERAL)]
+            same(await _are_free(bench, slots), promised, "which slots are free after a refusal")
 
 
 @shows("LIM-SLOTS", of=WaitList)

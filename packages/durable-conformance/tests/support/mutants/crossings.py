@@ -180,12 +180,20 @@ def takes_any_end(old, self, claim, sender):
     return sender.has_ended or old(self, claim, sender)
 
 
+def mixes_up_a_batch(old, self, name, /, *arguments, **options):
+    sender = old(self, name, *arguments, **options)
+    if sender and is_a_batch(self, name, *arguments):
+        return sender._replace(has_ended=not sender.has_ended)
+    return sender
+
+
 shuts_out = partial(mutant, "DUR-GUARD-KEPT", on=GuardedHarness)
 shuts_out(
     "it ignores has_ended",
     Guard,
     allows=lambda old, self, claim, sender: old(self, claim, sender._replace(has_ended=False)),
 )
+shuts_out("it refuses each large batch", Guard, sender_of=mixes_up_a_batch)
 shuts_out("it guards other tasks", Senders, current=of_any_task)
 
 forgets = partial(mutant, "DUR-GUARD-LOSS", on=StampingHarness)

@@ -72,7 +72,7 @@ def trims_a_page(old, self, holder, step, encoded, keep):
 
 
 for owner, methods in {
-    Durable: ("delete", "restart", "sweep", "deliver_or_start"),
+    Durable: ("delete", "restart", "file_and_restart", "sweep", "deliver_or_start"),
     Checkpointer: ("discard", "restart"),
 }.items():
     for method in methods:

@@ -7,6 +7,7 @@ from functools import partial
 
 from durable_core.contract import Recorded
 from durable_core.errors import Fenced, NotEncodable
+from durable_core.keys import INBOX
 from mutants.harness import FileHarness
 from mutants.registry import as_current, ledger, mutant, without
 from mutants.store import Checkpointer, Durable
@@ -55,11 +56,11 @@ def in_two_commits(is_too_much, *, looks_first=True):
     return file
 
 
-async def encodes_in_chunks(old, self, holder, records, finished):
+async def encodes_in_chunks(chunk, old, self, holder, records, finished):
     try:
         return await old(self, holder, records, finished)
     except NotEncodable:
-        if has_many(finished):
+        if len(finished) > chunk:
             await old(self, holder, {"chunk": 1}, halves_of(finished)[0])
         raise
 
@@ -86,7 +87,9 @@ async def takes_its_repeat_for_a_rival(old, self, holder, records, finished):
 
 mutant("FIL-ATOMIC", "many are two commits", Durable, _file=in_two_commits(has_many))
 mutant("FIL-ATOMIC", "megabytes are two commits", Durable, _file=in_two_commits(is_heavy))
-mutant("FIL-ATOMIC", "it encodes a chunk at a time", Durable, file=encodes_in_chunks)
+for chunk in (CHUNK, 1_000):
+    text = f"it encodes {chunk} at a time"
+    mutant("FIL-ATOMIC", text, Durable, file=partial(encodes_in_chunks, chunk))
 mutant("FIL-ATOMIC", "a kill leaves a part", Durable, on=FileHarness, file=files_one_by_one)
 mutant(
     "FIL-TAKEN",
@@ -124,8 +127,8 @@ async def tags_after_the_starts(old, self, starts):
     return answers
 
 
-async def starts_in_chunks(old, self, starts):
-    chunks = [starts[first : first + 100] for first in range(0, len(starts), 100)]
+async def starts_in_chunks(size, old, self, starts):
+    chunks = [starts[first : first + size] for first in range(0, len(starts), size)]
     return [answer for chunk in chunks for answer in await old(self, chunk)]
 
 
@@ -137,8 +140,57 @@ async def all_of_a_bulk_win(old, self, starts):
 mutant("ANY-WHOLE", "many entries are two commits", Checkpointer, publish=publishes_in_chunks)
 mutant("ANY-RACE", "many tags are two commits", Durable, tag=tags_in_chunks)
 mutant("STA-ATOMIC", "a bulk gets its tags later", Durable, start_many=tags_after_the_starts)
-mutant("STA-ATOMIC", "it checks a chunk at a time", Durable, start_many=starts_in_chunks)
+for chunk in (100, 1_000):
+    text = f"it checks {chunk} at a time"
+    mutant("STA-ATOMIC", text, Durable, start_many=partial(starts_in_chunks, chunk))
 mutant("STA-ONCE", "a bulk has no losers", Durable, start_many=all_of_a_bulk_win)
+
+# ---------------------------------------------------------------------------------- unread messages
+
+
+def keeps_a_page_of_messages(old, self, turn, *arguments, after=None, **options):
+    workflow = getattr(turn, "holder", turn).workflow
+    messages = [key for key in self.memory.see(workflow).ledger.records if key.startswith(INBOX)]
+    after = max([after, *messages[:-1_000]]) if after else after
+    return old(self, turn, *arguments, after=after, **options)
+
+
+for owner, method in ((Durable, "file_and_restart"), (Checkpointer, "restart")):
+    text = f"{owner.__name__}.{method} keeps 1,000 unread messages"
+    mutant("ANY-MANY", text, owner, **{method: keeps_a_page_of_messages})
+
+# ------------------------------------------------------------------------------------ several items
+
+ROOM = 4  # for the items of a parameter
+
+
+def has_room_for_some_slots(old, self, holder, slots, patience):
+    return old(self, holder, slots[:ROOM], patience)
+
+
+def first_of(tags):
+    return tags and dict(list(tags.items())[:ROOM])
+
+
+def finds_by_some_tags(old, self, *, tags=None, **options):
+    return old(self, tags=first_of(tags), **options)
+
+
+def orders_by_some_tags(old, self, prefix, tags, before, limit):
+    return old(self, prefix, first_of(tags), before, limit)
+
+
+async def searches_for_some_texts(old, self, workflow, keys, *, mentioning=(), **options):
+    """With the lab's codec each text finds every entry, so fewer texts would find no fewer."""
+    found = await old(self, workflow, keys, mentioning=mentioning, **options)
+    return {key: value for key, value in found.items() if value not in mentioning[ROOM:]}
+
+
+mutant("LIM-SLOTS", "acquire takes four slots", Durable, acquire=has_room_for_some_slots)
+mutant("LIM-SLOTS", "vacate frees four slots", Durable, vacate=has_room_for_some_slots)
+mutant("TAG-FIND", "four tags count", Durable, workflows=finds_by_some_tags)
+mutant("CAT-NEWEST-FILTER", "four tags count", Durable, newest=orders_by_some_tags)
+mutant("CKP-EXCERPT", "four texts count", Checkpointer, excerpt=searches_for_some_texts)
 
 # ------------------------------------------------------------------------------------- large values
 
