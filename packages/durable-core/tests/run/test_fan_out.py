@@ -191,3 +191,31 @@ async def test_ten_times_the_children_load_about_ten_times_the_records(monkeypat
         while await shop.result("parent") is None:
             await shop.settle({"parent": parent, "child": child}, HOUR / 3)
     assert loaded[1] < 15 * loaded[0]
+
+
+@pytest.mark.parametrize("options", [{}, {"tags": {"team": "maths"}}])
+@pytest.mark.parametrize("changes", [{"queue": "default"}, {"return_failures": True}])
+async def test_a_group_whose_start_met_a_deploy_may_have_another_queue(
+    options, changes, monkeypatch
+):
+    """RUN-CHILDREN: it is still refused if anything else differs."""
+    monkeypatch.setattr(fan_out, "_MOST_CHILDREN", 4)
+    shop, real = Squares(**options), Records.record
+
+    async def stop_before_a_child_is_recorded(records, key, *rest):
+        if records.workflow == "parent" and key.startswith("child:"):
+            raise GiveUp("the deploy")
+        return await real(records, key, *rest)
+
+    await start(shop.store, "parent")
+    with monkeypatch.context() as patched:
+        patched.setattr(Records, "record", stop_before_a_child_is_recorded)
+        await shop.settle(shop.bodies)
+    await revive(shop.store, "parent")
+    shop.options |= changes
+    await shop.run_out()
+    ended = await shop.result("parent")
+    if "queue" in changes:
+        assert ended == Finished([number**2 for number in range(7)])
+    else:
+        assert "another input" in ended.reason
