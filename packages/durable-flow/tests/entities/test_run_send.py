@@ -1,13 +1,14 @@
 """A workflow sends to an entity with `run.send`."""
 
 import itertools
+from contextlib import suppress
 
 import pytest
 from asking_bench import Shop, Transfers
-from entity_bench import DAY, HOUR, Bench
+from entity_bench import DAY, HOUR, Bench, Mortal
 
 from durable_conformance.testing import crash_everywhere, simulate
-from durable_core import Finished, Retry, Run, delete
+from durable_core import Fenced, Finished, Retry, Run, SizeLimits, delete, set_limits
 from durable_flow import BlockingRun, Saga, carrying, current_step, entity, workflow
 
 
@@ -155,3 +156,42 @@ async def test_a_simulation_handles_the_message_once():
         assert await jar.state(sim.store, 1) == [5] or sim.cancelled
 
     await simulate(scenario, [jar, tip], fail_on_io=True)
+
+
+@pytest.mark.slow
+async def test_a_full_backlog_delays_the_message():
+    """RUN-ENTITY-RUN-SEND: also if its own message has filled it before a crash."""
+    for calls in itertools.count():
+        shop = Tips(queue="accounts")
+        mortal = Mortal(shop.store, calls)
+        for store in shop.store, mortal.store:
+            set_limits(store, SizeLimits(messages=1))
+        await shop.tip.start(shop.store, 1, 5)
+        await shop.tip.start(shop.store, 2, 5)
+        with suppress(Fenced):
+            await shop.worker(mortal.store).settle(shop.functions)
+        for _ in range(4):
+            shop.clock.advance(HOUR)
+            await shop.worker().settle(shop.functions)
+            await shop.work(queue="accounts")
+        assert [await shop.result(shop.tip, key) for key in (1, 2)] == [Finished(None)] * 2
+        assert shop.booked == [5, 5]
+        if not mortal.is_dead:
+            break
+
+
+async def test_a_request_does_not_wait_for_room_in_its_own_key():
+    """RUN-ENTITY-RUN-SEND"""
+
+    @entity
+    async def jar(run: Run, cents: int, tips: list[int]) -> None:
+        tips.append(cents)
+        if cents == 0:
+            await run.send("first", jar, 1, 1)
+            await run.send("second", jar, 1, 2)
+
+    bench = Bench(jar)
+    set_limits(bench.store, SizeLimits(messages=1))
+    await jar.send(bench.store, 1, 0, once="open")
+    await bench.worker().settle(bench.functions)
+    assert await jar.state(bench.store, 1) == [0, 1, 2]

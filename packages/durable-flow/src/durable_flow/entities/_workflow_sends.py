@@ -4,12 +4,18 @@
     returns once the store has it. A call that has begun is completed, although the workflow is
     cancelled or undoes the saga around it. One that has not begun by then sends nothing. If a
     deleted workflow with this id has sent another message, and that request is still stored, the
-    call raises `OnceReused`.
+    call raises `OnceReused`. While the key's backlog is full the step is retried, but no limit
+    applies to a request that sends to its own key.
 """
 
+from dataclasses import replace
 from datetime import datetime
 
-from durable_core._flow.engine import check_claim
+from durable_core import keys
+from durable_core._flow.engine import Records, check_claim
+from durable_core._flow.history import role_of
+from durable_core.errors import TooLarge
+from durable_flow._history.entities import line_of
 from durable_flow.entities._from_workflows import EntityCall, Posting
 
 
@@ -23,7 +29,23 @@ class WorkflowSend(EntityCall):
         return _Sending(self, since)
 
 
+class BacklogFull(Exception):
+    """Is retried, unlike `TooLarge`, which after a crash may come although the message was sent."""
+
+
 class _Sending(Posting):
+    def __init__(self, call: EntityCall, since: datetime) -> None:
+        super().__init__(call, since)
+        records = self._records
+        if role_of(records) == "request" and line_of(records.workflow) == call.letter.line:
+            self._letter = replace(call.letter, is_to_itself=True)
+
+    async def failure_for(self, _records: Records, raised: BaseException, /) -> BaseException:
+        line = self._letter.line
+        if isinstance(raised, TooLarge) and (raised.workflow, raised.key) == (line, keys.INBOX):
+            return BacklogFull(str(raised))
+        return raised
+
     async def attempt(self) -> None:
         """Posts a repeat too, which the key drops: a failover may lose the request that it saw."""
         if not self._active.has_real_children:  # a test tool has no entity
