@@ -6,6 +6,7 @@ from datetime import timedelta
 import pytest
 
 from durable_core import Failed, Finished, GiveUp, Retry
+from durable_core.errors import Fenced
 from durable_flow import Limit, Snooze
 from durable_flow.jobs import JobFailed, Withdrawal, _withdrawing, eager
 
@@ -139,6 +140,62 @@ def test_a_caller_that_stalls_does_not_cancel_a_job_that_has_begun_meanwhile(ben
     monkeypatch.setattr(_withdrawing, "status", stall_with_the_claim)
     assert handle.withdraw() is Withdrawal.BEGUN
     assert "cancel:" not in asyncio.run(bench.store().checkpointer.load(handle.id))
+
+
+def test_a_worker_that_dies_just_before_the_claim_is_noticed(bench, monkeypatch):
+    """RUN-JOB-WITHDRAW"""
+    export, _ = declare(bench)
+    handle = export.delay()
+    try_to_withdraw = _withdrawing._try_to_withdraw
+
+    async def let_a_worker_die(store, *arguments):
+        (turn,) = await store.begin(timedelta(0), HOUR)
+        await store.checkpointer.release(turn.holder)  # as a store that can prove the death
+        return await try_to_withdraw(store, *arguments)
+
+    monkeypatch.setattr(_withdrawing, "_try_to_withdraw", let_a_worker_die)
+    assert handle.withdraw() is Withdrawal.BEGUN
+
+
+def test_a_job_has_begun_if_its_worker_has_stalled_and_put_it_back(bench):
+    """RUN-JOB-WITHDRAW"""
+
+    @bench.declare
+    async def export() -> None:
+        raise Fenced(handle.id, 1)  # as when a heartbeat finds that the claim has expired
+
+    handle = export.delay()
+    bench.settle(export)
+    assert (handle.status().attempt, handle.status().lapses) == (1, 0)
+    assert handle.withdraw() is Withdrawal.BEGUN
+
+
+def test_a_job_has_begun_if_an_earlier_release_has_failed_it_without_a_record(bench):
+    export, _ = declare(bench)
+    handle = export.delay()
+    asyncio.run(bench.store().fail(take(bench), "GiveUp: no", None))
+    bench.revive(handle.id)
+    assert handle.withdraw() is Withdrawal.BEGUN
+
+
+def test_the_claim_of_another_call_does_not_count_as_a_beginning(bench, monkeypatch):
+    """RUN-JOB-WITHDRAW"""
+    export, _ = declare(bench)
+    handle = export.delay()
+
+    async def die(*_):
+        raise ConnectionError
+
+    with monkeypatch.context() as patch:
+        patch.setattr(_withdrawing, "_withdraw_claimed", die)
+        patch.setattr(type(bench.store().checkpointer), "release", die)
+        with pytest.raises(ConnectionError):
+            handle.withdraw()
+        patch.setattr(_withdrawing, "_LONGEST_CALL", timedelta(0))
+        with pytest.raises(TimeoutError, match="try again"):
+            handle.withdraw()
+    bench.clock.advance(5 * SECOND)
+    assert handle.withdraw() is Withdrawal.WITHDRAWN
 
 
 def test_an_ended_or_unknown_job_stays_as_it_is(either):

@@ -20,6 +20,7 @@ from time import monotonic
 from durable_core import NotAsked, Store, cancel, keys, status
 from durable_core._flow import refuse_real_store
 from durable_core._flow.history import calls_in, has_waiting_key, last_cancelled, role_of
+from durable_core._flow.jobs import AT_CLOSED_LIMIT
 from durable_core.contract import Listed, Pass
 from durable_core.errors import Fenced, Misconfigured
 from durable_flow._history.withdrawals import WITHDRAWN, is_withdrawn, may_have_begun
@@ -27,6 +28,9 @@ from durable_flow._history.withdrawals import WITHDRAWN, is_withdrawn, may_have_
 # A worker also takes a job for a moment, only to find that it must wait for a limit or a delay.
 _PATIENCE = timedelta(seconds=2)
 _POLL = 0.05  # seconds
+_CLAIMANT = "a call of withdraw"
+_CLAIM = timedelta(seconds=5)  # for so long a caller that dies holds up the job
+_LONGEST_CALL = timedelta(minutes=1)
 
 
 class Withdrawal(StrEnum):
@@ -48,45 +52,51 @@ class Withdrawal(StrEnum):
 async def withdraw(store: Store, job: str, call: str | None = None) -> Withdrawal:
     """Implements RUN-JOB-WITHDRAW. `call` is the key of a `delay` with a `waiting_key`."""
     refuse_real_store(store)
-    until = monotonic() + _PATIENCE.total_seconds()
+    began = monotonic()
     while True:
         listed = await status(store, job)
         if listed is None:
             return Withdrawal.UNKNOWN
         found = _read_verdict(listed, await store.checkpointer.load(job), call)
         if found is None and listed.state != "running":
-            found = await _try_to_withdraw(store, job, call)
+            found = await _try_to_withdraw(store, listed, call)
         if found is Withdrawal.WITHDRAWN:  # also in a repeat, as the first call may have died here
             with suppress(NotAsked):  # it has ended
                 await store.arrive(job, keys.INPUT, None, asked=True)  # which only wakes it
         if found is not None:
             return found
-        if monotonic() >= until or await _is_kept_by_worker(store, listed):
+        waited = timedelta(seconds=monotonic() - began)
+        if await _is_kept_by_worker(store, listed, waited):
             return Withdrawal.BEGUN
+        if waited >= _LONGEST_CALL:
+            raise TimeoutError(f"this call could not get hold of {job} to withdraw it: try again")
         await sleep(_POLL)
 
 
-async def _is_kept_by_worker(store: Store, listed: Listed) -> bool:
-    if listed.state != "running" or listed.moved is None:
+async def _is_kept_by_worker(store: Store, listed: Listed, waited: timedelta) -> bool:
+    if listed.state != "running" or listed.worker == _CLAIMANT:
         return False
-    return await store.scheduler.now() - listed.moved >= _PATIENCE
+    if waited >= _PATIENCE:
+        return True
+    return listed.moved is not None and await store.scheduler.now() - listed.moved >= _PATIENCE
 
 
-async def _try_to_withdraw(store: Store, job: str, call: str | None) -> Withdrawal | None:
-    """Returns `None` if somebody else has the job."""
-    lease = store.scheduler.lease
-    holder = await store.checkpointer.claim(job, lease, lease)
+async def _try_to_withdraw(store: Store, seen: Listed, call: str | None) -> Withdrawal | None:
+    """Returns `None` if somebody else has the job, or may have had it since it was `seen`."""
+    holder = await store.checkpointer.claim(seen.workflow, _CLAIM, _CLAIM, worker=_CLAIMANT)
     if holder is None:
         return None
     try:
-        return await _withdraw_claimed(store, holder, call)
+        return await _withdraw_claimed(store, holder, seen, call)
     except Fenced:  # this process has stalled, or the job was deleted
         return None
     finally:
         await store.checkpointer.release(holder)
 
 
-async def _withdraw_claimed(store: Store, holder: Pass, call: str | None) -> Withdrawal:
+async def _withdraw_claimed(
+    store: Store, holder: Pass, seen: Listed, call: str | None
+) -> Withdrawal | None:
     job = holder.workflow
     records = await store.checkpointer.load(job)
     listed = await status(store, job)
@@ -94,6 +104,8 @@ async def _withdraw_claimed(store: Store, holder: Pass, call: str | None) -> Wit
         return Withdrawal.UNKNOWN
     if (found := _read_verdict(listed, records, call)) is not None:
         return found
+    if listed.due != seen.due:  # the claim of a dead worker may end before its delivery expires
+        return None
     await store.checkpointer.record(holder, keys.CANCEL, WITHDRAWN)
     if keys.CANCEL in records and has_waiting_key(job):  # that does not cover the later calls
         await cancel(store, job, WITHDRAWN)
@@ -116,6 +128,7 @@ def _read_verdict(
         return Withdrawal.WITHDRAWN
     if keys.OUTCOME in records or listed.state in ("finished", "failed"):
         return Withdrawal.ENDED
-    has_been_tried = listed.lapses > 0 or (listed.attempt or 1) > 1
+    has_failed = listed.failed_at is not None and AT_CLOSED_LIMIT not in records
+    has_been_tried = has_failed or listed.lapses > 0 or (listed.attempt or 1) > 1
     has_asked = any(wait.kind != "time" for wait in listed.waiting)  # as no job does
     return Withdrawal.BEGUN if has_been_tried or has_asked or may_have_begun(records) else None
