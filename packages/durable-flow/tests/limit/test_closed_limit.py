@@ -88,6 +88,25 @@ def test_a_job_at_a_limit_of_zero_can_be_stopped(bench, stop):
     assert work.handle(1).result().cancelled
 
 
+def test_a_workflow_at_a_limit_of_zero_can_be_cancelled(bench):
+    work = as_workflow(bench, Tenant())
+    bench.settle(work)
+    bench.cancel("work/1")
+    bench.settle(work)
+    assert bench.result("work/1").cancelled
+
+
+@pytest.mark.parametrize("rate", [0.5, -1, "0"])
+def test_another_wrong_number_is_still_a_mistake(bench, rate):
+    tenant = Tenant()
+    work = as_job(bench, tenant)
+    tenant.rate = rate
+    with pytest.raises((TypeError, ValueError)):
+        work.delay()
+    bench.settle(work)
+    assert bench.status("work/1").state == "failed"
+
+
 def test_a_step_that_makes_such_a_limit_itself_fails(bench):
     tenant = Tenant()
 
