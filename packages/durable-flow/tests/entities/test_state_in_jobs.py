@@ -11,6 +11,7 @@ from invoice_bench import SECOND, Invoices
 import durable_core
 from durable_core import Retry, Run
 from durable_flow import Limit, Snooze, workflow
+from durable_flow.jobs._rerunning import rerun
 from durable_flow.jobs._withdrawing import withdraw
 
 COUNTED = Retry(attempts=1, count_lost=True)
@@ -397,3 +398,21 @@ async def test_a_job_that_waits_for_its_key_is_withdrawn_unless_it_has_begun(ben
     await shop.work(SECOND)
     assert (shop.begun == 0) == (expected == "withdrawn")
     assert (await shop.job()).state == "finished"
+
+
+@pytest.mark.parametrize("kind", ["key", "count_lost and key", "limits"])
+async def test_a_job_that_runs_again_still_waits_for_its_key(bench, kind):
+    """RUN-ENTITY-STATE-IN-JOB, RUN-JOB-RERUN"""
+    shop = Invoices(bench, **KINDS[kind])
+    await shop.approve()
+    job = (await shop.job()).workflow
+    for _ in range(2):
+        assert await withdraw(shop.store, job)
+        await shop.work()
+        assert await rerun(shop.store, job)
+    assert shop.begun == 0
+    await shop.send("withdrawn")
+    await shop.work()
+    await shop.handle()
+    await shop.work(SECOND)
+    assert shop.decided == ["dropped"]

@@ -357,3 +357,24 @@ def test_each_job_is_either_withdrawn_or_runs_and_a_withdrawn_one_can_run_again(
             assert handle.rerun() == bool(is_withdrawn)
             assert handle.result(wait=wait) == Finished(None)
     assert sorted(ran) == [*range(20), 1_000_000]
+
+
+@in_sql
+def test_a_transactional_job_that_runs_again_commits_once(client, sessions):
+    """RUN-JOB-RERUN"""
+    numbers = count(1)
+
+    @client.job(name="book", retry=Retry(first=timedelta(minutes=10)))
+    @transactional(sessions)
+    def book(session):
+        session.add(Row(id=(number := next(numbers))))
+        if number == 1:
+            raise ConnectionError
+
+    handle = book.delay()
+    settle(client, book)
+    handle.cancel()
+    settle(client, book)
+    assert handle.rerun()
+    settle(client, book)
+    assert (handle.rerun(), ids_in(sessions)) == (False, {2})

@@ -5,10 +5,12 @@ from datetime import timedelta
 
 import pytest
 
-from durable_core import Finished, Retry, Run, Worker
+from durable_core import Finished, Retry, Run, Worker, checkpoint, last_checkpoint
 from durable_core.errors import Misconfigured
-from durable_flow import carrying, workflow
-from durable_flow.jobs import _rerunning, current_job, eager
+from durable_flow import Limit, carrying, workflow
+from durable_flow.jobs import Snooze, _rerunning, current_job, eager
+from durable_flow.schedule import trigger
+from durable_flow.workflows import OtherInput
 
 HOUR = timedelta(hours=1)
 
@@ -84,6 +86,86 @@ def test_a_slow_second_caller_does_not_repeat_the_new_run(bench, label, monkeypa
     handle.rerun()
     bench.settle(label)
     assert len(bench.runs) == 1
+
+
+def test_the_records_and_the_progress_of_cancelled_runs_are_kept(bench):
+    """RUN-JOB-RERUN"""
+    sent = []
+
+    @bench.declare(retry=Retry.forever())
+    async def mail() -> None:
+        for row in range(last_checkpoint(int, default=0), 5):
+            sent.append(row)
+            await checkpoint(row + 1)
+            if row in (1, 3):
+                raise ConnectionError(f"down at {row}")
+
+    handle = mail.delay()
+    for reason in "first outage", "second outage":
+        bench.settle(mail)
+        handle.cancel(reason)
+        bench.settle(mail)
+        assert handle.rerun()
+    assert handle.withdraw()
+    bench.settle(mail)
+    assert handle.rerun()
+    bench.settle(mail)
+    assert (sent, handle.result()) == ([0, 1, 2, 3, 4], Finished(None))
+    kept = str(asyncio.run(bench.store().checkpointer.load(handle.id)))
+    assert all(text in kept for text in ("first outage", "down at 1", "down at 3"))
+
+
+def test_a_job_whose_result_was_committed_does_not_run_twice(bench):
+    """RUN-JOB-RERUN"""
+    rate = 1
+
+    @bench.declare(limit=lambda: Limit("bank", per_hour=rate))
+    async def book() -> None:
+        pass
+
+    handle = book.delay()
+    # as `@atomic` has committed it, just before the worker died
+    asyncio.run(bench.store().checkpointer.supply(handle.id, "run", {"value": None}))
+    rate = 0
+    handle.cancel()
+    bench.settle(book)
+    with pytest.raises(Misconfigured, match="its work is done"):
+        handle.rerun()
+
+
+def test_the_key_of_a_job_that_runs_again_still_refuses_other_arguments(bench, label):
+    handle = label.options(key=7).delay(7)
+    handle.cancel()
+    bench.settle(label)
+    assert handle.rerun()
+    with pytest.raises(OtherInput):
+        label.options(key=7).delay(8)
+
+
+def test_cancelled_runs_of_a_schedule_run_again_one_at_a_time(bench):
+    """RUN-SCHEDULE-RETRY"""
+    log = []
+
+    @bench.declare(cron="@yearly", overlap="skip")
+    async def sync() -> None:
+        log.append(current_job().id)
+        if log.count(log[-1]) % 2:
+            raise Snooze(HOUR)
+
+    bench.start_worker(sync)
+    runs = []
+    for _ in range(2):
+        runs.append(bench.call(lambda store: trigger(store, "sync")))
+        bench.settle(sync, after=HOUR / 60)
+        bench.cancel(runs[-1])
+        bench.settle(sync, after=HOUR / 60)
+    assert log == runs
+    log.clear()
+    for run in runs:
+        assert sync.handle(run).rerun()
+    for _ in range(6):
+        bench.settle(sync, after=HOUR / 2)
+    assert log in (sorted(2 * runs), sorted(2 * runs, reverse=True))
 
 
 def test_revive_leaves_a_cancelled_job_alone(bench, label):

@@ -50,6 +50,6 @@ async def retry_cancelled(store: Store, member: Member, *, is_safe: bool, dry_ru
     if dry_run:
         click.echo(f"would retry {one_line(workflow)}, which was cancelled")
     elif await jobs.rerun(store, workflow):
-        click.echo("it was cancelled, and runs again from the beginning")
+        click.echo("it was cancelled, and runs again")
     else:
         raise Trouble(f"left out {workflow}, which has changed meanwhile")

@@ -5,6 +5,7 @@ from durable_core._flow.history import ADMITTED, cancel_reason, has_waiting_key
 from durable_core._flow.jobs import CANCELLED_JOB, TRIED
 from durable_core.history import History, parent_of
 from durable_core.history.bad_ends import count_bad_ends
+from durable_core.history.reasons import JOB_STEP
 from durable_flow._history.catch_ups import has_waited_in_function
 from durable_flow._history.jobs import DELAY, WOKEN
 from durable_flow._history.limits import DECLARED
@@ -45,4 +46,6 @@ def why_not_rerun(workflow: str, records: History) -> str:
         return f"its parent {parent} has been told of the cancellation, so start a new run"
     if CANCELLED_JOB not in records:
         return "it is not recorded as a job, so start a new run, or delete it and enqueue it again"
+    if JOB_STEP in records:
+        return "its function had already returned, so its work is done"
     return ""

@@ -1,25 +1,22 @@
 """Runs a cancelled job again under its id, which is its idempotency key.
 
 [RUN-JOB-RERUN] A job that has ended as cancelled begins anew in one commit: in its queue, with its
-    arguments, context, tags and priority, and without its delay and deadline. The new run replaces
-    the records of the cancelled one. Concurrent calls start one run.
+    arguments, context, tags and priority, and without its delay and deadline. The new run keeps
+    the records of the cancelled one in a message, and reads its last checkpoint. Concurrent calls
+    start one run. A job whose function has a recorded result is refused.
 """
 
 from collections.abc import Mapping
 from typing import cast
 
-from durable_core import Failed, Store, keys
+from durable_core import Store, keys
 from durable_core._flow import copying, refuse_real_store, starter_of
-from durable_core._flow.history import (
-    cancel_reason,
-    has_ended_as_cancelled,
-    start_without_options,
-)
-from durable_core._flow.jobs import CANCELLED_JOB, LAST_END, end_record
+from durable_core._flow.history import has_ended_as_cancelled, start_without_options
+from durable_core._flow.jobs import CANCELLED_JOB
 from durable_core.contract import Start, Tags, offers
 from durable_core.errors import Misconfigured
-from durable_core.history.signals import Signal
 from durable_core.history.starts import StartNote, start_note
+from durable_flow._history.reruns import rerun_message
 from durable_flow._history.withdrawals import why_not_rerun
 
 
@@ -38,9 +35,7 @@ async def rerun(store: Store, job: str) -> bool:
     if why := why_not_rerun(job, records):
         raise refusal(job, why)
     start = await _start_like(store, job, records)
-    # Only a message restarts a finished workflow. The engine passes over this one.
-    last_end = end_record(Failed(cancel_reason(records), cancelled=True))
-    message = Signal(LAST_END, last_end, has_id=True).as_message()
+    message = rerun_message(records)  # only a message restarts a finished workflow
     once = f"durable:rerun/{history[keys.OUTCOME].token}"
     with copying():
         await starter_of(store, "running a cancelled job again").deliver_or_start(
