@@ -6,9 +6,11 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from durable_conformance.memory import MemoryDurable
-from durable_core import Run, Worker, workflows
+from durable_core import NotAsked, Run, Worker, cancel, keys, workflows
+from durable_core.codec import plain
 from durable_flow import workflow
-from durable_flow.schedule import _placing, backfill, pause, schedule, schedules
+from durable_flow.schedule import _moving, backfill, pause, schedule, schedules, trigger
+from durable_flow.schedule._reading import latest_state
 
 HOUR = timedelta(hours=1)
 PAST = datetime(2020, 3, 1, tzinfo=UTC)
@@ -42,19 +44,70 @@ def test_a_schedule_follows_its_queue_with_the_runs_that_are_due(bench, caplog, 
     assert len(bench.workflows()) == 5
 
 
-def test_a_move_that_is_cut_off_is_completed_with_the_pause(bench, monkeypatch):
+def cut_off(monkeypatch, move):
     async def die(*_):
         raise ConnectionError
 
+    with monkeypatch.context() as patch:
+        patch.setattr(_moving, "state_to_resume", die)
+        with pytest.raises(ConnectionError):
+            move()
+
+
+@pytest.mark.parametrize("queue", ["gpu", "checks"])
+def test_a_move_that_is_cut_off_is_completed_with_the_pause(bench, monkeypatch, queue):
     bench.schedule(health, every=HOUR, queue="checks")
     bench.pause_schedule(health)
-    with monkeypatch.context() as patch:
-        patch.setattr(_placing, "restore_schedule", die)
-        with pytest.raises(ConnectionError):
-            bench.schedule(health, every=HOUR, queue="gpu")
-    bench.schedule(health, every=HOUR, queue="gpu")
+    cut_off(monkeypatch, lambda: bench.schedule(health, every=HOUR, queue="gpu"))
+    bench.schedule(health, every=HOUR, queue=queue)
     assert bench.schedules()[0].paused
-    assert bench.status("schedule:health").other_queue == "gpu"
+    assert bench.status("schedule:health").other_queue == queue
+
+
+def test_a_running_worker_completes_a_move_that_is_cut_off(bench, monkeypatch):
+    job = bench.declare(purge, every=HOUR)
+    check = bench.start_worker(job)
+    cut_off(monkeypatch, lambda: bench.schedule(job, every=HOUR, queue="gpu"))
+    check()
+    assert bench.status("schedule:purge").state == "due"
+
+
+async def test_no_call_is_lost_during_a_move(monkeypatch):
+    """RUN-SCHEDULE-MOVE: the calls come after the move has read the schedule."""
+    store = MemoryDurable()
+    real = _moving.state_to_resume
+
+    async def meanwhile(*arguments):
+        monkeypatch.setattr(_moving, "state_to_resume", real)
+        with pytest.raises(NotAsked):
+            await cancel(store, "schedule:health")
+        await pause(store, health)
+        await trigger(store, health)
+        await store.checkpointer.supply("schedule:health", keys.OUTCOME, await next_move())
+        return await real(*arguments)
+
+    async def next_move():
+        plan = (await latest_state(store, "schedule:health")).plan
+        return plain(_moving.Move("another", plan, "gpu", timedelta(0)))
+
+    await schedule(store, health, "@yearly", queue="checks")
+    monkeypatch.setattr(_moving, "state_to_resume", meanwhile)
+    await schedule(store, health, "@yearly", queue="gpu")
+    await Worker(store.in_queue("gpu")).settle([health])
+    assert (await schedules(store))[0].paused
+    assert len(await workflows(store, prefix="health/")) == 1
+
+
+def test_a_move_keeps_the_run_that_was_due_before_an_unread_change(bench):
+    bench.schedule(health, every=HOUR, queue="checks")
+    bench.backfill(health, PAST, PAST)
+    bench.stop_backfill(health)
+    bench.clock.advance(HOUR)
+    bench.pause_schedule(health)
+    bench.schedule(health, every=HOUR, queue="gpu")
+    bench.settle(health, queue="gpu")
+    (run,) = bench.workflows(prefix="health/")
+    assert (run.state, "2020" in run.workflow) == ("finished", False)
 
 
 async def test_processes_that_start_together_move_a_schedule_once():

@@ -17,7 +17,8 @@ from durable_core.contract import Catalog, Listed, offers
 from durable_core.events import log
 from durable_core.keys import SCHEDULE
 from durable_flow.schedule._cron import normalize
-from durable_flow.schedule._declaring import Target, apply_plan, follow_job, id_of
+from durable_flow.schedule._declaring import Target, apply_plan, checked_input, follow_job, id_of
+from durable_flow.schedule._moving import complete_move
 from durable_flow.schedule._options import NO_OPTIONS, RunOptions, pack_input
 from durable_flow.schedule._overlap import exists
 from durable_flow.schedule._oversleeping import is_oversleeping, warn_of_oversleeping
@@ -52,6 +53,7 @@ class Wanted:
 
     async def apply(self) -> None:
         """Creates, moves or updates the schedule, when the worker starts."""
+        await complete_move(self.store, self.workflow)
         await self._remember()
         before = self._last_seen
         if before is not None and await self._is_misplaced(before):
@@ -69,6 +71,8 @@ class Wanted:
         if not await exists(self.store, self.workflow):
             await self._create_again()
         await self._remember()
+        if self._last_seen is None:  # a move that was cut off looks like a cancellation
+            await complete_move(self.store, self.workflow)
         now = await self.store.scheduler.now()
         if self._last_seen is not None and self._last_seen.plan == self._replaced:
             await self._update_again(self._last_seen.plan, now)
@@ -135,7 +139,9 @@ class Wanted:
         return listed is not None and bool(listed.other_queue)
 
     async def _move(self) -> None:
-        plan = replace(self.plan, input=pack_input(None, self.options))
+        now = await self.store.scheduler.now()
+        text = checked_input(self.target, self.workflow.removeprefix(SCHEDULE), self.input, now)
+        plan = replace(self.plan, input=pack_input(text, self.options))
         await move_schedule(self.store, self.workflow, plan, priority_of(self.target))
 
 

@@ -1,28 +1,25 @@
 """Creates a schedule in its queue: a new one, one that is gone, or one that has to move.
 
-A store cannot move a workflow. So a move writes a memo, deletes the schedule, and creates it from
-the memo. If the caller dies in between, the next declaration finds the memo.
-
 Clauses: [RUN-SCHEDULE-MOVE] [RUN-SCHEDULE-CANCELLED]
 """
 
 from dataclasses import replace
 from datetime import timedelta
+from uuid import uuid4
 
-from durable_core import Durable, send, status
+from durable_core import Durable, status
 from durable_core._flow import describe_start, prefers, starter_of
 from durable_core._flow.history import memo_id
 from durable_core.contract import Catalog, E, NamedQueue, Starter, offers
 from durable_core.events import log
 from durable_core.history.starts import StartOptions
-from durable_core.keys import CANCEL, INPUT, OUTCOME, SCHEDULE
-from durable_flow._history.ids import due_time
-from durable_flow.schedule._memo import Memo, locked_memo, memo_of_cancelled, read_memo
-from durable_flow.schedule._options import pack_input, unpack_input
+from durable_core.keys import INPUT, SCHEDULE
+from durable_flow.schedule._memo import read_memo
+from durable_flow.schedule._moving import Move, complete_move, in_queue_of, make_move
 from durable_flow.schedule._overlap import exists, find_open_run
-from durable_flow.schedule._plan import Plan, problem_with, times
+from durable_flow.schedule._plan import Plan, times
 from durable_flow.schedule._priority import set_priority
-from durable_flow.schedule._reading import latest_state, read_schedule
+from durable_flow.schedule._reading import latest_state, state_to_resume
 from durable_flow.schedule._state import State
 
 
@@ -32,18 +29,23 @@ async def place_schedule(
     """Makes sure that a schedule exists, in the queue that a plan asks for, and wakes it."""
     if plan.options.needs_starter:
         starter_of(durable, _what_needs_starter(workflow))  # which refuses before any write
+    await complete_move(durable, workflow)  # whose caller has died
     stored = await latest_state(durable, workflow)
     if stored is not None and await _has_other_queue(durable, workflow, stored.plan, plan):
         await move_schedule(durable, workflow, plan, ahead)
         return
-    if stored is not None:  # which counts only if another caller deletes it now, for a move
-        await _create(durable, workflow, _in_queue_of(plan, stored), ahead)
+    if stored is not None:  # which counts only if another caller deletes it now
+        await _create(durable, workflow, in_queue_of(plan, stored), ahead)
         return
     now = await durable.scheduler.now()
     state = State(plan, next(times(plan, now)))
     if not await exists(durable, workflow):
         if (memo := await read_memo(durable, workflow)) is not None:
-            await _restore_from(durable, workflow, memo, plan, ahead)
+            log.warning("%s %s", workflow, memo.notice)
+            await restore_schedule(
+                durable, workflow, replace(memo, plan=plan, due=state.due), ahead
+            )
+            await durable.delete(memo_id(workflow))
             return
         if plan.overlap != "allow":
             last = await find_open_run(durable, workflow.removeprefix(SCHEDULE), now)
@@ -76,59 +78,19 @@ async def _is_known_in(durable: Durable[E], workflow: str, queue: str | None) ->
 async def move_schedule(
     durable: Durable[E], workflow: str, plan: Plan, ahead: timedelta | None
 ) -> None:
-    """Moves a schedule to the queue that a plan asks for, unless another caller does so."""
-    async with locked_memo(durable, workflow) as write:
-        if write is None or await _is_known_in(durable, workflow, _own_queue(plan)):
-            return
-        records = await durable.checkpointer.load(workflow)
-        state, unread = await read_schedule(durable, workflow)
-        if state is None or OUTCOME in records:
-            return
-        memo = memo_of_cancelled(state) if CANCEL in records else Memo(state, tuple(unread))
-        await write(memo)
-        await durable.delete(workflow)
-        await _restore_from(durable, workflow, memo, plan, ahead)
-
-
-async def _restore_from(
-    durable: Durable[E], workflow: str, memo: Memo, plan: Plan, ahead: timedelta | None
-) -> None:
-    former = memo.state
-    if memo.is_cancelled:
-        log.warning("%s %s", workflow, former.notice)
-    if memo.is_cancelled or problem_with(former.plan, former.due) is not None:
-        former = replace(former, plan=plan).due_after(await durable.scheduler.now())
-    await restore_schedule(durable, workflow, _in_queue_of(plan, former), ahead)
-    for number, change in enumerate(memo.unread):
-        await send(durable, workflow, change.to_store(), once=f"memo {number}")
-    await durable.delete(memo_id(workflow))
-
-
-def _in_queue_of(plan: Plan, state: State) -> State:
-    """Returns a state with the `queue=` of a plan, as the former queue may have no workers."""
-    text, options = unpack_input(state.plan.input)
-    packed = pack_input(text, replace(options, queue=plan.options.queue))
-    return replace(
-        state, plan=replace(state.plan, input=packed, is_of_settings=plan.is_of_settings)
-    )
+    """Moves a schedule to the queue that a plan asks for."""
+    queue = _own_queue(plan)
+    scheduler = durable.scheduler
+    if queue is None and offers(scheduler, NamedQueue):  # another store may complete the move
+        queue = scheduler.queue
+    await make_move(durable, workflow, Move(str(uuid4()), plan, queue, ahead or timedelta(0)))
 
 
 async def restore_schedule(
     durable: Durable[E], workflow: str, former: State, ahead: timedelta | None
 ) -> None:
     """Creates a schedule with its pause, its queued runs and those that were due since."""
-    name = workflow.removeprefix(SCHEDULE)
-    now = await durable.scheduler.now()
-    settled = min(former.due - timedelta.resolution, now)
-    last = former.last
-    if former.plan.overlap != "allow":  # it may have started a run since it was seen
-        since = min([settled, *(span.first for span in former.queued)])
-        found = await find_open_run(durable, name, now, since=since)
-        if found is not None and (last is None or last.workflow != found.workflow):
-            last = found
-            # or that run would be due again, and cancel itself
-            settled = max(settled, due_time(name, found.workflow) or settled)
-    await _create(durable, workflow, replace(former, last=last).due_after(settled), ahead)
+    await _create(durable, workflow, await state_to_resume(durable, workflow, former), ahead)
 
 
 async def _create(

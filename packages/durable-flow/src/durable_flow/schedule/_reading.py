@@ -1,13 +1,17 @@
 """Reads a schedule from outside its workflow."""
 
+from collections.abc import Iterator, Mapping
 from contextlib import suppress
-from datetime import datetime
+from dataclasses import replace
+from datetime import datetime, timedelta
 
 from durable_core import Durable, NotParsed
-from durable_core.contract import E
+from durable_core.contract import E, Written
 from durable_core.keys import INBOX, INPUT, SCHEDULE
 from durable_core.parsing import parsed
-from durable_flow.schedule._plan import problem_with
+from durable_flow._history.ids import due_time
+from durable_flow.schedule._overlap import Span, find_open_run, joined
+from durable_flow.schedule._plan import Backlog, problem_with, runs_to_start
 from durable_flow.schedule._state import Change, State, unsealed
 
 
@@ -21,19 +25,71 @@ async def read_schedule(store: Durable[E], workflow: str) -> tuple[State | None,
     """Returns the `latest_state`, and the unread messages about runs, which that leaves out."""
     try:
         history = await store.checkpointer.history(workflow)
-        stored = history[INPUT].value if INPUT in history else None
-        state = parsed(workflow, INPUT, State, unsealed(stored))
+        state = _stored_state(workflow, history)
     except NotParsed:
         return None, []
     unread: list[Change] = []
+    for change, sent in _messages(workflow, history):
+        state = _after_change(workflow.removeprefix(SCHEDULE), state, change, sent)
+        if change.is_about_runs:
+            unread.append(change)
+    return state, unread
+
+
+def state_with_all_runs(workflow: str, history: Mapping[str, Written], now: datetime) -> State:
+    """Returns the `latest_state`, with the runs queued that the unread messages would start.
+
+    Those are also the runs that were due before a change. Raises: `NotParsed`.
+    """
+    name = workflow.removeprefix(SCHEDULE)
+    state = _stored_state(workflow, history)
+    for change, sent in _messages(workflow, history):
+        changed = _after_change(name, state, change, sent)
+        is_replanned = (changed.plan, changed.paused) != (state.plan, state.paused)
+        span = None
+        if change.stops_backfill:
+            kept = tuple(one for one in state.queued if not one.is_backfill)
+            changed = replace(changed, queued=kept)
+        elif problem_with(state.plan, sent) is None:
+            span = change.span_for(state.plan)
+            if is_replanned and not state.paused:
+                due = Backlog(state.plan, state.due, state.moment_of_change(name, sent))
+                started = runs_to_start(due, now - state.plan.offset(name))
+                span = Span(state.plan, started.first, started.until)
+        if span is not None and span.runs:
+            queued = joined(changed.queued, span.without_input())
+            changed = replace(changed, queued=tuple(queued))
+        state = changed
+    return state
+
+
+async def state_to_resume(store: Durable[E], workflow: str, former: State) -> State:
+    """Returns a state that was seen earlier, with the run that the schedule has started since."""
+    name = workflow.removeprefix(SCHEDULE)
+    now = await store.scheduler.now()
+    settled = min(former.due - timedelta.resolution, now)
+    last = former.last
+    if former.plan.overlap != "allow":
+        since = min([settled, *(span.first for span in former.queued)])
+        found = await find_open_run(store, name, now, since=since)
+        if found is not None and (last is None or last.workflow != found.workflow):
+            last = found
+            # or that run would be due again, and cancel itself
+            settled = max(settled, due_time(name, found.workflow) or settled)
+    return replace(former, last=last).due_after(settled)
+
+
+def _stored_state(workflow: str, history: Mapping[str, Written]) -> State:
+    stored = history[INPUT].value if INPUT in history else None
+    return parsed(workflow, INPUT, State, unsealed(stored))
+
+
+def _messages(workflow: str, history: Mapping[str, Written]) -> Iterator[tuple[Change, datetime]]:
+    """Yields the unread messages, each with the moment of sending."""
     for key, written in history.items():
         if key.startswith(INBOX):
             with suppress(NotParsed):  # the schedule ignores it too
-                change = parsed(workflow, key, Change, written.value).as_meant()
-                state = _after_change(workflow.removeprefix(SCHEDULE), state, change, written.at)
-                if change.is_about_runs:
-                    unread.append(change)
-    return state, unread
+                yield parsed(workflow, key, Change, written.value).as_meant(), written.at
 
 
 def _after_change(name: str, state: State, change: Change, sent: datetime) -> State:

@@ -10,8 +10,9 @@ that does not know retries has dropped the message.
 
 from contextlib import suppress
 
-from durable_core import Durable, NotAsked, send
+from durable_core import Durable, NotAsked
 from durable_core.contract import E
+from durable_flow.schedule._moving import complete_move, send_change
 from durable_flow.schedule._overlap import Retry, is_running
 from durable_flow.schedule._reading import latest_state
 from durable_flow.schedule._state import Change
@@ -20,9 +21,16 @@ from durable_flow.schedule._state import Change
 async def ask_for_turn(durable: Durable[E], schedule: str, retry: Retry) -> bool:
     """Queues a retried run in its schedule. Returns false if the run does not have to wait."""
     state = await latest_state(durable, schedule)
-    if state is None or state.plan.overlap == "allow" or not await is_running(durable, schedule):
+    if state is None or state.plan.overlap == "allow":
+        return False
+    if not await is_running(durable, schedule) and not await _has_moved(durable, schedule):
         return False
     if state.with_retry(retry) != state:
-        with suppress(NotAsked):  # it has just ended, or is moving: the next look tells
-            await send(durable, schedule, Change(retry=retry).to_store())
+        with suppress(NotAsked):  # it has just ended: the next look tells
+            await send_change(durable, schedule, Change(retry=retry))
     return True
+
+
+async def _has_moved(durable: Durable[E], schedule: str) -> bool:
+    """Returns whether a schedule has only seemed to be finished."""
+    return await complete_move(durable, schedule) and await is_running(durable, schedule)

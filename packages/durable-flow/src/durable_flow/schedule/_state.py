@@ -104,6 +104,16 @@ class Change:
         """Whether the message adds runs to the queue, or drops some."""
         return self.trigger is not None or self.backfill is not None or self.stops_backfill
 
+    def span_for(self, plan: Plan) -> Span | None:
+        """Returns the run of a `trigger`, or the runs of a `backfill`, if any."""
+        if self.trigger is not None:
+            return Span(plan, self.trigger, self.trigger)
+        if self.backfill is None:
+            return None
+        since, until = self.backfill
+        first = next(times(plan, since - timedelta.resolution))
+        return Span(plan, first, until, is_backfill=True) if first <= until else None
+
     def to_store(self) -> object:
         """Returns the value to send."""
         return without_metadata(plain(self))
