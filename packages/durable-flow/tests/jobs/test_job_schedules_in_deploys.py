@@ -170,3 +170,24 @@ def test_a_schedule_that_an_old_worker_takes_to_its_queue_is_fetched_when_overdu
     check()
     bench.settle(job, queue="night")
     assert states(bench) == ["finished"]
+
+
+def test_two_deploys_do_not_take_an_overdue_schedule_from_each_other_at_once(bench):
+    check_of_new = bench.start_worker(bench.declare(purge, every=HOUR, queue="new"), queue="new")
+    check_of_old = bench.start_worker(bench.declare(purge, every=HOUR))
+    bench.clock.advance(2 * HOUR)
+    check_of_new()
+    check_of_old()
+    assert bench.status("schedule:purge").other_queue == "new"
+
+
+def test_a_paused_schedule_is_fetched_when_a_trigger_waits_in_the_other_queue(bench):
+    job = bench.declare(purge, cron="@yearly", queue="night")
+    check = bench.start_worker(job, queue="night")
+    bench.pause_schedule(job)
+    bench.start_worker(bench.declare(purge, cron="@yearly"))
+    bench.trigger(job)
+    bench.clock.advance(HOUR)
+    check()
+    bench.settle(job, queue="night")
+    assert states(bench) == ["finished"]

@@ -77,15 +77,27 @@ class Wanted:
         if self._last_seen is not None and self._last_seen.plan == self._replaced:
             await self._update_again(self._last_seen.plan, now)
         state = self._last_seen
-        if state is None or state.paused:
+        if state is None:
             return
         name = self.workflow.removeprefix(SCHEDULE)
-        starts_at = state.due + state.plan.offset(name)
-        if is_oversleeping(state.plan, state.due, now):
+        if not state.paused and is_oversleeping(state.plan, state.due, now):
             warn_of_oversleeping(name, state.due)
-        elif starts_at < now - _OVERDUE and await self._is_misplaced(state):
+        elif await self._is_misplaced(state) and await self._is_neglected(state, now):
             log.warning("%s is overdue in another queue, and moves to this worker's", self.workflow)
             await self._move()
+
+    async def _is_neglected(self, state: State, now: datetime) -> bool:
+        """Returns whether a run or a message, such as a trigger, has long waited for a worker.
+
+        A schedule that has just moved is still overdue, and the other deploy would take it back.
+        """
+        listed = await _listed(self.store, self.workflow)
+        limit = now - _OVERDUE
+        if listed is None or (listed.first or now) >= limit:
+            return False
+        starts_at = state.due + state.plan.offset(self.workflow.removeprefix(SCHEDULE))
+        is_run_overdue = not state.paused and starts_at < limit
+        return is_run_overdue or (listed.state == "due" and (listed.due or now) < limit)
 
     async def _update_again(self, other: Plan, now: datetime) -> None:
         """Two running workers may undo each other's plan, so one of them gives way before a run.
