@@ -32,7 +32,11 @@ def find_foreign(cron: str, now: datetime) -> str | None:
     if len(parts) == 7 and "?" in (parts[3], parts[5]):
         cause = "it is written for Quartz, whose seventh field is the year"
         return _advise(cause, parts[:-1], now, year=parts[-1])
-    if len(parts) not in (5, 6) or not _may_count_from_one(parts):
+    if len(parts) not in (5, 6):
+        return None
+    if parts[DAY_OF_MONTH] == "?" and parts[DAY_OF_WEEK] == "l":
+        return _advise("it is written for AWS or Quartz, where L is Saturday", parts, now)
+    if not _may_count_from_one(parts):
         return None
     # Kubernetes has the `?` too, but neither seconds, nor `L` and `#`, nor a day 7.
     if len(parts) == 6 or re.search(r"[l#7]", parts[DAY_OF_WEEK]):
@@ -66,7 +70,7 @@ def _fields_of(text: str) -> list[str]:
 def _may_count_from_one(parts: list[str]) -> bool:
     """Returns whether the weekdays have numbers that AWS and Quartz would accept."""
     numbers = [int(number) for number in _NUMBER.findall(parts[DAY_OF_WEEK])]
-    is_every_day = parts[DAY_OF_WEEK] == "1-7"  # however one counts
+    is_every_day = len(parts) == 5 and parts[DAY_OF_WEEK] == "1-7"  # however one counts
     are_valid = bool(numbers) and all(1 <= number <= len(_NAMES) for number in numbers)
     return parts[DAY_OF_MONTH] == "?" and are_valid and not is_every_day
 
