@@ -99,3 +99,20 @@ async def test_retried_runs_go_one_at_a_time(desk, how):
     assert waits == ["its turn in the schedule"] * 2 + ["work"]
     assert "its turn in the schedule" in await desk.cli("list", "load/")
     assert "its turn in the schedule" in await desk.page("list")
+
+
+async def test_show_names_what_a_retried_run_waits_for(desk):
+    await schedule(desk.store, "load", "@yearly", overlap="skip")
+    failed = await trigger(desk.store, "load")
+    await work(desk, broken)
+    desk.clock.advance(MINUTE)
+    ahead = await trigger(desk.store, "load")
+    await work(desk)
+    await desk.cli("retry", failed)
+    await work(desk)
+    assert f"{ahead} has not ended" in " ".join((await desk.cli("show", failed)).split())
+
+    await schedule(desk.store, "load", "@yearly", overlap="skip", queue="unserved")
+    desk.clock.advance(10 * MINUTE)
+    await work(desk)
+    assert "next runs schedule:load" in " ".join((await desk.cli("show", failed)).split())

@@ -1,0 +1,32 @@
+"""The advice for a retried run that waits for its turn in its schedule."""
+
+from __future__ import annotations
+
+from durable_console._service.recovery.families import Families
+from durable_console._service.recovery.offers import Action, Recovery
+from durable_console._service.status.activity import awaited_turn
+from durable_core import keys, status
+from durable_core._flow.history import command_line, schedule_name_of
+from durable_core.contract import Catalog, Listed, offers
+
+
+async def add_advice(families: Families, one: Listed, recovery: Recovery) -> None:
+    """Leads to the run that is ahead, or else to the schedule."""
+    name = schedule_name_of(one.workflow)
+    store = families.store
+    if name is None or not awaited_turn(one) or not offers(store, Catalog):
+        return
+    from durable_flow.schedule import schedules  # its import is slow
+
+    holder = keys.SCHEDULE + name
+    found = await schedules(families.store, name)
+    ahead = next((listed.last_run for listed in found if listed.name == name), None)
+    last = await status(store, ahead) if ahead else None
+    if last and last.workflow != one.workflow and last.state not in ("finished", "failed"):
+        note = f"Its schedule allows no overlap, and {last.workflow} has not ended."
+        holder = last.workflow
+    else:
+        note = f"It goes on when a worker of 0.15 or later next runs {holder}."
+    recovery.notes.append(note)
+    said = "See what it waits for"
+    recovery.actions.append(Action("show", holder, said, command_line("show", holder)))
