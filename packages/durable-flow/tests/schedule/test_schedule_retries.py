@@ -5,9 +5,20 @@ from datetime import timedelta
 import pytest
 from shop import HOUR, Shop
 
-from durable_core import Failed, GiveUp, Run, cancel, delete, result, revive, start, status
+from durable_core import (
+    Failed,
+    Finished,
+    GiveUp,
+    Run,
+    cancel,
+    delete,
+    result,
+    revive,
+    start,
+    status,
+)
 from durable_flow.jobs import Snooze, current_job
-from durable_flow.schedule import _state, pause, schedule, trigger
+from durable_flow.schedule import _plan, _state, pause, schedule, trigger
 
 MINUTE = timedelta(minutes=1)
 ONE_AT_A_TIME = "+-" * 3
@@ -161,3 +172,30 @@ def test_a_cancelled_job_that_is_run_again_takes_its_turn(bench):
     for _ in range(2):
         bench.settle(sync, after=MINUTE)
     assert begun == [*runs, first.id]
+
+
+def test_the_next_run_does_not_cancel_a_retried_one_that_no_worker_has_taken(bench):
+    errors = [GiveUp("a bug")]
+
+    @bench.declare(queue="busy")
+    def sync():
+        if errors:
+            raise errors.pop()
+
+    bench.schedule(sync, "@yearly", overlap="cancel")
+    failed = bench.trigger(sync)
+    bench.settle(sync)
+    bench.settle(sync, queue="busy")
+    assert bench.revive(failed)
+    bench.clock.advance(MINUTE)
+    following = bench.trigger(sync)
+    for queue in ["default", "busy"] * 3:
+        bench.settle(sync, queue=queue, after=MINUTE)
+    assert [bench.result(run) for run in (failed, following)] == [Finished(None)] * 2
+
+
+async def test_no_run_waits_for_a_schedule_without_a_valid_plan(monkeypatch):
+    incident = Incident()
+    await incident.fail_and_retry()
+    monkeypatch.setattr(_plan, "times_after", lambda *_: iter(()))
+    assert (await incident.pass_by(10)).count("-") == 3

@@ -3,8 +3,9 @@
 import re
 
 from durable_core import keys
-from durable_core.history._records import History
+from durable_core.history._records import LAST_END, History
 from durable_core.history._revivals import REVIVED
+from durable_core.history.signals import signals_in
 
 SCHEDULED_KEY = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?[+-]\d\d:\d\d")
 """The last part of the id of a schedule's run."""
@@ -22,16 +23,16 @@ def schedule_name_of(workflow: str) -> str | None:
     return name if name and SCHEDULED_KEY.fullmatch(key) else None
 
 
-def missing_admission(records: History, *, is_restarted: bool) -> str | None:
-    """Returns the key of the record that a run needs since its last retry, if that is missing.
+def admission_key(records: History) -> str | None:
+    """Returns the key of the record that a run needs since its last retry, or `None` without one.
 
     A run is retried by a request of `revive`, or restarted after it has ended as cancelled.
     """
-    retries = [key.removeprefix(REVIVED) for key in records if key.startswith(REVIVED)]
-    if not retries and not is_restarted:
-        return None
-    key = ADMITTED + (retries[-1] if retries else str(records[keys.LIFE]))
-    return None if key in records else key
+    if retries := [key.removeprefix(REVIVED) for key in records if key.startswith(REVIVED)]:
+        return ADMITTED + retries[-1]
+    if keys.LIFE in records and any(signal.key == LAST_END for signal in signals_in(records)):
+        return ADMITTED + str(records[keys.LIFE])
+    return None
 
 
 def memo_id(schedule: str) -> str:

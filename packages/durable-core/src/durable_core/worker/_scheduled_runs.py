@@ -7,8 +7,7 @@ from typing import Protocol, cast
 from durable_core import keys
 from durable_core._engine.records.records import Records
 from durable_core.contract import Durable, E, Wait
-from durable_core.history._records import LAST_END
-from durable_core.history._schedules import SCHEDULES_TURN, missing_admission, schedule_name_of
+from durable_core.history._schedules import SCHEDULES_TURN, admission_key, schedule_name_of
 from durable_core.worker._decisions import Pause
 from durable_core.worker._routing import function_of_schedules
 
@@ -29,9 +28,8 @@ async def wait_for_schedule(store: Durable[E], records: Records[E]) -> Pause | N
     name = schedule_name_of(workflow)
     if name is None or keys.CANCEL in records:  # a cleanup does not wait
         return None
-    is_restarted = keys.LIFE in records and bool(records.signals.of(LAST_END))
-    key = missing_admission(records, is_restarted=is_restarted)
-    if key is None or (make := function_of_schedules()) is None:
+    key = admission_key(records)
+    if key is None or key in records or (make := function_of_schedules()) is None:
         return None
     schedules = cast("_Schedules", make(store, _find_nothing))  # as the entry point promises
     ask = partial(schedules.holds_back, keys.SCHEDULE + name, workflow, key)

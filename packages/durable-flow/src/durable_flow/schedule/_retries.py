@@ -14,6 +14,7 @@ from durable_core import Durable, NotAsked
 from durable_core.contract import E
 from durable_flow.schedule._moving import complete_move, send_change
 from durable_flow.schedule._overlap import Retry, is_running
+from durable_flow.schedule._plan import problem_with
 from durable_flow.schedule._reading import latest_state
 from durable_flow.schedule._state import Change
 
@@ -22,6 +23,8 @@ async def ask_for_turn(durable: Durable[E], schedule: str, retry: Retry) -> bool
     """Queues a retried run in its schedule. Returns false if the run does not have to wait."""
     state = await latest_state(durable, schedule)
     if state is None or state.plan.overlap == "allow":
+        return False
+    if problem_with(state.plan, state.due) is not None:  # then it starts nothing, and admits nobody
         return False
     if not await is_running(durable, schedule) and not await _has_moved(durable, schedule):
         return False
