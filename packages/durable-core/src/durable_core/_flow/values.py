@@ -26,16 +26,22 @@ from durable_core._values.narrowing import (
 from durable_core._values.plain_form import is_plain
 from durable_core._values.plans import comes_back
 from durable_core._values.readers import form_of
+from durable_core._values.typos import Unknown, attributes_by_key, closest, unknown_fields
 from durable_core._values.verification import read_instance
-from durable_core.client._start import log_other_inputs, logging_later
+from durable_core.client._start import log_other_inputs, logging_later, start_by_hand
+from durable_core.history._by_hand import BY_HAND, is_input_to_judge, parse_message, refuse_typos
 
 __all__ = [
+    "BY_HAND",
     "Changed",
     "Comparison",
     "Path",
+    "Unknown",
     "annotation_of",
+    "attributes_by_key",
     "cached_by_class",
     "class_of",
+    "closest",
     "comes_back",
     "comparing_with",
     "copy_of",
@@ -45,16 +51,21 @@ __all__ = [
     "dropped_keys",
     "fields_of",
     "form_of",
+    "is_input_to_judge",
     "is_plain",
     "is_sure_input",
     "log_other_inputs",
     "logging_later",
     "members_of",
     "parameter_annotation",
+    "parse_message",
     "read_instance",
     "real_class",
     "refuse_or_defer",
+    "refuse_typos",
+    "start_by_hand",
     "stored_keys",
+    "unknown_fields",
     "with_refusal",
     "written_annotations",
 ]

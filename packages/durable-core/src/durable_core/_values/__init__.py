@@ -25,6 +25,7 @@
 | `conversions`, `ambiguity` | warn at the read of what the writer could not check |
 | `constructors` | warns at the read of a field that a constructor has changed |
 | `known_keys` | tells which keys of a dict a class drops |
+| `typos` | finds those keys in a whole value, and the fields that they may stand for |
 | `step_functions` | finds the type that a step function returns |
 | `mocks` | stands in for that type where the step function is a mock |
 | `shapes`, `wait_types`, `shape_checks` | describe the type of a wait, and check an answer by it |

@@ -6,5 +6,4 @@
 | `parts` | divides a value into its stored parts |
 | `narrowing` | refuses a value of which its declared type would drop a part |
 | `differences` | tells a repeated input from another one |
-| `typos` | the field that a mistyped name stands for |
 """

@@ -10,6 +10,7 @@ from typing import cast
 
 from durable_core import NotParsed, Store, keys, status
 from durable_core._flow.history import is_of_other_codec
+from durable_core._flow.values import BY_HAND
 from durable_core.contract import Failure, Listed, Written
 from durable_core.history.sealing import CODEC_NOTE, Sealer, is_sealed, label_of
 from durable_flow._history.jobs import ENQUEUED_BY, POSITIONAL
@@ -18,9 +19,11 @@ ADVICE = "pass the application's codec or store with --app module:attribute"
 UNREADABLE = f"(encoded: {ADVICE})"
 
 _IF_DEFAULT = "If it uses the default codec, pass --app durable_core:JsonCodec"
+
 _NEIGHBOURS = 20
 _IN_START_NOTES = frozenset(
-    {"ahead", "begins", "by_message", "context", "deadline", "delay", ENQUEUED_BY, POSITIONAL}
+    {"ahead", "begins", "by_message", "context", "deadline", "delay"}
+    | {BY_HAND, ENQUEUED_BY, POSITIONAL}
 )
 
 
