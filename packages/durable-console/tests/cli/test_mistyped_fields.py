@@ -153,6 +153,17 @@ async def test_twin_a_deploy_does_not_stop_a_workflow_that_has_read_its_input(de
     assert await work(desk, starting_with(Upgrade)) == "pro"
 
 
+async def test_twin_a_deploy_does_not_stop_a_plain_job_that_has_been_tried(desk):
+    @BlockingClient("sqlite:///unused.db").job(name="team")
+    def before_deploy(order: object) -> int:
+        raise ConnectionError("down")
+
+    await desk.cli("start", "team/1", f'{{"order": {{"upgrade": {TYPO}}}}}')
+    assert "down" in await work(desk, before_deploy.workflow)
+    await desk.cli("retry", "team/1")
+    assert await work(desk, builds_in_thread.workflow) == 1
+
+
 async def test_twin_a_workflow_that_an_earlier_release_has_begun_goes_on(desk):
     await desk.cli("start", "team/1", TYPO)
     await desk.store.checkpointer.supply("team/1", "book", 1)
