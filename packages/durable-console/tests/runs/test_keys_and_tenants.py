@@ -57,7 +57,7 @@ async def test_a_counter_is_deleted_after_a_question(desk):
     await fail_runs(desk, 1)
     await delete(desk.store, "deploy/shop#1")
     counter = deploy.counter_id("shop")
-    assert "numbers of deleted runs" in await desk.cli("delete", counter)
+    assert "idempotency keys" in await desk.cli("delete", counter)
     assert "would delete" in await desk.cli("delete", counter, "--dry-run")
     assert await deploy.current(desk.store, "shop") == "shop#1"
     assert "deleted the counter" in await desk.cli("delete", counter, "--yes")

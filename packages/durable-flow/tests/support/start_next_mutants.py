@@ -31,11 +31,6 @@ async def _(real, counter, _old, new):
     return await real(counter, await counter.read(), new)
 
 
-@breaks("RUN-START-NEXT-LIFE", f"{RUNS}._give_new_keys", "a number comes back with its keys")
-async def _(*_):
-    pass
-
-
 @breaks("RUN-START-NEXT-REPLACE", f"{RUNS}._cancel", "the replaced run goes on")
 async def _(*_):
     pass

@@ -382,56 +382,6 @@ async def test_numbers_begin_again_without_the_counter_and_the_runs(store):
     assert await deploy.start_next(store, 7, "new") == Started("7#1", is_new=True)
 
 
-@workflow
-async def charge(run: Run, _order: str) -> str:
-    return run.idempotency_key("charge")
-
-
-async def test_a_number_that_comes_back_has_new_idempotency_keys(store):
-    """RUN-START-NEXT-LIFE"""
-    used = set()
-    for order in "first", "second":
-        assert await charge.start_next(store, 7, order) == Started("7#1", is_new=True)
-        await Worker(store).settle([charge])
-        used.add((await charge.result(store, "7#1")).value)
-        await durable_core.delete(store, "charge/7#1")
-        await durable_core.delete(store, charge.counter_id(7))
-    assert len(used) == 2
-
-
-async def test_a_run_that_is_repeated_after_a_restore_has_the_same_keys():
-    """RUN-START-NEXT-LIFE"""
-    store, used = MemoryDurable(), set()
-    await charge.start_next(store, 7, "first")
-    counter = _numbered.Counter(store, "charge/7")
-    backup = (await counter.read()).value
-    for _ in range(2):
-        await charge.start_next(store, 7, "second", replace=True)
-        await Worker(store).settle([charge])
-        used.add((await charge.result(store, "7#2")).value)
-        await durable_core.delete(store, "charge/7#2")
-        assert await counter.replace(await counter.read(), backup)
-    assert len(used) == 1
-
-
-async def test_a_stalled_caller_does_not_change_the_keys_of_a_run_that_has_begun(monkeypatch):
-    """RUN-START-NEXT-LIFE"""
-    store, real = MemoryDurable(), _numbered.Counter.replace
-
-    async def overtaken(*args):
-        is_replaced = await real(*args)
-        await charge.start(store, "7#1", "same")  # as a client does that gives a run no keys
-        return is_replaced
-
-    monkeypatch.setattr(_numbered.Counter, "replace", overtaken)
-    await charge.start_next(store, 7, "same")
-    plain = MemoryDurable()
-    await charge.start(plain, "7#1", "same")
-    for one in store, plain:
-        await Worker(one).settle([charge])
-    assert await charge.result(store, "7#1") == await charge.result(plain, "7#1")
-
-
 async def test_a_numbered_key_of_a_plain_start_counts_as_a_run(store):
     await finish(store, (await deploy.start_next(store, 7, "old")).key)
     await deploy.start(store, "7#2", "plain")
@@ -495,3 +445,16 @@ async def test_the_counter_outlasts_a_run_that_redis_expires(own_redis):
             while await store.checkpointer.load("part/7#1"):  # noqa: ASYNC110
                 await asyncio.sleep(0.01)
         assert await part.start_next(store, 7, "new") == Started("7#2", is_new=True)
+
+
+async def test_a_run_keeps_its_idempotency_keys_if_a_restore_has_lost_its_counter():
+    @workflow(name="charge")
+    async def charge(run: Run, _order: str) -> str:
+        return run.idempotency_key("charge")
+
+    used = set()
+    for store in MemoryDurable(), MemoryDurable():  # the second is the backup from before
+        await charge.start_next(store, 7, "order")
+        await Worker(store).settle([charge])
+        used.add((await charge.result(store, "7#1")).value)
+    assert len(used) == 1

@@ -28,7 +28,6 @@ class Count:
     number: int
     reservation: str
     is_taken_over: bool = False  # from a caller that had died or stalled
-    series: str = ""  # the counter's first reservation, which not every stored counter has
 
 
 class Counter:
