@@ -2,13 +2,11 @@
 
 from durable_core._marks import is_of_closed_limit, mark_closed_limit
 from durable_core.history._jobs import AT_CLOSED_LIMIT, CANCELLED_JOB, TRIED
-from durable_core.history._records import LAST_END
 from durable_core.history.waiters import end_record
 
 __all__ = [
     "AT_CLOSED_LIMIT",
     "CANCELLED_JOB",
-    "LAST_END",
     "TRIED",
     "end_record",
     "is_of_closed_limit",

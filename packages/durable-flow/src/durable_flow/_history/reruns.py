@@ -7,8 +7,8 @@ from collections.abc import Iterable, Mapping
 from typing import cast
 
 from durable_core import Failed, keys
-from durable_core._flow.history import cancel_reason
-from durable_core._flow.jobs import LAST_END, end_record
+from durable_core._flow.history import LAST_END, cancel_reason
+from durable_core._flow.jobs import end_record
 from durable_core.history import checkpoint_count, checkpoint_key
 from durable_core.history.reasons import JOB_STEP
 from durable_core.history.signals import Signal, signals_in

@@ -7,7 +7,6 @@
 | `futility` | why a retry would only replay a failure |
 | `cut_off` | which steps may have had an effect without a record |
 | `pivots` | on which side of a saga's point of no return a workflow stands |
-| `left_out` | which optional undos have failed permanently |
 | `cautions` | what to know before a retry |
 | `notes` | what else to know, which does not keep `--safe` from retrying |
 | `result_types` | what value a step or a child has to return |

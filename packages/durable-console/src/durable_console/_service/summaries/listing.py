@@ -9,7 +9,7 @@ from durable_console._service.reading import queries
 from durable_console._service.reading.concurrency import together
 from durable_console._service.reading.search import Page, WorkflowFilter
 from durable_console._service.reading.spellings import respell
-from durable_console._service.recovery.left_out import find_missing_undos
+from durable_console._service.status.left_out import find_missing_undos
 from durable_console._service.status.remarks import Remarks, read_remarks
 from durable_core import Store
 

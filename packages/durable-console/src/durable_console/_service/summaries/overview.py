@@ -19,7 +19,7 @@ from durable_console._service.reading.known_names import KnownNames, known_names
 from durable_console._service.reading.long_retries import LongRetry, find_long_retries
 from durable_console._service.reading.search import Hung, WorkflowFilter
 from durable_console._service.reading.shared_errors import SharedError, shared_errors
-from durable_console._service.recovery.left_out import find_lately_missing_undos
+from durable_console._service.status.left_out import find_lately_missing_undos
 from durable_console._service.status.obstacles import Conditions
 from durable_console._service.summaries import names, schedules
 from durable_core import Store

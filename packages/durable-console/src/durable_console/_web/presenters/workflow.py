@@ -7,9 +7,9 @@ from collections.abc import Iterator
 from markupsafe import Markup, escape
 
 from durable_console._service.reading import queries
-from durable_console._service.recovery.left_out import missing_undos
 from durable_console._service.run_view import EntityView, RunView
 from durable_console._service.status import activity, attempts
+from durable_console._service.status.left_out import missing_undos
 from durable_console._service.text.formatting import as_text
 from durable_console._web.pages import breakable, facts, page_of_name
 from durable_console._web.presenters.advice import AdviceBox
