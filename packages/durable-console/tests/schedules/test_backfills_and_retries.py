@@ -33,6 +33,12 @@ async def work(desk, function=slow):
     return await workflows(desk.store, prefix="load/")
 
 
+async def count_in_the_form(desk, since, until):
+    form = {"name": "load", "since": since, "until": until}
+    answer = await ask(desk.site, "/count-backfill-schedule", form, sec_fetch_site="same-origin")
+    return await desk.page(answer.headers["location"].partition("#")[0])
+
+
 async def test_the_command_counts_before_it_asks_and_stops_a_backfill(desk):
     await schedule(desk.store, "load", "@daily", zone="Europe/Berlin", overlap="queue")
     assert f"Backfill load with {THREE_RUNS}?" in await desk.cli(
@@ -66,10 +72,10 @@ async def test_the_form_counts_before_it_starts_and_a_button_stops_the_backfill(
     await schedule(desk.store, "load", "@daily", zone="Europe/Berlin", overlap="queue")
     page = await desk.page("schedules")
     assert "Stop the backfill" not in page
-    assert 'name="asks_first"' in page
-    form = {"name": "load", "since": "2020-03-01", "until": "2020-03-04", "asks_first": "yes"}
-    answer = await ask(desk.site, "/backfill-schedule", form, sec_fetch_site="same-origin")
-    question = await desk.page(answer.headers["location"].partition("#")[0])
+    assert 'action="count-backfill-schedule"' in page
+    assert 'action="backfill-schedule"' not in page
+    question = await count_in_the_form(desk, "2020-03-01", "2020-03-04")
+    assert "does not repeat" not in question
     assert f"The backfill has {THREE_RUNS}." in text_of(question)
     assert await work(desk) == []
 
@@ -79,6 +85,16 @@ async def test_the_form_counts_before_it_starts_and_a_button_stops_the_backfill(
     await desk.submit(await desk.page("schedules"), "stop-backfill-schedule")
     await work(desk)
     assert (await schedules(desk.store))[0].queued == 0
+
+
+async def test_a_period_of_failed_runs_leads_to_their_retry_and_not_to_a_start(desk):
+    await schedule(desk.store, "load", "@daily", zone="Europe/Berlin")
+    await desk.cli("schedule", "backfill", "load", *MARCH, "--yes")
+    assert len(await work(desk, broken)) == 3
+    question = await count_in_the_form(desk, "2020-03-01", "2020-03-04")
+    assert "Start these runs" not in question
+    assert 'href="list?state=failed&amp;prefix=load/"' in question
+    assert "Start these runs" in await count_in_the_form(desk, "2020-03-01", "2020-03-05")
 
 
 @pytest.mark.parametrize("how", ["plain", "safe", "button"])

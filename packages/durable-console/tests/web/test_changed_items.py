@@ -141,9 +141,10 @@ async def test_a_schedule_that_somebody_has_changed(desk):
 
 async def test_a_corrected_form_has_all_its_hidden_fields(desk):
     await schedule(desk.store, "order", "0 8 * * *", missed="last")
-    form = await form_of(desk, "schedules", "backfill-schedule")
-    refusal = await ask(desk.site, "/backfill-schedule", form | {"since": "soon"})
-    assert hidden_in(refusal.text, "backfill-schedule") == form
+    form = await form_of(desk, "schedules", "count-backfill-schedule")
+    refusal = await ask(desk.site, "/count-backfill-schedule", form | {"since": "soon"})
+    assert hidden_in(refusal.text, "count-backfill-schedule") == form
+    assert "Count these runs" in refusal.text
 
 
 @pytest.mark.parametrize(
@@ -151,7 +152,11 @@ async def test_a_corrected_form_has_all_its_hidden_fields(desk):
     [
         ("/list?contains=ann&before=soon", None, 'name="before" value="soon"'),
         ("/failed?since=soon", None, 'name="since" value="soon"'),
-        ("/backfill-schedule", {"name": "order", "since": "soon"}, 'name="since" value="soon"'),
+        (
+            "/count-backfill-schedule",
+            {"name": "order", "since": "soon"},
+            'name="since" value="soon"',
+        ),
     ],
 )
 async def test_an_error_page_has_the_menu_and_the_form(desk, path, form, field):

@@ -21,7 +21,9 @@ _LAYOUTS = {
     "answer": _Layout("Send", {"value": "Answer", "why": "Reason"}),
     "fork": _Layout("Fork", {"new": "New id"}),
     "cancel": _Layout("Cancel the run", {"why": "Reason"}),
-    "backfill-schedule": _Layout("Start these runs", {"since": "From (UTC)", "until": "To (UTC)"}),
+    "count-backfill-schedule": _Layout(
+        "Count these runs", {"since": "From (UTC)", "until": "To (UTC)"}
+    ),
     "start": _Layout(
         "Start",
         {

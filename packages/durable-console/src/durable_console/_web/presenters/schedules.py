@@ -21,7 +21,8 @@ class BackfillQuestion:
         self.name = name
         self.period = {"since": since.isoformat(), "until": until.isoformat()}
         self.runs = describe_backfill(size)
-        self.has_runs = bool(size.runs)
+        self.starts_runs = size.is_capped or size.runs > size.existing
+        self.leaves_out_runs = bool(size.existing)
 
 
 class ScheduleEntry:
