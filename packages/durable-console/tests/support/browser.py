@@ -36,6 +36,12 @@ _FLAGS = (
     "--disable-component-update",
     "--disable-sync",
 )
+_MANUAL_CLOCK = """
+window.manualTime = 0;
+performance.now = () => manualTime;
+Object.defineProperty(Event.prototype, "timeStamp", {get: () => manualTime});
+window.setTimeout = () => 0;
+"""
 
 
 class Browser:
@@ -63,6 +69,27 @@ class Browser:
         """Goes to a page, and returns when it is there."""
         self._do("/url", url=url)
         self._read_log()
+
+    def load_by(self, press: Callable[[], object]) -> None:
+        """Presses something, and returns when the page that this leads to is shown."""
+        self.run("window.isOld = true")
+        press()
+        is_new = "return !window.isOld && document.readyState == 'complete'"
+        self.wait(lambda: self.run(is_new), lambda: "the next page")
+        self.run("return new Promise((shown) => requestAnimationFrame(shown))")
+
+    @contextmanager
+    def manual_clock(self) -> Generator[None]:
+        """In the pages that open meanwhile no timer fires, and only `advance` lets time pass."""
+        added = self._tell("Page.addScriptToEvaluateOnNewDocument", {"source": _MANUAL_CLOCK})
+        try:
+            yield
+        finally:
+            self._tell("Page.removeScriptToEvaluateOnNewDocument", cast("dict[str, str]", added))
+
+    def advance(self, milliseconds: int) -> None:
+        """Moves the manual clock of the open page."""
+        self.run("manualTime += arguments[0]", milliseconds)
 
     def run(self, script: str, *arguments: object) -> object:
         """Runs JavaScript in the page, and returns what it returns."""
@@ -103,15 +130,15 @@ class Browser:
         """Moves the mouse to a place in the window."""
         self._tell("Input.dispatchMouseEvent", {"type": "mouseMoved", "x": x, "y": y})
 
-    def click_at(self, x: float, y: float, *, when: float, count: int = 1) -> None:
-        """Clicks a place. For the page, that has happened at the time `when` of `time.time`."""
-        click = {"x": x, "y": y, "button": "left", "clickCount": count, "timestamp": when}
+    def click_at(self, x: float, y: float, *, count: int = 1) -> None:
+        """Clicks a place. `count` is 2 if the system takes it for the end of a double click."""
+        click = {"x": x, "y": y, "button": "left", "clickCount": count}
         for kind in ("mousePressed", "mouseReleased"):
             self._tell("Input.dispatchMouseEvent", {"type": kind, **click})
 
-    def enter(self, *, when: float, is_held: bool = False) -> None:
-        """Presses Enter. For the page, that has happened at the time `when` of `time.time`."""
-        key = {"key": "Enter", "windowsVirtualKeyCode": 13, "timestamp": when}
+    def enter(self, *, is_held: bool = False) -> None:
+        """Presses Enter, or repeats it as a keyboard does while it is held."""
+        key = {"key": "Enter", "windowsVirtualKeyCode": 13}
         down = {"type": "keyDown", "text": "\r", "autoRepeat": is_held}
         self._tell("Input.dispatchKeyEvent", {**down, **key})
         self._tell("Input.dispatchKeyEvent", {"type": "keyUp", **key})

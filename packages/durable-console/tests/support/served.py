@@ -6,6 +6,7 @@ import threading
 from collections.abc import Callable, Coroutine, Generator
 from contextlib import contextmanager
 from dataclasses import dataclass
+from datetime import timedelta
 from typing import TypeVar
 
 import busy_shop
@@ -15,9 +16,10 @@ from outage import Outage
 from starlette.types import ASGIApp
 
 from asking import console
+from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable
 from durable_core import Worker
-from durable_flow.schedule import pause, schedule
+from durable_flow.schedule import backfill, pause, schedule
 from little_shop import BODIES, fill
 
 T = TypeVar("T")
@@ -29,6 +31,7 @@ EVERY_PAGE = (
     *("bulk?action=delete&state=failed", "bulk?action=cancel&prefix=refund/"),
     *("workflow?id=refund/8841", "workflow?id=invoice/3", "workflow?id=lost/1"),
     *("workflow?id=order/1", "workflow?id=account/7", "workflow?id=train/1"),
+    "schedules?backfill=report&from=2020-01-01&to=2022-06-01",
 )
 """With `fill_every_page`, these have each kind of list and of form."""
 
@@ -52,10 +55,12 @@ class Served:
 
 
 @contextmanager
-def served(wrap: Callable[[ASGIApp], ASGIApp] = lambda app: app) -> Generator[Served]:
+def served(
+    wrap: Callable[[ASGIApp], ASGIApp] = lambda app: app, *, clock: ManualClock | None = None
+) -> Generator[Served]:
     """A shop and its console."""
     is_up, loops = threading.Event(), list[asyncio.AbstractEventLoop]()
-    store = MemoryDurable()
+    store = MemoryDurable() if clock is None else MemoryDurable(clock=clock)
     listening = socket.create_server(("127.0.0.1", 0))
     server = uvicorn.Server(
         uvicorn.Config(
@@ -95,4 +100,6 @@ async def fill_every_page(store: MemoryDurable) -> None:
     await schedule(store, "mail", "0 9 1 1 *", missed="last")
     await pause(store, "mail")
     await busy_shop.fill(store)
+    now = await store.scheduler.now()
+    await backfill(store, "report", now - timedelta(days=800), now)
     await store.pause_queue("gpu")

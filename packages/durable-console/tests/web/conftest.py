@@ -22,6 +22,12 @@ def browser(window):
 
 
 @pytest.fixture
+def manual_page_clock(browser):
+    with browser.manual_clock():
+        yield
+
+
+@pytest.fixture
 def site():
     with served() as opened:
         yield opened

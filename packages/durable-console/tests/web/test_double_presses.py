@@ -1,9 +1,7 @@
 """A double click, or Enter pressed twice, is one action on the item that was pressed.
 
-Each press says when it has happened, so a stalled machine does not pull two of them apart.
+The pages have a manual clock, so a stalled machine does not pull two presses apart.
 """
-
-import time
 
 import pytest
 from served import EVERY_PAGE, fill_every_page, served
@@ -12,14 +10,19 @@ from starlette.responses import RedirectResponse, Response
 from browser import MISSING
 from durable_core import start
 
-pytestmark = [pytest.mark.slow, pytest.mark.skipif(bool(MISSING), reason=MISSING)]
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.skipif(bool(MISSING), reason=MISSING),
+    pytest.mark.usefixtures("manual_page_clock"),
+]
+
+ECHO = 600  # milliseconds for which a new page ignores a repeated press
 
 _ACTIONS = """
 return [...document.querySelectorAll("form[method=post]:has(button:enabled)")]
   .map((form) => form.getAttribute("action"))
 """
 _AIM = """
-show = countOn = () => false;  // so that no refresh moves the control
 for (const details of document.querySelectorAll("details")) details.open = true;
 for (const field of document.querySelectorAll("[required]")) field.required = false;
 const control = document.querySelector(arguments[0]);
@@ -27,6 +30,12 @@ control.scrollIntoView({block: "center"});
 control.focus();
 const box = control.getClientRects()[0];
 return [box.x + box.width / 2, box.y + box.height / 2];
+"""
+_WATCH = """
+window.wasStopped = false;
+for (const press of ["click", "keydown"]) {
+  addEventListener(press, (event) => (window.wasStopped = event.defaultPrevented));
+}
 """
 
 
@@ -48,55 +57,50 @@ class Counter:
         return app
 
 
-def press_and_load(browser, press):
-    """Returns when the press has led to a new page."""
-    browser.run("window.isOld = true")
-    press()
-    is_new = "return !window.isOld && document.readyState == 'complete'"
-    browser.wait(lambda: browser.run(is_new), lambda: "the next page")
-    browser.run("return new Promise((shown) => requestAnimationFrame(shown))")
-
-
 def is_ignored(browser, press):
-    """Returns whether a press leaves the page as it is, and sends nothing."""
-    browser.run("window.isOld = true")
+    """Returns whether a press has reached the page, and was stopped there."""
+    browser.run(_WATCH)
     press()
-    return browser.run("return window.isOld && !('sent' in document.documentElement.dataset)")
+    return browser.run("return window.wasStopped && !('sent' in document.documentElement.dataset)")
 
 
-def press_twice(browser, counter, button, *, by_key):
-    """Presses a button, and at once the one in its place on the next page."""
-    when = time.time()
+def press_three_times(browser, counter, button, *, by_key=False):
+    """Presses a button, and the one in its place on the next page: too soon, and then in time."""
 
-    def press(at):
+    def press():
         place = browser.run(_AIM, button)
-        browser.enter(when=at) if by_key else browser.click_at(*place, when=at)
+        browser.enter() if by_key else browser.click_at(*place)
 
+    before = len(counter.posted)
     counter.leads_to = browser.run("return location.href")
-    press_and_load(browser, lambda: press(when))
+    browser.load_by(press)
     counter.leads_to = None
-    assert is_ignored(browser, lambda: press(when)), button
+    browser.advance(ECHO - 1)
+    assert is_ignored(browser, press), button
+    browser.advance(1)
+    assert not is_ignored(browser, press), button
+    browser.wait(lambda: len(counter.posted) >= before + 2, lambda: f"a request from {button}")
 
 
-def test_each_form_is_sent_once(browser):
+def test_each_form_ignores_a_second_press_and_takes_a_later_one(browser):
     counter, tried = Counter(), []
     with served(counter.wrap) as shop:
         shop.do(fill_every_page(shop.store))
         for page in EVERY_PAGE:
             browser.open(f"{shop.url}/{page}")
             for action in sorted(set(browser.run(_ACTIONS)) - set(tried)):
-                button = f"[action={action}] button:enabled"
                 browser.point_at(0, 0)
-                press_twice(browser, counter, button, by_key=False)
+                press_three_times(browser, counter, f"[action={action}] button:enabled")
                 tried.append(action)
+                browser.open(f"{shop.url}/{page}")  # a page sends only one form
         browser.open(f"{shop.url}/start")
-        press_twice(browser, counter, "[name=workflow]", by_key=True)
-        tried.append("start")
-    assert counter.posted == tried
+        press_three_times(browser, counter, "[name=workflow]", by_key=True)
+    assert counter.posted == [action for action in (*tried, "start") for _ in range(2)]
     assert set(tried) >= {
         *("answer", "fork", "supply", "revive", "revive-group", "cancel", "delete", "start"),
         *("bulk", "pause-queue", "resume-queue", "pause-schedule", "resume-schedule"),
-        *("trigger-schedule", "backfill-schedule"),
+        *("trigger-schedule", "count-backfill-schedule", "backfill-schedule"),
+        "stop-backfill-schedule",
     }
 
 
@@ -117,35 +121,35 @@ def test_a_page_sends_nothing_more_while_the_server_is_slow(browser):
 def test_a_double_click_pauses_a_queue_and_a_later_click_resumes_it(browser, site):
     site.do(start(site.store, "train/1", queue="gpu"))
     browser.open(f"{site.url}/queues")
-    place, when = browser.run(_AIM, "#queue-gpu button"), time.time()
-    press_and_load(browser, lambda: browser.click_at(*place, when=when))
+    place = browser.run(_AIM, "#queue-gpu button")
+    browser.load_by(lambda: browser.click_at(*place))
     assert browser.run("return location.hash") == "#queue-gpu"
     place = browser.run(_AIM, "#queue-gpu [action=resume-queue] button")
+    browser.advance(ECHO)
     # however late it is, if the system has counted it as the second
-    assert is_ignored(browser, lambda: browser.click_at(*place, when=when + 60, count=2))
+    assert is_ignored(browser, lambda: browser.click_at(*place, count=2))
 
-    press_and_load(browser, lambda: browser.click_at(*place, when=time.time() + 60))
+    browser.load_by(lambda: browser.click_at(*place))
     assert "paused" not in browser.text("#queue-gpu h2")
 
 
 def test_the_second_click_on_a_link_does_not_press_the_button_of_its_page(browser, site):
     browser.open(f"{site.url}/bulk?action=delete&state=failed")
-    when = time.time()
-    link = "<a id='here' href='bulk?state=failed&action=delete'>delete</a>"
+    link = "<a id='here' class='button' href='bulk?state=failed&action=delete'>delete</a>"
     browser.run("document.querySelector('[action=bulk] button').outerHTML = arguments[0]", link)
-    browser.run("document.getElementById('here').className = 'button'")
     place = browser.run(_AIM, "#here")
-    press_and_load(browser, lambda: browser.click_at(*place, when=when))
+    browser.load_by(lambda: browser.click_at(*place))
     assert (
         browser.run("return document.elementFromPoint(...arguments).localName", *place) == "button"
     )
-    assert is_ignored(browser, lambda: browser.click_at(*place, when=when))
+    assert is_ignored(browser, lambda: browser.click_at(*place))
 
 
 def test_a_held_enter_does_not_send_a_refused_form_again(browser, site):
     browser.open(f"{site.url}/start")
     browser.type("[name=workflow]", "report/7")
     browser.type("[name=delay]", "soon")
-    press_and_load(browser, lambda: browser.enter(when=time.time()))
+    browser.load_by(browser.enter)
     browser.run(_AIM, "[name=delay]")
-    assert is_ignored(browser, lambda: browser.enter(when=time.time() + 60, is_held=True))
+    browser.advance(ECHO)
+    assert is_ignored(browser, lambda: browser.enter(is_held=True))

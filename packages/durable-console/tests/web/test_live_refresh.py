@@ -1,6 +1,6 @@
 """An open page follows the store, and what a person uses stays with its item.
 
-The tests call the page's `refresh()` instead of waiting for its timer.
+The pages have a manual clock and no timers, so they change only when a test calls `refresh()`.
 """
 
 import pytest
@@ -10,7 +10,13 @@ from starlette.responses import PlainTextResponse
 from browser import MISSING
 from durable_core import GiveUp, Worker, delete, start, status
 
-pytestmark = [pytest.mark.slow, pytest.mark.skipif(bool(MISSING), reason=MISSING)]
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.skipif(bool(MISSING), reason=MISSING),
+    pytest.mark.usefixtures("manual_page_clock"),
+]
+
+AT_REST = 1_000  # milliseconds for which the pointer has to rest before a page changes
 
 # Uses everything on the page, and then reverses the order of all siblings, so that a refresh has
 # to put each back. Each form also gets a field that hides each of its members.
@@ -59,12 +65,11 @@ return [box.x + box.width / 2, box.y + box.height / 2];
 _CAUSE_OF_FOCUS = "return document.activeElement.closest('section').querySelector('h2').innerText"
 
 
-def refresh_until(browser, selector, text):
-    def is_there():
-        browser.run("return refresh()")
-        return text in browser.text(selector)
-
-    browser.wait(is_there, lambda: f"{text!r} in {selector}: {browser.text(selector)!r}")
+def refreshed(browser, selector, *, after=AT_REST):
+    """Refreshes the page once, and returns the text of an element."""
+    browser.advance(after)
+    browser.run("return refresh()")
+    return browser.text(selector)
 
 
 async def fail_letters(store, numbers):
@@ -86,16 +91,16 @@ async def two_questions(store):
 
 def test_on_each_page_what_is_in_use_stays_with_its_item(browser, site):
     site.do(fill_every_page(site.store))
+    static = []
     for page in EVERY_PAGE:
         browser.open(f"{site.url}/{page}")
         if browser.run("return 'static' in document.body.dataset"):
+            static.append(page)
             continue
         assert browser.run(_USE_AND_SHUFFLE + _MERGE_AND_CHECK) == [], page
         browser.run("document.querySelector('h1').append('stale'); tag = ''")
-        browser.wait(
-            lambda: browser.run("return refresh()") or "stale" not in browser.text("h1"),
-            lambda: "a refresh",
-        )
+        assert "stale" not in refreshed(browser, "h1"), page
+    assert {page.partition("?")[0] for page in static} == {"start", "bulk"}
     assert browser.complaints() == []
 
 
@@ -106,11 +111,12 @@ def test_a_focused_retry_stays_with_its_cause_and_retries_what_it_counts(browser
     browser.run("document.querySelector('[id^=cause-letter] button').focus()")
     assert "mailbox" in browser.text(".reason h2")
     site.do(fail_letters(site.store, range(2, 6)))
-    refresh_until(browser, ".reason h2", "no stamps")
+    assert "no stamps" in refreshed(browser, ".reason h2")
     assert "no stamps" in browser.run(_CAUSE_OF_FOCUS)
     assert browser.text(":focus") == "Retry all 2"
-    browser.press("\ue007")
-    browser.wait_for("h1", "7 workflows failed")
+    browser.load_by(browser.enter)
+    browser.wait(lambda: " retried: " not in refreshed(browser, "main"), lambda: "the last retry")
+    assert browser.text("h1") == "7 workflows failed"
     states = [site.do(status(site.store, f"letter/{number}")).state for number in range(6)]
     assert states == ["due"] * 2 + ["failed"] * 4
 
@@ -121,19 +127,20 @@ def test_nothing_moves_under_the_pointer(browser, site):
     place = browser.run(_PLACE, "[id^=cause-invoice] button")
     browser.point_at(*place)
     site.do(fail_letters(site.store, range(4)))
-    refresh_until(browser, "#notice", "This page has changed")
+    assert "This page has changed" in refreshed(browser, "#notice")
     assert browser.run(_PLACE, "[id^=cause-invoice] button") == place
     browser.point_at(0, 0)
-    refresh_until(browser, ".reason h2", "no stamps")
+    assert "no stamps" in refreshed(browser, ".reason h2")
     assert browser.text("#notice") == ""
 
 
-def test_a_page_goes_on_changing_around_the_pointer(browser, site):
+def test_a_page_changes_around_the_pointer_once_that_rests(browser, site):
     site.settle()
     browser.open(f"{site.url}/failed")
     browser.point_at(*browser.run(_PLACE, "[id^=cause-invoice] button"))
     site.do(fail_letters(site.store, [1]))
-    refresh_until(browser, "main", "no stamps")
+    assert "no stamps" not in refreshed(browser, "main", after=AT_REST - 1)
+    assert "no stamps" in refreshed(browser, "main", after=1)
 
 
 def test_an_amount_stays_with_a_question_that_somebody_else_has_answered(browser, site):
@@ -143,13 +150,13 @@ def test_an_amount_stays_with_a_question_that_somebody_else_has_answered(browser
     browser.type("#question-price [name=value]", "500")
     site.do(site.store.arrive("offer/1", "price", 400))
     site.do(two_questions(site.store))
-    refresh_until(browser, "#question-discount", "Answer")
+    assert "Answer" in refreshed(browser, "#question-discount")
     assert (
         browser.run("return document.querySelector('#question-discount [name=value]').value") == ""
     )
     assert "no longer applies" in browser.text("#notice")
-    browser.press("\ue007")
-    browser.wait_for(".lead", "400")
+    browser.load_by(browser.enter)
+    assert "400" in browser.text(".lead")
     assert browser.run("return document.querySelector('[name=value]').value") == "500"
     assert "discount" not in site.do(site.store.checkpointer.load("offer/1"))
 
@@ -159,7 +166,7 @@ def test_the_focus_does_not_pass_to_the_button_that_replaces_its_own(browser, si
     browser.open(f"{site.url}/queues")
     browser.run("document.querySelector('#queue-gpu button').focus()")
     site.do(site.store.pause_queue("gpu"))
-    refresh_until(browser, "#queue-gpu button", "Resume")
+    assert "Resume" in refreshed(browser, "#queue-gpu button")
     assert browser.run("return document.activeElement.id") == "queue-gpu"
 
 
@@ -167,16 +174,17 @@ def test_the_list_gets_its_new_rows(browser, site):
     browser.open(f"{site.url}/list")
     browser.type("[name=contains]", "half a wor")
     site.do(fail_letters(site.store, [1]))
-    refresh_until(browser, ".workflows", "letter/1")
+    assert "letter/1" in refreshed(browser, ".workflows")
     assert browser.run("return document.activeElement.value") == "half a wor"
 
 
 def test_a_deleted_workflow_and_a_stopped_console_say_so(browser, site):
     browser.open(f"{site.url}/workflow?id=refund/8841")
     site.do(delete(site.store, "refund/8841"))
-    refresh_until(browser, "#notice", "It has been deleted. There is no workflow 'refund/8841'.")
+    notice = refreshed(browser, "#notice")
+    assert "It has been deleted. There is no workflow 'refund/8841'." in notice
     site.stop()
-    refresh_until(browser, "#notice", "The console has stopped")
+    assert "The console has stopped" in refreshed(browser, "#notice")
 
 
 def test_a_page_says_that_it_is_logged_out_until_that_is_over(browser):
@@ -191,10 +199,9 @@ def test_a_page_says_that_it_is_logged_out_until_that_is_over(browser):
     with served(with_login) as shop:
         browser.open(f"{shop.url}/overview")
         refusals.append(PlainTextResponse("Log in"))
-        refresh_until(browser, "#notice", "logged out")
+        assert "logged out" in refreshed(browser, "#notice")
         refusals.clear()
-        browser.run("return refresh()")
-        browser.wait(lambda: not browser.text("#notice"), lambda: "the notice to go")
+        assert refreshed(browser, "#notice") == ""
 
 
 def test_an_error_of_the_script_is_shown_and_fails_a_test(browser, site):

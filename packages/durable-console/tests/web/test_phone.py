@@ -3,19 +3,23 @@
 With DURABLE_SCREENSHOTS set to a folder, it leaves a picture of each page there.
 """
 
-import asyncio
 import os
 import re
+from datetime import timedelta
 from pathlib import Path
 
 import pytest
-from served import EVERY_PAGE, fill_every_page
+from served import EVERY_PAGE, fill_every_page, served
 
 from browser import MISSING
+from durable_conformance.clock import ManualClock
 from durable_core import Worker, start
-from little_shop import done
 
-pytestmark = [pytest.mark.slow, pytest.mark.skipif(bool(MISSING), reason=MISSING)]
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.skipif(bool(MISSING), reason=MISSING),
+    pytest.mark.usefixtures("manual_page_clock"),
+]
 
 _OVERPRINTS = """
 for (const details of document.querySelectorAll("details")) details.open = true;
@@ -53,24 +57,35 @@ return pieces.flatMap((one, place) => [
 """
 
 
-async def pause_often(store):
+async def pause_often(store, clock):
     """Leaves a run whose time axis has many folds."""
+
+    async def teach() -> None:
+        clock.advance(timedelta(milliseconds=20))
 
     async def course(run):
         for lesson in range(8):
-            await run.step(f"lesson {lesson}", done, lesson)
+            await run.step(f"lesson {lesson}", teach)
             await run.awaiting(f"passed {lesson}", bool)
 
     await start(store, "course/1")
     for lesson in range(8):
         await Worker(store).settle({"course": course})
-        await asyncio.sleep(0.55)  # a shorter pause has no fold
+        clock.advance(timedelta(minutes=45))
         await store.arrive("course/1", f"passed {lesson}", True)
 
 
+@pytest.fixture
+def site():
+    """The layout of a time axis depends on how long things took, so the clock is a manual one."""
+    clock = ManualClock()
+    with served(clock=clock) as shop:
+        shop.do(pause_often(shop.store, clock))
+        shop.do(fill_every_page(shop.store))
+        yield shop
+
+
 def test_nothing_overprints(browser, site):
-    site.do(fill_every_page(site.store))
-    site.do(pause_often(site.store))
     browser.look(390, 844, "light")
     found = {}
     for page in (*EVERY_PAGE, "workflow?id=course/1", "list?contains=ann&before=soon"):
@@ -80,3 +95,8 @@ def test_nothing_overprints(browser, site):
         if folder := os.environ.get("DURABLE_SCREENSHOTS"):
             browser.picture(Path(folder, re.sub(r"\W", "-", page) + ".png"))
     assert not found, str(found)
+
+    browser.open(f"{site.url}/workflow?id=course/1")
+    assert browser.run("return document.querySelectorAll('.ruler .middle:not(.dim)').length")
+    browser.run("document.querySelector('h1').style.marginBottom = '-1em'")
+    assert browser.run(_OVERPRINTS), "the check finds an overprint if there is one"
