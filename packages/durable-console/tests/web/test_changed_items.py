@@ -109,6 +109,15 @@ async def test_a_cause_that_somebody_has_retried(desk):
     await assert_refused(desk, "revive-group", form, change)
 
 
+async def test_a_cause_that_has_grown_at_the_time_of_its_last_failure(desk):
+    await start(desk.store, "order/1", "bad")
+    await work(desk)
+    form = await form_of(desk, "failed", "revive-group")
+    await start(desk.store, "order/2", "bad")
+    await work(desk)
+    await assert_refused(desk, "revive-group", form, "this cause has grown from 1 to 2 runs")
+
+
 async def test_a_queue_that_somebody_has_paused(desk):
     await start(desk.store, "order/1", "book", queue="a b")
     form = await form_of(desk, "queues", "pause-queue")
