@@ -46,6 +46,14 @@ async def test_a_foreign_expression_is_refused_with_its_translation(copied, tran
     assert not caplog.messages
 
 
+@pytest.mark.parametrize(
+    ("copied", "interval"), [("rate(5 minutes)", "minutes=5"), (" Rate(1 day) ", "days=1")]
+)
+async def test_a_rate_of_aws_is_refused_with_its_interval(copied, interval):
+    with pytest.raises(ValueError, match=re.escape(f"every=timedelta({interval})")):
+        await schedule(Shop().store, "report", copied)
+
+
 async def test_no_translation_is_recommended_that_would_be_refused():
     with pytest.raises(ValueError, match=r"AWS.*is invalid here: Bad day-of-month"):
         await schedule(Shop().store, "report", "0 9 15W * ? *")

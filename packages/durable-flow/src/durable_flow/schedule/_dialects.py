@@ -16,6 +16,7 @@ from durable_flow.schedule._cron import DAY_OF_MONTH, DAY_OF_WEEK, LONGEST, norm
 _NAMES = ("sun", "mon", "tue", "wed", "thu", "fri", "sat")
 _NUMBER = re.compile(r"(?<![#/\d])\d+", re.ASCII)  # of a weekday, and not of a week or a step
 _WRAPPED = re.compile(r"cron\((.*)\)", re.DOTALL)
+_RATE = re.compile(r"rate\(\s*(\d+)\s+(minute|hour|day)s?\s*\)", re.ASCII)
 _SHOWN_DAYS = 4
 
 
@@ -24,6 +25,8 @@ def find_foreign(cron: str, now: datetime) -> str | None:
     if len(cron) > LONGEST:
         return None
     text = cron.strip().lower()
+    if rate := _RATE.fullmatch(text):
+        return f"it is a rate of AWS. Write every=timedelta({rate[2]}s={int(rate[1])}) instead"
     wrapped = _WRAPPED.fullmatch(text)
     parts = _fields_of(text if wrapped is None else wrapped[1])
     if len(parts) == 6 and (wrapped or "?" in (parts[2], parts[4])):
