@@ -125,6 +125,22 @@ async def test_twin_other_unknown_fields_pass(desk, caplog):
     assert not [record for record in caplog.records if record.levelname == "WARNING"]
 
 
+def parse_upgrade(stored):
+    return Upgrade(stored["plan"], seats=stored["seat"])
+
+
+@pytest.mark.parametrize("before", [parse_upgrade, Upgrade])
+@pytest.mark.parametrize("reading", [starting_with, receiving])
+async def test_twin_a_parser_function_may_rename_a_field(desk, reading, before):
+    await desk.cli("start", "team/1", TYPO)
+    await desk.cli("send", "team/1", TYPO)
+    assert bool(await work(desk, reading(before))) == (before is Upgrade)
+    await desk.cli("retry", "team/1")
+    assert not await work(desk, reading(parse_upgrade))
+    await answer(desk.store, "team/1", "go", True)
+    assert await work(desk, reading(parse_upgrade)) == "pro"
+
+
 async def test_twin_an_input_from_code_passes_also_after_a_repeat_by_hand(desk):
     await start(desk.store, "team/1", {"plan": "pro", "seat": 20})
     assert "was started before with this input" in await desk.cli("start", "team/1", TYPO)

@@ -15,6 +15,7 @@ from contextlib import suppress
 
 from durable_core import keys
 from durable_core._values.plain_form import is_dict, is_list
+from durable_core._values.readers import declared_type
 from durable_core._values.typos import unknown_fields
 from durable_core.contract import T
 from durable_core.errors import NotParsed, shortened
@@ -43,8 +44,10 @@ def _is_of_call(key: str) -> bool:
     return key != keys.INPUT
 
 
-def mistyped_names(stored: object, read: object) -> list[str]:
+def mistyped_names(returns: Parser[object], stored: object, read: object) -> list[str]:
     """Returns the value of the marker, given what a parser has made of a stored value."""
+    if declared_type(returns) is None:  # a function may read `userId` into `user_id`
+        return []
     return [name for name, _, _ in _typos(stored, read)]
 
 
@@ -58,7 +61,8 @@ def markers_for_messages(
             record = records[entry]
             if is_dict(record) and BY_HAND in record and is_envelope(record):
                 message = message_in(record)
-                if names := mistyped_names(message, parsed(workflow, entry, returns, message)):
+                read = parsed(workflow, entry, returns, message)
+                if names := mistyped_names(returns, message, read):
                     markers[MISTYPED + entry] = names
     return markers
 
@@ -67,14 +71,17 @@ def parse_message(workflow: str, records: History, entry: str, returns: Parser[T
     """Returns the message in an entry of the inbox. Raises: `NotParsed`."""
     message = message_in(records[entry])
     read = parsed(workflow, entry, returns, message)
-    refuse_noted(workflow, records, entry, message, read)
+    refuse_noted(workflow, records, entry, returns, message, read)
     return read
 
 
-def refuse_noted(workflow: str, records: History, key: str, stored: object, read: object) -> None:
+def refuse_noted(
+    workflow: str, records: History, key: str, returns: Parser[object], stored: object, read: object
+) -> None:
     """Raises `NotParsed` if a name in the marker of a value is still a typo."""
-    if MISTYPED + key in records and is_list(names := records[MISTYPED + key]):
-        refuse_typos(workflow, key, stored, read, among=names)
+    if MISTYPED + key in records and is_list(names := records[MISTYPED + key]) and names:
+        still = [name for name in mistyped_names(returns, stored, read) if name in names]
+        refuse_typos(workflow, key, stored, read, among=still)
 
 
 def refuse_typos(
