@@ -67,3 +67,27 @@ def test_twin_a_parameter_of_that_name_may_mean_something_else(bench):
     ]
     bench.start_worker(*jobs)
     assert len(bench.schedules()) == 2
+
+
+@pytest.mark.parametrize("function", [required, optional, postponed])
+@pytest.mark.parametrize("options", [{}, {"input": None}, {"input": {}}])
+def test_schedule_refuses_such_a_parameter_too(bench, function, options):
+    job = bench.declare(function)
+    for target in job, job.workflow:
+        with pytest.raises(Misconfigured, match=r"current_job\(\)\.due"):
+            bench.schedule(target, every=DAY, **options)
+    assert not bench.workflows()
+
+
+def test_twin_schedule_may_fill_the_parameter(bench):
+    bench.schedule(bench.declare(of_an_invoice), every=DAY)
+    bench.schedule(bench.declare(optional), every=DAY, input={"due": None})
+    assert len(bench.schedules()) == 2
+
+
+def test_a_stored_schedule_of_such_a_job_keeps_running(bench):
+    job = bench.declare(optional)
+    bench.schedule(job.workflow_name, every=DAY)
+    bench.start_worker(job)
+    bench.settle(job, after=DAY)
+    assert [one.state for one in bench.workflows(prefix="optional/")] == ["finished"]

@@ -29,6 +29,10 @@ def purge(): ...
 def digest(): ...
 
 
+@job(name="close_day")
+def close_day(due: datetime | None = None): ...
+
+
 @workflow
 async def bill(run: Run, hour: datetime) -> None: ...
 
@@ -40,7 +44,8 @@ def deploy(settings, caplog):
     def deploy(schedules, queue=None):
         settings.DURABLE = {"SCHEDULES": schedules}
         caplog.clear()
-        client.call(lambda store: apply_schedules(store, queue, [purge.workflow, bill]))
+        functions = [purge.workflow, close_day.workflow, bill]
+        client.call(lambda store: apply_schedules(store, queue, functions))
         client.call(lambda store: Worker(store).settle([purge, digest]))
         return caplog.messages
 
@@ -137,6 +142,15 @@ def test_a_workflow_that_takes_its_due_time_needs_missed(deploy, name, queue):
     assert names() == []
     deploy({name: {"cron": "@hourly", "missed": "each"}})
     assert [one.missed for one in client.schedules()] == ["each"]
+
+
+def test_a_job_that_waits_for_its_due_time_is_refused(deploy):
+    with pytest.raises(Misconfigured, match="job close_day has a parameter `due`"):
+        deploy({"purge": "@yearly", "close_day": "@daily"})
+    assert names() == []
+    deploy({"close_day": {"enabled": False}})
+    deploy({"close_day": {"cron": "@daily", "input": {"due": None}}})
+    assert names() == ["close_day"]
 
 
 @pytest.mark.parametrize(
