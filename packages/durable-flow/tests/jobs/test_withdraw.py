@@ -178,6 +178,33 @@ def test_a_job_has_begun_if_an_earlier_release_has_failed_it_without_a_record(be
     assert handle.withdraw() is Withdrawal.BEGUN
 
 
+def test_a_job_has_not_begun_if_a_worker_has_left_it_to_others(bench):
+    export, runs = declare(bench)
+    handle = export.delay()
+
+    @bench.declare
+    async def other() -> None: ...
+
+    bench.settle(other)
+    assert bench.status(handle.id).reason.startswith("no function called")
+    assert handle.withdraw() is Withdrawal.WITHDRAWN
+    bench.settle(export, after=HOUR)
+    assert (handle.result(), runs) == (WITHDRAWN, [])
+
+
+def test_a_job_has_begun_although_a_worker_has_left_it_to_others_since(bench):
+    export, runs = declare(bench, GiveUp("no"))
+    handle = export.delay()
+
+    @bench.declare
+    async def other() -> None: ...
+
+    bench.settle(export)
+    bench.revive(handle.id)
+    bench.settle(other)
+    assert (handle.withdraw(), runs) == (Withdrawal.BEGUN, [1])
+
+
 def test_the_claim_of_another_call_does_not_count_as_a_beginning(bench, monkeypatch):
     """RUN-JOB-WITHDRAW"""
     export, _ = declare(bench)

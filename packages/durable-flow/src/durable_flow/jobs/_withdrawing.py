@@ -19,7 +19,7 @@ from time import monotonic
 
 from durable_core import NotAsked, Store, cancel, keys, status
 from durable_core._flow import refuse_real_store
-from durable_core._flow.history import calls_in, has_waiting_key, last_cancelled, role_of
+from durable_core._flow.history import POSTPONED, calls_in, has_waiting_key, last_cancelled, role_of
 from durable_core._flow.jobs import AT_CLOSED_LIMIT
 from durable_core.contract import Listed, Pass
 from durable_core.errors import Fenced, Misconfigured
@@ -128,7 +128,9 @@ def _read_verdict(
         return Withdrawal.WITHDRAWN
     if keys.OUTCOME in records or listed.state in ("finished", "failed"):
         return Withdrawal.ENDED
-    has_failed = listed.failed_at is not None and AT_CLOSED_LIMIT not in records
+    # The catalog also has a failure for a job that waits for its function, or for a limit of 0.
+    has_only_waited = (listed.reason or "").startswith(POSTPONED) or AT_CLOSED_LIMIT in records
+    has_failed = listed.failed_at is not None and not has_only_waited
     has_been_tried = has_failed or listed.lapses > 0 or (listed.attempt or 1) > 1
     has_asked = any(wait.kind != "time" for wait in listed.waiting)  # as no job does
     return Withdrawal.BEGUN if has_been_tried or has_asked or may_have_begun(records) else None
