@@ -160,12 +160,6 @@ async def relay(run: Run) -> Again[None]:
     return Again(None)
 
 
-async def upgrade(store: Store, user: str) -> None:
-    await relay.cancel(store, user)  # which runs with the tags {"plan": "free"}
-    # wrong: no worker has ended that run yet
-    await relay.send(store, user, "welcome", start=None, tags={"plan": "paid"})
-
-
 async def post(store: Store, user: str, text: str) -> None:
     await relay.send(store, user, text, start=None, tags={"user": user})  # always the same tags
 

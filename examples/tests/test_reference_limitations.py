@@ -85,15 +85,6 @@ async def test_again_deletes_the_messages_of_a_cancelled_task(shop):
     assert await shop.outcome() == ("waiting", ["a"])
 
 
-async def test_a_new_run_keeps_the_old_start_options(shop):
-    await shop.page["relay"].send(shop.store, "ada", "hello", start=None, tags={"plan": "free"})
-    await shop.work(hours=0)
-    await shop.page["upgrade"](shop.store, "ada")
-    await shop.work(hours=0)
-    assert shop.done == ["hello", "welcome"]
-    assert await shop.store.tags_of("relay/ada") == {"plan": "free"}
-
-
 async def test_the_relay_forwards_each_message(shop):
     for texts in "abc", "de":
         for text in texts:

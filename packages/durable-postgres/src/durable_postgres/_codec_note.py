@@ -22,7 +22,7 @@ class CodecNote:
         self._connections = connections
         self._is_json = is_json
         self._writing: asyncio.Task[None] | None = None
-        self.is_written = False
+        self.is_written: bool = False
 
     async def write_on_opening(self, *, create: bool) -> None:
         """Writes it, unless the program may just lack the codec.
