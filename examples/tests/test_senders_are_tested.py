@@ -30,7 +30,8 @@ TESTED = {
     },
     "test_guide_handing_over.py": {"steps.md": "hand_over"},
     "test_guide_entities.py": {
-        "entities.md": "pay_out refund take_back withdraw pay_invoice send_offer gift give_back",
+        "entities.md": "pay_out refund take_back withdraw pay_invoice send_offer gift give_back"
+        " welcome",
         "versioning.md": "migrate",
     },
     "test_guide_applications.py": {

@@ -1,4 +1,4 @@
-"""The leaves of a program that ask an entity, and the rules for what the entities have handled.
+"""The leaves of a program that ask or tell an entity, and the rules for what it has handled.
 
 All asks of a trial share one key of each entity. So speed decides which count a call gets: it is on
 the path, and not in the value of the node.
@@ -13,6 +13,7 @@ from durable_core import GiveUp, Run
 from durable_flow import CurrentRequest, Refused, entity
 
 KINDS = ("ask", "ask_without_steps", "ask_refused")
+SENDING_KINDS = ("send", "send_without_steps")
 _KEY = "all"
 
 
@@ -49,7 +50,8 @@ LINES = {one.id(_KEY) for one in COUNTERS}  # the workflows of the keys, which n
 
 
 def entities_of(program: Program) -> tuple:
-    return COUNTERS if any(node.kind in KINDS for node in program.root.walk()) else ()
+    kinds = (*KINDS, *SENDING_KINDS)
+    return COUNTERS if any(node.kind in kinds for node in program.root.walk()) else ()
 
 
 # Leaves
@@ -83,6 +85,22 @@ async def _ask(play: Play, node: Node, asked, *, is_welcome: bool = True):
     return "counted"
 
 
+async def send(play: Play, node: Node):
+    return await _send(play, node, counter)
+
+
+async def send_without_steps(play: Play, node: Node):
+    return await _send(play, node, quick_counter)
+
+
+async def _send(play: Play, node: Node, receiver):
+    world, call = play.world, play.call(node.name)
+    message = Message(call, tuple(play.progress.path), world.is_deployed, is_welcome=True)
+    await play.run.send(node.name, receiver, _KEY, message)
+    world.sent.add(call)
+    return "sent"
+
+
 # Rules
 
 
@@ -100,7 +118,13 @@ async def check_counters(world: World, original: str, fork: str) -> None:
             counts[call] = [count]
             if message.is_deployed == world.is_deployed or not world.program.loses_steps:
                 world.bind(call, message.path)
-    for call, reply in world.counts.items():
+
+    def count_of(call: Call) -> list[int] | None:
         inherited = counts.get(call._replace(workflow=call.workflow.replace(fork, original)))
-        is_own = counts.get(call, inherited) == reply
+        return counts.get(call, inherited)
+
+    for call in world.sent:
+        world.expect(count_of(call) is not None, "a message is lost", call)
+    for call, reply in world.counts.items():
+        is_own = count_of(call) == reply
         world.expect(is_own, "a reply is not that of the call's message", f"{call}: {reply}")

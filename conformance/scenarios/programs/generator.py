@@ -29,23 +29,26 @@ RACY_GROUPS = ["race", "race", "race_and_leave"]
 WITH_HOLD = {"limited": "held", "in_thread": "held", "async_with": "holding"}
 
 
-def generate(seed: int, *, is_brief: bool = False, has_asks: bool = False) -> Program:
+def generate(
+    seed: int, *, is_brief: bool = False, has_asks: bool = False, has_sends: bool = False
+) -> Program:
     program = _Writer(seed, is_brief).program()
-    return _with_asks(program) if has_asks else program
+    kinds = (asks.KINDS if has_asks else ()) + (asks.SENDING_KINDS if has_sends else ())
+    return _with_messages(program, kinds) if kinds else program
 
 
-def _with_asks(program: Program) -> Program:
-    """Turns half of the steps into asks, or adds one. The rest of the seed's program stays."""
+def _with_messages(program: Program, kinds: tuple[str, ...]) -> Program:
+    """Turns half of the steps into these kinds, or adds one. The rest of the program stays."""
     chance = Random(f"{program.seed} asks")
 
     def rewritten(node: Node) -> Node:
         if node.kind in STEPS and chance.random() < 0.5:
-            return replace(node, kind=chance.choice(asks.KINDS))
+            return replace(node, kind=chance.choice(kinds))
         return replace(node, parts=tuple(map(rewritten, node.parts)))
 
     root = rewritten(program.root)
     if root == program.root:
-        root = replace(root, parts=(Node(chance.choice(asks.KINDS), "the ask"), *root.parts))
+        root = replace(root, parts=(Node(chance.choice(kinds), "the ask"), *root.parts))
     return replace(program, root=root)
 
 

@@ -57,6 +57,7 @@ class World:
         led_to: The path that last led to each step.
         settled: The calls whose outcome the workflow has seen, so that it must be recorded.
         counts: The first reply that each `run.ask` has returned.
+        sent: The calls of `run.send` that have returned.
         passes: The latest pass of each workflow, by its id.
         used: The attributes of `Run` that the workflow has used.
     """
@@ -74,6 +75,7 @@ class World:
     unrepeatable: set[Call] = field(default_factory=set)
     idempotency_keys: dict[Call, str] = field(default_factory=dict)
     counts: dict[Call, list[int]] = field(default_factory=dict)
+    sent: set[Call] = field(default_factory=set)
     passes: dict[str, tuple[Call, Progress]] = field(default_factory=dict)
     used: set[str] = field(default_factory=set)
     _binding: dict[tuple[str, int], Path] = field(default_factory=dict)
