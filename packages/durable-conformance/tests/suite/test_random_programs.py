@@ -59,7 +59,7 @@ def test_a_failure_is_a_short_program_that_names_a_clause_and_repeats():
     [
         ("ANY-TOGETHER", "46 of 50 random programs"),
         ("a_history_of_11000", "45 of 45 MB"),
-        ("when_a_removal_is_cancelled", "5 large removals"),
+        ("when_a_removal_is_cancelled", "6 large removals"),
         ("races_a_sweep", "writes against sweep"),
         ("a_lost_reply_changes", "the lost replies of"),
     ],

@@ -83,10 +83,14 @@ async def _spoil_the_last(bench: Bench, count: int) -> None:
         NotEncodable: replace(last, value=unencodable(bench)),
         ValueError: replace(last, workflow=""),
     }
+
+    async def start_with(last: Start) -> None:  # a store may raise before its first wait
+        await bench.as_a(Starter).start_many([*starts, last])
+
     for error, start in wrong.items():
         promised = error if count <= MOST_STARTS else Exception
         what = f"start_many of {count}, of which the last is wrong"
-        await raises(bench.as_a(Starter).start_many([*starts, start]), promised, what)
+        await raises(start_with(start), promised, what)
         made = await for_each([one.workflow for one in sample_of(starts)], bench.checkpointer.load)
         holds(not any(made), f"{what}, starts nothing", made)
 
