@@ -42,6 +42,7 @@ async def behind_tls(plain_port: int, authority: trustme.CA) -> AsyncIterator[in
     context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
     authority.issue_cert("localhost").configure_cert(context)
     carrying = set[asyncio.Task[None]]()
+    writers = list[asyncio.StreamWriter]()
 
     async def carry(source: asyncio.StreamReader, sink: asyncio.StreamWriter) -> None:
         while chunk := await source.read(65_536):
@@ -51,6 +52,7 @@ async def behind_tls(plain_port: int, authority: trustme.CA) -> AsyncIterator[in
 
     async def served(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         inner, outer = await asyncio.open_connection("127.0.0.1", plain_port)
+        writers.extend([writer, outer])
         carrying.update(
             {asyncio.create_task(carry(reader, outer)), asyncio.create_task(carry(inner, writer))}
         )
@@ -59,7 +61,10 @@ async def behind_tls(plain_port: int, authority: trustme.CA) -> AsyncIterator[in
         yield server.sockets[0].getsockname()[1]
         for task in carrying:
             task.cancel()
-        await asyncio.gather(*carrying, return_exceptions=True)
+        for writer in writers:  # or a later test gets the warning of the garbage collector
+            writer.transport.abort()
+        closing = [writer.wait_closed() for writer in writers]
+        await asyncio.gather(*carrying, *closing, return_exceptions=True)
 
 
 async def test_a_workflow_through_tls(encrypted: str, namespace: str) -> None:
