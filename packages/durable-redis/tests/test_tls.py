@@ -62,7 +62,8 @@ async def behind_tls(plain_port: int, authority: trustme.CA) -> AsyncIterator[in
         for task in carrying:
             task.cancel()
         for writer in writers:  # or a later test gets the warning of the garbage collector
-            writer.transport.abort()
+            if not writer.is_closing():
+                writer.transport.abort()
         closing = [writer.wait_closed() for writer in writers]
         await asyncio.gather(*carrying, *closing, return_exceptions=True)
 
