@@ -99,9 +99,16 @@ def test_the_applications_own_connection_is_refused_until_the_undo(old, kind):
 
 
 @from_sql
-async def test_a_deletion_is_not_refused(old, kind):
+async def test_only_a_finished_workflow_can_be_deleted(old, kind):
+    async def order(run):
+        pass
+
     async with durable_core.open(old) as connected:
         await durable_core.start(connected, "order/1")
+        await durable_core.Worker(connected).settle({"order": order})
+        await durable_core.start(connected, "order/2")
         lock_out(kind, old)
         await durable_core.delete(connected, "order/1")
-        assert not await connected.workflows()
+        with refused():
+            await durable_core.delete(connected, "order/2")
+        assert [one.workflow for one in await connected.workflows()] == ["order/2"]

@@ -141,7 +141,7 @@ async def test_names_may_be_digits(old, new):
 
 @pytest.mark.skipif(sys.platform == "win32", reason="needs bash")
 async def test_the_undo_spells_out_control_characters(old, new):
-    queue = "é\x1b[31m's\r\n"
+    queue = "é\x1b[31m\r\n's"
     await fill(old, queue=queue)
     output = await copy(old, new)
     *_, line = (one for one in output.splitlines() if "durable queue resume" in one)

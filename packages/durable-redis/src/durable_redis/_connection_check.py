@@ -10,6 +10,7 @@ from collections.abc import Awaitable, Callable
 from typing import Protocol, TypeAlias
 
 from redis.exceptions import ConnectionError as RedisConnectionError
+from redis.exceptions import ResponseError
 
 from durable_core.errors import Misconfigured
 from durable_redis._connection import Reply, SharedConnection, flat, packed
@@ -63,8 +64,18 @@ class ConnectionCheck:
         except Misconfigured as refusal:
             await self._look_again()
             raise Refused(str(refusal)) from None
+        except _NoLogin as failure:
+            raise failure.error from None
         finally:
             self._running.pop(connection, None)
+
+
+class _NoLogin(Exception):
+    """Carries a failed login past a check, which would take it for a hidden command."""
+
+    def __init__(self, error: ResponseError) -> None:
+        super().__init__()
+        self.error = error
 
 
 class _OneConnection:
@@ -72,4 +83,9 @@ class _OneConnection:
         self._connection = connection
 
     async def ask(self, *command: str, key: bytes = b"") -> Reply:
-        return flat(await self._connection.send(packed(*command)))
+        try:
+            return flat(await self._connection.send(packed(*command)))
+        except ResponseError as error:
+            if self._connection.has_ended:
+                raise _NoLogin(error) from None
+            raise
