@@ -143,6 +143,27 @@ async def test_with_once_a_repeated_webhook_does_not_count_for_the_next_run(shop
     assert await release.result(shop.store, 1) == end
 
 
+@pytest.mark.parametrize("was_read", [False, True])
+@pytest.mark.parametrize("once", [None, "event 8"])
+async def test_a_signal_after_an_unnoticed_deadline_reaches_the_next_run(shop, was_read, once):
+    @workflow
+    async def release(run):
+        if not was_read:
+            await run.receive("version", str, after=None)
+        is_approved = await run.awaiting("approved", bool)
+        await run.receive("notes", str, after=None)
+        return is_approved
+
+    await release.start(shop.store, 1, deadline=HOUR)
+    await release.signal(shop.store, 1, "approved", True)
+    await shop.settle(release)
+    shop.clock.advance(2 * HOUR)
+    await release.send(shop.store, 1, "v2", start=None)
+    await release.signal(shop.store, 1, "approved", True, once=once)
+    await shop.settle(release)
+    assert await release.result(shop.store, 1) == Finished(True)
+
+
 @pytest.fixture
 def chat(shop):
     @workflow
