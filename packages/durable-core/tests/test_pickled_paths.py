@@ -10,6 +10,8 @@ import pytest
     [
         ("_backoff", "Retry"),
         ("_engine.retry", "Retry"),
+        ("_engine.retry", "Forever"),
+        ("_engine.again", "Again"),
         ("_engine.passes", "PassResult"),
         ("_engine.suspension", "Ended"),
         ("_operations.holds", "Held"),

@@ -1,7 +1,7 @@
 """What the log and the store say about a failure."""
 
-from durable_core._engine.failure_report import trace_of
 from durable_core._engine.pass_warnings import log_outside_cancellation
+from durable_core._failure_report import trace_of
 
 
 def test_an_exception_that_refuses_changes_has_a_trace():

@@ -11,7 +11,7 @@ import pytest
 
 from durable_conformance._passes import Completed, resume
 from durable_conformance.memory import MemoryDurable, MemoryEffect
-from durable_core._engine.records.claim import Claim
+from durable_core._claim import Claim
 from durable_core._engine.records.records import Records
 from durable_core.contract import Pass
 from durable_core.errors import DurableError, Fenced, Misconfigured, NotEncodable, Suspended

@@ -16,7 +16,7 @@ import pytest
 from durable_conformance._passes import Completed, Waiting, resume
 from durable_conformance.memory import MemoryEffect
 from durable_conformance.memory._checkpointer import MemoryCheckpointer
-from durable_core._engine.functions.threads import in_thread
+from durable_core._functions.threads import in_thread
 from durable_core.codec import JsonCodec
 from durable_core.errors import (
     DuplicateStep,

@@ -110,7 +110,9 @@ async def test_many_words_are_few_writes(monkeypatch: pytest.MonkeyPatch) -> Non
     """RUN-TELL: fifty words at once are one write, from a thread as well, and each is as it was
     when it was told.
     """
-    monkeypatch.setattr("durable_core._engine.streams._EVERY", 3600)  # however slow the machine is
+    monkeypatch.setattr(
+        "durable_core._functions.streams._EVERY", 3600
+    )  # however slow the machine is
     durable = MemoryDurable()
     writes: list[int] = []
     publish = durable.checkpointer.publish

@@ -10,7 +10,7 @@ from datetime import timedelta
 import pytest
 
 from durable_conformance._passes import Completed
-from durable_core._engine.functions.threads import executor, in_thread
+from durable_core._functions.threads import executor, in_thread
 from durable_core.errors import DurableError, Misconfigured, StepFailed
 from durable_core.run import Run
 from probe import Effect, Probe

@@ -8,7 +8,7 @@ from functools import partial
 import pytest
 
 from durable_conformance._passes import Completed, Sleeping, Waiting
-from durable_core._engine.records.claim import Claim
+from durable_core._claim import Claim
 from durable_core._engine.records.records import Records
 from durable_core.contract import Entry
 from durable_core.errors import (

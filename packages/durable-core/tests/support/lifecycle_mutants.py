@@ -4,7 +4,7 @@ import sys
 from contextlib import nullcontext
 
 from durable_core import Recorded
-from durable_core._engine.functions.sentry import sentry_scope
+from durable_core._functions.sentry import sentry_scope
 from replacing import Mutants
 
 MUTANTS = Mutants()
@@ -31,7 +31,7 @@ def _(_real, _turn):
 
 @breaks(
     "RUN-WORK-THREADS",
-    "durable_core._engine.functions.threads:is_blocking",
+    "durable_core._functions.threads:is_blocking",
     "a step begins before it has a thread",
 )
 def _(_real, _function):
@@ -40,7 +40,7 @@ def _(_real, _function):
 
 @breaks(
     "RUN-STEP-BUDGET",
-    "durable_core._engine.records.claim:Claim.top_up",
+    "durable_core._claim:Claim.top_up",
     "a step gets what is left of the budget",
 )
 async def _(_real, _claim, _checkpointer):
@@ -49,7 +49,7 @@ async def _(_real, _claim, _checkpointer):
 
 @breaks(
     "RUN-STEP-LONG-TIMEOUT",
-    "durable_core._engine.records.claim:Claim._cover_timeout",
+    "durable_core._claim:Claim._cover_timeout",
     "the budget cuts a step off before its timeout",
 )
 def _(_real, _claim, _key, _timeout):
@@ -58,7 +58,7 @@ def _(_real, _claim, _key, _timeout):
 
 @breaks(
     "RUN-STEP-LONG-TIMEOUT",
-    "durable_core._engine.records.claim:Claim._forget_timeout",
+    "durable_core._claim:Claim._forget_timeout",
     "a later step hangs until the timeout of an earlier one",
 )
 def _(_real, _claim, _key):
@@ -213,7 +213,7 @@ def _(*_):
 
 @breaks(
     "RUN-WORK-SENTRY",
-    "durable_core._engine.functions.sentry:scope_of_turn",
+    "durable_core._functions.sentry:scope_of_turn",
     "a turn has a copy of the worker's scope",
 )
 def _(_real, _workflow):
@@ -260,7 +260,7 @@ def _(real, *arguments):
 
 @breaks(
     "RUN-STEP-INTERNAL",
-    "durable_core._engine.functions.step_contexts:is_internal_step",
+    "durable_core._functions.step_contexts:is_internal_step",
     "each step has a context",
 )
 def _(_real, _function):

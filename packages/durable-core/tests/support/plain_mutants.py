@@ -10,7 +10,7 @@ breaks = MUTANTS.breaks
 
 @breaks(
     "RUN-STEP-PLAIN",
-    "durable_core._engine.functions.threads:as_async",
+    "durable_core._functions.threads:as_async",
     "a plain function runs in the event loop",
 )
 def _(_real, function):
@@ -22,7 +22,7 @@ def _(_real, function):
 
 @breaks(
     "RUN-STEP-EXECUTOR",
-    "durable_core._engine.functions.threads:step_executor",
+    "durable_core._functions.threads:step_executor",
     "the application's executor is ignored",
 )
 def _(_real, _executor):
@@ -31,7 +31,7 @@ def _(_real, _executor):
 
 @breaks(
     "RUN-BODY",
-    "durable_core._engine.functions.workflow_functions:check_workflow_function",
+    "durable_core._functions.workflow_functions:check_workflow_function",
     "no signature is refused",
 )
 def _(_real, _body):

@@ -1,6 +1,6 @@
 """Wrong engines for what a step inherits from its process, and passes on to a fork."""
 
-from durable_core._engine.functions import step_contexts
+from durable_core._functions import step_contexts
 from replacing import Mutants
 
 MUTANTS = Mutants()
@@ -18,7 +18,7 @@ def _(_real):
 
 @breaks(
     "RUN-STEP-CONTEXT",
-    "durable_core._engine.functions.step_contexts:due_contexts",
+    "durable_core._functions.step_contexts:due_contexts",
     "steps run without their contexts",
 )
 def _(_real):
@@ -27,7 +27,7 @@ def _(_real):
 
 @breaks(
     "RUN-STEP-FLASK",
-    "durable_core._engine.functions.step_contexts:due_contexts",
+    "durable_core._functions.step_contexts:due_contexts",
     "steps share the application context of the worker",
 )
 def _(real):

@@ -8,7 +8,7 @@ breaks = MUTANTS.breaks
 
 @breaks(
     "RUN-WORK-PACED",
-    "durable_core._engine.functions.pacing:Pacer.admit",
+    "durable_core._functions.pacing:Pacer.admit",
     "every step begins immediately",
 )
 async def _(_real, _pacer, _step):

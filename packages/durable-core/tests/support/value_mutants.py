@@ -114,7 +114,7 @@ def _(_real, _store, _value, recorded):
 
 @breaks(
     "RUN-RETRY-FINAL",
-    "durable_core._engine.failure_report:is_marked_final",
+    "durable_core._failure_report:is_marked_final",
     "a refused request is sent again",
 )
 def _(_real, _error):
@@ -225,7 +225,7 @@ def _(*_):
     pass
 
 
-@breaks("RUN-RETRY-ON", "durable_core._engine.retry:Retry._covers", "every exception is retried")
+@breaks("RUN-RETRY-ON", "durable_core._backoff:Retry._covers", "every exception is retried")
 def _(_real, _retry, _error):
     return True
 

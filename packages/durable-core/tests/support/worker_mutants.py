@@ -30,7 +30,7 @@ def _(real, *arguments):
 
 @breaks(
     "RUN-WORK-OVERRUN",
-    "durable_core._engine.records.claim:Claim._write_under",
+    "durable_core._claim:Claim._write_under",
     "its result is lost",
 )
 def _(real, claim, later):

@@ -12,8 +12,8 @@ import pytest
 
 from durable_conformance.memory import MemoryDurable
 from durable_core import Finished, Retry, Worker, result, start_many
-from durable_core._engine.functions import pacing
 from durable_core._engine.steps.attempt import StepAttempt
+from durable_core._functions import pacing
 from durable_core.backend.threads import call_in_background, submit_in_background
 from durable_core.execution import step_executor
 

@@ -6,7 +6,7 @@ import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-from durable_core._engine.functions.idle_threads import has_idle_thread, submit_to_new_thread
+from durable_core._functions.idle_threads import has_idle_thread, submit_to_new_thread
 from durable_core.backend.threads import call_in_background
 
 

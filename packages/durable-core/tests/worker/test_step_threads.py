@@ -15,9 +15,9 @@ from functools import partial
 
 import pytest
 
-from durable_core._engine.functions import step_threads
-from durable_core._engine.functions.step_threads import StepThreads
-from durable_core._engine.functions.threads import executor, in_thread
+from durable_core._functions import step_threads
+from durable_core._functions.step_threads import StepThreads
+from durable_core._functions.threads import executor, in_thread
 
 
 @pytest.fixture
@@ -173,7 +173,7 @@ async def test_a_lingering_thread_keeps_nothing_of_its_call(lingering, fails):
 
 ENDLESS_CALLS = """
 import asyncio, contextlib, threading
-from durable_core._engine.functions import step_threads
+from durable_core._functions import step_threads
 
 step_threads._LONGEST_STAY = 0.05
 has_begun = threading.Event()
@@ -221,7 +221,7 @@ async def test_calls_that_arrive_together_each_wake_a_thread(lingering):
 
 INTERRUPTED_CALLS = """
 import asyncio, itertools, sys
-from durable_core._engine.functions.step_threads import StepThreads
+from durable_core._functions.step_threads import StepThreads
 
 def interrupt_at(point):
     points = itertools.count()

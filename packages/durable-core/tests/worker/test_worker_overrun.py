@@ -154,7 +154,7 @@ async def test_a_late_result_is_kept(caplog, options, redeliveries):
 
 async def test_it_is_kept_if_it_comes_before_the_reply_with_the_later_turn(monkeypatch):
     """RUN-WORK-OVERRUN: the store has given the worker the workflow, and refuses the old claim."""
-    monkeypatch.setattr("durable_core._engine.records.claim._LATER_CLAIM", 60)
+    monkeypatch.setattr("durable_core._claim._LATER_CLAIM", 60)
     store, export = Store(), Export()
     record = store.checkpointer.record
 

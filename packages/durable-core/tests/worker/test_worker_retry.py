@@ -14,7 +14,7 @@ from hypothesis import strategies as st
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable
 from durable_core import Failed, Finished, Run, result, start
-from durable_core._engine.failure_report import reason_of
+from durable_core._failure_report import reason_of
 from durable_core.errors import (
     DuplicateStep,
     EffectTorn,

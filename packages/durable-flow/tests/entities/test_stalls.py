@@ -57,7 +57,7 @@ async def test_a_worker_that_wakes_after_another_has_finished_changes_nothing(st
 
 async def test_a_worker_whose_clock_has_stood_still_deletes_no_request(bench, monkeypatch):
     """RUN-ENTITY-STALL: on a paused machine, its claim still looks fresh to it."""
-    monkeypatch.setattr("durable_core._engine.records.claim.Claim._is_short", lambda *_: False)
+    monkeypatch.setattr("durable_core._claim.Claim._is_short", lambda *_: False)
     story = Deposit()
     story.unguarded = {"after excerpt"}  # its step comes next, and runs again as in any workflow
     await stall_everywhere(story, partial(in_memory, bench))

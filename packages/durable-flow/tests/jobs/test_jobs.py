@@ -236,7 +236,7 @@ def test_it_may_run_for_longer_than_the_budget_of_a_step(bench, monkeypatch, opt
 
     monkeypatch.setattr(store.checkpointer, "extend", note)
     # so that it asks before it begins, and not with its first heartbeat
-    monkeypatch.setattr("durable_core._engine.records.claim._SPARE_LEASES", 1_000)
+    monkeypatch.setattr("durable_core._claim._SPARE_LEASES", 1_000)
     job = bench.declare(double.func, **options)
     job.delay(1)
     asyncio.run(Worker(store).settle([job]))

@@ -9,7 +9,7 @@ from timed_world import in_virtual_time, now, seconds
 from conformance.scenarios.programs.virtual_time import VirtualClock
 from durable_conformance.memory import MemoryDurable
 from durable_core import Finished, Retry, Run, Worker, cancel, result, start
-from durable_core._engine.functions.threads import USES_THREAD
+from durable_core._functions.threads import USES_THREAD
 from durable_flow import Limit
 from durable_flow.limit._late import attempt_rates
 

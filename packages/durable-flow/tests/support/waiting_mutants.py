@@ -42,7 +42,7 @@ async def _(_real, streams, workflow, step, after):
     return next((one for one in reversed(page) if one.step.startswith(step)), None)
 
 
-@breaks("RUN-TELL-KEPT", "durable_core._engine.streams:Stream.flush", "the record does not wait")
+@breaks("RUN-TELL-KEPT", "durable_core._functions.streams:Stream.flush", "the record does not wait")
 async def _(real, stream):
     with suppress(ConnectionError):
         await real(stream)

@@ -23,7 +23,7 @@ T = TypeVar("T")
 
 # These call a function in a thread for a step, whose context variables they have as `context`.
 _CALLERS = {
-    ("durable_core._engine.functions.threads", "call"),
+    ("durable_core._functions.threads", "call"),
     ("durable_core.worker._left_threads", "_run"),
 }
 _BARE = "__durable_bare__"  # among the globals of a frame without variables

@@ -11,10 +11,11 @@ from contextlib import AbstractContextManager, suppress
 from contextvars import Context
 from typing import Never, NoReturn, TypeVar, cast
 
-from durable_core._engine.branches import branch, scope
+from durable_core._engine.branches import branch
 from durable_core._engine.records.records import Records
 from durable_core._engine.steps.policy import StepPolicies
 from durable_core._engine.suspension import Call, SagaHooks, is_gate
+from durable_core._functions.scope import scope
 from durable_core._introspection.cleanup_blocks import cleanup_in, first_line_outside
 from durable_core._introspection.tasks import (
     Task,

@@ -2,12 +2,13 @@
 
 from typing import Never, cast
 
-from durable_core._engine.branches import running as running
-from durable_core._engine.branches import scope
+from durable_core._functions.scope import running as running
+from durable_core._functions.scope import scope
 from durable_core.history import History
+from durable_core.hooks import Hooks
 from durable_core.run._run import Run
 
-__all__ = ["current_run", "history_of", "is_recorded"]
+__all__ = ["current_run", "history_of", "hooks_of", "is_recorded"]
 
 
 def current_run() -> Run[Never] | None:
@@ -22,6 +23,11 @@ def current_run() -> Run[Never] | None:
         return None
     calls = run._pass.calls  # pyright: ignore[reportPrivateUsage]
     return run if scope.get() is calls.mark else None
+
+
+def hooks_of(run: Run[Never], /) -> Hooks:
+    """Returns the hooks through which a library builds on the pass of a run."""
+    return run._hooks  # pyright: ignore[reportPrivateUsage]
 
 
 def history_of(run: Run[Never], /) -> History:

@@ -11,7 +11,7 @@ import asyncio
 from collections.abc import Iterable
 from datetime import timedelta
 
-from durable_core._engine.failure_report import reason_of
+from durable_core._failure_report import reason_of
 from durable_core.contract import E, Roster, offers
 from durable_core.events import log
 from durable_core.history._profiles import mark_names

@@ -16,8 +16,8 @@ workflow. See `test_background.py`.
 from dataclasses import replace
 from datetime import datetime
 
-from durable_core._engine.failure_report import reason_of, trace_of
 from durable_core._engine.passes import WorkerPass
+from durable_core._failure_report import reason_of, trace_of
 from durable_core.history._times import background_due, background_key, background_retries
 from durable_core.worker._decisions import Pause, backoff_after
 from durable_core.worker._failure_log import FailureLog

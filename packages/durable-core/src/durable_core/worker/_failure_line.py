@@ -5,9 +5,9 @@ import logging
 from datetime import timedelta
 from functools import partial
 
-from durable_core._engine.failure_report import leaves, origins_of
-from durable_core._engine.steps.groups import explain_give_up
 from durable_core._engine.steps.policy import StepPolicies
+from durable_core._failure_report import leaves, origins_of
+from durable_core._functions.groups import explain_give_up
 from durable_core._introspection.stacks import keep_bare
 from durable_core._introspection.tracebacks import location_of
 from durable_core._log import enable_loggers, is_first, log

@@ -7,8 +7,8 @@ behind, and a revived workflow could be relying on the slots.
 import asyncio
 from contextlib import suppress
 
+from durable_core._claim import Claim
 from durable_core._engine.passes import WorkerPass
-from durable_core._engine.records.claim import Claim
 from durable_core._engine.records.records import Records
 from durable_core._operations.ended_holders import free_above, free_if_ended
 from durable_core._operations.held_children import bequeath, is_still_held, open_children

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from datetime import datetime, timedelta
 from enum import Enum, auto
 
-from durable_core._engine.records.claim import Claim
+from durable_core._claim import Claim
 from durable_core.contract import Turn, Wait
 from durable_core.errors import Fenced
 from durable_core.history import OVERDUE_STEP, RUNNING_STEP

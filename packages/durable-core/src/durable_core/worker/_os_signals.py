@@ -19,7 +19,7 @@ from contextlib import contextmanager
 from signal import Signals
 from types import FrameType
 
-from durable_core._engine.branches import scope
+from durable_core._functions.scope import scope
 from durable_core.events import log
 
 _handled: list[Signals] = []  # once for each handler that is installed

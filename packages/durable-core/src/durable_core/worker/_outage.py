@@ -16,8 +16,8 @@ from collections.abc import Callable
 from datetime import timedelta
 from typing import Literal, TypeAlias
 
-from durable_core._engine.failure_report import reason_of
-from durable_core._engine.retry import while_store_is_away
+from durable_core._backoff import while_store_is_away
+from durable_core._failure_report import reason_of
 from durable_core._marks import needs_restart
 from durable_core.events import Observer, StoreBack, StoreLost, log, notify
 

@@ -12,7 +12,7 @@ import time
 from collections.abc import Sequence
 from dataclasses import field
 
-from durable_core._engine.failure_report import name_step
+from durable_core._failure_report import name_step
 from durable_core.contract import Value
 from durable_core.events import Observer, Stalled, Unstalled, log, notify
 

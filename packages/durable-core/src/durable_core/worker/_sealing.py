@@ -6,7 +6,7 @@ Clauses: [RUN-SEAL] [RUN-CODEC-NOTE]
 from collections.abc import Mapping
 from typing import cast
 
-from durable_core._engine.failure_report import leaves
+from durable_core._failure_report import leaves
 from durable_core.contract import Checkpointer, Pass
 from durable_core.history import Attempt, History, last_attempt
 from durable_core.history.sealing import CODEC_NOTE, Sealer

@@ -5,7 +5,7 @@ from contextvars import ContextVar
 from datetime import timedelta
 from typing import Never, Protocol, TypeAlias
 
-from durable_core._engine.retry import Retry
+from durable_core._backoff import Retry
 from durable_core.contract import Durable, E, E_contra
 from durable_core.events import Observer
 from durable_core.history.sealing import Sealer

@@ -20,7 +20,7 @@ from contextlib import suppress
 from datetime import timedelta
 from typing import Generic, Protocol
 
-from durable_core._engine.failure_report import reason_of
+from durable_core._failure_report import reason_of
 from durable_core._introspection.uncancellable import until_done
 from durable_core._log import log
 from durable_core.contract import Affinity, E, QueueViews, Turn, offers

@@ -14,7 +14,7 @@ import math
 from dataclasses import dataclass
 from datetime import timedelta
 
-from durable_core._engine.retry import SOON
+from durable_core._backoff import SOON
 from durable_core.contract import Pass
 from durable_core.worker._settings import WorkerSettings
 

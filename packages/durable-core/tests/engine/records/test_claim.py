@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 import durable_core
-from durable_core._engine.records.claim import Claim
+from durable_core._claim import Claim
 from durable_core.contract import Pass
 from durable_core.errors import Fenced
 from probe import Probe
@@ -143,6 +143,14 @@ async def test_step_budget_asks_one_question_for_all_that_ask_at_once(probe: Pro
 def test_clock_of_the_wall_is_read_nowhere_in_the_engine() -> None:
     """ANY-CLOCK: the store's clock is the only clock."""
     folder = Path(durable_core.__file__).parent
-    for path in (*folder.glob("_engine/**/*.py"), folder / "parsing.py", *folder.glob("run/*.py")):
+    parts = [
+        "_engine/**/*.py",
+        "_functions/*.py",
+        "_backoff.py",
+        "_claim.py",
+        "parsing.py",
+        "run/*.py",
+    ]
+    for path in (path for part in parts for path in folder.glob(part)):
         name, source = path.name, path.read_text()
         assert not re.search(r"time\.time\(|\.now\(UTC|datetime\.now|utcnow|today\(", source), name

@@ -9,7 +9,7 @@ import pytest
 from durable_conformance._passes import Completed
 from durable_conformance.memory import MemoryDurable
 from durable_core import Finished, StepFailed, history, keys
-from durable_core._engine.records.claim import Claim
+from durable_core._claim import Claim
 from durable_core._engine.records.copies import copy_of
 from durable_core._engine.records.exception_form import PartlyRecorded, form_of_exception, rebuild
 from durable_core._engine.records.records import Records

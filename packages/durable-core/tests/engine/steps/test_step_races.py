@@ -24,11 +24,11 @@ from durable_core import (
     signal,
     start,
 )
-from durable_core._engine.functions.pacing import Pacer
-from durable_core._engine.functions.threads import in_thread
 from durable_core._engine.listening.watch import Watch
 from durable_core._engine.steps import attempt, each
 from durable_core._engine.steps.late import LateSteps
+from durable_core._functions.pacing import Pacer
+from durable_core._functions.threads import in_thread
 from durable_core.contract import Slot, Wait
 from durable_core.errors import Fenced
 from durable_core.execution import StepInterceptor, resume, step_context

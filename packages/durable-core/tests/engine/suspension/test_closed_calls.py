@@ -7,8 +7,8 @@ from unittest import mock
 
 import pytest
 
-from durable_core._engine.branches import scope
 from durable_core._engine.suspension import Calls
+from durable_core._functions.scope import scope
 from durable_core.contract import Wait
 from durable_core.errors import Suspended
 

@@ -8,10 +8,10 @@ from timed_world import CACHES, W, World, answered, in_virtual_time, until
 
 from durable_conformance._passes import Completed, resume
 from durable_core import Finished, keys, signal
-from durable_core._engine.branches import scope
 from durable_core._engine.lane.lane import Lane
 from durable_core._engine.suspension import Call, outside
 from durable_core._engine.suspension.dormant import Dormant
+from durable_core._functions.scope import scope
 from durable_core.contract import Wait
 from durable_core.errors import Misconfigured, Suspended
 from durable_core.execution import StepInterceptor

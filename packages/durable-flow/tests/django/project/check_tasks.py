@@ -194,7 +194,7 @@ def test_a_task_holds_its_workflow_for_hours(settings, monkeypatch, options, hou
 
     monkeypatch.setattr(MemoryCheckpointer, "extend", note)
     # so that it asks before it begins, and not with its first heartbeat
-    monkeypatch.setattr("durable_core._engine.records.claim._SPARE_LEASES", 1_000)
+    monkeypatch.setattr("durable_core._claim._SPARE_LEASES", 1_000)
     with InMemoryWorker(run_task) as worker:
         tasks.double.enqueue(1)
         worker.settle()

@@ -13,8 +13,8 @@ Test: `test_a_skipped_cleanup_is_logged_once`.
     `task.cancel()`, or if it belongs to a registered framework.
 """
 
-from durable_core._engine.failure_report import leaves
 from durable_core._engine.lane.habits import Habits
+from durable_core._failure_report import leaves
 from durable_core._introspection.habits import SkippedHandlers
 from durable_core.errors import Cancelled
 

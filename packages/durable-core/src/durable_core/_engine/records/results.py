@@ -12,7 +12,7 @@ from datetime import timedelta
 from typing import Protocol
 
 from durable_core import keys
-from durable_core._engine.records.claim import Claim
+from durable_core._claim import Claim
 from durable_core._marks import is_by_own_class
 from durable_core._operations.store_calls import has_json_codec, plain_form_in
 from durable_core._values.classes import fields_of

@@ -11,8 +11,8 @@ Test: `test_a_failure_that_interrupts_another_step_is_logged`.
 
 from dataclasses import dataclass
 
-from durable_core._engine.failure_report import failed_steps_in
 from durable_core._engine.replay import Replay
+from durable_core._failure_report import failed_steps_in
 from durable_core.backend import sizes
 
 

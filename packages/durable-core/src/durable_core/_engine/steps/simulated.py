@@ -2,9 +2,9 @@
 
 from collections.abc import Awaitable, Callable
 
-from durable_core._engine.functions.step_contexts import is_internal_step
-from durable_core._engine.functions.threads import USES_THREAD, ReturnedLate, is_blocking
 from durable_core._engine.steps.options import Options
+from durable_core._functions.step_contexts import is_internal_step
+from durable_core._functions.threads import USES_THREAD, ReturnedLate, is_blocking
 from durable_core._values.step_functions import function_of
 from durable_core.simulation import SimulatedStep, Simulator
 

@@ -20,7 +20,7 @@ from contextvars import Context
 from functools import partial
 from typing import TypeVar, cast
 
-from durable_core._engine.functions.idle_threads import has_idle_thread, submit_to_new_thread
+from durable_core._functions.idle_threads import has_idle_thread, submit_to_new_thread
 
 R = TypeVar("R")
 

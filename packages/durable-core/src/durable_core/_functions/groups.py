@@ -20,7 +20,7 @@ for it.
     if the workflow fails only in a later replay, as after a cleanup that sleeps.
 """
 
-from durable_core._engine.failure_report import is_exception_group, leaves, origins_of
+from durable_core._failure_report import is_exception_group, leaves, origins_of
 from durable_core._marks import take_step_of_group
 from durable_core.errors import GiveUp
 

@@ -6,8 +6,8 @@ from functools import partial
 from types import FunctionType
 from typing import TYPE_CHECKING, Protocol, TypeVar, cast, get_args, get_origin
 
-from durable_core._engine.again import Again
-from durable_core._engine.functions.unawaited import NotAwaited
+from durable_core._again import Again
+from durable_core._functions.unawaited import NotAwaited
 from durable_core._introspection.compiled import compiled_function_in
 from durable_core._log import is_first, log
 from durable_core._values.classes import SCALARS

@@ -8,7 +8,7 @@ from datetime import datetime, timedelta
 from functools import partial
 from typing import Protocol
 
-from durable_core._engine.retry import while_store_is_away
+from durable_core._backoff import while_store_is_away
 from durable_core._marks import needs_restart
 from durable_core.contract import Checkpointer, Pass, T
 from durable_core.errors import DurableError, Fenced, Misconfigured, SchemaMismatch

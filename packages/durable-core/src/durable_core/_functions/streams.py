@@ -20,8 +20,8 @@ from contextvars import ContextVar
 from itertools import groupby
 from operator import itemgetter
 
-from durable_core._engine.branches import scope
-from durable_core._engine.failure_report import name_step
+from durable_core._failure_report import name_step
+from durable_core._functions.scope import scope
 from durable_core._log import log
 from durable_core._operations.store_calls import plain_form_in, streams_of
 from durable_core._values.notes import without_metadata

@@ -16,8 +16,8 @@ from contextlib import AbstractContextManager, ExitStack
 from contextvars import Context, ContextVar, copy_context
 from typing import TypeAlias, TypeVar, cast
 
-from durable_core._engine.branches import scope
-from durable_core._engine.functions.sentry import sentry_scope
+from durable_core._functions.scope import scope
+from durable_core._functions.sentry import sentry_scope
 from durable_core._operations.carrying import attempting
 from durable_core._values.hints import signature_of
 from durable_core.errors import Misconfigured, shortened

@@ -18,11 +18,11 @@ from collections.abc import Awaitable, Callable, Coroutine, Generator
 from concurrent.futures import Executor, ThreadPoolExecutor
 from typing import cast
 
-from durable_core._engine.functions.idle_threads import has_idle_thread, submit_to_new_thread
-from durable_core._engine.functions.pacing import pacer
-from durable_core._engine.functions.step_contexts import await_in_contexts, call_in_contexts
-from durable_core._engine.functions.step_threads import StepThreads
-from durable_core._engine.functions.wrapped import P, R, call_in_loop
+from durable_core._functions.idle_threads import has_idle_thread, submit_to_new_thread
+from durable_core._functions.pacing import pacer
+from durable_core._functions.step_contexts import await_in_contexts, call_in_contexts
+from durable_core._functions.step_threads import StepThreads
+from durable_core._functions.wrapped import P, R, call_in_loop
 from durable_core._introspection.uncancellable import until_done
 from durable_core._values.step_functions import function_of, is_async
 from durable_core.errors import Misconfigured

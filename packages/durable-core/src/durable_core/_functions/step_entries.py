@@ -13,7 +13,7 @@ Test: `test_a_kill_just_after_the_commit_loses_no_entry`.
 import time
 from asyncio.tasks import sleep
 
-from durable_core._engine.streams import Stream
+from durable_core._functions.streams import Stream
 from durable_core.contract import GuestPublisher, Pass
 
 _PAUSE = 0.01  # seconds

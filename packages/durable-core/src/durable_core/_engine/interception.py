@@ -3,7 +3,7 @@
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Generic
 
-from durable_core._engine.functions.threads import ReturnedLate
+from durable_core._functions.threads import ReturnedLate
 from durable_core.contract import E
 
 

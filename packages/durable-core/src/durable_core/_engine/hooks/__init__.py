@@ -1,0 +1,22 @@
+"""This engine's side of `durable_core.hooks`: one module for each hook that needs an adapter."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Never
+
+if TYPE_CHECKING:  # an import of `Run` loads no pass
+    from durable_core._engine.passes import ActivePass
+    from durable_core.hooks.note import Notes
+
+
+class HooksOfPass:
+    """Implements `Hooks`. The pass does not refer to it, so it makes no reference cycle."""
+
+    __slots__ = ("_active",)
+
+    def __init__(self, active: ActivePass[Never]) -> None:
+        self._active = active
+
+    @property
+    def notes(self) -> Notes:
+        return self._active.records

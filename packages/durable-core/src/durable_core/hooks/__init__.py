@@ -1,0 +1,28 @@
+"""The five hooks through which a library builds on a workflow's pass.
+
+They are protocols, and know nothing of how a pass replays its calls.
+`durable_core.run.current.hooks_of` returns those of a run.
+
+| Hook | Lets a library |
+| --- | --- |
+| `note` | read the records, and add markers of its own |
+| `attempt` | take part in each attempt of a step |
+| `gate` | hold a call back until it may begin |
+| `wait` | make a call that waits for something in the store |
+| `turn` | learn how a worker's turn goes, and act at its end |
+"""
+
+from typing import Protocol
+
+from durable_core.hooks.note import Notes
+
+__all__ = ["Hooks"]
+
+
+class Hooks(Protocol):
+    """The hooks of one pass."""
+
+    @property
+    def notes(self) -> Notes:
+        """The note hook."""
+        ...
