@@ -14,7 +14,8 @@ from contextvars import ContextVar
 from dataclasses import dataclass
 from typing import cast
 
-from durable_core._flow.engine import Records, failed_steps_in
+from durable_core._flow.engine import Records
+from durable_core._flow.functions import failed_steps_in
 from durable_core.history import attempt_keys, read_attempt
 from durable_flow._history.markers import LOGGED
 

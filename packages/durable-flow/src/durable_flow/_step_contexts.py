@@ -3,7 +3,7 @@
 from collections.abc import Callable, Generator
 from contextlib import AbstractContextManager, suppress
 
-from durable_core._flow.engine import step_factories
+from durable_core._flow.functions import step_factories
 from durable_core.frozen import contextmanager
 
 

@@ -13,8 +13,9 @@ from collections.abc import Sequence
 from typing import NoReturn
 
 from durable_core import history, keys
-from durable_core._flow.engine import SagaPass, list_names
+from durable_core._flow.functions import list_names
 from durable_core._flow.history import WAITING_PREFIXES
+from durable_core._flow.sagas import SagaPass
 from durable_core.errors import Nondeterministic
 from durable_core.events import log
 from durable_flow._history.sagas import COMPLETED, Decision, decision_key, decisions_in

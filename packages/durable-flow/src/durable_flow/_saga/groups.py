@@ -18,7 +18,7 @@ effect.
 from itertools import takewhile
 from traceback import walk_tb
 
-from durable_core._flow.engine import leaves
+from durable_core._flow.functions import leaves
 from durable_core.events import log
 
 

@@ -3,7 +3,7 @@
 from functools import lru_cache
 
 from durable_core import keys
-from durable_core._flow.introspection import Site, calls_on_target, mentions
+from durable_core._flow.sagas import Site, calls_on_target, mentions
 from durable_core.history import History
 
 

@@ -4,8 +4,9 @@ from collections.abc import Collection, Sequence
 from contextlib import suppress
 
 from durable_core import keys
-from durable_core._flow.engine import SagaPass, mark_caution
+from durable_core._flow.functions import mark_caution
 from durable_core._flow.history import command_line
+from durable_core._flow.sagas import SagaPass
 from durable_core.errors import DurableError
 from durable_flow._history.sagas import (
     WAITED,

@@ -9,7 +9,7 @@ from django.core import checks
 from django.db import connections
 from django.db.models.signals import post_migrate, pre_migrate
 
-from durable_core._flow.engine import start_checks
+from durable_core._flow.functions import start_checks
 from durable_core.errors import Misconfigured
 from durable_flow.blocking import BlockingClient
 from durable_flow.django._client import client

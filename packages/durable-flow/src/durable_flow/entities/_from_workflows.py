@@ -14,9 +14,10 @@ from typing import Never, cast
 
 from durable_core import Retry, Run, keys
 from durable_core._flow import attempting, copying, load_at_least
-from durable_core._flow.engine import SagaPass, StepPolicy, internal_step
+from durable_core._flow.engine import StepPolicy
+from durable_core._flow.functions import internal_step, retrieve_error
 from durable_core._flow.history import role_of
-from durable_core._flow.introspection import retrieve_error
+from durable_core._flow.sagas import SagaPass
 from durable_core._flow.values import deferring_refusals
 from durable_core.contract import Durable
 from durable_core.errors import DuplicateStep, Misconfigured

@@ -13,7 +13,8 @@ from collections.abc import Collection, Iterator, Sequence
 from functools import partial
 
 from durable_core import keys
-from durable_core._flow.engine import Records, list_names
+from durable_core._flow.engine import Records
+from durable_core._flow.functions import list_names
 from durable_core._flow.history import (
     CALLED,
     call_at_work,

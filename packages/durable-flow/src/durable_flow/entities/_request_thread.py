@@ -13,9 +13,9 @@ from contextvars import Context, copy_context
 from itertools import dropwhile, takewhile
 from types import FrameType
 
-from durable_core._flow.engine import LIBRARY_PACKAGES, Records
+from durable_core._flow.engine import Records
+from durable_core._flow.functions import LIBRARY_PACKAGES, frames_of_thread
 from durable_core._flow.history import command_line
-from durable_core._flow.introspection import frames_of_thread
 from durable_core.backend.threads import call_in_background
 from durable_core.errors import Cancelled, Fenced
 from durable_core.events import log

@@ -8,7 +8,7 @@
 from collections.abc import Collection
 from typing import cast
 
-from durable_core._flow.engine import start_checks, step_factories
+from durable_core._flow.functions import start_checks, step_factories
 from durable_core.errors import Misconfigured
 from durable_flow._client_hooks import has_applications_context
 from durable_flow.jobs._job import Job

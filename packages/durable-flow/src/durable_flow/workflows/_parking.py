@@ -15,7 +15,8 @@ from types import FrameType
 from weakref import WeakKeyDictionary
 
 from durable_core._flow.engine import Obstacle
-from durable_core._flow.introspection import Task, obstacle_among, suspended_frames
+from durable_core._flow.introspection import obstacle_among, suspended_frames
+from durable_core._flow.sagas import Task
 from durable_flow.workflows._orm_connections import ConnectionWatch
 
 # A container may limit threads. And `faulthandler`, which `--kill-after` uses, shows only the

@@ -8,7 +8,7 @@ from concurrent.futures import Future
 from dataclasses import dataclass
 from functools import partial
 
-from durable_core._flow.introspection import futures_in_executors
+from durable_core._flow.functions import futures_in_executors
 from durable_core.events import log
 from durable_flow.worker._preload.checks import list_unshareable
 from durable_flow.worker._preload.descriptors import list_connections

@@ -17,8 +17,7 @@ from contextvars import ContextVar
 from typing import Never
 
 from durable_core import Worker
-from durable_core._flow.engine import mark_killed, scope_of_turn, step_factories
-from durable_core._flow.introspection import bare_traceback
+from durable_core._flow.functions import bare_traceback, mark_killed, scope_of_turn, step_factories
 from durable_core._flow.worker import label_of, left_threads_of, name_step
 from durable_core.events import PassBegan, StepBegan, StepRecorded, log
 from durable_core.keys import call_of

@@ -1,0 +1,60 @@
+"""Helpers for the application's functions, their threads and their failures. None knows a pass."""
+
+from durable_core._backoff import STUCK_AT, Forever
+from durable_core._failure_report import failed_steps_in, leaves, list_names, message_of, reason_of
+from durable_core._functions.groups import final_member
+from durable_core._functions.sentry import scope_of_turn
+from durable_core._functions.step_contexts import (
+    check_factory,
+    entered,
+    innermost_factories,
+    internal_step,
+    start_checks,
+    step_factories,
+)
+from durable_core._introspection.futures import retrieve_error
+from durable_core._introspection.stacks import bare_traceback
+from durable_core._introspection.threads import (
+    frames_of_thread,
+    futures_in_executors,
+    values_on_stack,
+)
+from durable_core._introspection.uncancellable import until_done
+from durable_core._log import LIBRARY_PACKAGES
+from durable_core._marks import (
+    mark_caution,
+    mark_fallbacks,
+    mark_killed,
+    mark_retry_futile,
+    step_of,
+)
+
+__all__ = [
+    "LIBRARY_PACKAGES",
+    "STUCK_AT",
+    "Forever",
+    "bare_traceback",
+    "check_factory",
+    "entered",
+    "failed_steps_in",
+    "final_member",
+    "frames_of_thread",
+    "futures_in_executors",
+    "innermost_factories",
+    "internal_step",
+    "leaves",
+    "list_names",
+    "mark_caution",
+    "mark_fallbacks",
+    "mark_killed",
+    "mark_retry_futile",
+    "message_of",
+    "reason_of",
+    "retrieve_error",
+    "scope_of_turn",
+    "start_checks",
+    "step_factories",
+    "step_of",
+    "until_done",
+    "values_on_stack",
+]
