@@ -11,10 +11,11 @@ from polling import until
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable
 from durable_core import Failed, Finished, Retry, Run, Worker, cancel, result, send, start, status
-from durable_core._flow.engine import StepPolicy, policies_of
 from durable_core.backend.footing import Footings
 from durable_core.errors import StepFailed
 from durable_core.events import GaveUp, PutBack, Retried
+from durable_core.hooks.attempt import StepPolicy
+from durable_core.run.current import hooks_of
 
 MINUTE = timedelta(minutes=1)
 THIRD = MINUTE / 3
@@ -207,7 +208,7 @@ async def test_a_step_runs_again_if_the_outage_may_have_lost_its_crossing(
         return export.run()
 
     async def report(run: Run) -> int:
-        policies_of(run)["export"] = Crossing()
+        hooks_of(run).attempts.set_policy("export", Crossing())
         return await run.step("export", write_and_export)
 
     async def has_ended():

@@ -113,9 +113,13 @@ def _(*_):
     pass
 
 
-@breaks("RUN-ENTITY-FAILURE", "durable_core._flow.engine:set_default_retry", "steps give up")
-def _(real, run, _retry):
-    real(run, Retry(attempts=3))
+@breaks(
+    "RUN-ENTITY-FAILURE",
+    "durable_core._engine.steps.steps:Steps.set_default_retry",
+    "steps give up",
+)
+def _(real, steps, _retry):
+    real(steps, Retry(attempts=3))
 
 
 @breaks("RUN-ENTITY-FAILURE", f"{HANDLING}._refusal_in", "a bug refuses the message")

@@ -99,8 +99,12 @@ def _(real, call, workflow, key):
     return workflow if isinstance(workflow, str) else real(call, workflow, key)
 
 
-@breaks("RUN-DEFAULT-RETRY", "durable_core._flow.engine:set_default_retry", "no step gets it")
-def _(_real, _run, _retry):
+@breaks(
+    "RUN-DEFAULT-RETRY",
+    "durable_core._engine.steps.steps:Steps.set_default_retry",
+    "no step gets it",
+)
+def _(_real, _steps, _retry):
     return None
 
 

@@ -13,7 +13,6 @@ from typing import Never, NoReturn, TypeVar, cast
 
 from durable_core._engine.branches import branch
 from durable_core._engine.records.records import Records
-from durable_core._engine.steps.policy import StepPolicies
 from durable_core._engine.suspension import Call, SagaHooks, is_gate
 from durable_core._functions.scope import scope
 from durable_core._introspection.cleanup_blocks import cleanup_in, first_line_outside
@@ -29,6 +28,7 @@ from durable_core._operations.carrying import context_within
 from durable_core.contract import Recorded, Wait
 from durable_core.errors import Cancelled, Nondeterministic
 from durable_core.history._context import Carried
+from durable_core.hooks._policies import StepPolicies
 from durable_core.run import Run
 
 SagasT = TypeVar("SagasT", bound=SagaHooks)

@@ -14,6 +14,7 @@ They are protocols, and know nothing of how a pass replays its calls.
 
 from typing import Protocol
 
+from durable_core.hooks.attempt import Attempts
 from durable_core.hooks.note import Notes
 
 __all__ = ["Hooks"]
@@ -25,4 +26,9 @@ class Hooks(Protocol):
     @property
     def notes(self) -> Notes:
         """The note hook."""
+        ...
+
+    @property
+    def attempts(self) -> Attempts:
+        """The attempt hook."""
         ...

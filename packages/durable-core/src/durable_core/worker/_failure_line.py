@@ -5,7 +5,6 @@ import logging
 from datetime import timedelta
 from functools import partial
 
-from durable_core._engine.steps.policy import StepPolicies
 from durable_core._failure_report import leaves, origins_of
 from durable_core._functions.groups import explain_give_up
 from durable_core._introspection.stacks import keep_bare
@@ -18,6 +17,7 @@ from durable_core.errors import GiveUp, StepFailed
 from durable_core.history._commands import command_line
 from durable_core.history._traces import in_words_of_jobs
 from durable_core.history.reasons import split_reason
+from durable_core.hooks._policies import StepPolicies
 
 
 class RetryRefused(GiveUp):

@@ -12,9 +12,10 @@ from dataclasses import replace
 from datetime import datetime
 
 from durable_core import keys
-from durable_core._flow.engine import Records, check_claim
+from durable_core._flow.engine import check_claim
 from durable_core._flow.history import role_of
 from durable_core.errors import TooLarge
+from durable_core.hooks.note import Notes
 from durable_flow._history.entities import line_of
 from durable_flow.entities._from_workflows import EntityCall, Posting
 
@@ -40,7 +41,7 @@ class _Sending(Posting):
         if role_of(records) == "request" and line_of(records.workflow) == call.letter.line:
             self._letter = replace(call.letter, is_to_itself=True)
 
-    async def failure_for(self, _records: Records, raised: BaseException, /) -> BaseException:
+    async def failure_for(self, _records: Notes, raised: BaseException, /) -> BaseException:
         line = self._letter.line
         if isinstance(raised, TooLarge) and (raised.workflow, raised.key) == (line, keys.INBOX):
             return BacklogFull(str(raised))

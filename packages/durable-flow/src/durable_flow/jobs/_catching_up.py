@@ -20,10 +20,10 @@ from functools import partial
 from typing import Never, cast
 
 from durable_core._flow import attempting
-from durable_core._flow.engine import Records
 from durable_core._flow.history import command_line
 from durable_core.contract import Durable, Wait
 from durable_core.events import log
+from durable_core.hooks.note import Notes
 from durable_flow._history.catch_ups import Round, enqueuing_lines, next_round_key, open_round
 from durable_flow._history.snoozes import snooze_until
 from durable_flow._history.unhandled import (
@@ -66,7 +66,7 @@ class CatchUp:
 
     # Before the function
 
-    async def resume(self, records: Records) -> None:
+    async def resume(self, records: Notes) -> None:
         """Looks at the keys before the job takes the slot of a limit, which a wait would waste."""
         if (store := _store_of(records)) is None:
             return
@@ -76,7 +76,7 @@ class CatchUp:
         elif last is not None or self._counts_lost:
             await self._look(records)
 
-    async def begin_attempt(self, records: Records) -> None:
+    async def begin_attempt(self, records: Notes) -> None:
         """Looks at the keys just before the function would begin."""
         await self._look(records)
         if self.awaited is not None:
@@ -85,7 +85,7 @@ class CatchUp:
             await records.note(next_round_key(records), None)
         self._warn_of_suspect()
 
-    async def _look(self, records: Records) -> None:
+    async def _look(self, records: Notes) -> None:
         """Checks the keys that the function is known to need."""
         if (store := _store_of(records)) is None:
             return
@@ -183,7 +183,7 @@ class CatchUp:
 
     # After either
 
-    async def snooze(self, records: Records) -> Wait | None:
+    async def snooze(self, records: Notes) -> Wait | None:
         """Records the round, if the job has to wait, and returns the wait until its next look."""
         if (awaited := self.awaited) is None:
             return None
@@ -210,7 +210,7 @@ class CatchUp:
         return pause
 
 
-def _store_of(records: Records) -> Durable[Never] | None:
+def _store_of(records: Notes) -> Durable[Never] | None:
     """Returns `None` for a pass that no worker runs, as in `replay`."""
     return cast("Durable[Never] | None", records.claim.store)  # no transaction is used
 

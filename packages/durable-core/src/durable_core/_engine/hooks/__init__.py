@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Never
 
 if TYPE_CHECKING:  # an import of `Run` loads no pass
     from durable_core._engine.passes import ActivePass
+    from durable_core.hooks.attempt import Attempts
     from durable_core.hooks.note import Notes
 
 
@@ -20,3 +21,7 @@ class HooksOfPass:
     @property
     def notes(self) -> Notes:
         return self._active.records
+
+    @property
+    def attempts(self) -> Attempts:
+        return self._active.steps

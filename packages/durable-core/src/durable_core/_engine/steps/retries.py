@@ -6,9 +6,9 @@ from durable_core import history
 from durable_core._backoff import Retry
 from durable_core._details import details_of
 from durable_core._engine.records.records import Records
-from durable_core._engine.steps.policy import StepPolicy
 from durable_core._failure_report import message_of
 from durable_core.contract import Recorded
+from durable_core.hooks.attempt import StepPolicy
 
 _UNLIMITED = 10**9  # attempts: from here on, a limit only stands for "forever"
 

@@ -1,16 +1,14 @@
-"""`StepPolicy`: how a step differs from an ordinary one, beyond the options that a user can write.
+"""The attempt hook: how a step differs from an ordinary one, beyond the options of its call."""
 
-The engine never infers that from a step's name or parser. Flow says it before the call:
-
-    policies_of(run)["run"] = JobPolicy(retry)
-    await run.step("run", function, retry=retry)
-"""
+from typing import Protocol
 
 from durable_core._backoff import Retry, report_if_stuck
-from durable_core._engine.records.records import Records
 from durable_core._failure_report import name_step
 from durable_core.contract import Wait
 from durable_core.history import Attempt
+from durable_core.hooks.note import Notes
+
+__all__ = ["Attempts", "StepPolicy"]
 
 
 class StepPolicy:
@@ -42,15 +40,15 @@ class StepPolicy:
         "retry= does not count that: catch it in the step, and raise an ordinary exception"
     )
 
-    async def postpones(self, _records: Records, /) -> bool:
+    async def postpones(self, _notes: Notes, /) -> bool:
         """Returns whether the step snoozes instead of an attempt that is just about to begin."""
         return False
 
-    def snoozes(self, _records: Records, _raised: BaseException, /) -> bool:
+    def snoozes(self, _notes: Notes, _raised: BaseException, /) -> bool:
         """Returns whether an exception only postpones the step, until the next `snooze_wait`."""
         return False
 
-    async def snooze_wait(self, _records: Records, /) -> Wait | None:
+    async def snooze_wait(self, _notes: Notes, /) -> Wait | None:
         """Returns a wait in place of the backoff. Is asked before the attempts, and after each."""
         return None
 
@@ -62,11 +60,11 @@ class StepPolicy:
         """Returns whether an exception group of final answers is final too."""
         return True
 
-    async def failure_for(self, _records: Records, raised: BaseException, /) -> BaseException:
+    async def failure_for(self, _notes: Notes, raised: BaseException, /) -> BaseException:
         """Returns the error of an attempt that has raised, and does not snooze."""
         return raised
 
-    async def is_overruled(self, _records: Records, /) -> bool:
+    async def is_overruled(self, _notes: Notes, /) -> bool:
         """Returns whether one of `failures` is void, because the records now have a result."""
         return False
 
@@ -79,12 +77,13 @@ class StepPolicy:
         report_if_stuck(retry, workflow, name_step(key, self.label), failed.number, failed.kind)
 
 
-ORDINARY = StepPolicy()
+class Attempts(Protocol):
+    """Says how the steps of one pass are attempted. Each pass has to say it again."""
 
+    def set_policy(self, key: str, policy: StepPolicy, /) -> None:
+        """Gives a policy to the step of this name. Call it before the step."""
+        ...
 
-class StepPolicies(dict[str, StepPolicy]):
-    """The policies of one pass, by the name of the step. Any other step is `ORDINARY`."""
-
-    def label_of(self, key: str) -> str:
-        """Returns the `label` of a step's policy."""
-        return self.get(key, ORDINARY).label
+    def set_default_retry(self, retry: Retry, /) -> None:
+        """Gives `retry` to each later step that has neither `retry=` nor `at_most_once`."""
+        ...
