@@ -188,7 +188,7 @@ async def test_the_operators_free_a_parted_parent_only_if_a_loss_excuses_it(
     async with durable_core.open(f"sqlite:///{tmp_path}/store.db") as store:
         await start(store, workflow)
         with monkeypatch.context() as patch:
-            patch.setattr("durable_core.worker._parent.report_end", lose)
+            patch.setattr("durable_core.worker._features.parent.report_end", lose)
             await Worker(store).settle(functions)
         assert await free_parted_parents([set_back], store) == ([workflow] if is_freed else [])
         await Worker(store).settle(functions)

@@ -35,7 +35,7 @@ from durable_core import (
     status,
 )
 from durable_core.contract import Footed, offers
-from durable_core.worker import _parent
+from durable_core.worker._features import parent as _parent
 from durable_flow import BlockingClient, BlockingRun, workflow
 from durable_flow.fork import fork
 

@@ -84,7 +84,7 @@ async def _(real, *arguments):
 
 @breaks(
     "RUN-CHILD-DELETED",
-    "durable_core.worker._parent:ParentLink._is_awaited",
+    "durable_core.worker._features.parent:ParentLink._is_awaited",
     "an old child reports to a new parent",
 )
 async def _(real, *arguments):

@@ -10,7 +10,7 @@ breaks = MUTANTS.breaks
 CALL = "durable_core._engine.children.revived:RevivedCall"
 CANCELLATION = "durable_core._engine.cancellation.cancellation:Cancellation"
 FAILED = "durable_core._engine.cancellation.failed_children"
-LINK = "durable_core.worker._parent:ParentLink"
+LINK = "durable_core.worker._features.parent:ParentLink"
 REVIVAL = "durable_core._engine.records.revival"
 
 

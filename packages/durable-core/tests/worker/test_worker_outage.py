@@ -32,8 +32,8 @@ from durable_core.events import (
     StoreLost,
 )
 from durable_core.worker import Retry, Worker
+from durable_core.worker._features.scheduled_runs import function_of_schedules
 from durable_core.worker._outage import Outage
-from durable_core.worker._routing import function_of_schedules
 
 ZERO = timedelta(0)
 SECOND = timedelta(seconds=1)

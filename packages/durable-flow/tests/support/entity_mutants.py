@@ -37,7 +37,7 @@ STATES = f"{ENTITIES}._state:States"
 THREAD = f"{ENTITIES}._request_thread:RequestThread"
 TIMERS = f"{ENTITIES}._timers:Timers"
 TIMER_INDEX = f"{ENTITIES}._timer_index"
-WORKERS_TURN = "durable_core.worker._entities:WorkersTurn"
+WORKERS_TURN = "durable_core.worker._features.workers_turn:WorkersTurn"
 WORKFLOW_ASK = f"{ENTITIES}._workflow_asks:WorkflowAsk"
 
 
@@ -69,7 +69,9 @@ async def _(*_):
     return 0
 
 
-@breaks("RUN-ENTITY-COMMIT", "durable_core.worker._entities:commit", "the line gets no report")
+@breaks(
+    "RUN-ENTITY-COMMIT", "durable_core.worker._features.entities:commit", "the line gets no report"
+)
 async def _(_real, _store, records, finish):
     await records.note(ENDING, {"outcome": finish.value, "report": records.hooks.report})
     return finish
@@ -476,7 +478,7 @@ def _(*_):
     return True
 
 
-@breaks("RUN-ENTITY-MOVED", "durable_core.worker._entities:check_report", "it pays twice")
+@breaks("RUN-ENTITY-MOVED", "durable_core.worker._features.entities:check_report", "it pays twice")
 @breaks("RUN-ENTITY-MOVED", f"{MOVED}:MovedSteps.note_form", "only the start tells the form")
 async def _(*_):
     pass

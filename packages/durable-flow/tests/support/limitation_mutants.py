@@ -57,7 +57,7 @@ def _(real, skipping, _called):
 @breaks("RUN-HOLD-ADDED", "durable_core.execution._holds:_free_unreached", "a deadlock is silent")
 @breaks(
     "RUN-JOB-WAITING-KEY-REPEATED",
-    "durable_core.worker._job_link:JobLink.admit",
+    "durable_core.worker._features.job_link:JobLink.admit",
     "a counted run repeats in silence",
 )
 @breaks("RUN-START-NEXT-KEY", f"{FLOW}._numbered:warn_if_numbered", "a run seems not to exist")

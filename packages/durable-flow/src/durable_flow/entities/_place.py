@@ -1,6 +1,6 @@
 """How a line gives its request its own place in the queue. [RUN-ENTITY-PLACE]
 
-The request's report brings the place back: see `commit` in core's `worker/_entities.py`.
+The request's report brings the place back: see `commit` in core's `worker/_features/entities.py`.
 """
 
 from contextlib import suppress

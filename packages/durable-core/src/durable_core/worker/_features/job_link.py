@@ -59,7 +59,7 @@ from durable_core.history.bad_ends import (
 )
 from durable_core.history.starts import start_note
 from durable_core.worker._decisions import Decision, Fail, Finish, HandBack, Pause
-from durable_core.worker._later_calls import follow_run, join_equal_calls
+from durable_core.worker._features.later_calls import follow_run, join_equal_calls
 from durable_core.worker._settings import WorkflowFunction
 
 

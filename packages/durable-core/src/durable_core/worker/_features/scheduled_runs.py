@@ -1,15 +1,17 @@
 """Holds back a retried run of a schedule until the schedule's `overlap` lets the run begin."""
 
+from collections.abc import Callable
 from datetime import timedelta
-from functools import partial
+from functools import cache, partial
 from typing import Protocol, cast
 
 from durable_core import keys
 from durable_core._engine.records.records import Records
+from durable_core._failure_report import reason_of
+from durable_core._log import log
 from durable_core.contract import Durable, E, Wait
 from durable_core.history._schedules import SCHEDULES_TURN, admission_key, schedule_name_of
 from durable_core.worker._decisions import Pause
-from durable_core.worker._routing import function_of_schedules
 
 _ASK_AGAIN = timedelta(minutes=1)
 
@@ -41,4 +43,24 @@ async def wait_for_schedule(store: Durable[E], records: Records[E]) -> Pause | N
 
 
 def _find_nothing(_workflow: str) -> None:
+    return None
+
+
+@cache
+def function_of_schedules() -> Callable[..., object] | None:
+    """Returns the factory of the function that runs schedules, or logs once the missing part."""
+    from importlib.metadata import entry_points  # most workers never meet a schedule
+
+    why = "need the package durable-flow: install it here from the repository, not from PyPI"
+    for point in entry_points(group="durable.bodies", name="schedule"):
+        try:
+            factory: Callable[..., object] = point.load()
+        except Exception as error:  # the worker's other workflows are not affected
+            why = (
+                f"are left to other workers, because {point.value} cannot be imported: "
+                f"{reason_of(error)}"
+            )
+        else:
+            return factory
+    log.warning("schedules %s", why)
     return None
