@@ -6,6 +6,8 @@ from pathlib import Path
 
 import revival_mutants
 
+import replacing
+
 # The operator explorer has to find the mutants of these clauses, and the stories all others.
 OPERATOR_CLAUSES = {
     "RUN-CANCEL-FAMILY",
@@ -19,7 +21,7 @@ OPERATOR_CLAUSES = {
 # A mutant lasts as long as its process.
 _PROGRAM = """
 import sys
-sys.path.append({support!r})
+sys.path += {folders!r}
 from conformance.scenarios.{package}.__main__ import main
 from revival_mutants import MUTANTS
 MUTANTS[{index}].apply()
@@ -29,9 +31,9 @@ sys.exit(main())
 
 def find_mutant(mutant, package: str, *arguments: str) -> str:
     """Checks that the command of a package finds a fault, and returns its report."""
-    support = str(Path(revival_mutants.__file__).parent)
+    folders = [str(Path(module.__file__).parent) for module in (revival_mutants, replacing)]
     index = revival_mutants.MUTANTS.index(mutant)
-    program = _PROGRAM.format(support=support, package=package, index=index)
+    program = _PROGRAM.format(folders=folders, package=package, index=index)
     search = subprocess.run(
         [sys.executable, "-c", program, *arguments],
         cwd=Path(__file__).parents[3],

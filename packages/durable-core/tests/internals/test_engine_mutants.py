@@ -10,6 +10,10 @@ from engine_mutants import MUTANTS
 from noticing import by_clause, check_noticed
 from replacing import Mutant
 
+INTERNALS = Path(__file__).parent
+CORE = INTERNALS.parent
+KIT = CORE.parents[1] / "durable-conformance/tests/testing"
+
 pytestmark = pytest.mark.skipif(
     not hasattr(os, "fork"),
     reason="this system has no os.fork, and each wrong engine needs a process of its own",
@@ -19,12 +23,14 @@ pytestmark = pytest.mark.skipif(
 @pytest.fixture(scope="module")
 def tests(request: pytest.FixtureRequest) -> Mapping[str, Sequence[pytest.Item]]:
     """The quick tests of each clause."""
+    promises = [path for path in CORE.rglob("test_*.py") if INTERNALS not in path.parents]
     return by_clause(
         request,
-        Path(__file__).parents[2] / "durable-conformance/tests/testing/test_crashes.py",
-        Path(__file__).parents[2] / "durable-conformance/tests/testing/test_check.py",
-        Path(__file__).parents[2] / "durable-conformance/tests/testing/test_during_steps.py",
-        Path(__file__).parents[2] / "durable-conformance/tests/testing/test_skip_time.py",
+        *sorted(promises, key=lambda path: path.name),
+        KIT / "test_crashes.py",
+        KIT / "test_check.py",
+        KIT / "test_during_steps.py",
+        KIT / "test_skip_time.py",
     )
 
 
@@ -35,4 +41,4 @@ def test_a_test_of_its_clause_notices(
     mutant: Mutant, tests: Mapping[str, Sequence[pytest.Item]], tmp_path: Path
 ) -> None:
     """One fails on the wrong engine, and passes on the right one."""
-    check_noticed(mutant, tests[mutant.clause], tmp_path / "log", Path(__file__).parent)
+    check_noticed(mutant, tests[mutant.clause], tmp_path / "log", INTERNALS)

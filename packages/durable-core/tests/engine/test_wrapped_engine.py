@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-ENGINE = Path(__file__).parents[1]
+ENGINE = Path(__file__).parent
 
 
 @pytest.mark.slow
