@@ -4,8 +4,7 @@ import asyncio
 
 import pytest
 
-from durable_core._engine import streams
-from durable_core._functions import step_entries
+from durable_core._functions import step_entries, streams
 from durable_core._functions.step_entries import StepEntries
 from probe import Effect, Held
 

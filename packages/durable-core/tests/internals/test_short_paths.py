@@ -17,14 +17,13 @@ import durable_core
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import Memory, MemoryDurable
 from durable_core import Finished, Retry, Worker, result, start
-from durable_core._engine import versions
+from durable_core._engine import interception, versions
 from durable_core._engine.cancellation import relay, shields
 from durable_core._engine.children import children
 from durable_core._engine.failures import unread
 from durable_core._engine.records import step_events
 from durable_core._engine.steps import cancellable, late, steps, transactional
 from durable_core._engine.waits import side_waits
-from durable_core._functions import interception
 from durable_core._values.step_functions import is_async
 
 CORE = os.path.dirname(durable_core.__file__) + os.sep
