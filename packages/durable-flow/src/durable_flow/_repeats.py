@@ -14,9 +14,9 @@ from contextvars import ContextVar
 from dataclasses import dataclass
 from typing import cast
 
-from durable_core._flow.engine import Records
 from durable_core._flow.functions import failed_steps_in
 from durable_core.history import attempt_keys, read_attempt
+from durable_core.hooks.note import Notes
 from durable_flow._history.markers import LOGGED
 
 _MOST_NOTES = 1_000
@@ -48,7 +48,7 @@ class _Use:
 class Repeats:
     """Counts the texts of one pass, which may last several turns."""
 
-    def __init__(self, records: Records) -> None:
+    def __init__(self, records: Notes) -> None:
         self._records = records
         self._notes: list[dict[str, int]] = []
         while self._next_key in records:
@@ -86,7 +86,7 @@ class Repeats:
         attempts = [key for step in failed_steps_in(error) for key in attempt_keys(records, step)]
         return sum(read_attempt(records[key]) is None for key in attempts)
 
-    async def __call__(self, is_waiting: bool, /) -> None:
+    async def after_turn(self, *, is_waiting: bool) -> None:
         """Writes the note of a turn, if a text was new. Safe to repeat."""
         uses, self._new = self._new, []
         callbacks, self.if_not_waiting = self.if_not_waiting, []
@@ -121,7 +121,8 @@ class Repeats:
 
     def _has_advanced(self) -> bool:
         """Returns whether the history has grown since the last note."""
-        return bool(self._records.after(f"{LOGGED}{len(self._notes)}"))
+        *_, last = self._records
+        return last != f"{LOGGED}{len(self._notes)}"
 
     def _room(self) -> int:
         """Returns how many texts the next note may have."""

@@ -29,9 +29,9 @@ def _(_real, _thread):
 PARKING = "durable_flow.workflows._parking:Parking"
 
 
-@breaks("RUN-BLOCKING-CACHED", f"{PARKING}._guarded_line", "a parked thread keeps its lock")
-def _(_real, _parking):
-    return None
+@breaks("RUN-BLOCKING-CACHED", f"{PARKING}.find_obstacle", "a parked thread keeps its lock")
+def _(real, parking, _guarded_line):
+    return real(parking, None)
 
 
 @breaks("RUN-BLOCKING-CACHED", f"{PARKING}.leave", "a thread that has ended counts as parked")

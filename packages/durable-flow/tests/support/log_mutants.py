@@ -23,7 +23,7 @@ def _(_real, repeats, use):
     return use.written < len(repeats._records.written)
 
 
-@breaks("RUN-REPEAT-UNWINDING", "durable_flow.logs:is_unwinding", "a suspension logs `finally`")
+@breaks("RUN-REPEAT-UNWINDING", "durable_flow.logs:_will_run_again", "a suspension logs `finally`")
 def _(*_):
     return False
 

@@ -16,6 +16,7 @@ from typing import Protocol
 
 from durable_core.hooks.attempt import Attempts
 from durable_core.hooks.note import Notes
+from durable_core.hooks.turn import Turns
 
 __all__ = ["Hooks"]
 
@@ -31,4 +32,9 @@ class Hooks(Protocol):
     @property
     def attempts(self) -> Attempts:
         """The attempt hook."""
+        ...
+
+    @property
+    def turns(self) -> Turns:
+        """The turn hook."""
         ...

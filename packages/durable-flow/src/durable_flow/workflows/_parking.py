@@ -8,21 +8,14 @@
 """
 
 import asyncio
-import traceback
-from collections.abc import Collection
-from itertools import takewhile
-from types import FrameType
 from weakref import WeakKeyDictionary
 
-from durable_core._flow.engine import Obstacle
-from durable_core._flow.introspection import obstacle_among, suspended_frames
-from durable_core._flow.sagas import Task
+from durable_core._flow.hooks import Obstacle
 from durable_flow.workflows._orm_connections import ConnectionWatch
 
 # A container may limit threads. And `faulthandler`, which `--kill-after` uses, shows only the
 # newest 100, of which steps take 50 by default.
 _MOST_THREADS = 32
-_RELAY = "durable_flow.workflows._workflow_thread"  # its blocks only pass a suspension on
 
 _OR_AGAIN = "or return `Again` to begin a new history"
 _NOT_ASKED = Obstacle("a plain `def` is not cached", f"Write @workflow(cached=True), {_OR_AGAIN}")
@@ -37,7 +30,7 @@ _IS_FULL = Obstacle(
 _parked: WeakKeyDictionary[asyncio.AbstractEventLoop, set["Parking"]] = WeakKeyDictionary()
 
 
-def never_park(_tasks: Collection[Task]) -> Obstacle:
+def never_park(_guarded_line: str | None) -> Obstacle:
     """Is `Parking.find_obstacle` for a workflow without `cached=True`."""
     return _NOT_ASKED
 
@@ -46,23 +39,20 @@ class Parking:
     """One thread, which counts as parked from its first cached wait until its end."""
 
     def __init__(self) -> None:
-        self._caller: FrameType | None = None
         self._connections = ConnectionWatch()
         self._has_connection = False
         self._parked = _parked.setdefault(asyncio.get_running_loop(), set())
 
-    def note_call(self, caller: FrameType) -> None:
-        """In the thread: notes where it is about to block."""
-        self._caller = caller
+    def note_call(self) -> None:
+        """In the thread: notes that it is about to block."""
         self._has_connection = self._connections.may_be_connected()
 
-    def find_obstacle(self, tasks: Collection[Task]) -> Obstacle | None:
+    def find_obstacle(self, guarded_line: str | None) -> Obstacle | None:
         """Returns why the workflow has to be replayed, and otherwise counts it as parked."""
         if self._has_connection:
             return _HAS_CONNECTION
-        lines = [self._guarded_line(), *map(_guarded_line_in, tasks)]
-        if line := next(filter(None, lines), None):
-            return Obstacle.around(line, _OR_AGAIN)
+        if guarded_line is not None:
+            return Obstacle.around(guarded_line, _OR_AGAIN)
         if len(self._parked) >= _MOST_THREADS and self not in self._parked:
             return _IS_FULL
         self._parked.add(self)
@@ -70,22 +60,4 @@ class Parking:
 
     def leave(self) -> None:
         """Notes that the thread ends."""
-        self._caller = None
         self._parked.discard(self)
-
-    def _guarded_line(self) -> str | None:
-        """Returns the line of the thread at which a suspension would run code, if any."""
-        stack = (frame for frame, _ in traceback.walk_stack(self._caller))
-        return obstacle_among((frame, 0) for frame in takewhile(_is_of_workflow, stack))
-
-
-def _guarded_line_in(task: Task) -> str | None:
-    """Returns the same for an async part of the workflow."""
-    frames = suspended_frames(task)
-    if frames is None:
-        return task.get_name()
-    return obstacle_among((frame, groups) for frame, groups in frames if _is_of_workflow(frame))
-
-
-def _is_of_workflow(frame: FrameType) -> bool:
-    return frame.f_globals.get("__name__") != _RELAY

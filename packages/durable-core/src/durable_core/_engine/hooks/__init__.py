@@ -4,8 +4,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Never
 
+from durable_core._engine.hooks.turn import TurnsOfPass
+
 if TYPE_CHECKING:  # an import of `Run` loads no pass
     from durable_core._engine.passes import ActivePass
+    from durable_core.hooks._turn import FlowTurns
     from durable_core.hooks.attempt import Attempts
     from durable_core.hooks.note import Notes
 
@@ -25,3 +28,7 @@ class HooksOfPass:
     @property
     def attempts(self) -> Attempts:
         return self._active.steps
+
+    @property
+    def turns(self) -> FlowTurns:
+        return TurnsOfPass(self._active)

@@ -1,14 +1,12 @@
 """One pass: calls the workflow function, and finds out how the function ended."""
 
 from durable_core._engine.passes.active_pass import BUDGET, ActivePass, PassResult
-from durable_core._engine.passes.keeping import Obstacle
 from durable_core._engine.passes.restart import prepare_restart
 from durable_core._engine.passes.worker_pass import WorkerPass, attempt_of
 
 __all__ = [
     "BUDGET",
     "ActivePass",
-    "Obstacle",
     "PassResult",
     "WorkerPass",
     "attempt_of",

@@ -1,14 +1,10 @@
 """`PassState`: how far a pass is, and each way in which that changes."""
 
-import asyncio
 from dataclasses import dataclass
 
 from durable_core.contract import Wait
 from durable_core.errors import Fenced, suspension
-
-
-class Ended(asyncio.CancelledError):
-    """Ends, quietly, a task that still uses the run of a pass that is over. [RUN-CLOSED]"""
+from durable_core.hooks._relay import Ended
 
 
 @dataclass(slots=True, eq=False)

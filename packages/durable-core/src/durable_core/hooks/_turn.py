@@ -1,0 +1,33 @@
+"""The members of the turn hook that only flow uses."""
+
+from collections.abc import Callable
+from typing import Protocol
+
+from durable_core.hooks._relay import FindObstacle, Relay
+from durable_core.hooks.turn import Turns
+
+
+class FlowTurns(Turns, Protocol):
+    """What `durable_core._flow.hooks.turns_of` returns."""
+
+    def relay(self, find_obstacle: FindObstacle, module: str, /) -> Relay:
+        """Lets the calling task run the workflow function in a thread.
+
+        Args:
+            find_obstacle: Decides whether the cache may keep that thread.
+            module: Where the calls and their outcomes are passed on. Its blocks do not count.
+        """
+        ...
+
+    def on_stray_signal(self, warn: Callable[[str, str], None], /) -> None:
+        """Has `warn` called if the workflow pauses for messages, with a signal and no wait for one.
+
+        It gets the workflow and the signal's key.
+        """
+
+    def note_handled(self) -> None:
+        """Notes that no `await` comes before the calling task has handled what it has just read."""
+
+    def leave_to_next_iteration(self, read: str, /) -> bool:
+        """If the function has returned `Again`, keeps a read's messages and returns true."""
+        ...
