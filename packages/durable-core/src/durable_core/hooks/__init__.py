@@ -12,11 +12,14 @@ They are protocols, and know nothing of how a pass replays its calls.
 | `turn` | learn how a worker's turn goes, and act at its end |
 """
 
-from typing import Protocol
+from __future__ import annotations
 
-from durable_core.hooks.attempt import Attempts
-from durable_core.hooks.note import Notes
-from durable_core.hooks.turn import Turns
+from typing import TYPE_CHECKING, Protocol
+
+if TYPE_CHECKING:
+    from durable_core.hooks.attempt import Attempts
+    from durable_core.hooks.note import Notes
+    from durable_core.hooks.turn import Turns
 
 __all__ = ["Hooks"]
 
