@@ -8,10 +8,17 @@ It precedes the first record that this release would misread. `after` counts the
 that engine. `Again` removes the mark with the other records.
 """
 
-from durable_core.history._order import order_key
+from durable_core.errors import NotParsed
+from durable_core.history._order import is_engine_mark, order_key
 from durable_core.history._records import History
 
 _FIRST = order_key(1)
+
+NEEDS_LATER_RELEASE = "it needs a worker of a later release"
+"""Begins the reason that a worker stores for a marked workflow.
+
+Do not reword it: a later worker can tell only from this text which workflows wait for it.
+"""
 
 
 def has_later_engines_mark(records: History) -> bool:
@@ -21,8 +28,7 @@ def has_later_engines_mark(records: History) -> bool:
     last = 1
     while order_key(last + 1) in records:
         last += 1
-    match records[order_key(last)]:
-        case {"order": [{"engine": int()}]}:
-            return True
-        case _:
-            return False
+    try:
+        return is_engine_mark(records[order_key(last)])
+    except NotParsed:  # of the codec, which whoever reads the order reports
+        return False

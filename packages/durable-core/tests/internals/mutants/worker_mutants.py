@@ -139,3 +139,12 @@ async def _(*_):
 @breaks("RUN-START-REPEAT", f"{REPEATS}:note_repeats", "a repeat is no arrival")
 async def _(*_):
     pass
+
+
+@breaks(
+    "RUN-WORK-MARKED",
+    "durable_core.history._engine_mark:has_later_engines_mark",
+    "a worker runs a later engine's workflow",
+)
+def _(real, records):
+    return False
