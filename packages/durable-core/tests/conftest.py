@@ -6,15 +6,16 @@ from datetime import timedelta
 
 import pytest
 from settling import caching_in_settle
+from tuning import tune  # noqa: F401 - a fixture
 
 from durable_core import WorkflowCache
 from probe import Probe, probing
 
 
 @pytest.fixture(autouse=True)
-def _steady_lanes(monkeypatch: pytest.MonkeyPatch) -> None:
+def _steady_passes(tune) -> None:  # noqa: F811
     """Keeps the speed of the machine from deciding when a pass yields to other tasks."""
-    monkeypatch.setattr("durable_core._engine.lane.lane._SLICE", math.inf)
+    tune(time_slice=math.inf)
 
 
 @pytest.fixture

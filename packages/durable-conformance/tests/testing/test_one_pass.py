@@ -11,7 +11,7 @@ from durable_conformance._passes import Completed, Sleeping, Waiting
 from durable_conformance.memory import MemoryDurable, MemoryEffect
 from durable_conformance.memory._checkpointer import MemoryCheckpointer
 from durable_conformance.testing import ManualClock, one_pass
-from durable_core import DurableError, Run
+from durable_core import Blocked, DurableError, Run
 
 DAY = timedelta(days=1)
 
@@ -69,3 +69,9 @@ async def test_one_pass_takes_effects_of_the_store() -> None:
         return await run.transact("bumped", lambda data: len(data), int)
 
     assert await one_pass(durable, "job/1", transacting) == Completed(0)
+
+
+def test_waiting_equals_blocked():
+    waiting = Waiting(("a",), ())
+    assert waiting == Blocked(("a",), ()) == waiting != Blocked((), ("a",))
+    assert repr(waiting) == "Waiting(waiting=('a',), listening=())"

@@ -268,8 +268,8 @@ def test_a_limit_is_a_positive_number(limits):
 
 
 @pytest.fixture
-def narrow(monkeypatch):
-    monkeypatch.setattr("durable_core._engine.steps.each._WINDOW", 4)
+def narrow(tune):
+    tune(tasks_of_each=4)
 
 
 async def test_only_some_items_have_a_task(narrow):

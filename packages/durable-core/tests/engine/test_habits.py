@@ -15,8 +15,7 @@ import pytest
 
 from durable_conformance.testing import ManualClock, MemoryDurable, crash_everywhere
 from durable_core import Cancelled, Failed, Finished, Worker, WorkflowCache, cancel, result, start
-from durable_core._introspection import owners
-from durable_core._log import logged
+from durable_core.run import register_framework
 
 DAY = timedelta(days=1)
 WEEK = 7 * DAY.total_seconds()
@@ -30,7 +29,6 @@ async def do() -> None:
 
 async def play(function, *, cancels=False, cache=None):
     """Runs two workflows to their ends, and returns the records of the last."""
-    logged.clear()  # the tests of a mutant share a process
     clock = ManualClock()
     store = MemoryDurable(clock=clock)
     worker = Worker(store, cache=cache)
@@ -489,8 +487,8 @@ async def test_twin_a_handler_with_another_purpose_is_quiet(function, caplog):
 
 async def test_twin_a_framework_is_quiet(caplog, monkeypatch):
     """RUN-HABIT-AS-COMPLETED, RUN-HABIT-SKIPPED"""
-    monkeypatch.setattr(owners, "_frameworks", set())
-    owners.register_framework(ModuleType(__name__))
+    monkeypatch.setitem(globals(), "__name__", "a_framework")  # a registration lasts for good
+    register_framework(ModuleType("a_framework"))
     await play(of_ended_tasks)
     await play(of_running_tasks)
     await play(skipped, cancels=True)

@@ -139,12 +139,6 @@ async def test_a_suspension_says_what_kind_of_wait_it_ends():
     assert raised[1].due == clock.now() + DAY
 
 
-def test_the_kit_s_waiting_equals_blocked():
-    waiting = passes.Waiting(("a",), ())
-    assert waiting == Blocked(("a",), ()) == waiting != Blocked((), ("a",))
-    assert repr(waiting) == "Waiting(waiting=('a',), listening=())"
-
-
 async def test_a_completed_workflow_does_not_read_a_later_message():
     """RUN-RECEIVE-NONE: a queue may deliver the id again after `Completed`, and that pass has to
     end in the same way.

@@ -7,8 +7,9 @@ from datetime import UTC, datetime, timedelta
 from hypothesis import given
 from hypothesis import strategies as st
 
-from durable_conformance._passes import Sleeping, Waiting, folded
+from durable_core import Blocked, Sleeping
 from durable_core.contract import Wait
+from durable_core.execution import folded
 
 NOW = datetime(2024, 5, 1, 12, tzinfo=UTC)
 SOON, LATER = NOW + timedelta(seconds=1), NOW + timedelta(days=1)
@@ -23,7 +24,7 @@ WAITS = st.lists(
 def test_waits_without_a_deadline_block() -> None:
     """A workflow that waits for others alone is waiting, and says for what."""
     reached = [Wait("value", "b", None), Wait("message", "c", None), Wait("value", "a", None)]
-    assert folded(reached) == Waiting(waiting=("a", "b"), listening=("c",))
+    assert folded(reached) == Blocked(waiting=("a", "b"), listening=("c",))
 
 
 def test_the_earliest_deadline_wins() -> None:
@@ -69,5 +70,5 @@ def test_every_wait_is_named_once(reached: list[Wait]) -> None:
     match outcome:
         case Sleeping(key, due):
             assert (due, key) == dues[0]
-        case Waiting():
+        case Blocked():
             assert not dues

@@ -9,8 +9,8 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from durable_conformance._passes import Completed, resume
 from durable_conformance.memory import MemoryDurable, MemoryEffect
+from durable_core import Completed, resume
 from durable_core._claim import Claim
 from durable_core._engine.records.records import Records
 from durable_core.contract import Pass

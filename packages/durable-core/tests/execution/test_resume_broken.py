@@ -7,8 +7,8 @@ from functools import partial
 
 import pytest
 
-from durable_conformance._passes import Completed, Waiting
 from durable_conformance.memory import MemoryEffect
+from durable_core import Blocked, Completed
 from durable_core.errors import DurableError, Fenced, Misconfigured
 from durable_core.run import Run
 from probe import Effect, Held, Probe
@@ -175,7 +175,7 @@ async def test_resume_of_a_body_that_catches_everything_ends(probe: Probe) -> No
                 await run.step(f"s{number}", effect, returns=str)
         return "done"
 
-    assert await probe.advance(body) == Waiting(("a0",), ())
+    assert await probe.advance(body) == Blocked(("a0",), ())
     assert effect.runs == 0
 
 
@@ -245,7 +245,7 @@ async def test_resume_many_at_once_in_one_loop_do_not_mix() -> None:
     for probe, outcome in zip(probes, outcomes, strict=True):
         name = probe.workflow
         assert outcome.result() == (
-            Waiting((f"wait of {name}",), ()) if name.endswith("7") else Completed(name)
+            Blocked((f"wait of {name}",), ()) if name.endswith("7") else Completed(name)
         )
 
 

@@ -9,7 +9,7 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from durable_conformance._passes import Sleeping
+from durable_core import Sleeping
 from durable_core.run import Run
 from probe import Effect, Held, Probe
 

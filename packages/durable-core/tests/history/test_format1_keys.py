@@ -2,8 +2,7 @@
 
 from datetime import timedelta
 
-from durable_conformance._passes import Completed
-from durable_core import keys
+from durable_core import Completed, keys
 from probe import Effect
 
 HOUR = timedelta(hours=1)

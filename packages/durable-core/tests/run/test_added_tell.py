@@ -259,9 +259,9 @@ async def test_a_handler_that_leaves_the_history_publishes_its_state(shop, is_ca
     assert await shop.stream() == ["shipped", "stopped"]
 
 
-async def test_a_newer_entry_is_found_beyond_the_first_page_of_the_stream(monkeypatch):
+async def test_a_newer_entry_is_found_beyond_the_first_page_of_the_stream(tune):
     """RUN-ADDED-TELL"""
-    monkeypatch.setattr("durable_core._engine.added.telling._PAGE", 1)
+    tune(entries_in_stream_page=1)
     shop = Shop()
     await shop.run(shop.program("tell placed", "tell shipped", "await delivered"))
     await shop.deploy(shop.program("tell placed", "tell paid", "tell shipped", "await delivered"))

@@ -13,10 +13,8 @@ from uuid import UUID
 
 import pytest
 
-from durable_conformance._passes import Completed, Waiting, resume
-from durable_conformance.memory import MemoryEffect
-from durable_conformance.memory._checkpointer import MemoryCheckpointer
-from durable_core._functions.threads import in_thread
+from durable_conformance.memory import MemoryDurable, MemoryEffect
+from durable_core import Blocked, Completed, in_thread, resume
 from durable_core.codec import JsonCodec
 from durable_core.errors import (
     DuplicateStep,
@@ -94,7 +92,7 @@ async def test_a_pause_for_a_human_is_not_an_exception(probe: Probe) -> None:
         except Exception:
             return "failed"
 
-    assert await probe.advance(body) == Waiting(("approval",), ())
+    assert await probe.advance(body) == Blocked(("approval",), ())
     assert await probe.keys() == []
 
 
@@ -128,7 +126,7 @@ async def test_exceptions_handed_back_as_values(
         return "ok"
 
     for _ in range(3):
-        assert await probe.advance(body) == Waiting(("a", "b"), ())
+        assert await probe.advance(body) == Blocked(("a", "b"), ())
     assert effect.runs == 1
     assert await probe.keys() == ["c"]
 
@@ -318,7 +316,7 @@ def unknown_class(encoded: object) -> object:
 async def test_a_decode_error_surfaces(call: str) -> None:
     """It names the key, chains the original, and never becomes a value."""
     codec = Failing(unknown_class)
-    checkpointer = MemoryCheckpointer(codec=codec)
+    checkpointer = MemoryDurable(codec=codec).checkpointer
     await checkpointer.supply("w", "key", {"a": 1})
     codec.sound = False
 
@@ -342,7 +340,7 @@ async def test_what_decodes_to_nothing_is_refused_by_the_parser() -> None:
     """A codec that gives None for what it does not know is found by whoever expects something
     else."""
     codec = Failing(lambda encoded: None)
-    checkpointer = MemoryCheckpointer(codec=codec)
+    checkpointer = MemoryDurable(codec=codec).checkpointer
     await checkpointer.supply("w", "key", {"a": 1})
     codec.sound = False
 
@@ -363,7 +361,7 @@ async def test_two_decisions(probe: Probe) -> None:
         await run.step("prepare", before, returns=str)
         return await run.awaiting("decision", str)
 
-    assert await probe.advance(body) == Waiting(("decision",), ())
+    assert await probe.advance(body) == Blocked(("decision",), ())
     first = await probe.durable.arrive("w", "decision", "approve")
     second = await probe.durable.arrive("w", "decision", "reject")
     assert (first.first, second.first, second.value) == (True, False, "approve")
@@ -385,10 +383,10 @@ async def test_parallel_approvals(probe: Probe) -> None:
             tasks = [group.create_task(branch(run, name)) for name in effects]
         return [task.result() for task in tasks]
 
-    assert await probe.advance(body) == Waiting(("finance", "legal", "ops"), ())
+    assert await probe.advance(body) == Blocked(("finance", "legal", "ops"), ())
     await probe.durable.arrive("w", "finance", True)
     for _ in range(2):
-        assert await probe.advance(body) == Waiting(("legal", "ops"), ())
+        assert await probe.advance(body) == Blocked(("legal", "ops"), ())
     assert [effect.runs for effect in effects.values()] == [0, 1, 0]
     await probe.durable.arrive("w", "legal", True)
     await probe.durable.arrive("w", "ops", True)

@@ -10,8 +10,8 @@ from itertools import pairwise
 
 import pytest
 
-from durable_conformance._passes import Completed, Sleeping, Waiting
 from durable_conformance.memory import MemoryEffect
+from durable_core import Blocked, Completed, Sleeping
 from durable_core.errors import (
     DurableError,
     NotParsed,
@@ -141,7 +141,7 @@ async def test_a_deploy_adds_and_renames_steps(probe: Probe) -> None:
         return answer
 
     for body in (before, after, after):
-        assert await probe.advance(body) == Waiting(("wait",), ())
+        assert await probe.advance(body) == Blocked(("wait",), ())
     await probe.supply_now("wait", "go")
     assert await probe.advance(after) == Completed("go")
     assert [effect.runs for effect in effects.values()] == [1, 1, 1, 1, 1]

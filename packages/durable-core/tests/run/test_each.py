@@ -7,11 +7,21 @@ from typing import assert_type
 
 import pytest
 
-from durable_conformance._passes import Completed, Sleeping
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable
 from durable_conformance.testing import crash_everywhere
-from durable_core import Failed, Finished, Retry, Run, StepFailed, Worker, result, start
+from durable_core import (
+    Completed,
+    Failed,
+    Finished,
+    Retry,
+    Run,
+    Sleeping,
+    StepFailed,
+    Worker,
+    result,
+    start,
+)
 from probe import Probe
 
 TWICE = Retry(first=timedelta(seconds=1), attempts=2)

@@ -17,14 +17,13 @@ from durable_core import (
     start,
     workflows,
 )
-from durable_core._engine.children import fan_out
 from durable_core._engine.records.records import Records
 
 
 @pytest.fixture(params=[pytest.param(50, id="no groups"), pytest.param(2, id="groups")])
-def most(request, monkeypatch):
-    monkeypatch.setattr(fan_out, "_MOST_CHILDREN", request.param)
-    monkeypatch.setattr(fan_out, "_IN_SEQUENCE", 2)
+def most(request, tune):
+    tune(children_without_group=request.param)
+    tune(children_in_sequence=2)
     return request.param
 
 
@@ -196,10 +195,10 @@ async def test_ten_times_the_children_load_about_ten_times_the_records(monkeypat
 @pytest.mark.parametrize("options", [{}, {"tags": {"team": "maths"}}])
 @pytest.mark.parametrize("changes", [{"queue": "default"}, {"return_failures": True}])
 async def test_a_group_whose_start_met_a_deploy_may_have_another_queue(
-    options, changes, monkeypatch
+    options, changes, monkeypatch, tune
 ):
     """RUN-CHILDREN: it is still refused if anything else differs."""
-    monkeypatch.setattr(fan_out, "_MOST_CHILDREN", 4)
+    tune(children_without_group=4)
     shop, real = Squares(**options), Records.record
 
     async def stop_before_a_child_is_recorded(records, key, *rest):

@@ -8,7 +8,7 @@ from datetime import timedelta
 
 import pytest
 
-from durable_conformance._passes import Completed
+from durable_core import Completed
 from durable_core.errors import Misconfigured
 from durable_core.run import Run
 from probe import Effect, Probe

@@ -2,8 +2,7 @@
 
 import asyncio
 
-from durable_conformance._passes import Completed
-from durable_core import checkpoint, raise_if_cancelled
+from durable_core import Completed, checkpoint, raise_if_cancelled
 from durable_core._flow.engine import keep_bound
 from durable_core.run.caching import never_cache
 

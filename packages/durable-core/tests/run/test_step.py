@@ -7,8 +7,8 @@ from typing import cast
 
 import pytest
 
-from durable_conformance._passes import Completed
 from durable_conformance.memory import MemoryEffect
+from durable_core import Completed
 from durable_core._engine.steps.options import Options
 from durable_core.errors import DurableError, Fenced, Misconfigured, NotEncodable, ReservedKey
 from durable_core.run import Run

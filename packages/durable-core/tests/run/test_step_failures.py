@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from durable_conformance._passes import Completed
+from durable_core import Completed
 from durable_core.errors import DuplicateStep, DurableError, OutcomeUnknown, StepFailed
 from durable_core.run import Run
 from probe import Effect, Held, Probe

@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from durable_conformance._passes import Completed, Waiting
+from durable_core import Blocked, Completed
 from durable_core.errors import Fenced
 from durable_core.run import Run
 from probe import Effect, Held, Probe
@@ -204,7 +204,7 @@ async def test_step_kept_by_a_pass_that_suspends(probe: Probe) -> None:
     await turns(400)
     assert not task.done()
     gate.open()
-    assert await task == Waiting(("approval",), ())
+    assert await task == Blocked(("approval",), ())
     assert await probe.keys() == ["charge"]
 
 

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from durable_conformance._passes import Completed, Waiting
+from durable_core import Blocked, Completed
 from durable_core.errors import DuplicateStep, NotEncodable, NotParsed, ReservedKey
 from durable_core.run import Run
 from probe import Effect, Held, Probe
@@ -153,7 +153,7 @@ async def test_step_name_is_free_again_when_its_wait_was_withdrawn(probe: Probe)
         await step
         return await run.awaiting("a", str)
 
-    assert await probe.advance(body) == Waiting(("a",), ())
+    assert await probe.advance(body) == Blocked(("a",), ())
 
 
 async def test_step_name_stays_taken_when_the_value_is_recorded(probe: Probe) -> None:

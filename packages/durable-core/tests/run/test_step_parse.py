@@ -5,7 +5,7 @@ from types import NoneType
 
 import pytest
 
-from durable_conformance._passes import Completed
+from durable_core import Completed
 from durable_core.errors import Misconfigured, NotParsed
 from durable_core.run import Run
 from probe import Effect, Probe

@@ -9,9 +9,19 @@ from datetime import date, timedelta
 
 import pytest
 
-from durable_conformance._passes import Completed
 from durable_conformance.memory import MemoryDurable
-from durable_core import Finished, Retry, Run, StepFailed, Worker, result, start, tell, told
+from durable_core import (
+    Completed,
+    Finished,
+    Retry,
+    Run,
+    StepFailed,
+    Worker,
+    result,
+    start,
+    tell,
+    told,
+)
 from durable_core.errors import Misconfigured
 from durable_core.execution import step_executor
 from durable_core.run.current import current_run

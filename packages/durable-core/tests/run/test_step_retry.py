@@ -8,11 +8,10 @@ from datetime import timedelta
 
 import pytest
 
-from durable_conformance._passes import Completed, Sleeping
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable
 from durable_conformance.testing import crash_everywhere
-from durable_core import Failed, Finished, Run, result, start
+from durable_core import Completed, Failed, Finished, Run, Sleeping, result, start
 from durable_core.contract import Pass, Recorded
 from durable_core.errors import GiveUp, Misconfigured, StepFailed
 from durable_core.worker import Retry, Worker

@@ -5,8 +5,8 @@ from datetime import timedelta
 
 import pytest
 
-from durable_conformance._passes import Completed
 from durable_conformance.memory import MemoryEffect
+from durable_core import Completed
 from durable_core.errors import Fenced, OutcomeUnknown, StepFailed
 from durable_core.run import Run
 from probe import ALIVE, BUDGET, Effect, Held, Probe

@@ -106,13 +106,11 @@ async def test_entries_say_which_attempt_told_them() -> None:
     assert await read(durable) == [("answer", 1, "word"), ("answer, attempt 2", 1, "word")]
 
 
-async def test_many_words_are_few_writes(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_many_words_are_few_writes(tune) -> None:
     """RUN-TELL: fifty words at once are one write, from a thread as well, and each is as it was
     when it was told.
     """
-    monkeypatch.setattr(
-        "durable_core._functions.streams._EVERY", 3600
-    )  # however slow the machine is
+    tune(stream_interval=3600)  # however slow the machine is
     durable = MemoryDurable()
     writes: list[int] = []
     publish = durable.checkpointer.publish

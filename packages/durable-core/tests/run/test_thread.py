@@ -9,9 +9,9 @@ from datetime import timedelta
 
 import pytest
 
-from durable_conformance._passes import Completed
-from durable_core._functions.threads import executor, in_thread
+from durable_core import Completed, in_thread
 from durable_core.errors import DurableError, Misconfigured, StepFailed
+from durable_core.execution import step_executor
 from durable_core.run import Run
 from probe import Effect, Probe
 
@@ -214,8 +214,7 @@ async def test_thread_sees_the_context_of_the_body(probe: Probe) -> None:
 
 async def test_thread_comes_from_the_executor_of_the_worker(probe: Probe) -> None:
     """RUN-CLOSED: whoever sets an executor has its threads used."""
-    with ThreadPoolExecutor(1, thread_name_prefix="ours") as ours:
-        token = executor.set(ours)
+    with ThreadPoolExecutor(1, thread_name_prefix="ours") as ours, step_executor(ours):
 
         async def body(run: Run) -> str:
             return await run.step(
@@ -223,7 +222,6 @@ async def test_thread_comes_from_the_executor_of_the_worker(probe: Probe) -> Non
             )
 
         outcome = await probe.advance(body)
-        executor.reset(token)
     assert isinstance(outcome, Completed)
     assert outcome.value.startswith("ours")
 

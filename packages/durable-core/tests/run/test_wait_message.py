@@ -7,7 +7,7 @@ from functools import partial
 
 import pytest
 
-from durable_conformance._passes import Completed, Sleeping, Waiting
+from durable_core import Blocked, Completed, Sleeping
 from durable_core._claim import Claim
 from durable_core._engine.records.records import Records
 from durable_core.contract import Entry
@@ -63,7 +63,7 @@ async def test_receive_waits_for_an_entry(probe: Probe) -> None:
     async def body(run: Run) -> None:
         seen.append(await run.receive("read", str, after=None))
 
-    assert await probe.advance(body) == Waiting((), ("read",))
+    assert await probe.advance(body) == Blocked((), ("read",))
     entry = await probe.inner.append("w", "one")
     assert await probe.advance(body) == Completed(None)
     assert seen == [(Entry(entry.key, "one"),)]

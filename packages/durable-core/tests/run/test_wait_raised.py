@@ -6,7 +6,7 @@ from functools import partial
 
 import pytest
 
-from durable_conformance._passes import Completed
+from durable_core import Completed
 from durable_core.errors import Fenced, Interruption, Misconfigured, Suspended
 from durable_core.run import Run
 from probe import Effect, Probe
@@ -103,4 +103,4 @@ async def test_wait_of_another_workflow_inside_an_effect_is_not_refused(probe: P
     async def body(run: Run) -> str:
         return await run.step("outer", effect, returns=str)
 
-    assert await probe.advance(body) == Completed("Waiting(waiting=('answer',), listening=())")
+    assert await probe.advance(body) == Completed("Blocked(waiting=('answer',), listening=())")

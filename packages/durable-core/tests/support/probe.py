@@ -12,10 +12,9 @@ from contextlib import asynccontextmanager
 from datetime import timedelta
 from typing import TypeVar
 
-from durable_conformance._passes import Outcome, resume
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable, MemoryEffect
-from durable_conformance.memory._checkpointer import MemoryCheckpointer
+from durable_core import Outcome, resume
 from durable_core.contract import Checkpointer, Description, Entry, Pass, Recorded, Written
 from durable_core.keys import ORDER
 from durable_core.run import Run
@@ -102,7 +101,7 @@ class Probe:
     def __init__(self, workflow: str = "w") -> None:
         self.clock = ManualClock()
         self.durable = MemoryDurable(clock=self.clock)
-        self.inner: MemoryCheckpointer = self.durable.checkpointer
+        self.inner = self.durable.checkpointer
         self.workflow = workflow
         self.calls: list[tuple[str, str]] = []
         self.kept: list[asyncio.Task[object]] = []
@@ -177,7 +176,13 @@ class Probe:
         taken = await self.take(budget, alive) if holder is None else holder
         try:
             return await resume(
-                self, taken, body, budget=budget, alive=alive, monotonic=self.clock.monotonic
+                self,
+                taken,
+                body,
+                budget=budget,
+                alive=alive,
+                monotonic=self.clock.monotonic,
+                inspect_only=True,
             )
         finally:
             await self.inner.release(taken)

@@ -385,8 +385,8 @@ async def test_a_body_that_would_not_notice_is_kept(body):
         assert world.replays[W] == 1
 
 
-async def test_the_log_suggests_the_option_once(monkeypatch, caplog):
-    monkeypatch.setattr("durable_core._engine.passes.keeping._EXPENSIVE", 1)
+async def test_the_log_suggests_the_option_once(tune, caplog):
+    tune(records_of_expensive_replay=1)
     async with caching(lambda run: in_finally(run, [])) as world:
         await world.answer("a")
     assert caplog.text.count("defer_cleanup=True") == 1

@@ -55,11 +55,9 @@ async def ignores_cancellation(password: str, go_on: threading.Event) -> None:
 
 @pytest.mark.parametrize("retry", [None, Retry(attempts=1)], ids=["by the worker", "by itself"])
 @pytest.mark.parametrize("function", [polls, blocks, awaits, leaves_thread, ignores_cancellation])
-async def test_the_stack_and_the_user_are_reported_without_variables(
-    function, retry, caplog, monkeypatch
-):
+async def test_the_stack_and_the_user_are_reported_without_variables(function, retry, caplog, tune):
     """RUN-STEP-HUNG: also if the step is given up, as by `--kill-after`."""
-    monkeypatch.setattr("durable_core._engine.steps.attempt._STOPPING", 0.02)
+    tune(wait_for_timed_out_step=0.02)
     store, go_on = MemoryDurable(), threading.Event()
     place = "wait_for_scanner" if function in (blocks, leaves_thread) else function.__name__
 

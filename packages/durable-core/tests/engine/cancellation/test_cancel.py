@@ -10,7 +10,6 @@ import pytest
 from orders import ORDER, Orders, cancel_and_work
 from workbench import Workbench
 
-from durable_conformance._passes import Sleeping
 from durable_conformance.memory import MemoryDurable
 from durable_conformance.testing import ManualClock, crash_everywhere
 from durable_core import (
@@ -19,6 +18,7 @@ from durable_core import (
     Finished,
     Run,
     SizeLimits,
+    Sleeping,
     cancel,
     result,
     set_limits,

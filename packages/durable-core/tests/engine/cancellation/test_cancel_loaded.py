@@ -210,10 +210,9 @@ async def test_twin_a_cleanup_runs_after_the_read_of_another_branch(shop, read):
 
 
 @pytest.mark.parametrize("has_step", [True, False])
-async def test_a_loop_of_reads_in_a_cleanup_has_a_bound(shop, monkeypatch, has_step):
+async def test_a_loop_of_reads_in_a_cleanup_has_a_bound(shop, tune, has_step):
     """RUN-CANCEL-LOADED, RUN-CANCEL-CLEANUP"""
-    bound = "cleanups._MOST_STEPS" if has_step else "loaded._MOST_CALLS"
-    monkeypatch.setattr(f"durable_core._engine.cancellation.{bound}", 5)
+    tune(**{"cleanup_steps" if has_step else "cleanup_reads": 5})
 
     async def order(run):
         try:

@@ -10,12 +10,11 @@ from timed_orders import TimedOrders
 from timed_world import in_virtual_time
 
 from durable_core import Cancelled, Finished, Retry, Run, cancel, start
-from durable_core._engine.failures import postponed
 
 
 @pytest.fixture(autouse=True)
-def impatient(monkeypatch):
-    monkeypatch.setattr(postponed, "_PATIENCE", 0.01)
+def impatient(tune):
+    tune(wait_for_cleanup=0.01)
 
 
 @pytest.fixture

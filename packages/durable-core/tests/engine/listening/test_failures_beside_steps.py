@@ -23,7 +23,6 @@ from timed_world import (
 
 from durable_conformance.testing import replay
 from durable_core import Finished, GiveUp, Run, StepFailed, Worker, result, revive, signal, start
-from durable_core._engine.listening import watch
 from durable_core._engine.listening.revived import RevivedChild
 from probe import Held
 
@@ -228,7 +227,7 @@ def with_revived_child(parent):
 @pytest.mark.parametrize(("patience", "expected"), [(0.1, None), (3.3, 7), (60, 7)])
 @in_virtual_time
 async def test_a_wait_for_a_revived_child_can_end_without_a_turn_to_poll(
-    monkeypatch, patience, expected
+    monkeypatch, tune, patience, expected
 ):
     """RUN-LISTEN-COST: by a timeout, by the look before one, or by a search for the outcome."""
     world = World(monkeypatch)
@@ -242,7 +241,7 @@ async def test_a_wait_for_a_revived_child_can_end_without_a_turn_to_poll(
     await start(store, W)
     async with Worker(store, grace=seconds(0)).running(with_revived_child(parent)):
         await until(10)
-        monkeypatch.setattr(watch, "_IN_TURN", 0)
+        tune(polls_at_once=0)
         await revive(store, W)
         await until(14)
         assert await result(store, W) == Finished(expected)

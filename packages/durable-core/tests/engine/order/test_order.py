@@ -9,8 +9,7 @@ from datetime import timedelta
 
 import pytest
 
-from durable_conformance._passes import Completed, Sleeping
-from durable_core import Cancelled, GiveUp, NotParsed, keys
+from durable_core import Cancelled, Completed, GiveUp, NotParsed, Sleeping, keys
 from probe import Effect, Held
 
 HOUR = timedelta(hours=1)

@@ -7,8 +7,7 @@ from functools import partial
 import pytest
 from recorded_order import in_parallel, recorded
 
-from durable_conformance._passes import Completed
-from durable_core import Retry
+from durable_core import Completed, Retry
 from probe import Effect, Held
 
 HOUR = timedelta(hours=1)

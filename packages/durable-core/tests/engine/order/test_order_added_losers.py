@@ -4,7 +4,7 @@ import asyncio
 from contextlib import suppress
 from datetime import timedelta
 
-from durable_conformance._passes import Completed
+from durable_core import Completed
 from probe import Effect, Held
 
 HOUR = timedelta(hours=1)

@@ -6,8 +6,7 @@ from datetime import timedelta
 
 import pytest
 
-from durable_conformance._passes import Completed
-from durable_core import Retry
+from durable_core import Completed, Retry
 from probe import Effect, Held
 
 HOUR = timedelta(hours=1)

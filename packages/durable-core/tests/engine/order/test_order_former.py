@@ -2,7 +2,7 @@
 
 import asyncio
 
-from durable_conformance._passes import Completed
+from durable_core import Completed
 from durable_core.keys import ORDER
 from probe import Effect
 

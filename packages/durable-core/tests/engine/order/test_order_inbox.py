@@ -6,9 +6,8 @@ from itertools import permutations
 
 import pytest
 
-from durable_conformance._passes import Completed
 from durable_conformance.memory import MemoryDurable
-from durable_core import Finished, Worker, keys, result, send, signal, start
+from durable_core import Completed, Finished, Worker, keys, result, send, signal, start
 
 HOUR = timedelta(hours=1)
 

@@ -8,8 +8,7 @@ from functools import partial
 import pytest
 from recorded_order import in_parallel, recorded
 
-from durable_conformance._passes import Completed
-from durable_core import Cancelled, Retry, keys
+from durable_core import Cancelled, Completed, Retry, keys
 from probe import Effect, Held
 
 HOUR = timedelta(hours=1)

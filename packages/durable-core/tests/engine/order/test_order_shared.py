@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from durable_conformance._passes import Completed, Sleeping
+from durable_core import Completed, Sleeping
 from durable_core._engine.suspension import outside
 from durable_core._introspection import heap
 from probe import Effect, Held
@@ -15,8 +15,8 @@ HOUR = timedelta(hours=1)
 
 
 @pytest.fixture(autouse=True)
-def short_wait_for_a_slot(monkeypatch):
-    monkeypatch.setattr(outside, "_SLOT", 0.01)
+def short_wait_for_a_slot(tune):
+    tune(wait_for_semaphore=0.01)
 
 
 def quoting(slots, names=("slow", "quick", "last")):

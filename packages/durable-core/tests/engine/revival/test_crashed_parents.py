@@ -142,7 +142,8 @@ async def test_twin_a_revival_outlasts_a_crash_before_the_first_write(shop):
 
 async def revive_without_a_request(shop):
     """Does what the method `store.revive`, and a joined client, do."""
-    assert await revive_failed(shop.store, ORDER)
+    assert isinstance(await shop.store.result(ORDER), Failed)
+    await shop.store.scheduler.make_due(ORDER, revive=True)
 
 
 async def test_twin_a_revival_without_a_request_reaches_such_a_child(shop):

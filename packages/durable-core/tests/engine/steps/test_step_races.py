@@ -11,14 +11,15 @@ from types import SimpleNamespace
 import pytest
 from orders import ORDER, Orders
 
-from durable_conformance._passes import Completed
 from durable_core import (
     Cancelled,
+    Completed,
     Failed,
     Finished,
     StepFailed,
     Worker,
     cancel,
+    in_thread,
     keys,
     result,
     signal,
@@ -28,7 +29,6 @@ from durable_core._engine.listening.watch import Watch
 from durable_core._engine.steps import attempt, each
 from durable_core._engine.steps.late import LateSteps
 from durable_core._functions.pacing import Pacer
-from durable_core._functions.threads import in_thread
 from durable_core.contract import Slot, Wait
 from durable_core.errors import Fenced
 from durable_core.execution import StepInterceptor, resume, step_context
@@ -169,9 +169,7 @@ async def test_a_timeout_that_began_again_does_not_cancel_the_write(probe, monke
     assert await hold_the_write(probe, resize) == Completed(True)
 
 
-async def test_a_slow_write_after_a_timeout_is_not_logged_as_a_hung_step(
-    probe, monkeypatch, caplog
-):
+async def test_a_slow_write_after_a_timeout_is_not_logged_as_a_hung_step(probe, tune, caplog):
     """RUN-STEP-TIMEOUT"""
 
     async def search() -> str:
@@ -179,7 +177,7 @@ async def test_a_slow_write_after_a_timeout_is_not_logged_as_a_hung_step(
             await asyncio.Event().wait()
         return "best so far"
 
-    monkeypatch.setattr(attempt, "_STOPPING", 0)
+    tune(wait_for_timed_out_step=0)
     assert await hold_the_write(probe, search) == Completed("best so far")
     assert "cannot be stopped" not in caplog.text
 
@@ -355,17 +353,17 @@ async def test_a_coroutine_that_is_thrown_away_raises_no_failure(probe, is_in_st
     assert await probe.keys() == []
 
 
-async def test_a_failure_in_a_long_each_stops_no_other_item(probe, monkeypatch):
+async def test_a_failure_in_a_long_each_stops_no_other_item(probe, tune):
     """RUN-EACH: only some of its items have a task at a time."""
-    monkeypatch.setattr(each, "_WINDOW", 2)
+    tune(tasks_of_each=2)
     fetch = Effect(ConnectionError("page 0"), 1)
     with pytest.raises(ConnectionError, match="page 0"):
         await probe.advance(lambda run: run.each("page", fetch, range(5), at_once=1, returns=int))
     assert fetch.runs == 5
 
 
-async def test_a_long_each_does_not_keep_an_exit_as_a_result(monkeypatch):
-    monkeypatch.setattr(each, "_WINDOW", 2)
+async def test_a_long_each_does_not_keep_an_exit_as_a_result(tune):
+    tune(tasks_of_each=2)
     window = each.Window(Effect(GeneratorExit(), 1), "abc", range(3), at_once=1)
     with pytest.raises(BaseExceptionGroup) as raised:
         await window.run()

@@ -8,8 +8,8 @@ from datetime import timedelta
 
 import pytest
 
-from durable_conformance._passes import Completed, Waiting
 from durable_conformance.memory import MemoryEffect
+from durable_core import Blocked, Completed
 from durable_core._engine.suspension import Ended
 from durable_core.errors import Fenced, StepFailed
 from durable_core.run import Run
@@ -314,7 +314,7 @@ async def test_closed_after_a_suspension_too(probe: Probe) -> None:
         probe.leave(late(run, lambda run: run.step("x", effect, returns=str), over))
         return await run.awaiting("a", str)
 
-    assert await probe.advance(body) == Waiting(("a",), ())
+    assert await probe.advance(body) == Blocked(("a",), ())
     events.pop().set()
     await asyncio.wait(probe.kept)
     assert effect.runs == 0

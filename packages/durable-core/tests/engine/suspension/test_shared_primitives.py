@@ -9,10 +9,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from durable_conformance._passes import Sleeping, Waiting
 from durable_conformance.memory import MemoryDurable
 from durable_conformance.testing import one_pass
-from durable_core import tell
+from durable_core import Blocked, Sleeping, tell
 from durable_core._engine.suspension import outside
 from durable_core._introspection import heap
 from probe import Effect
@@ -84,7 +83,7 @@ async def test_a_branch_at_a_shared_primitive_is_waited_for(probe, kind):
     services, mail = SimpleNamespace(primitive=await make()), Effect("sent")
     get = functools.cache(lambda: services)
     asyncio.get_running_loop().call_later(0.02, lambda: free(services.primitive))
-    assert await probe.advance(asking(lambda: wait(get().primitive), mail)) == Waiting(
+    assert await probe.advance(asking(lambda: wait(get().primitive), mail)) == Blocked(
         ("approved",), ()
     )
     assert mail.runs == 1
@@ -114,7 +113,7 @@ async def test_a_shared_lock_that_another_branch_holds_is_not_waited_for(probe, 
         await asyncio.gather(locked(run, "a"), locked(run, "b"))
 
     async with asyncio.timeout(30):
-        assert await probe.advance(body) == Waiting(("a",), ())
+        assert await probe.advance(body) == Blocked(("a",), ())
     assert not caplog.records
 
 
@@ -137,7 +136,7 @@ async def test_a_queue_that_a_step_was_given_is_still_the_bodys_own(probe, caplo
             await run.awaiting("a", str)
 
     async with asyncio.timeout(30):
-        assert await probe.advance(body) == Waiting(("a",), ())
+        assert await probe.advance(body) == Blocked(("a",), ())
     assert not caplog.records
 
 
@@ -169,7 +168,7 @@ async def test_garbage_does_not_make_a_queue_shared(probe, caplog, monkeypatch):
         await asking(queue.get, Effect("sent"))(run)
 
     async with asyncio.timeout(30):
-        assert await probe.advance(body) == Waiting(("approved",), ())
+        assert await probe.advance(body) == Blocked(("approved",), ())
     assert not caplog.records
 
 
@@ -190,7 +189,7 @@ async def test_copies_of_the_bodys_context_do_not_make_an_event_shared(probe, ca
         await asking(lambda: state.event.wait(), Effect("sent"))(run)
 
     async with asyncio.timeout(30):
-        assert await probe.advance(body) == Waiting(("approved",), ())
+        assert await probe.advance(body) == Blocked(("approved",), ())
     assert not caplog.records
 
 
@@ -212,7 +211,7 @@ async def test_a_step_that_has_published_does_not_make_an_event_shared(caplog):
             group.create_task(run.awaiting("approved", bool))
 
     async with asyncio.timeout(30), MemoryDurable() as store:
-        assert await one_pass(store, "w", body) == Waiting(("approved",), ())
+        assert await one_pass(store, "w", body) == Blocked(("approved",), ())
     assert not caplog.records
 
 
@@ -260,7 +259,7 @@ async def test_garbage_is_collected_in_time_however_long_the_last_walks_took(pro
         del cycle
         await asking(queue.get, Effect("sent"))(run)
 
-    assert await probe.advance(body, alive=SHORT_LEASE) == Waiting(("approved",), ())
+    assert await probe.advance(body, alive=SHORT_LEASE) == Blocked(("approved",), ())
     assert not caplog.records
 
 
@@ -280,7 +279,7 @@ async def test_a_pass_collects_the_garbage_that_makes_its_queue_look_shared(prob
 
     gc.disable()
     try:
-        assert await probe.advance(body) == Waiting(("approved",), ())
+        assert await probe.advance(body) == Blocked(("approved",), ())
     finally:
         gc.enable()
 

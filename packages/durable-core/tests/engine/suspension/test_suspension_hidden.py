@@ -6,7 +6,7 @@ from contextlib import suppress
 
 import pytest
 
-from durable_conformance._passes import Completed, Waiting
+from durable_core import Blocked, Completed
 from durable_core.errors import Fenced
 from durable_core.run import Run
 from probe import Effect, Held, Probe, passes
@@ -48,7 +48,7 @@ async def test_suspend_noted_however_a_body_hides_it(
     """RUN-SUSPEND-NOTED: the workflow still waits for both, on every pass, and ends when it has its
     answers.
     """
-    assert await passes(probe, body, 2) == [Waiting(("a", "b"), ())] * 2
+    assert await passes(probe, body, 2) == [Blocked(("a", "b"), ())] * 2
     await probe.supply_now("a", "yes")
     await probe.supply_now("b", "yes")
     assert isinstance(await probe.advance(body), Completed)
@@ -66,7 +66,7 @@ async def test_suspend_noted_a_body_that_wants_the_first_of_two_need_not_read_it
         done, _ = await asyncio.wait((approved, refused), return_when=asyncio.FIRST_COMPLETED)
         return "approved" if approved in done else "refused"
 
-    assert await passes(probe, body, 2) == [Waiting(("approved", "refused"), ())] * 2
+    assert await passes(probe, body, 2) == [Blocked(("approved", "refused"), ())] * 2
     await probe.supply_now("refused", True)
     assert await probe.advance(body) == Completed("refused")
 
@@ -81,7 +81,7 @@ async def test_suspend_noted_keeps_what_siblings_recorded(probe: Probe) -> None:
         )
         return "ok"
 
-    assert await passes(probe, body, 2) == [Waiting(("a",), ())] * 2
+    assert await passes(probe, body, 2) == [Blocked(("a",), ())] * 2
     assert await probe.keys() == ["x"]
     assert step.runs == 1
 

@@ -11,7 +11,7 @@ from datetime import timedelta
 
 import pytest
 
-from durable_conformance._passes import Completed, Outcome, Sleeping, Waiting
+from durable_core import Blocked, Completed, Outcome, Sleeping
 from durable_core.errors import StepFailed
 from durable_core.run import Run
 from probe import Probe
@@ -243,7 +243,7 @@ def waited(outcome: Outcome[object]) -> set[str]:
 
 
 async def answer(
-    probe: Probe, writer: Writer, outcome: Waiting | Sleeping, answered: set[str]
+    probe: Probe, writer: Writer, outcome: Blocked | Sleeping, answered: set[str]
 ) -> None:
     """Answer one of the waits, or let an hour pass, which answers all that have a deadline."""
     if isinstance(outcome, Sleeping) and writer.random.random() < 0.5:

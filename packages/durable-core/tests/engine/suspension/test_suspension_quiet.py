@@ -9,7 +9,7 @@ from datetime import timedelta
 
 import pytest
 
-from durable_conformance._passes import Completed, Waiting
+from durable_core import Blocked, Completed
 from durable_core.errors import Fenced
 from durable_core.run import Run
 from probe import Effect, Probe, passes
@@ -59,7 +59,7 @@ async def test_suspend_settle_waits_for_nested_groups_to_unwind(
             group.create_task(run.awaiting("a", str))
             group.create_task(branch(run))
 
-    assert await passes(probe, body) == [Waiting(("a", "b"), ())] * 3
+    assert await passes(probe, body) == [Blocked(("a", "b"), ())] * 3
     assert after.runs == 1
 
 
@@ -74,7 +74,7 @@ async def test_suspend_settle_waits_for_nested_groups_to_begin(probe: Probe, dep
             group.create_task(nested(depth, lambda: run.awaiting("deep", str)))
             await run.awaiting("a", str)
 
-    assert await passes(probe, body) == [Waiting(("a", "deep"), ())] * 3
+    assert await passes(probe, body) == [Blocked(("a", "deep"), ())] * 3
 
 
 async def test_suspend_settle_waits_for_a_failure_to_climb_out_of_nested_groups(
@@ -122,7 +122,7 @@ async def test_suspend_settle_is_right_while_other_passes_keep_the_loop_busy(pro
         found.append(group.create_task(probe.advance(body)))
         await asyncio.wait(found)
         busy = False
-    assert [task.result() for task in found] == [Waiting(("a", "b"), ())] * 11
+    assert [task.result() for task in found] == [Blocked(("a", "b"), ())] * 11
 
 
 async def test_suspend_settle_holds_a_thousand_waits(probe: Probe) -> None:
@@ -140,7 +140,7 @@ async def test_suspend_settle_holds_a_thousand_waits(probe: Probe) -> None:
                 group.create_task(run.awaiting(f"{number:04}", str))
 
     handle = [asyncio.get_running_loop().call_soon(turn)]
-    assert await probe.advance(body) == Waiting(
+    assert await probe.advance(body) == Blocked(
         tuple(f"{number:04}" for number in range(1_000)), ()
     )
     handle[0].cancel()
@@ -163,7 +163,7 @@ async def test_suspend_settle_with_tasks_that_start_eagerly(probe: Probe) -> Non
             group.create_task(run.awaiting("a", str))
             group.create_task(branch(run))
 
-    assert await passes(probe, body) == [Waiting(("a", "b"), ())] * 3
+    assert await passes(probe, body) == [Blocked(("a", "b"), ())] * 3
     assert charge.runs == 1
 
 
@@ -188,7 +188,7 @@ async def test_suspend_settle_through_a_shield(probe: Probe) -> None:
             group.create_task(run.step("x", Effect("done"), returns=str))
             await asyncio.shield(run.awaiting("a", str))
 
-    assert await passes(probe, body) == [Waiting(("a",), ())] * 3
+    assert await passes(probe, body) == [Blocked(("a",), ())] * 3
 
 
 async def test_suspend_settle_says_nothing_of_a_wait_that_nobody_awaits(probe: Probe) -> None:
@@ -201,7 +201,7 @@ async def test_suspend_settle_says_nothing_of_a_wait_that_nobody_awaits(probe: P
         await run.awaiting("b", str)
         await orphan
 
-    assert await passes(probe, body) == [Waiting(("a", "b"), ())] * 3
+    assert await passes(probe, body) == [Blocked(("a", "b"), ())] * 3
 
 
 @pytest.mark.parametrize("how", ["suspended", "lost"])
@@ -230,7 +230,7 @@ async def test_suspend_settle_ends_a_body_that_waits_for_what_cannot_come(
         with pytest.raises(Fenced):
             await probe.advance(body, holder=holder, alive=alive)
     else:
-        assert await probe.advance(body, holder=holder, alive=alive) == Waiting(("approval",), ())
+        assert await probe.advance(body, holder=holder, alive=alive) == Blocked(("approval",), ())
 
 
 async def test_suspend_settle_lets_a_body_clean_up_after_the_suspension(probe: Probe) -> None:
@@ -247,7 +247,7 @@ async def test_suspend_settle_lets_a_body_clean_up_after_the_suspension(probe: P
             await asyncio.sleep(0.02)
             closed.append("closed")
 
-    assert await probe.advance(body) == Waiting(("a",), ())
+    assert await probe.advance(body) == Blocked(("a",), ())
     assert closed == ["closed"]
 
 

@@ -14,7 +14,7 @@ from types import FunctionType, SimpleNamespace
 import pytest
 
 import durable_core
-from durable_conformance._passes import Completed, Waiting
+from durable_core import Blocked, Completed
 from durable_core._introspection.callers import (
     Setters,
     is_called_by_asyncio,
@@ -315,6 +315,6 @@ async def test_a_race_keeps_its_winner_without_a_detail(probe, monkeypatch, real
         return quote in done and paid not in done
 
     lease = timedelta(seconds=0.05)
-    assert await probe.advance(body, alive=lease) == Waiting(("paid",), ())
+    assert await probe.advance(body, alive=lease) == Blocked(("paid",), ())
     await probe.supply_now("paid", True)
     assert await probe.advance(body, alive=lease) == Completed(True)

@@ -10,9 +10,8 @@ from contextlib import suppress
 import pytest
 from wrapping import wrap_eagerly, wrap_in_blocks
 
-from durable_conformance._passes import Completed, Waiting
 from durable_conformance.memory import MemoryDurable
-from durable_core import Worker, WorkflowCache, start
+from durable_core import Blocked, Completed, Worker, WorkflowCache, start
 from durable_core._engine.lane.host import LoopHost
 from durable_core._introspection import owners
 from durable_core.errors import Misconfigured
@@ -252,7 +251,7 @@ async def test_a_suspension_in_what_the_body_has_not_awaited_yet_is_no_error(pro
         await run.awaiting("paid", bool)
         await signing
 
-    assert isinstance(await probe.advance(body), Waiting)
+    assert isinstance(await probe.advance(body), Blocked)
     await asyncio.sleep(0)
     gc.collect()
 

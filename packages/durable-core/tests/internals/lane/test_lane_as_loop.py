@@ -6,7 +6,7 @@ from types import FunctionType
 
 import pytest
 
-from durable_conformance._passes import Completed
+from durable_core import Completed
 from durable_core._engine.lane.host import LoopHost, guest
 from durable_core._introspection.owners import TOOLS
 from durable_core.errors import Misconfigured

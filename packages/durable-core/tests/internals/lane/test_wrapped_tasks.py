@@ -7,9 +7,8 @@ from datetime import timedelta
 import pytest
 from wrapping import monitored, wrap_eagerly, wrap_in_blocks, wrap_in_proxy, wrap_twice
 
-from durable_conformance._passes import Completed, Sleeping
 from durable_conformance.testing import ManualClock, MemoryDurable
-from durable_core import Finished, Retry, Worker, result, start
+from durable_core import Completed, Finished, Retry, Sleeping, Worker, result, start
 from durable_core._introspection import owners
 from durable_core.keys import ORDER
 from probe import Effect, Held, probing

@@ -38,7 +38,7 @@ import transactional_mutants
 import value_mutants
 import worker_mutants
 
-from durable_conformance._passes import Completed, Sleeping, Waiting
+from durable_core import Blocked, Completed, Sleeping
 from durable_core.errors import DuplicateStep, NotEncodable, NotParsed, StepFailed, Suspended
 from durable_core.worker._decisions import Finish, HandBack
 from durable_core.worker._loop import Stage
@@ -489,22 +489,22 @@ async def _(real: Real, *arguments: object, **options: object) -> object:
 
 @breaks(
     "RUN-SUSPEND-NOTED",
-    "durable_conformance._passes:resume",
+    "durable_core.execution:resume",
     "a body that hides its waits has finished",
 )
 async def _(real: Real, *arguments: object, **options: object) -> object:
     outcome = await real(*arguments, **options)
-    return Completed(None) if isinstance(outcome, Waiting) else outcome
+    return Completed(None) if isinstance(outcome, Blocked) else outcome
 
 
 @breaks(
     "RUN-RESUME-OUTCOME",
-    "durable_conformance._passes:resume",
+    "durable_core.execution:resume",
     "nobody is told until when a workflow sleeps",
 )
 async def _(real: Real, *arguments: object, **options: object) -> object:
     outcome = await real(*arguments, **options)
-    return Waiting(outcome.waiting, outcome.listening) if isinstance(outcome, Sleeping) else outcome
+    return Blocked(outcome.waiting, outcome.listening) if isinstance(outcome, Sleeping) else outcome
 
 
 @breaks(

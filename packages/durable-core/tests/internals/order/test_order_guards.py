@@ -6,8 +6,7 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from durable_conformance._passes import Completed
-from durable_core import Retry, keys
+from durable_core import Completed, Retry, keys
 from durable_core._engine.order.tickets import LIVE, Ticket
 from durable_core.history._order import Event, StoredOrder
 from probe import Effect, Held

@@ -5,7 +5,7 @@ from datetime import timedelta
 
 from recorded_order import recorded
 
-from durable_conformance._passes import Completed
+from durable_core import Completed
 from durable_core.keys import ORDER
 from probe import Effect
 

@@ -6,9 +6,8 @@ from dataclasses import asdict, dataclass
 
 import pytest
 
-from durable_conformance._passes import Completed
 from durable_conformance.memory import MemoryDurable
-from durable_core import Finished, StepFailed, history, keys
+from durable_core import Completed, Finished, StepFailed, history, keys
 from durable_core._claim import Claim
 from durable_core._engine.records.copies import copy_of
 from durable_core._engine.records.exception_form import PartlyRecorded, form_of_exception, rebuild

@@ -6,8 +6,7 @@ from contextvars import Context, copy_context
 import pytest
 from timed_world import CACHES, W, World, answered, in_virtual_time, until
 
-from durable_conformance._passes import Completed, resume
-from durable_core import Finished, keys, signal
+from durable_core import Completed, Finished, keys, resume, signal
 from durable_core._engine.lane.lane import Lane
 from durable_core._engine.suspension import Call, outside
 from durable_core._engine.suspension.dormant import Dormant
