@@ -1,8 +1,8 @@
-"""A run of an application that kept its business rule under the last release keeps it now."""
+"""A run of an application that kept its business rule under a supported release keeps it now."""
 
 import pytest
 
-from conformance.compatibility.releases import LAST
+from conformance.compatibility.cases import each_supported
 from conformance.scenarios.applications.comparison import (
     Released,
     find_breaks,
@@ -21,6 +21,7 @@ GROUPS = [
 ]
 
 pytestmark = [
+    each_supported,
     pytest.mark.nightly,
     # A killed worker leaves tasks behind, which may be collected while they wait.
     pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning"),
@@ -28,14 +29,14 @@ pytestmark = [
 
 
 @pytest.fixture
-def released(checkout):
-    files = checkout(LAST)
+def released(checkout, release):
+    files = checkout(release)
     return Released(files.tree, files.environment(*DISTRIBUTIONS))
 
 
 @pytest.mark.timeout(1200)
 @pytest.mark.parametrize(("names", "pairs"), GROUPS)
-def test_no_run_breaks_a_rule_that_it_kept_under_the_previous_release(released, names, pairs):
+def test_no_run_breaks_a_rule_that_it_kept_under_the_release(released, names, pairs):
     assert_no_regression(released, find_breaks(names, pairs))
 
 
@@ -48,4 +49,4 @@ def test_no_run_whose_steps_take_time_breaks_a_rule_that_it_kept(released):
 def assert_no_regression(released, breaks):
     regressions = breaks and released.call(find_kept, breaks)
     shown = "\n".join(map(str, regressions[:10]))
-    assert not regressions, f"{len(regressions)} runs were right in {LAST.version}:\n{shown}"
+    assert not regressions, f"{len(regressions)} runs were right in the release:\n{shown}"

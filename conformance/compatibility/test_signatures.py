@@ -1,4 +1,4 @@
-"""No name that the last release documents, or that its pinned packages use, is gone or changed."""
+"""No name that a supported release documents, or that its packages use, is gone or changed."""
 
 import os
 import subprocess
@@ -7,41 +7,46 @@ import sys
 import pytest
 
 from conformance.compatibility import interfaces
-from conformance.compatibility.releases import LAST, ROOT
+from conformance.compatibility.cases import each_supported
+from conformance.compatibility.releases import ROOT
 from conformance.compatibility.signatures import breaks, promised_names
 from conformance.repository.public_names import Reference, Source
 
-# Each has an upgrade step in the changelog. The list is emptied with the next release.
-ACCEPTED = [
-    "durable_core.backend.deprecation.former_argument: is gone",
-    "durable_core.backend.deprecation.forward_names: is gone",
-    "durable_core.backend.deprecation.rename_argument: is gone",
-    "durable_flow.BlockingClient.schedule: parameter default was changed (missed)",
-    "durable_flow.blocking.BlockingClient.schedule: parameter default was changed (missed)",
-    "durable_flow.django.DjangoClient.schedule: parameter default was changed (missed)",
-    "durable_flow.schedule.schedule: parameter default was changed (missed)",
-    # Only the store can call it, because its arguments are of private classes.
-    "durable_redis.RedisCheckpointer.within: parameter was added as required (risks)",
-]
+# By the release that they concern. Each has an upgrade step in the changelog.
+ACCEPTED = {
+    "0.14.0": [
+        "durable_core.backend.deprecation.former_argument: is gone",
+        "durable_core.backend.deprecation.forward_names: is gone",
+        "durable_core.backend.deprecation.rename_argument: is gone",
+        "durable_flow.BlockingClient.schedule: parameter default was changed (missed)",
+        "durable_flow.blocking.BlockingClient.schedule: parameter default was changed (missed)",
+        "durable_flow.django.DjangoClient.schedule: parameter default was changed (missed)",
+        "durable_flow.schedule.schedule: parameter default was changed (missed)",
+        # Only the store can call it, because its arguments are of private classes.
+        "durable_redis.RedisCheckpointer.within: parameter was added as required (risks)",
+    ],
+}
 
 
 @pytest.mark.slow
-def test_the_promised_names_keep_their_signatures(checkout):
-    tree = checkout(LAST).tree
-    release = Reference(tree)
-    names = promised_names(release, tree)
+@each_supported
+def test_the_promised_names_keep_their_signatures(checkout, release):
+    tree = checkout(release).tree
+    reference = Reference(tree)
+    names = promised_names(reference, tree)
     assert {"durable_flow.Run.step", "durable_core.contract.Checkpointer.record"} <= names
-    assert list(breaks(names, release.source, Source(ROOT))) == ACCEPTED
+    assert list(breaks(names, reference.source, Source(ROOT))) == ACCEPTED.get(release.version, [])
 
 
 @pytest.mark.slow
-def test_no_command_flag_route_or_extra_is_gone(checkout):
+@each_supported
+def test_no_command_flag_route_or_extra_is_gone(checkout, release):
     def listed(tree, environment):
         command = [sys.executable, "-m", interfaces.__name__, tree]
         printed = subprocess.check_output(command, cwd=ROOT, env=environment, text=True)
         return set(printed.splitlines())
 
-    released = checkout(LAST)
+    released = checkout(release)
     before = listed(released.tree, released.environment())
     assert {"durable list --json", "durable worker --processes", "console /overview"} <= before
     assert before - listed(ROOT, os.environ) == set()

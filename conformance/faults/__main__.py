@@ -13,7 +13,7 @@ import traceback
 from pathlib import Path
 from typing import Final
 
-from conformance.compatibility.releases import LAST
+from conformance.compatibility.releases import SUPPORTED
 from conformance.faults.drive import Corrupt, ran
 from conformance.faults.faults import faults_of
 from conformance.faults.places import PLACES
@@ -42,12 +42,12 @@ def main(arguments: list[str]) -> int:
         help="only these; otherwise all that the store can have",
     )
     parser.add_argument(
-        "--mixed", action="store_true", help="add a worker that runs the last release"
+        "--mixed", action="store_true", help="add a worker of the oldest supported release"
     )
     options = parser.parse_args(arguments)
     named: list[str] = options.only.split(",") if options.only else []
     known = [name for lane in faults_of(options.store, named) for name in lane]
-    beside = LAST if options.mixed else None
+    beside = SUPPORTED[0] if options.mixed else None
     only = named or known
     if unknown := set(only) - set(known):
         parser.error(
