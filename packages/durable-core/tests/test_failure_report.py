@@ -1,6 +1,5 @@
 """What the log and the store say about a failure."""
 
-from durable_core._engine.pass_warnings import log_outside_cancellation
 from durable_core._failure_report import trace_of
 
 
@@ -20,10 +19,3 @@ def test_an_exception_that_cannot_be_read_has_an_empty_trace():
             raise RuntimeError(name)
 
     assert trace_of(Unreadable()) == ""
-
-
-def test_a_cancellation_from_outside_is_logged_once_for_each_function_and_call(caplog):
-    """RUN-ORDER-TIMER"""
-    for workflow, key in ("order/1", "quote"), ("order/2", "quote"), ("order/3", "ship"):
-        log_outside_cancellation(workflow, key)
-    assert [message.partition(":")[0] for message in caplog.messages] == ["order/1", "order/3"]

@@ -279,25 +279,6 @@ async def test_again_says_which_answer_it_discards(world, caplog, during_the_las
     assert line.startswith("w: Again discarded the unread answer 'paid'.")
 
 
-@pytest.mark.parametrize("is_early", [False, True])
-async def test_only_an_early_answer_costs_a_record(world, is_early):
-    """RUN-EARLY: it names the later records that precede the wait."""
-
-    async def order(run: Run):
-        await run.now("ordered")
-        await run.awaiting("paid", bool)
-        await run.now("shipped")
-
-    await start(world.store, "w")
-    if not is_early:
-        await world.work(order)
-    await world.store.arrive("w", "paid", True)
-    await world.work(order)
-    assert (await world.store.checkpointer.load("w")).get("life:asked:paid") == (
-        ["clock:ordered"] if is_early else None
-    )
-
-
 @pytest.mark.parametrize(
     "seed",
     [

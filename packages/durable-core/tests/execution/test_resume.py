@@ -2,25 +2,20 @@
 
 import asyncio
 import sys
-from collections.abc import Awaitable, Generator
-from contextlib import contextmanager, suppress
+from collections.abc import Awaitable
+from contextlib import suppress
 from contextvars import ContextVar
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, datetime
 
 import pytest
 
 from durable_conformance.memory import MemoryDurable, MemoryEffect
 from durable_core import Completed, resume
-from durable_core._claim import Claim
-from durable_core._engine.records.records import Records
 from durable_core.contract import Pass
 from durable_core.errors import DurableError, Fenced, Misconfigured, NotEncodable, Suspended
 from durable_core.events import Event, StepBegan, StepRaised, StepRecorded, StepReplayed
-from durable_core.execution import ActivePass, execute_pass
 from durable_core.run import Run
-from probe import Effect, Held, Probe
-
-HOUR = timedelta(hours=1)
+from probe import Effect, Probe
 
 
 async def test_resume_outcome_is_the_value_as_it_crossed_the_codec(probe: Probe) -> None:
@@ -277,60 +272,6 @@ async def test_the_observer_hears_of_an_effect_in_the_task_that_the_effect_runs_
 
 
 # Losing the claim from outside, as a worker finds it
-
-
-@contextmanager
-def advancing(probe: Probe, holder: Pass) -> Generator[ActivePass[MemoryEffect]]:
-    claim = Claim(holder, HOUR, HOUR, probe.clock.monotonic, 0.0, 0.0)
-    yield ActivePass(Records(probe, claim, {}, None))
-
-
-async def test_resume_outcome_of_a_claim_that_is_lost_from_outside_is_fenced(probe: Probe) -> None:
-    """RUN-RESUME-OUTCOME: the body is ended wherever it is, once, and its cleanup is not
-    interrupted.
-    """
-    effect, cleaned = Held("done"), asyncio.Event()
-
-    async def body(run: Run) -> str:
-        try:
-            return await run.step("a", effect, returns=str)
-        finally:
-            for _ in range(5):
-                await asyncio.sleep(0)
-            cleaned.set()
-
-    with advancing(probe, await probe.take()) as advance:
-        task = asyncio.create_task(execute_pass(advance, body))
-        await effect.began.wait()
-        assert list(advance.calls.executing_keys) == ["a"]
-        advance.calls.lose(Fenced("w", 1))
-        with pytest.raises(Fenced):
-            await task
-        assert list(advance.calls.executing_keys) == []
-    assert effect.ending == "cancelled"
-    assert cleaned.is_set()
-
-
-async def test_resume_outcome_of_a_claim_that_is_lost_while_the_body_is_elsewhere(
-    probe: Probe,
-) -> None:
-    """RUN-RESUME-OUTCOME: an await of its own is no refuge, and a body that returns all the same
-    has completed nothing.
-    """
-    began = asyncio.Event()
-
-    async def body(run: Run) -> str:
-        began.set()
-        with suppress(asyncio.CancelledError):
-            await asyncio.get_running_loop().create_future()
-        return "done"
-
-    with advancing(probe, await probe.take()) as advance:
-        task = asyncio.create_task(execute_pass(advance, body))
-        await began.wait()
-        advance.calls.lose(Fenced("w", 1))
-        with pytest.raises(Fenced):
-            await task
 
 
 async def test_resume_refuses_a_workflow_id_that_no_store_could_hold() -> None:

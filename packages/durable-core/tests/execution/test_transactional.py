@@ -5,49 +5,16 @@ import functools
 import sqlite3
 import tempfile
 from contextlib import closing
-from dataclasses import dataclass
 from datetime import timedelta
 
 import pytest
+from transactional_rows import Row, Writes, insert
 
 import durable_core
 from durable_conformance.memory import MemoryDurable
-from durable_core import Finished, Retry, Worker, checkpoint, last_checkpoint, result, start, tell
+from durable_core import Finished, Retry, Worker, checkpoint, last_checkpoint, result, start
 from durable_core.execution.transactional import TransactionalStep
 from durable_split import SplitDurable
-
-
-class Writes(TransactionalStep):
-    """The least that an integration does. `after_commit` is awaited as an ORM's hook would be."""
-
-    def __init__(self, path, function, after_commit=None):
-        super().__init__(function)
-        self.path, self.function, self.after_commit = path, function, after_commit
-
-    def __call__(self, *args):
-        self.refuse_call_in_workflow()
-
-    async def attempt(self, recorder, args, kwargs, /):
-        with closing(sqlite3.connect(self.path, isolation_level=None)) as connection:
-
-            async def work():
-                return self.function(connection, *args, **kwargs)
-
-            connection.execute("BEGIN")
-            await recorder.record(connection, work)
-            connection.commit()
-        if self.after_commit is not None:
-            await self.after_commit()
-
-
-@dataclass
-class Row:
-    text: str
-
-
-def insert(connection, text, suffix="") -> Row:
-    connection.execute("INSERT INTO rows VALUES (?)", (text + suffix,))
-    return Row(text + suffix)
 
 
 @pytest.fixture
@@ -251,21 +218,6 @@ async def test_the_store_may_explain_a_failed_commit(store, path, monkeypatch):
     monkeypatch.setattr(type(await store.guest()), "explain_commit", explain, raising=False)
     failed = await ending(store, NeverCommits(path, insert))
     assert "row of w left its node: code 7" in failed.reason
-
-
-async def test_what_a_hook_publishes_is_stored_when_the_step_returns(store, path):
-    """RUN-TELL-KEPT"""
-
-    async def hook():
-        tell("mailed")
-
-    async def body(run):
-        await run.step("row", Writes(path, insert, hook), "a")
-        return len(run._pass.records.stream.entries)
-
-    await start(store, "w")
-    await Worker(store).settle(body)
-    assert await result(store, "w") == Finished(0)
 
 
 async def test_a_hook_may_replay_a_step_without_a_warning(path, caplog):

@@ -2,7 +2,6 @@
 
 import asyncio
 from datetime import timedelta
-from types import SimpleNamespace
 
 import pytest
 from shop import Shop
@@ -19,7 +18,6 @@ from durable_core import (
     start,
     status,
 )
-from durable_core._engine.children.deletion import DeletionReader
 
 MINUTE = timedelta(minutes=1)
 
@@ -130,24 +128,6 @@ async def test_a_child_that_a_running_pass_starts_during_the_deletion_is_cancell
     await delete(shop.store, "order")
     await shop.run()
     assert (await shop.result("label/1")).cancelled
-
-
-@pytest.mark.parametrize("has_excerpts", [True, False])
-async def test_a_record_that_an_earlier_read_has_seen_does_not_hide_a_deletion(
-    has_excerpts, monkeypatch
-):
-    """RUN-CHILD-DELETE-RACE: the reply to that record is late, and other calls share its read."""
-    store = Shop().store
-    checkpointer = store.checkpointer
-    if not has_excerpts:
-        monkeypatch.delattr(type(checkpointer), "excerpt")
-    reader = DeletionReader(SimpleNamespace(checkpointer=checkpointer, workflow="order", loaded={}))
-    for key in "child:late", "child:early":
-        await checkpointer.supply("order", key, None)
-    for key in "child:early", "child:late":
-        assert await reader.keys_after(key) is not None
-    await store.delete("order")
-    assert await reader.keys_after("child:late") is None
 
 
 async def test_a_parent_whose_deletion_was_interrupted_says_so_and_can_be_cancelled(

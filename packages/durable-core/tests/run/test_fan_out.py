@@ -2,6 +2,7 @@
 
 import pytest
 from shop import HOUR, Shop
+from workbench import Workbench
 
 from durable_conformance.testing import MemoryDurable, crash_everywhere, replay
 from durable_core import (
@@ -17,7 +18,7 @@ from durable_core import (
     start,
     workflows,
 )
-from durable_core._engine.records.records import Records
+from durable_core.codec import JsonCodec
 
 
 @pytest.fixture(params=[pytest.param(50, id="no groups"), pytest.param(2, id="groups")])
@@ -167,14 +168,14 @@ async def test_a_cancellation_does_not_wait_for_a_child_that_a_crash_left_unstar
 
 
 @pytest.mark.slow
-async def test_ten_times_the_children_load_about_ten_times_the_records(monkeypatch):
+async def test_ten_times_the_children_load_about_ten_times_the_records():
     """RUN-CHILDREN: also when they end one by one, and each wakeup replays."""
     loaded = []
-    real = Records.__init__
 
-    def counting(self, checkpointer, claim, records, observer):
-        loaded[-1] += len(records)
-        real(self, checkpointer, claim, records, observer)
+    class CountingCodec(JsonCodec):
+        def decode(self, text):
+            loaded[-1] += 1
+            return super().decode(text)
 
     async def child(run: Run):
         await run.sleep("work", HOUR + await run.input(int) * HOUR / 10_000)
@@ -182,14 +183,13 @@ async def test_ten_times_the_children_load_about_ten_times_the_records(monkeypat
     async def parent(run: Run):
         await run.children("item", "child", range(await run.input(int)), returns=object)
 
-    monkeypatch.setattr(Records, "__init__", counting)
     for count in 100, 1_000:
         loaded.append(0)
-        shop = Shop()
+        shop = Workbench(codec=CountingCodec())
         await start(shop.store, "parent", count)
         while await shop.result("parent") is None:
             await shop.settle({"parent": parent, "child": child}, HOUR / 3)
-    assert loaded[1] < 15 * loaded[0]
+    assert 0 < loaded[1] < 15 * loaded[0]
 
 
 @pytest.mark.parametrize("options", [{}, {"tags": {"team": "maths"}}])
@@ -199,16 +199,17 @@ async def test_a_group_whose_start_met_a_deploy_may_have_another_queue(
 ):
     """RUN-CHILDREN: it is still refused if anything else differs."""
     tune(children_without_group=4)
-    shop, real = Squares(**options), Records.record
+    shop = Squares(**options)
+    record = shop.store.checkpointer.record
 
-    async def stop_before_a_child_is_recorded(records, key, *rest):
-        if records.workflow == "parent" and key.startswith("child:"):
+    async def stop_before_a_child_is_recorded(holder, key, *rest, **options):
+        if holder.workflow == "parent" and key.startswith("child:"):
             raise GiveUp("the deploy")
-        return await real(records, key, *rest)
+        return await record(holder, key, *rest, **options)
 
     await start(shop.store, "parent")
     with monkeypatch.context() as patched:
-        patched.setattr(Records, "record", stop_before_a_child_is_recorded)
+        patched.setattr(shop.store.checkpointer, "record", stop_before_a_child_is_recorded)
         await shop.settle(shop.bodies)
     await revive(shop.store, "parent")
     shop.options |= changes

@@ -3,7 +3,6 @@
 import asyncio
 
 from durable_core import Completed, checkpoint, raise_if_cancelled
-from durable_core._flow.engine import keep_bound
 from durable_core.run.caching import never_cache
 
 
@@ -29,11 +28,3 @@ async def test_a_task_that_outlives_its_step_saves_no_checkpoint(probe):
 
     assert await probe.advance(body) == Completed(None)
     assert await probe.keys() == ["copy"]
-
-
-async def test_without_a_worker_a_step_keeps_no_error_for_the_log(probe):
-    async def catch(run) -> str:
-        keep_bound(run, KeyError())
-        return "went on"
-
-    assert await probe.advance(lambda run: run.step("catch", catch, run)) == Completed("went on")

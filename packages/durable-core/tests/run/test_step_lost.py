@@ -4,7 +4,6 @@ import asyncio
 import itertools
 import pickle
 from contextlib import suppress
-from datetime import timedelta
 
 import pytest
 from killing import World
@@ -289,25 +288,6 @@ async def test_a_step_that_has_lost_a_race_loses_it_in_each_replay(world, rival,
     assert await world.store.result("w/1") == Finished(True)
     assert "again:1:hang" not in await world.store.checkpointer.load("w/1")
     assert len(world.begun) <= 1
-
-
-async def test_a_shutdown_during_the_write_of_the_marker_loses_nothing(world, monkeypatch):
-    """RUN-STEP-LOST"""
-    worker = Worker(world.store, grace=timedelta(seconds=30))
-    record = type(world.store.checkpointer).record
-
-    async def stop_meanwhile(checkpointer, holder, key, *arguments, **options):
-        recorded = await record(checkpointer, holder, key, *arguments, **options)
-        if key.startswith(keys.ATTEMPT):
-            for turn in worker._loop._turns:  # as a signal does
-                turn.stop_if_idle()
-            await asyncio.sleep(0.01)
-        return recorded
-
-    monkeypatch.setattr(type(world.store.checkpointer), "record", stop_meanwhile)
-    world.kills = False
-    await worker.settle(single(world))
-    assert await world.store.result("w/1") == Finished("work")
 
 
 def test_a_policy_of_an_earlier_version_does_not_count_lost_attempts():

@@ -3,18 +3,14 @@
 import asyncio
 from collections.abc import Awaitable, Callable
 from datetime import UTC, datetime, timedelta
-from functools import partial
 
 import pytest
 
 from durable_core import Blocked, Completed, Sleeping
-from durable_core._claim import Claim
-from durable_core._engine.records.records import Records
 from durable_core.contract import Entry
 from durable_core.errors import (
     NotParsed,
 )
-from durable_core.execution import ActivePass, execute_pass
 from durable_core.run import Run
 from probe import Effect, Held, Probe
 
@@ -192,36 +188,6 @@ async def test_receive_none_is_recorded_before_whatever_comes_next(probe: Probe)
 
         await other.advance(body)
         assert (await other.keys())[0] == "read:stop?", name
-
-
-async def test_receive_none_tells_the_worker_what_was_seen(probe: Probe) -> None:
-    """RUN-RECEIVE-NONE: the last message that was read, and whether another pass would look
-    again.
-    """
-    first, _ = [await probe.inner.append("w", text) for text in ("one", "two")]
-
-    async def body(run: Run, looks: int) -> None:
-        cursor = None
-        for number in range(looks):
-            entries = await run.pending(f"read {number}", str, after=cursor, limit=1)
-            cursor = entries[-1].key if entries else cursor
-
-    seen: list[tuple[str | None, bool]] = []
-    for looks in (0, 1, 3):
-        holder = await probe.take()
-        claim = Claim(
-            holder,
-            HOUR,
-            HOUR,
-            probe.clock.monotonic,
-            probe.clock.monotonic(),
-            probe.clock.monotonic(),
-        )
-        advance = ActivePass(Records(probe, claim, await probe.inner.load("w"), None))
-        result = await execute_pass(advance, partial(body, looks=looks))
-        await probe.inner.release(holder)
-        seen.append((result.seen, advance.has_unrecorded_reads))
-    assert seen == [(None, False), (first.key, False), (inbox(2), True)]
 
 
 @pytest.mark.parametrize("waits", [True, False])

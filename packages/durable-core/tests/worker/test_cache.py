@@ -2,13 +2,11 @@
 
 import asyncio
 import contextlib
-from collections import Counter
 from datetime import timedelta
 
 import pytest
+from cached_workflows import W, caching
 
-from durable_conformance.clock import ManualClock
-from durable_conformance.memory import MemoryDurable
 from durable_core import (
     Again,
     Cancelled,
@@ -29,94 +27,12 @@ from durable_core import (
     status,
     tell,
 )
-from durable_core._engine.lane.lane import Lane
-from durable_core.contract import Turn
-from durable_core.events import PassEnded, StepRecorded
+from durable_core.events import StepRecorded
 from durable_core.run.caching import never_cache
 from durable_core.worker._cache import Cache
 from probe import Effect
 
 MINUTE = timedelta(minutes=1)
-W = "w/1"
-
-
-class Store(MemoryDurable):
-    """Gives turns to one worker at a time, when a test lets it."""
-
-    def __init__(self, *, lean):
-        self.time = ManualClock()
-        super().__init__(clock=self.time)
-        self.lean = lean
-        self.is_open = asyncio.Event()
-        self.is_idle = asyncio.Event()
-        self.taken = 0
-
-    async def begin(self, wait, budget, /, *, limit=1, worker=""):
-        if worker != "caching":
-            return await super().begin(wait, budget, limit=limit)
-        await self.is_open.wait()
-        turns = await super().begin(timedelta(0), budget, limit=limit)
-        self.taken += len(turns)
-        if not turns:
-            self.is_open.clear()
-            self.is_idle.set()
-        return [Turn(turn.holder, turn.delivery, None) for turn in turns] if self.lean else turns
-
-
-class World:
-    """A worker with a cache, which counts how often it calls a body from the top."""
-
-    def __init__(self, body, lean):
-        self.store = Store(lean=lean)
-        self.body = body
-        self.replays = Counter()
-        self.events = []
-        self._ended = 0
-        self._has_event = asyncio.Event()
-
-    def counted(self, run):
-        self.replays[run.workflow] += 1
-        return self.body(run)
-
-    def observe(self, event):
-        self.events.append(event)
-        self._ended += isinstance(event, PassEnded)
-        self._has_event.set()
-
-    async def work(self):
-        """Lets the worker run all that is due."""
-        store = self.store
-        while True:
-            before = store.taken
-            store.is_idle.clear()
-            store.is_open.set()
-            await store.is_idle.wait()
-            while self._ended < store.taken:
-                self._has_event.clear()
-                await self._has_event.wait()
-            if store.taken == before:
-                return
-
-    async def answer(self, key, value=1, workflow=W):
-        await answer(self.store, workflow, key, value)
-        await self.work()
-
-    async def elsewhere(self):
-        """Lets another worker run all that is due."""
-        await Worker(self.store).settle(self.body)
-
-
-@contextlib.asynccontextmanager
-async def caching(body, *, lean=False, **options):
-    world = World(body, lean)
-    cache = WorkflowCache(**{"min_records": 0, **options})
-    worker = Worker(world.store, cache=cache, name="caching", observer=world.observe)
-    before = asyncio.all_tasks()
-    async with worker.running(world.counted):
-        await start(world.store, W, 1)
-        await world.work()
-        yield world
-    assert asyncio.all_tasks() <= before
 
 
 async def three_answers(run):
@@ -553,8 +469,8 @@ async def test_what_came_between_two_turns_returns_in_the_order_of_a_replay():
         assert world.replays[W] == 1
 
 
-async def test_a_wakeup_does_not_look_at_the_other_waits(monkeypatch):
-    """RUN-CACHE-COST: nor does it load the whole history."""
+async def test_a_wakeup_does_not_load_the_whole_history(monkeypatch):
+    """RUN-CACHE-COST"""
 
     async def body(run):
         if run.workflow != W:
@@ -565,10 +481,6 @@ async def test_a_wakeup_does_not_look_at_the_other_waits(monkeypatch):
 
     found = []
 
-    def living(lane, real=Lane._living):
-        found.append(len(tasks := real(lane)))
-        return tasks
-
     async with caching(body, lean=True) as world:
         load = world.store.checkpointer.load
         await world.answer("go", workflow="w/c0")
@@ -577,7 +489,6 @@ async def test_a_wakeup_does_not_look_at_the_other_waits(monkeypatch):
             found.append(len(records := await load(workflow, skip=skip)))
             return records
 
-        monkeypatch.setattr(Lane, "_living", living)
         monkeypatch.setattr(world.store.checkpointer, "load", counted)
         await world.answer("go", workflow="w/c1")
         assert 0 < max(found) < 15

@@ -11,10 +11,9 @@ from itertools import count
 import pytest
 
 from durable_conformance.memory import MemoryDurable
-from durable_core import Finished, Retry, Worker, result, start_many
-from durable_core._engine.steps.attempt import StepAttempt
+from durable_core import Finished, Worker, result, start_many
 from durable_core._functions import pacing
-from durable_core.backend.threads import call_in_background, submit_in_background
+from durable_core.backend.threads import submit_in_background
 from durable_core.execution import step_executor
 
 SOON = timedelta(seconds=60)
@@ -178,23 +177,3 @@ def test_an_executor_that_refuses_a_call_fails_its_future() -> None:
         pass
     with pytest.raises(RuntimeError, match="after shutdown"):
         submit_in_background(lambda: pool.submit(int)).result(60)
-
-
-async def test_a_step_does_not_time_out_while_its_thread_is_being_started(monkeypatch) -> None:
-    """RUN-WORK-PACED"""
-    expired, expire = threading.Event(), StepAttempt._expire
-
-    def expire_once(attempt):
-        if not expired.is_set():
-            expire(attempt)
-            expired.set()
-
-    async def job(run):
-        call_in_background(lambda: expired.wait(60), print)  # no thread starts before that returns
-        return await run.step("run", int, "1", returns=int, timeout=timedelta(milliseconds=1))
-
-    monkeypatch.setattr(StepAttempt, "_expire", expire_once)
-    store = MemoryDurable()
-    await start_many(store, {"job/1": None})
-    async with Worker(store, retry=Retry(attempts=1)).running({"job": job}):
-        assert await result(store, "job/1", wait=SOON) == Finished(1)

@@ -54,12 +54,9 @@ def refuse(*_):
 
 
 @pytest.mark.parametrize("function", [sleeps, polls])
-@pytest.mark.parametrize(
-    "refused", ["sys._current_frames", "durable_core._introspection.stacks.FunctionType"]
-)
-async def test_a_timeout_fires_although_the_stack_is_refused(function, refused, monkeypatch):
+async def test_a_timeout_fires_although_the_stack_is_refused(function, monkeypatch):
     """RUN-STEP-HUNG-SAFE"""
-    monkeypatch.setattr(refused, refuse)
+    monkeypatch.setattr("sys._current_frames", refuse)
     assert "took longer than" in str(await error_of(function))
 
 

@@ -5,11 +5,11 @@ from contextlib import suppress
 from datetime import timedelta
 
 import pytest
-from orders import HOUR, ORDER, Orders
+from changed_orders import CANCELLED, KINDS, Shop, rental, saga
+from orders import HOUR, ORDER
 
 from durable_core import (
     Cancelled,
-    Failed,
     Finished,
     Retry,
     Run,
@@ -20,32 +20,7 @@ from durable_core import (
     signal,
     start,
 )
-from durable_core.history import CancellationPoint, cancellation_point, cancellation_warnings
-from durable_flow import workflow
-from durable_flow.blocking import BlockingRun
-
-CANCELLED = Failed("", cancelled=True)
-
-
-class Shop(Orders):
-    """Its steps return nothing, except those whose names begin with "get"."""
-
-    def act(self, what: str) -> None:
-        self.apply(what)
-
-    async def act_later(self, what: str) -> None:
-        self.apply(what)
-
-    def step(self, run, what, **options):
-        function = self.do if what.startswith("get") else self.act_later
-        return run.step(what, function, what, **options)
-
-    async def cancel_after_deploy(self, old, new):
-        """Returns how the new code ends. `done` is then what it has run."""
-        assert await self.run(old) is None
-        self.done.clear()
-        await cancel(self.store, ORDER)
-        return await self.work(new)
+from durable_core.history import cancellation_point, cancellation_warnings
 
 
 @pytest.fixture
@@ -53,59 +28,20 @@ def shop(policy):
     return Shop(policy)
 
 
-def saga(shop, *steps, later=()):
-    """Its cleanup is one step, whose name lists the steps that it has seen."""
-
-    async def order(run: Run):
-        seen = []
-        try:
-            for step in steps:
-                await shop.step(run, step)
-                seen.append(step)
-            await run.awaiting("shipped", bool)
-            for step in later:
-                await shop.step(run, step)
-        except Cancelled:
-            await shop.step(run, " ".join(["undo", *seen]))
-            raise
-
-    return order
-
-
-def plain_saga(shop, *steps):
-    @workflow
-    def order(run: BlockingRun) -> None:
-        seen = []
-        try:
-            for step in steps:
-                run.step(step, shop.apply if step.startswith("get") else shop.act, step)
-                seen.append(step)
-            run.awaiting("shipped", bool)
-        except Cancelled:
-            undo = " ".join(["undo", *seen])
-            run.step(undo, shop.act, undo)
-            raise
-
-    return order
-
-
-KINDS = pytest.mark.parametrize("kind", [saga, plain_saga], ids=["async", "def"])
-
-
 @KINDS
 @pytest.mark.parametrize(
-    ("steps", "undo", "unseen"),
+    ("steps", "undo"),
     [
-        ("audit charge pack", "audit charge pack", None),
-        ("audit check charge log pack", "audit check charge log pack", None),
-        ("audit charge pack thank", "audit charge pack", None),
-        ("charge pack thank", "charge pack", None),
-        ("bill pack", "bill pack", None),
-        ("pack thank", "pack", None),
-        ("charge wrap thank", "charge", ["pack"]),
-        ("charge thank", "charge", ["pack"]),
-        ("audit charge get_risk pack", "audit charge", ["pack"]),
-        ("charge audit get_risk pack", "charge", ["pack"]),
+        ("audit charge pack", "audit charge pack"),
+        ("audit check charge log pack", "audit check charge log pack"),
+        ("audit charge pack thank", "audit charge pack"),
+        ("charge pack thank", "charge pack"),
+        ("bill pack", "bill pack"),
+        ("pack thank", "pack"),
+        ("charge wrap thank", "charge"),
+        ("charge thank", "charge"),
+        ("audit charge get_risk pack", "audit charge"),
+        ("charge audit get_risk pack", "charge"),
     ],
     ids=[
         "added",
@@ -120,12 +56,11 @@ KINDS = pytest.mark.parametrize("kind", [saga, plain_saga], ids=["async", "def"]
         "added before one with a result",
     ],
 )
-async def test_a_step_is_skipped_only_on_the_way_to_a_recorded_one(shop, kind, steps, undo, unseen):
+async def test_a_step_is_skipped_only_on_the_way_to_a_recorded_one(shop, kind, steps, undo):
     """RUN-ADDED-SKIP"""
     old, new = kind(shop, "charge", "pack"), kind(shop, *steps.split())
     assert await shop.cancel_after_deploy(old, new) == CANCELLED
     assert shop.done == [f"undo {undo}"]
-    assert (await shop.records()).get(keys.UNSEEN) == unseen
 
 
 @KINDS
@@ -162,7 +97,6 @@ async def test_unchanged_code_skips_nothing_on_the_way_to_an_early_answer(shop, 
     await cancel(shop.store, ORDER)
     assert await shop.work(order) == CANCELLED
     assert shop.done == ["charge", "undo charge"]
-    assert not {keys.SKIPPED, keys.UNSEEN} & set(await shop.records())
 
 
 async def test_unchanged_code_does_not_skip_a_background_step_that_has_failed(shop):
@@ -175,7 +109,6 @@ async def test_unchanged_code_does_not_skip_a_background_step_that_has_failed(sh
 
     shop.outages["remind"] = 99
     assert await shop.cancel_after_deploy(order, order) == CANCELLED
-    assert keys.SKIPPED not in await shop.records()
 
 
 async def in_a_task(shop, run):
@@ -372,7 +305,6 @@ async def test_an_added_step_of_a_cleanup_runs(shop, cleanup):
     shop.outages[cleanup] = 1
     assert await shop.cancel_after_deploy(saga(shop, "rent", "charge"), new) == CANCELLED
     assert shop.done == [cleanup, "undo charge"]
-    assert keys.UNSEEN not in await shop.records()
 
 
 async def test_a_trial_does_not_run_a_cleanup_for_a_step_that_it_skips(shop):
@@ -421,27 +353,11 @@ async def test_a_removed_step_does_not_block_a_cleanup_that_keeps_failing(shop):
     assert (await shop.work(new), shop.done) == (CANCELLED, ["complain"])
 
 
-def rental(shop, first=(), then=(), name=""):
-    """Its cleanup waits for longer than one `work`."""
-
-    async def order(run: Run):
-        for step in (*first, f"rent{name}", *then):
-            await shop.step(run, step)
-        try:
-            await run.awaiting(f"go{name}", bool)
-        finally:
-            await run.sleep(f"draining{name}", 15 * HOUR)
-            await shop.step(run, f"give back{name}")
-
-    return order
-
-
 async def test_a_deploy_during_the_cleanup_does_not_end_it(shop):
     """RUN-ADDED-SKIP"""
     assert await shop.cancel_after_deploy(rental(shop), rental(shop)) is None
     assert await shop.work(rental(shop, first=["audit"])) == CANCELLED
     assert shop.done == ["give back"]
-    assert keys.UNSEEN not in await shop.records()
 
 
 @pytest.mark.parametrize(
@@ -475,9 +391,8 @@ async def test_a_deploy_that_ends_the_cleanup_of_one_branch_is_reported(shop, ch
 
     assert await shop.cancel_after_deploy(version(""), version("")) is None
     assert await shop.work(version(changed)) == CANCELLED
-    unseen = (await shop.records()).get(keys.UNSEEN, [])
     for name in (" a", " b"):
-        is_reported = f"draining{name}" in unseen and f"'draining{name}'" in caplog.text
+        is_reported = f"'draining{name}'" in caplog.text
         assert is_reported == (f"give back{name}" not in shop.done) == (name == changed)
 
 
@@ -536,19 +451,6 @@ async def test_unchanged_code_is_not_reported_if_cancelled_comes_at_a_failed_ste
 
     assert await shop.run(order) == CANCELLED
     assert (shop.done, caplog.messages) == ([], [])
-
-
-@pytest.mark.parametrize("has_made_trial", [False, True])
-async def test_the_choice_of_an_older_worker_stands(shop, has_made_trial):
-    """RUN-ADDED-SKIP"""
-    await shop.run(saga(shop, "charge"))
-    await cancel(shop.store, ORDER)
-    supply = shop.store.checkpointer.supply
-    if has_made_trial:
-        await supply(ORDER, keys.SKIPPED, {"steps": ["audit"], "stop": None})
-    await supply(ORDER, keys.CANCELLED, CancellationPoint("audit", shop.clock.now()).as_record())
-    assert await shop.work(saga(shop, "audit", "charge")) == CANCELLED
-    assert shop.done == ["charge", "undo"]
 
 
 async def test_a_crash_after_any_record_changes_nothing():

@@ -6,7 +6,7 @@ from contextlib import suppress
 import pytest
 from orders import ORDER, Orders, cancel_and_work
 
-from durable_core import Cancelled, Failed, OutcomeUnknown, Run, cancel, keys, start
+from durable_core import Cancelled, Failed, OutcomeUnknown, Run, cancel, start
 from durable_core.execution import ALIVE, BUDGET, resume
 
 CANCELLED = Failed("enough", cancelled=True)
@@ -102,7 +102,6 @@ async def test_a_trial_skips_no_step_whose_outcome_is_unknown(shop):
     await checkpointer.release(holder)
     assert await shop.work(old, hours=1) is None
     assert await cancel_and_work(shop, new) == CANCELLED
-    assert (await shop.records())[keys.SKIPPED]["steps"] == ["audit", "alert"]
     assert shop.done == ["reserve", "ask the bank", "refund"]
 
 

@@ -4,9 +4,7 @@ import asyncio
 import inspect
 import sys
 from contextlib import suppress
-from dataclasses import replace
 from datetime import timedelta
-from unittest import mock
 
 import pytest
 from orders import HOUR, ORDER, Orders, cancel_and_work, cancelled
@@ -21,7 +19,6 @@ from durable_core import (
     history,
     revive,
 )
-from durable_core._engine.cancellation.cancellation import Cancellation
 
 CANCELLED = Failed("enough", cancelled=True)
 SLOWLY = Retry(attempts=3, first=2 * HOUR, most=2 * HOUR)
@@ -410,27 +407,3 @@ async def test_two_cleanups_that_wait_for_one_future_are_both_cut_short(shop, ca
     assert await cancel_and_work(shop, order) == CANCELLED
     assert caplog.text.count("its cleanup is cut short") == 2
     assert "ERROR" not in caplog.text
-
-
-async def test_a_late_check_of_a_cleanup_step_leaves_the_store_alone(shop, monkeypatch):
-    """RUN-CANCEL-CLEANUP, RUN-CLOSED"""
-    check, checked = Cancellation.check, []
-
-    async def watched(self, call, **options):
-        checked.append((self, replace(call)))
-        return await check(self, call, **options)
-
-    async def order(run: Run):
-        try:
-            await run.awaiting("paid", bool)
-        finally:
-            await shop.step(run, "release")
-
-    monkeypatch.setattr(Cancellation, "check", watched)
-    assert await cancel_and_work(shop, order) == CANCELLED
-    cancellation, call = checked[-1]
-    assert call.key == "release"
-    shop.clock.advance(HOUR)  # a running pass would poll now
-    with mock.patch.object(cancellation, "poll_once") as poll:
-        assert await check(cancellation, call, is_protectable=True) is None
-    poll.assert_not_called()

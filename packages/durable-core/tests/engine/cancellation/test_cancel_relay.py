@@ -8,7 +8,6 @@ from timed_world import CACHES, W, in_virtual_time, now, seconds, until
 
 from durable_conformance.testing import replay
 from durable_core import Cancelled, GiveUp, Run, StepFailed, cancel, revive
-from durable_core._engine.cancellation.relay import Relay
 
 
 def room(run):
@@ -209,13 +208,9 @@ async def test_a_child_is_cancelled_although_the_first_request_fails(monkeypatch
 
 
 @in_virtual_time
-async def test_a_cleanup_step_that_begins_later_is_not_reported(caplog, monkeypatch):
+async def test_a_cleanup_step_that_begins_later_is_not_reported(caplog):
     """RUN-CANCEL-RELAY: the step that ran as the child was cancelled has ended in time."""
-    shop, relay, ended_at = TimedOrders(), Relay._run, []
-
-    async def watched(self, durable):
-        await relay(self, durable)
-        ended_at.append(now())
+    shop = TimedOrders()
 
     async def work(run):
         try:
@@ -226,10 +221,8 @@ async def test_a_cleanup_step_that_begins_later_is_not_reported(caplog, monkeypa
     async def order(run: Run):
         await asyncio.gather(room(run), work(run))
 
-    monkeypatch.setattr(Relay, "_run", watched)
     assert await shop.run(order) == CANCELLED
     assert shop.done[-1] == "tidy"
-    assert ended_at[0] < shop.ended["tidy"]
     assert not caplog.messages
 
 

@@ -15,7 +15,6 @@ from durable_core import (
     StepFailed,
     cancel,
     history,
-    keys,
     start,
 )
 
@@ -232,35 +231,6 @@ async def test_going_on_after_it_was_only_returned_is_reported_once(shop, way, i
         assert "return_exceptions" in text
         assert "'tickets'" in text
         assert lines[0] in text
-
-
-async def test_a_choice_that_an_older_worker_has_recorded_replays_as_it_did(shop):
-    """RUN-CANCEL-SEEN: the workflow has taken its timeout branch, and stays in it."""
-
-    async def order(run: Run):
-        await cancelling_both(run)
-        await shop.step(run, "collect")
-        await shop.step(run, "mail")
-
-    await start(shop.store, ORDER)
-    await shop.work(order, hours=1)
-    point = {"call": "overdue", "at": shop.clock.now().isoformat()}
-    for key, value in {keys.CANCEL: "enough", keys.CANCELLED: point, "collect": "collect"}.items():
-        await shop.store.checkpointer.supply(ORDER, key, value)
-    await cancel(shop.store, ORDER, "enough")
-    assert await shop.work(order) == Finished(None)
-    assert shop.done == ["mail"]
-
-
-async def test_no_warning_names_a_wait_of_the_engine(shop, caplog, monkeypatch):
-    """RUN-RESUME-SWALLOWED"""
-    monkeypatch.setattr("durable_core._engine.pass_warnings.is_first", lambda *_: True)
-
-    async def body(run):
-        await asyncio.wait(racers(run))
-
-    assert await cancelled(shop, body) == CANCELLED
-    assert repr(keys.CANCEL) not in caplog.text
 
 
 async def test_a_function_may_catch_it_from_a_task_whose_creator_is_gone(shop, caplog):

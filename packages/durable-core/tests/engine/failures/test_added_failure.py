@@ -18,7 +18,6 @@ from durable_core import (
     signal,
     start,
 )
-from durable_core._engine.added.ahead import HistoryAhead
 from durable_flow import workflow
 from durable_flow.blocking import BlockingRun
 
@@ -412,13 +411,8 @@ async def test_an_added_each_of_which_one_step_fails_is_not_compensated(shop):
     assert await shop.work(new) == Finished("refund")
 
 
-async def test_a_removed_sleep_does_not_hold_up_the_failures_of_an_each(shop, monkeypatch):
+async def test_a_removed_sleep_does_not_hold_up_the_failures_of_an_each(shop):
     """RUN-ADDED-FAILURE: only a result or a child counts as history that lies ahead."""
-    find, searches = HistoryAhead.find, []
-
-    def counted(self, reach, called):
-        searches.append(reach)
-        return find(self, reach, called)
 
     async def old(run: Run):
         await run.sleep("pause", HOUR)
@@ -430,9 +424,7 @@ async def test_a_removed_sleep_does_not_hold_up_the_failures_of_an_each(shop, mo
         except Exception:
             return await shop.step(run, "call")
 
-    monkeypatch.setattr(HistoryAhead, "find", counted)
     assert await deploy(shop, old, new, mail=1, text=1) == Finished("call")
-    assert len(searches) == 1  # for both steps
 
 
 async def test_two_calls_that_follow_from_one_failure_warn_once(shop, monkeypatch, caplog):

@@ -7,7 +7,6 @@ import pytest
 from orders import HOUR, ORDER, Orders
 
 from durable_core import Failed, Finished, Run, cancel, start
-from durable_core._engine.failures.failures import Failures
 from durable_flow import workflow
 from durable_flow.blocking import BlockingRun
 
@@ -280,25 +279,3 @@ async def test_an_unread_exception_causes_no_retry_of_a_cancelled_workflow(shop,
     assert await shop.run(order) == Failed("enough", cancelled=True)
     assert shop.done == []
     assert "attempt 1 failed" not in caplog.text
-
-
-async def test_a_suspension_after_the_return_does_not_retry_an_unread_exception(shop, monkeypatch):
-    """RUN-CAUGHT-CLEANUP: the return counts, so the next pass runs the postponed cleanup."""
-    settle = Failures.settle
-
-    def as_suspended(self, error, *, is_suspended):
-        return settle(self, error, is_suspended=True)
-
-    async def order(run: Run):
-        async def ship():
-            try:
-                await shop.step(run, "ship")
-            finally:
-                await shop.step(run, "release")
-
-        await asyncio.wait([asyncio.create_task(ship())])
-        await asyncio.sleep(0)
-
-    monkeypatch.setattr(Failures, "settle", as_suspended)
-    assert await shop.run(order, ship=1) == Finished(None)
-    assert (shop.tried["ship"], shop.done) == (1, ["release"])

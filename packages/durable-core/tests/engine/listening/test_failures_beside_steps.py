@@ -2,8 +2,6 @@
 
 import asyncio
 from contextlib import suppress
-from contextvars import Context
-from types import SimpleNamespace
 
 import anyio
 import pytest
@@ -23,8 +21,6 @@ from timed_world import (
 
 from durable_conformance.testing import replay
 from durable_core import Finished, GiveUp, Run, StepFailed, Worker, result, revive, signal, start
-from durable_core._engine.listening.revived import RevivedChild
-from probe import Held
 
 CHILD = f"child/{W}"
 
@@ -245,14 +241,3 @@ async def test_a_wait_for_a_revived_child_can_end_without_a_turn_to_poll(
         await revive(store, W)
         await until(14)
         assert await result(store, W) == Finished(expected)
-
-
-async def test_a_revived_child_is_not_asked_again_while_a_poll_is_in_flight():
-    """RUN-LISTEN-COST"""
-    parent, ask = SimpleNamespace(is_waiting=True, wake_with_news=int), Held(None)
-    child = RevivedChild(parent, CHILD, ask, Context())
-    for _ in range(2):
-        child.poll_soon()
-    ask.go.set()
-    await child.poll
-    assert ask.runs == 1

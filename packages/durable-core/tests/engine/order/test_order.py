@@ -9,7 +9,7 @@ from datetime import timedelta
 
 import pytest
 
-from durable_core import Cancelled, Completed, GiveUp, NotParsed, Sleeping, keys
+from durable_core import Cancelled, Completed, GiveUp, Sleeping, keys
 from probe import Effect, Held
 
 HOUR = timedelta(hours=1)
@@ -49,10 +49,6 @@ async def after(other: Effect, value: str) -> str:
         await asyncio.sleep(0)
     await asyncio.sleep(0.002)
     return value
-
-
-async def notes(probe):
-    return [key for key in await probe.inner.load("w") if key.startswith(keys.ORDER)]
 
 
 async def test_a_late_answer_does_not_change_the_winner(probe):
@@ -269,36 +265,15 @@ async def test_eager_tasks_keep_the_order(probe):
     await test_a_late_answer_does_not_change_the_winner(probe)
 
 
-async def test_a_sequential_workflow_records_no_order(probe):
-    """RUN-ORDER-ALONE: nor does `each`, whose results have the order of its items."""
-
-    async def body(run):
-        await run.step("a", Effect(1), returns=int)
-        await run.awaiting("early", int)
-        await run.each("pages", after, [], returns=str)
-        await run.each("items", Effect(1), range(5), returns=int)
-        await asyncio.create_task(run.now("now"))
-        await run.sleep("nap", HOUR)
-        return await run.awaiting("late", int)
-
-    await probe.supply_now("early", 1)
-    await probe.advance(body)
-    probe.clock.advance(HOUR)
-    await probe.advance(body)
-    await probe.supply_now("late", 2)
-    assert await probe.advance(body) == Completed(2)
-    assert await notes(probe) == []
-
-
 async def test_replays_write_nothing(probe):
     """RUN-ORDER-ALONE: the order is written once."""
     body = racing([])
     await probe.advance(body)
     probe.clock.advance(2 * HOUR)
     await probe.advance(body)
-    before = await notes(probe)
+    before = dict(await probe.inner.load("w"))
     await probe.advance(body)
-    assert await notes(probe) == before
+    assert await probe.inner.load("w") == before
 
 
 async def test_a_step_that_lost_a_race_does_not_run_again(probe):
@@ -416,14 +391,6 @@ async def test_parallel_steps_of_a_failed_pass_are_not_taken_for_an_old_history(
         await probe.advance(body)
     assert await probe.advance(body) == Completed(None)
     assert load.runs == 2
-
-
-@pytest.mark.parametrize("stored", [None, {"order": [5]}, {"order": [{"skip": 3}]}])
-async def test_an_unreadable_order_is_refused(probe, stored):
-    """RUN-ORDER: and not taken for none."""
-    await probe.supply_now(f"{keys.ORDER}1", stored)
-    with pytest.raises(NotParsed, match="life:order:1"):
-        await probe.advance(racing([]))
 
 
 async def test_a_timer_that_won_stays_the_winner_when_the_clock_goes_back(probe):

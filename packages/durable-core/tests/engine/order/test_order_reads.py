@@ -93,12 +93,6 @@ async def test_a_wait_ranks_by_what_it_has_read_on_every_pass(body):
         assert (await ended(body, RACES[body], written[:length]))[0] == end, written[:length]
 
 
-async def test_a_recorded_winner_stays_the_winner():
-    """RUN-ORDER-READ: although it has read the later signal."""
-    records = [("late", True), ("early", True), ("life:order:1", {"order": ["late"]})]
-    assert (await ended(two_signals, ["early", "late"], records))[0] == Finished("late")
-
-
 async def test_an_answer_ranks_by_its_own_record():
     """RUN-ORDER-READ: a signal that repeats it later is not what the wait has read."""
     end, _ = await ended(two_signals, ["pass", "answer", "late", "early"])

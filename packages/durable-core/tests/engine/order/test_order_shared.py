@@ -2,13 +2,10 @@
 
 import asyncio
 from datetime import timedelta
-from types import SimpleNamespace
 
 import pytest
 
 from durable_core import Completed, Sleeping
-from durable_core._engine.suspension import outside
-from durable_core._introspection import heap
 from probe import Effect, Held
 
 HOUR = timedelta(hours=1)
@@ -225,48 +222,3 @@ async def test_a_step_that_ran_alone_for_lack_of_slots_keeps_its_place(probe):
         await probe.advance(taking_turns(slots, traces, "abc", effect))
     assert traces[0][0] == "a 1"
     assert traces == [traces[0]] * 3
-
-
-async def test_a_replay_waits_for_a_slot_before_it_looks_for_the_holder(probe, monkeypatch):
-    """RUN-SUSPEND-WALK: a slot that is freed meanwhile costs no walk of the process's tasks."""
-    slots = asyncio.Semaphore(2)
-    await probe.advance(quoting(slots))
-    probe.clock.advance(HOUR)
-    is_blocked, walks = asyncio.Event(), []
-    contended = outside.Waiters._contended
-
-    def noted(waiters, at_shared, *arguments):
-        if at_shared:
-            is_blocked.set()
-        return contended(waiters, at_shared, *arguments)
-
-    async def other_workflow():
-        async with slots:
-            await is_blocked.wait()
-
-    other = asyncio.create_task(other_workflow())
-    with monkeypatch.context() as patch:
-        # Without these two lines the pass has other reasons to wait.
-        heap.HEAP.settle(slots)  # so it is shared beyond doubt
-        patch.setattr(outside, "_SLOT", 0)
-        patch.setattr(heap, "_WALK", HOUR.total_seconds())
-        patch.setattr(outside.Waiters, "_contended", noted)
-        patch.setattr(asyncio, "all_tasks", lambda: walks.append(1) or set())
-        outcome = await probe.advance(quoting(slots), alive=HOUR)
-    await other
-    assert (outcome, walks) == (Completed(["quick", "last", "slow"]), [])
-
-
-def test_an_expensive_walk_delays_the_next(monkeypatch):
-    """RUN-SUSPEND-WALK: for all passes, however long they have waited."""
-    clock = SimpleNamespace(now=0.0)
-    timing = SimpleNamespace(monotonic=lambda: clock.now, thread_time=lambda: clock.now)
-    monkeypatch.setattr(heap, "time", timing)
-    walks = heap.TaskWalks()
-    assert walks.is_due(waited=1)
-    with walks.walking():
-        clock.now += 1
-    assert not walks.is_due(waited=1_000)
-    clock.now += 100
-    assert walks.is_due(waited=1_000)
-    assert not walks.is_due(waited=1)

@@ -1,11 +1,8 @@
 """Passes that meet an unusual result, store or history."""
 
-import asyncio
-
 from orders import ORDER, Orders
 
 from durable_core import Finished, GiveUp, Run, result, tell
-from durable_core._engine.branches import branch
 from durable_flow.fork import fork
 
 
@@ -45,16 +42,6 @@ async def test_an_entry_that_the_store_refuses_does_not_fail_its_step(monkeypatc
 
     monkeypatch.setattr(shop.store.checkpointer, "publish", refuse)
     assert await shop.run(order) == Finished("packed")
-
-
-async def test_the_path_of_a_branch_stays_short_in_a_chain_of_tasks():
-    async def poll(left):
-        return await asyncio.create_task(poll(left - 1)) if left else branch.get().path
-
-    async def order(run: Run):
-        return await poll(100)
-
-    assert len((await Orders().run(order)).value) < 300
 
 
 async def test_a_step_that_a_fork_has_copied_counts_as_progress():

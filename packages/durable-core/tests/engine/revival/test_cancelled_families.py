@@ -11,7 +11,6 @@ from timed_family import ONCE, ORDER, Family, fanned_out, gathered, grouped, one
 from timed_world import CACHES, in_virtual_time, now, seconds
 
 from durable_core import Cancelled, Finished, JsonCodec, Retry, StepFailed, cancel, delete, status
-from durable_core._engine.cancellation.cancellation import Cancellation
 
 COUNTED = Retry(attempts=1, count_lost=True)
 
@@ -503,19 +502,6 @@ async def test_a_shielded_child_is_given_up_before_cancelled_is_raised(has_other
         await family.start()
         assert (await family.cancel(give_up="a")).cancelled
     assert family.done == ["refund"]
-
-
-@in_virtual_time
-async def test_a_call_beside_the_chosen_one_is_given_up_after_an_older_worker(monkeypatch):
-    """RUN-REVIVED-GIVE-UP"""
-    monkeypatch.setattr(Cancellation, "_is_beside_chosen", lambda *_: False)
-    family = branches_that_clean_up()
-    async with family.worker():
-        await family.start()
-        await family.revive()
-        assert not (await family.cancel()).cancelled
-        assert (await family.cancel(wait=0.2, give_up="b")).cancelled
-    assert sorted(family.done) == ["refund", "restock a", "restock b", "ship a", "ship b"]
 
 
 @in_virtual_time

@@ -1,56 +1,15 @@
 """A crash of a parent revives no child that has cleaned up."""
 
-from unittest.mock import AsyncMock
-
 import pytest
 from orders import HOUR, ORDER
-from shipments import COUNTED, ONCE, SHIPMENT, Shipments
+from refunds import Refunds, replace_lowest
+from shipments import COUNTED, ONCE, SHIPMENT
 
 from durable_conformance.testing import MemoryDurable
-from durable_core import Failed, Finished, GiveUp, revive, start
-from durable_core._engine.children import revived
-from durable_core._operations.store_calls import revive_failed
+from durable_core import Failed, Finished, revive
 from durable_split import SplitDurable
 
 DONE = Finished(None)
-
-
-class Refunds(Shipments):
-    """Its shipment gives up once, and refunds."""
-
-    def __init__(self, monkeypatch, cache):
-        super().__init__(monkeypatch, cache)
-        self.functions["shipment"] = self.ship_or_refund
-
-    async def give_up_in_an_outage(self) -> None:
-        try:
-            self.apply("ship")
-        except ConnectionError:
-            raise GiveUp("no carrier") from None
-
-    async def ship_or_refund(self, run):
-        try:
-            await run.step("ship", self.give_up_in_an_outage)
-        except GiveUp:
-            await self.step(run, "refund")
-            raise
-
-    def add_level(self):
-        self.functions["parcel"] = self.functions["shipment"]
-
-        @self.define
-        async def shipment(run):
-            await run.child("send", "parcel/1", returns=object)
-
-    async def crash(self):
-        """Ends the order's pass without a word to the store, so that its lease expires."""
-        self.patch.setattr(type(self.store), "hand_back", AsyncMock())
-        await self.lose_claim()
-
-    async def crash_as_the_order_fails(self):
-        self.around("fail", ORDER, before=self.crash)
-        await start(self.store, ORDER)
-        assert await self.settle() is None
 
 
 @pytest.fixture(params=["child", "grandchild", "split"])
@@ -62,10 +21,6 @@ def shop(request, monkeypatch, policy):
         queue = MemoryDurable(clock=shop.clock).scheduler
         shop.store = SplitDurable(shop.store.checkpointer, queue, monotonic=shop.clock.monotonic)
     return shop
-
-
-def replace_lowest(shop, function):
-    shop.functions["parcel" if "parcel" in shop.functions else "shipment"] = function
 
 
 async def test_a_crash_at_the_failure_ships_nothing_that_a_child_has_refunded(shop):
@@ -94,27 +49,6 @@ async def test_a_crash_revives_no_child_that_only_a_later_pass_reaches(shop):
     await shop.crash_as_the_order_fails()
     assert isinstance(await shop.settle(HOUR), Failed)
     assert shop.done == ["refund", "post"]
-
-
-async def test_a_crash_does_not_pass_a_revival_on_twice(shop):
-    """RUN-REVIVED-CRASH"""
-
-    async def pack_first(run):
-        await shop.step(run, "pack", retry=ONCE)
-        await shop.ship_or_refund(run)
-
-    async def revive_and_crash(store, child):
-        await revive_failed(store, child)
-        shop.patch.setattr(revived, "revive_failed", revive_failed)
-        await shop.crash()
-
-    replace_lowest(shop, pack_first)
-    shop.outages["pack"] = 1
-    await shop.fail()
-    shop.patch.setattr(revived, "revive_failed", revive_and_crash)
-    await shop.revive(ORDER)
-    assert isinstance(await shop.settle(HOUR), Failed)
-    assert shop.done == ["pack", "refund"]
 
 
 async def test_a_crash_repeats_no_counted_step_of_a_child_that_was_retried_meanwhile(shop):

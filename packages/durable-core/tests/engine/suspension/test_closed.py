@@ -10,7 +10,6 @@ import pytest
 
 from durable_conformance.memory import MemoryEffect
 from durable_core import Blocked, Completed
-from durable_core._engine.suspension import Ended
 from durable_core.errors import Fenced, StepFailed
 from durable_core.run import Run
 from probe import Effect, Held, Probe
@@ -181,7 +180,7 @@ async def test_closed_a_cancelled_pass_begins_nothing_more(probe: Probe) -> None
                 lambda: run.now("then"),
                 lambda: run.awaiting("x", str, timeout=timedelta(1), default="y"),
             ):
-                with pytest.raises(Ended):
+                with pytest.raises(asyncio.CancelledError):
                     await call()
 
     task = asyncio.create_task(probe.advance(body))
@@ -285,7 +284,7 @@ async def called(run: Run, kind: str) -> object:
     "kind", ["step", "awaiting", "sleep", "now", "pending", "receive", "input", "replay"]
 )
 async def test_closed_afterwards_every_call_ends_its_task_quietly(probe: Probe, kind: str) -> None:
-    """RUN-CLOSED: an orphan is Ended, which nobody logs, and writes nothing."""
+    """RUN-CLOSED: an orphan is cancelled, which nobody logs, and writes nothing."""
     over = asyncio.Event()
 
     async def body(run: Run) -> str:
@@ -301,7 +300,6 @@ async def test_closed_afterwards_every_call_ends_its_task_quietly(probe: Probe, 
     assert probe.kept[0].cancelled()
     with pytest.raises(asyncio.CancelledError):
         await probe.kept[0]
-    assert issubclass(Ended, asyncio.CancelledError)
     assert probe.calls == calls
 
 

@@ -2,15 +2,18 @@
 
 import asyncio
 from contextlib import suppress
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from unittest import mock
 
 import pytest
 
-from durable_core._engine.suspension import Calls
+from durable_conformance.memory import MemoryEffect
+from durable_core._engine.suspension import Calls, Ended
 from durable_core._functions.scope import scope
 from durable_core.contract import Wait
 from durable_core.errors import Suspended
+from durable_core.run import Run
+from probe import Effect, Held, Probe
 
 
 def connected():
@@ -45,3 +48,30 @@ async def test_a_call_that_swallows_its_cancellation_and_waits_is_suspended():
         await asyncio.wait_for(task, 10)
     assert closed.done()
     assert layers.mock_calls == []
+
+
+async def test_the_calls_of_a_cancelled_pass_raise_ended(probe: Probe) -> None:
+    """RUN-CLOSED: the `finally` of a body takes nothing back that the next pass does again."""
+    charge, refund = Held("charged"), Effect("refunded")
+
+    async def body(run: Run[MemoryEffect]) -> str:
+        try:
+            return await run.step("charge", charge, returns=str)
+        finally:
+            for call in (
+                lambda: run.step("refund", refund, returns=str),
+                lambda: run.transact("count", lambda data: data.update(count=1), str),
+                lambda: run.now("then"),
+                lambda: run.awaiting("x", str, timeout=timedelta(1), default="y"),
+            ):
+                with pytest.raises(Ended):
+                    await call()
+
+    task = asyncio.create_task(probe.advance(body))
+    await charge.began.wait()
+    task.cancel()
+    with pytest.raises(asyncio.CancelledError):
+        await task
+    assert refund.runs == 0
+    assert probe.inner.data == {}
+    assert await probe.keys() == []

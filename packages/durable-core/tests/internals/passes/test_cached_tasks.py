@@ -1,0 +1,37 @@
+"""How many tasks of a cached pass a wakeup looks at."""
+
+import asyncio
+
+from cached_workflows import W, caching
+
+from durable_core._engine.lane.lane import Lane
+
+
+async def test_a_wakeup_looks_at_few_tasks(monkeypatch):
+    """RUN-CACHE-COST: nor does it load the whole history."""
+
+    async def body(run):
+        if run.workflow != W:
+            return await run.awaiting("go", int)
+        async with asyncio.TaskGroup() as group:
+            for number in range(20):
+                group.create_task(run.child(f"c{number}", f"w/c{number}", returns=int))
+
+    found = []
+
+    def living(lane, real=Lane._living):
+        found.append(len(tasks := real(lane)))
+        return tasks
+
+    async with caching(body, lean=True) as world:
+        load = world.store.checkpointer.load
+        await world.answer("go", workflow="w/c0")
+
+        async def counted(workflow, /, *, skip=0):
+            found.append(len(records := await load(workflow, skip=skip)))
+            return records
+
+        monkeypatch.setattr(Lane, "_living", living)
+        monkeypatch.setattr(world.store.checkpointer, "load", counted)
+        await world.answer("go", workflow="w/c1")
+        assert 0 < max(found) < 15

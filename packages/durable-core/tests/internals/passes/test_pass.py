@@ -1,0 +1,38 @@
+"""What a pass keeps and reports of its branches and steps."""
+
+import asyncio
+
+from orders import Orders
+
+from durable_core import (
+    Completed,
+    Run,
+)
+from durable_core._engine.branches import branch
+from durable_core._engine.pass_warnings import log_outside_cancellation
+from durable_core._flow.engine import keep_bound
+
+
+async def test_the_path_of_a_branch_stays_short_in_a_chain_of_tasks():
+    async def poll(left):
+        return await asyncio.create_task(poll(left - 1)) if left else branch.get().path
+
+    async def order(run: Run):
+        return await poll(100)
+
+    assert len((await Orders().run(order)).value) < 300
+
+
+async def test_without_a_worker_a_step_keeps_no_error_for_the_log(probe):
+    async def catch(run) -> str:
+        keep_bound(run, KeyError())
+        return "went on"
+
+    assert await probe.advance(lambda run: run.step("catch", catch, run)) == Completed("went on")
+
+
+def test_a_cancellation_from_outside_is_logged_once_for_each_function_and_call(caplog):
+    """RUN-ORDER-TIMER"""
+    for workflow, key in ("order/1", "quote"), ("order/2", "quote"), ("order/3", "ship"):
+        log_outside_cancellation(workflow, key)
+    assert [message.partition(":")[0] for message in caplog.messages] == ["order/1", "order/3"]
