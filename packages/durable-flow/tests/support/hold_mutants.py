@@ -6,10 +6,11 @@ MUTANTS = Mutants()
 breaks = MUTANTS.breaks
 
 HOLDS = "durable_flow.limit._holds:Holds"
-PASS = "durable_core.execution._guarded:GuardedPass"
+SLOTS = "durable_core._hold_slots:HoldSlots"
+GATES = "durable_core._engine.hooks.gate:GatesOfPass"
 
 
-@breaks("RUN-HOLD", f"{PASS}.has_slot", "the history says whether a workflow has the slot")
+@breaks("RUN-HOLD", f"{SLOTS}.has_slot", "the history says whether a workflow has the slot")
 async def _(_real, *_arguments):
     return True
 
@@ -19,12 +20,12 @@ async def _(_real, *_arguments, **_options):
     return None
 
 
-@breaks("RUN-HOLD-LEAVE", f"{PASS}.may_be_retried", "a failing branch lets its sibling in")
+@breaks("RUN-HOLD-LEAVE", f"{GATES}.may_be_retried", "a failing branch lets its sibling in")
 def _(_real, *_arguments):
     return False
 
 
-@breaks("RUN-HOLD-LEAVE", f"{PASS}.will_go_on", "the workflow's own exception lets a sibling in")
+@breaks("RUN-HOLD-LEAVE", f"{GATES}.will_go_on", "the workflow's own exception lets a sibling in")
 async def _(_real, *_arguments):
     return True
 

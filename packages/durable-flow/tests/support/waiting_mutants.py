@@ -31,8 +31,8 @@ async def _(*_):
 
 
 @breaks("RUN-WAITERS-WAIT", f"{WAIT}._describe", "each pass computes the deadline anew")
-def _(real, wait, timeout):
-    awaited = real(wait, timeout)
+def _(real, wait):
+    awaited, timeout = real(wait), wait._timeout
     return replace(awaited, until=timeout and awaited.since + timeout)
 
 

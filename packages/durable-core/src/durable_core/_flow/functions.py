@@ -12,6 +12,7 @@ from durable_core._functions.step_contexts import (
     start_checks,
     step_factories,
 )
+from durable_core._hold_slots import HoldSlots
 from durable_core._introspection.futures import retrieve_error
 from durable_core._introspection.stacks import bare_traceback
 from durable_core._introspection.threads import (
@@ -33,6 +34,7 @@ __all__ = [
     "LIBRARY_PACKAGES",
     "STUCK_AT",
     "Forever",
+    "HoldSlots",
     "bare_traceback",
     "check_factory",
     "entered",

@@ -18,8 +18,10 @@ from typing import TYPE_CHECKING, Protocol
 
 if TYPE_CHECKING:
     from durable_core.hooks.attempt import Attempts
+    from durable_core.hooks.gate import Gates
     from durable_core.hooks.note import Notes
     from durable_core.hooks.turn import Turns
+    from durable_core.hooks.wait import Waits
 
 __all__ = ["Hooks"]
 
@@ -35,6 +37,16 @@ class Hooks(Protocol):
     @property
     def attempts(self) -> Attempts:
         """The attempt hook."""
+        ...
+
+    @property
+    def gates(self) -> Gates:
+        """The gate hook."""
+        ...
+
+    @property
+    def waits(self) -> Waits:
+        """The wait hook."""
         ...
 
     @property

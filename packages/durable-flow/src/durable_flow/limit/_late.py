@@ -31,7 +31,8 @@ from functools import partial
 from typing import Protocol, cast
 
 from durable_core.contract import Checkpointer, KeptSlots, Places, Recorded, Slot, offers
-from durable_core.execution.limits import Call, Claim
+from durable_core.execution.limits import Claim
+from durable_core.hooks.gate import GatedCall
 from durable_flow.limit._slots import give_back, period_of, renumbered
 
 _TOLERATED_SHARE = 0.1  # of a rate's period
@@ -59,7 +60,7 @@ class _RateUsedUp(Exception):
 async def attempt_within_rates(
     claim: Claim,
     checkpointer: object,
-    call: Call,
+    call: GatedCall,
     rates: Sequence[Slot],
     attempt: Callable[[], Awaitable[Recorded]],
 ) -> Recorded | None:
@@ -69,17 +70,15 @@ async def attempt_within_rates(
     grants = [_Grant(claim, checkpointer, call.key, slot) for slot in rates]
     of_pass = cast("Checkpointer", checkpointer)  # as the engine has passed it to `entrance`
     own = AttemptRates(grants, partial(claim.ready, of_pass, call.key, None))
-    call._take_extra_time = own.take_extra_time  # pyright: ignore[reportPrivateUsage]
-    call._before_function = own.use  # pyright: ignore[reportPrivateUsage]
     try:
-        recorded = await attempt()
+        with call.checking(own.use, own.take_extra_time):
+            recorded = await attempt()
         own.is_settled = True  # for a thread that the function has left behind
         return recorded
     except _RateUsedUp:
         return None
     finally:
         own.has_ended = True
-        call._before_function = call._take_extra_time = None  # pyright: ignore[reportPrivateUsage]
         for grant in grants:
             grant.unlist()
 

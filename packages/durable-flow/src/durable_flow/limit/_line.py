@@ -4,7 +4,7 @@ from collections import OrderedDict
 from datetime import datetime, timedelta
 
 from durable_core.contract import Wait
-from durable_core.execution.limits import Call
+from durable_core.hooks.gate import GatedCall
 
 
 class Line:
@@ -17,37 +17,36 @@ class Line:
     """
 
     def __init__(self, now: datetime, *, patience: timedelta) -> None:
-        self.first: Call | None = None
+        self.first: GatedCall | None = None
         self._patience = patience  # how long after the first a follower wakes by itself
         self._first_due = now
-        self._followers: OrderedDict[Call, None] = OrderedDict()
+        self._followers: OrderedDict[GatedCall, None] = OrderedDict()
 
-    def follow(self, call: Call, now: datetime) -> Wait | None:
+    def follow(self, call: GatedCall, now: datetime) -> Wait | None:
         """Returns a call's wait behind the first call, or `None` if the call has to ask itself."""
-        answer = None if self.first is None else self.first.answer
-        if answer is None or answer.done():
+        if self.first is None or not self.first.is_waiting or self.first.is_woken:
             return None
         self._followers[call] = None
         call.poll = None
         # With a deadline in the past, the call would come back without yielding to the event loop.
         wait = slot_wait(call, max(self._first_due, now) + self._patience)
-        call._following = wait  # pyright: ignore[reportPrivateUsage]
+        call.follow(wait)
         return wait
 
-    def lead(self, call: Call, due: datetime) -> Wait:
+    def lead(self, call: GatedCall, due: datetime) -> Wait:
         """Makes a call that was refused the first, and returns its wait."""
         self._followers.pop(call, None)
         self._replace_first(call)
         self._first_due = due
         return slot_wait(call, due)
 
-    def advance(self, granted: Call) -> None:
+    def advance(self, granted: GatedCall) -> None:
         """Lets the next call ask, because a slot was granted."""
         self._followers.pop(granted, None)
         self._replace_first(None)
         self.wake()
 
-    def leave(self, call: Call) -> None:
+    def leave(self, call: GatedCall) -> None:
         """Removes a call that will not ask. If it was its turn, the next call asks instead."""
         self._followers.pop(call, None)
         if self.first is call or self.first is None:  # or it may just have been woken to ask
@@ -60,20 +59,20 @@ class Line:
             return self.first.go_on()
         while self._followers:
             call, _ = self._followers.popitem(last=False)
-            if call.answer is not None:
+            if call.is_waiting:
                 return call.go_on()
 
-    def _replace_first(self, call: Call | None) -> None:
+    def _replace_first(self, call: GatedCall | None) -> None:
         """Keeps the former first call next in line, or a freed slot would not wake it.
 
         Test: `test_short_steps_that_were_refused_together_do_not_stall`.
         """
-        if self.first is not None and self.first.answer is not None:
+        if self.first is not None and self.first.is_waiting:
             self._followers[self.first] = None
             self._followers.move_to_end(self.first, last=False)
         self.first = call
 
 
-def slot_wait(call: Call, due: datetime) -> Wait:
+def slot_wait(call: GatedCall, due: datetime) -> Wait:
     """Returns the wait of a call that asks for a slot again at `due`."""
     return Wait("time", call.key, due, "limit")

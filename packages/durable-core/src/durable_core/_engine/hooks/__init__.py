@@ -10,7 +10,9 @@ if TYPE_CHECKING:  # an import of `Run` loads no pass
     from durable_core._engine.passes import ActivePass
     from durable_core.hooks._turn import FlowTurns
     from durable_core.hooks.attempt import Attempts
+    from durable_core.hooks.gate import Gates
     from durable_core.hooks.note import Notes
+    from durable_core.hooks.wait import Waits
 
 
 class HooksOfPass:
@@ -28,6 +30,18 @@ class HooksOfPass:
     @property
     def attempts(self) -> Attempts:
         return self._active.steps
+
+    @property
+    def gates(self) -> Gates:
+        from durable_core._engine.hooks.gate import GatesOfPass
+
+        return GatesOfPass(self._active.replay)
+
+    @property
+    def waits(self) -> Waits:
+        from durable_core._engine.hooks.wait import WaitsOfPass
+
+        return WaitsOfPass(self._active)
 
     @property
     def turns(self) -> FlowTurns:
