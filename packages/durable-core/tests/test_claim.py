@@ -6,6 +6,7 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
+from tuning import ENGINE
 
 import durable_core
 from durable_core._claim import Claim
@@ -144,7 +145,7 @@ def test_clock_of_the_wall_is_read_nowhere_in_the_engine() -> None:
     """ANY-CLOCK: the store's clock is the only clock."""
     folder = Path(durable_core.__file__).parent
     parts = [
-        "_engine/**/*.py",
+        f"{ENGINE.removeprefix('durable_core.')}/**/*.py",
         "_functions/*.py",
         "_backoff.py",
         "_claim.py",

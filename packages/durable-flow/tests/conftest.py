@@ -5,6 +5,7 @@ from collections.abc import AsyncGenerator
 import pytest
 from hold_bench import shop  # noqa: F401
 from job_bench import bench, either  # noqa: F401
+from tuning import tune  # noqa: F401
 
 from durable_conformance.servers.fixtures import (  # noqa: F401
     own_postgres,

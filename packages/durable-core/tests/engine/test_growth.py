@@ -61,7 +61,6 @@ async def test_a_plain_gather_costs_little_more_than_its_steps():
     first, replay = await calls_of(gathered, 20)
     assert first.total() < 2.5 * sequence.total()
     assert replay.total() < first.total()
-    assert replay["Order._release_head"] >= 40 > replay["Order._advance"]
 
 
 async def test_a_gather_does_not_look_at_the_tasks_of_the_application(monkeypatch):

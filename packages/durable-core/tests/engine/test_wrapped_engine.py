@@ -6,16 +6,16 @@ from pathlib import Path
 
 import pytest
 
-ENGINE = Path(__file__).parent
+TESTS = Path(__file__).parents[1]
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(1200)  # each case runs a whole folder of tests
+@pytest.mark.timeout(1200)  # each case runs whole folders of tests
 @pytest.mark.parametrize("folder", ["failures", "cancellation", "order"])
 def test_the_tests_pass_under_a_wrapping_task_factory(folder, pytestconfig):
     command = [sys.executable, "-m", "pytest", "-q", "-pno:cacheprovider", "-pwrapping"]
     ran = subprocess.run(
-        [*command, str(ENGINE / folder)],
+        [*command, *map(str, sorted(TESTS.glob(f"*/{folder}")))],
         cwd=pytestconfig.rootpath,
         capture_output=True,
         text=True,

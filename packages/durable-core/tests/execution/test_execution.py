@@ -6,7 +6,6 @@ from datetime import timedelta
 
 import pytest
 
-from durable_conformance import _passes as passes
 from durable_conformance.testing import ManualClock, MemoryDurable
 from durable_core import (
     Again,
@@ -28,10 +27,12 @@ from durable_core.execution import ALIVE, BUDGET
 DAY = timedelta(days=1)
 
 
-async def advance(store, body, how=execution):
+async def advance(store, body, **options):
     holder = await store.checkpointer.claim("w", BUDGET, ALIVE)
     try:
-        return await how.resume(store.checkpointer, holder, body, monotonic=store.monotonic)
+        return await execution.resume(
+            store.checkpointer, holder, body, monotonic=store.monotonic, **options
+        )
     finally:
         await store.checkpointer.release(holder)
 
@@ -73,7 +74,7 @@ async def catches(run: Run):
 async def test_resume_refuses_a_body_that_hid_a_suspension(body):
     """RUN-RESUME-SWALLOWED: with every key, however it was hidden.
 
-    The kit's `resume` lets the workflow wait.
+    With `inspect_only`, the workflow waits.
     """
     store = MemoryDurable()
     with pytest.raises(
@@ -81,7 +82,7 @@ async def test_resume_refuses_a_body_that_hid_a_suspension(body):
     ) as refused:
         await advance(store, body)
     assert refused.value.keys == ("a", "b", "c")
-    assert (await advance(store, body, passes)).waiting == ("b", "c")
+    assert (await advance(store, body, inspect_only=True)).waiting == ("b", "c")
 
 
 async def test_a_worker_logs_a_hidden_suspension_once(caplog):

@@ -23,7 +23,6 @@ from durable_core import (
     serve,
     start,
 )
-from durable_core._engine.steps.options import Options
 from durable_core.errors import Misconfigured, NotParsed
 from durable_flow.fork import fork
 
@@ -88,7 +87,7 @@ async def test_the_error_says_what_to_write(
     key: str, effect: Callable[[], Awaitable[object]], options: dict[str, object], said: str
 ) -> None:
     async def order(run: Run) -> object:
-        return await run.step(key, effect, **cast("Options", options))
+        return await run.step(key, effect, **options)
 
     assert said in await failure(order)
 

@@ -9,7 +9,6 @@ import pytest
 
 from durable_conformance.memory import MemoryEffect
 from durable_core import Completed
-from durable_core._engine.steps.options import Options
 from durable_core.errors import DurableError, Fenced, Misconfigured, NotEncodable, ReservedKey
 from durable_core.run import Run
 from probe import ALIVE, Effect, Probe
@@ -303,7 +302,7 @@ async def test_step_refuses_an_option_that_there_is_not(probe: Probe) -> None:
     """ANY-VALID: a misspelt option is an error, and not a step that runs without it."""
 
     async def body(run: Run) -> int:
-        return await run.step("a", double, 1, **cast("Options", {"time_out": timedelta(seconds=1)}))
+        return await run.step("a", double, 1, time_out=timedelta(seconds=1))
 
     with pytest.raises(TypeError, match="step 'a' was given 'time_out', which is no option"):
         await probe.advance(body)

@@ -26,8 +26,9 @@ _SETTINGS = {
     "shielded_steps_after_end": f"{ENGINE}.cancellation.shields._MOST_BESIDE",
     "entries_in_stream_page": f"{ENGINE}.added.telling._PAGE",
     "records_of_expensive_replay": f"{ENGINE}.passes.keeping._EXPENSIVE",
-    # The module `time`, as it measures the attempts of steps
-    "step_clock": f"{ENGINE}.steps.attempt.time",
+    # Stand-ins
+    "step_clock": f"{ENGINE}.steps.attempt.time",  # the module `time`, for the attempts of steps
+    "is_first_warning": f"{ENGINE}.pass_warnings.is_first",  # the others are not logged
 }
 
 

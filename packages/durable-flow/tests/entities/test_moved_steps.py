@@ -286,9 +286,9 @@ async def test_a_request_without_calls_of_then_goes_on():
     assert await bench.payouts() == [500]
 
 
-async def test_lookups_may_give_way_to_a_message_for_an_entity_without_steps(caplog, monkeypatch):
+async def test_lookups_may_give_way_to_a_message_for_an_entity_without_steps(caplog, tune):
     """RUN-ENTITY-MOVED-HARMLESS"""
-    monkeypatch.setattr("durable_core._engine.pass_warnings.is_first", lambda *_: True)
+    tune(is_first_warning=lambda *_: True)
     bench = await left_open("recorded", receipt="400 cents")
     bench.paid.clear()
     bench.target = bench.targets["ledger"]

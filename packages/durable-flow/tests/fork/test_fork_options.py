@@ -6,7 +6,6 @@ from zoneinfo import ZoneInfo
 from shop import HOUR, Shop
 
 from durable_core import Finished, Run, checkpoint, last_checkpoint, result, start
-from durable_core._engine.children import fan_out
 from durable_flow import workflow
 from durable_flow.fork import fork
 
@@ -33,9 +32,9 @@ async def test_a_fork_has_the_tags_and_no_other_option():
     assert await shop.store.tags_of("b") == {"customer": "7", "stage": "working"}
 
 
-async def test_typed_children_keep_their_types_through_groups(monkeypatch):
-    monkeypatch.setattr(fan_out, "_MOST_CHILDREN", 2)
-    monkeypatch.setattr(fan_out, "_IN_SEQUENCE", 2)
+async def test_typed_children_keep_their_types_through_groups(tune):
+    tune(children_without_group=2)
+    tune(children_in_sequence=2)
     days = [datetime(2030, 1, day, tzinfo=ZoneInfo("Asia/Tokyo")) for day in range(1, 6)]
 
     @workflow

@@ -177,8 +177,8 @@ async def test_the_other_undos_run_after_one_is_given_up(is_cancelled_first):
 
 
 @in_virtual_time
-async def test_a_cancel_during_the_undos_drops_none_however_many_there_are(monkeypatch):
-    monkeypatch.setattr("durable_core._engine.cancellation.cleanups._MOST_STEPS", 2)
+async def test_a_cancel_during_the_undos_drops_none_however_many_there_are(tune):
+    tune(cleanup_steps=2)
     shop = Shop(down={"e"})
 
     @shop.define

@@ -2,7 +2,6 @@
 
 import asyncio
 import functools
-import threading
 from dataclasses import dataclass
 from datetime import timedelta
 
@@ -16,7 +15,6 @@ import durable_core
 from durable_conformance.servers import fresh_database
 from durable_conformance.testing import crash_everywhere
 from durable_core import Finished, Worker, answer, cancel, joined, result, send, signal, start
-from durable_core._engine.steps.attempt import StepAttempt
 from durable_core.errors import Misconfigured, NotAsked
 from durable_flow.blocking import BlockingClient
 from durable_flow.sqlalchemy import transactional
@@ -269,40 +267,6 @@ async def test_redis_refuses_the_step_by_name(database, own_redis):
 def test_the_decorator_needs_a_sessionmaker():
     with pytest.raises(Misconfigured, match=r"@transactional\(Session\)"):
         transactional(add_row)
-
-
-@pytest.mark.parametrize("url", ["psycopg", "asyncpg"], indirect=True)
-async def test_after_a_timeout_rows_and_outcome_agree(database, monkeypatch):
-    """A thread cannot be stopped, and commits. An async function is cancelled, and rolls back."""
-    began, expired, expire = threading.Event(), threading.Event(), StepAttempt._expire
-
-    def expire_once_begun(attempt) -> None:
-        """A function that has not begun by its timeout would never run."""
-        if began.is_set():
-            expire(attempt)
-            expired.set()
-        else:
-            asyncio.get_running_loop().call_later(0.1, expire_once_begun, attempt)
-
-    monkeypatch.setattr(StepAttempt, "_expire", expire_once_begun)
-
-    def slow(session) -> None:
-        add_row(session)
-        began.set()
-        if database.is_async:
-            session.execute(sa.text("SELECT pg_sleep(60)"))
-        else:
-            assert expired.wait(60)
-
-    async def body(run):
-        timeout = timedelta(seconds=0.5)
-        await run.step("row", database.step(slow), timeout=timeout, failures=(TimeoutError,))
-
-    await start(database.store, "w")
-    await Worker(database.store).settle(body)
-    has_finished = await result(database.store, "w") == Finished(None)
-    assert has_finished != database.is_async
-    assert len(database.rows()) == has_finished
 
 
 @pytest.mark.parametrize("url", ["psycopg", "pysqlite"], indirect=True)

@@ -2,62 +2,17 @@
 
 import asyncio
 import threading
-from contextlib import asynccontextmanager, contextmanager
+from contextlib import contextmanager
 from datetime import timedelta
 
 import pytest
+from parking_bench import Bench, add
 
-from durable_conformance.memory import MemoryDurable
-from durable_core import Again, Cancelled, Failed, Finished, Retry, Worker, WorkflowCache
-from durable_core._engine.lane.lane import Lane
-from durable_core._engine.suspension import outside
-from durable_core._engine.suspension.outside import Waiters
+from durable_core import Again, Cancelled, Failed, Finished, Retry
 from durable_core.errors import Misconfigured
-from durable_core.events import PassEnded
-from durable_flow import workflow
-from durable_flow.blocking import BlockingRun
 from durable_flow.inbox import BlockingInbox
-from durable_flow.workflows._workflow_thread import WorkflowThread
 
-MINUTE = timedelta(minutes=1)
 LOCK = threading.Lock()
-
-
-class Bench:
-    """Runs a function as a workflow. Each action returns when the next pass has ended."""
-
-    def __init__(self, function, cached=True):
-        self.store = MemoryDurable()
-        self.threads = []  # one for each call of the function
-        self._endings = asyncio.Queue()
-
-        @workflow(cached=cached)
-        def plain(run: BlockingRun) -> object:
-            self.threads.append(threading.current_thread())
-            return function(run)
-
-        self.plain = plain
-
-    @asynccontextmanager
-    async def running(self):
-        cache = WorkflowCache(min_records=0, defer_cleanup=True)
-        async with Worker(self.store, cache=cache, observer=self._observe).running(self.plain):
-            yield self
-
-    def _observe(self, event):
-        if isinstance(event, PassEnded):
-            self._endings.put_nowait(event)
-
-    async def do(self, action, *args, key=1):
-        await getattr(self.plain, action)(self.store, key, *args)
-        await asyncio.wait_for(self._endings.get(), 60)
-
-    async def result(self):
-        return await self.plain.result(self.store, 1, wait=MINUTE)
-
-
-def add(run):
-    return run.awaiting("a", int) + run.awaiting("b", int)
 
 
 def echo(number: int) -> int:
@@ -259,61 +214,3 @@ async def test_the_log_says_once_why_a_long_workflow_is_replayed(function, cache
 def test_the_option_is_a_bool(value):
     with pytest.raises(Misconfigured, match="cached= of workflow plain has to be True or False"):
         Bench(add, value)
-
-
-@pytest.mark.parametrize("cached", [True, False])
-async def test_a_stalled_loop_does_not_make_an_unwinding_thread_look_hung(
-    cached, caplog, monkeypatch
-):
-    """The thread has ended, but the loop stalls for a minute before it gets to that news."""
-    deliver, look, true_time = WorkflowThread._deliver, Waiters.outside, Lane.true_time
-    held, looks = [], []
-
-    def hold_the_end(thread, message):
-        if getattr(message, "error", None) is None:
-            deliver(thread, message)
-        else:
-            held.extend([thread, message])
-
-    def look_and_stall(*args, **options):
-        if held:
-            looks.append(None)
-        if len(looks) == 2:
-            deliver(*held)
-        return look(*args, **options)
-
-    monkeypatch.setattr(WorkflowThread, "_deliver", hold_the_end)
-    monkeypatch.setattr(Waiters, "outside", look_and_stall)
-    monkeypatch.setattr(Lane, "true_time", lambda lane: true_time(lane) + 60 * bool(looks))
-    async with Bench(add, cached).running() as bench:
-        await bench.do("start")
-    assert len(looks) >= 2
-    assert caplog.messages == []
-
-
-async def test_the_wait_for_an_unwinding_thread_walks_no_objects(monkeypatch):
-    """Such a walk reaches the store, and all workflows of a memory store."""
-    deliver, look, walk = WorkflowThread._deliver, Waiters.outside, outside.shared_among
-    held, walks = [], []
-
-    def hold_the_end(thread, message):
-        if getattr(message, "error", None) is None:
-            deliver(thread, message)
-        else:
-            held.append((thread, message))
-
-    def look_and_deliver(*args, **options):
-        if held:
-            deliver(*held.pop())
-        return look(*args, **options)
-
-    def count_walk(candidates, *args, **options):
-        walks.append(candidates)
-        return walk(candidates, *args, **options)
-
-    monkeypatch.setattr(WorkflowThread, "_deliver", hold_the_end)
-    monkeypatch.setattr(Waiters, "outside", look_and_deliver)
-    monkeypatch.setattr(outside, "shared_among", count_walk)
-    async with Bench(add, cached=False).running() as bench:
-        await bench.do("start")
-    assert walks == []

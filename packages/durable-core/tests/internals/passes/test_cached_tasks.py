@@ -7,7 +7,7 @@ from cached_workflows import W, caching
 from durable_core._engine.lane.lane import Lane
 
 
-async def test_a_wakeup_looks_at_few_tasks(monkeypatch):
+async def test_a_wakeup_does_not_look_at_the_other_waits(monkeypatch):
     """RUN-CACHE-COST: nor does it load the whole history."""
 
     async def body(run):
