@@ -18,7 +18,7 @@ from durable_core import (
     revive,
     signal,
 )
-from durable_core.worker import _turn
+from durable_core.worker._features.holds import Holds
 from durable_flow import workflow
 from durable_flow.blocking import BlockingRun
 
@@ -195,16 +195,16 @@ async def test_a_waiter_frees_it_if_the_child_has_not(shop):
 
 async def test_a_child_that_ends_while_its_parent_fails_frees_the_slot(shop, monkeypatch):
     """RUN-HOLD-CHILDREN"""
-    free_before = _turn.free_before
+    release = Holds.release
 
-    async def and_the_child_ends(decision, *arguments):
-        await free_before(decision, *arguments)
+    async def and_the_child_ends(holds, decision):
+        await release(holds, decision)
         if getattr(decision, "is_permanent", False):
             await shop.store.delete("region/1")
 
     add_deploy(shop)
     await shop.start("deploy/1", "other/1")
-    monkeypatch.setattr(_turn, "free_before", and_the_child_ends)
+    monkeypatch.setattr(Holds, "release", and_the_child_ends)
     await end_deploy(shop, "fail")
     assert shop.done == ["other/1 in"]
 

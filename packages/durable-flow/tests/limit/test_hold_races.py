@@ -13,7 +13,7 @@ from durable_core._operations import ended_holders
 from durable_core.contract import Pass, Slot
 from durable_core.errors import Fenced
 from durable_core.execution.limits import free_abandoned
-from durable_core.worker._turn import ActiveTurn
+from durable_core.worker._features.holds import Holds
 from durable_flow.limit import Limit
 
 
@@ -50,7 +50,7 @@ async def test_a_failed_holder_keeps_its_slot_while_somebody_has_claimed_it(shop
             await shop.step(run, "in")
             raise GiveUp("no stock")
 
-    with mock.patch.object(ActiveTurn, "_free_holds"):  # as an older worker
+    with mock.patch.object(Holds, "release"):  # as an older worker
         await shop.start("order/1")
     holder = await shop.store.checkpointer.claim("order/1", MINUTE, MINUTE)
     await look_for_abandoned(shop)

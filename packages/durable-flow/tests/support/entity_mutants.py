@@ -478,7 +478,11 @@ def _(*_):
     return True
 
 
-@breaks("RUN-ENTITY-MOVED", "durable_core.worker._features.entities:check_report", "it pays twice")
+@breaks(
+    "RUN-ENTITY-MOVED",
+    "durable_core.worker._features.entities:Entity.check_return",
+    "it pays twice",
+)
 @breaks("RUN-ENTITY-MOVED", f"{MOVED}:MovedSteps.note_form", "only the start tells the form")
 async def _(*_):
     pass

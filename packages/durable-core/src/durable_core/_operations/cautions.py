@@ -37,7 +37,12 @@ def fails_with_lost_attempt(records: History, reason: str, failed: Collection[st
         return False
 
 
-def has_call_after(records: History, failed: Collection[str]) -> bool:
+def may_have_been_acted_on(records: History, failed: Collection[str]) -> bool:
+    """Returns whether the workflow or its parent may have gone on from these failed calls."""
+    return keys.PARENT in records or _has_call_after(records, failed)
+
+
+def _has_call_after(records: History, failed: Collection[str]) -> bool:
     """Returns whether another call has a record that is later than the failure of one of these."""
     marks = {prefix + call for call in failed for prefix in (keys.FAILED, keys.START)}
     with suppress(NotParsed):  # as above

@@ -19,8 +19,9 @@ from datetime import datetime
 from durable_core._engine.passes import WorkerPass
 from durable_core._failure_report import reason_of, trace_of
 from durable_core.history._times import background_due, background_key, background_retries
-from durable_core.worker._decisions import Pause, backoff_after
+from durable_core.worker._decisions import Pause
 from durable_core.worker._failure_log import FailureLog
+from durable_core.worker._retries import backoff_after
 from durable_core.worker._settings import WorkerSettings
 
 

@@ -655,7 +655,7 @@ def _(real: Callable[..., object], *arguments: object, **options: object) -> tup
 
 @breaks(
     "RUN-CHILD",
-    "durable_core.worker._features.parent:ParentLink.report",
+    "durable_core.worker._features.parent:ParentLink._report",
     "nobody tells the parent how its child ended",
 )
 async def _(_real: object, *_arguments: object) -> None:

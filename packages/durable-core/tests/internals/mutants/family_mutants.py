@@ -11,11 +11,12 @@ breaks = MUTANTS.breaks
 
 @breaks(
     "RUN-CHILD-ORPHAN",
-    "durable_core.worker._features.parent:ParentLink.admit",
+    "durable_core.worker._features.parent:ParentLink.refuse",
     "a cancelled child waits for its input",
 )
-async def _(real, link, records):
-    return await real(link, {keys.INPUT: None, **records})
+async def _(real, link):
+    link._records = {keys.INPUT: None, **link._records}
+    return await real(link)
 
 
 @breaks(
@@ -152,10 +153,10 @@ def _(real, durable, start, link):
 
 @breaks(
     "RUN-CHILD-LINK",
-    "durable_core.worker._features.parent:ParentLink.restore",
+    "durable_core.worker._features.parent:restore_link",
     "the link stays lost",
 )
-async def _(real, link, records):
+async def _(real, turn, records):
     return False
 
 

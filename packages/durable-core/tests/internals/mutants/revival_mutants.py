@@ -14,8 +14,8 @@ LINK = "durable_core.worker._features.parent:ParentLink"
 REVIVAL = "durable_core._engine.records.revival"
 
 
-@breaks("RUN-REVIVED-WAKE", f"{LINK}.wake", "a child only reports")
-async def _(real, link):
+@breaks("RUN-REVIVED-WAKE", f"{LINK}.follow_up", "a child only reports")
+async def _(real, link, accepted):
     return None
 
 

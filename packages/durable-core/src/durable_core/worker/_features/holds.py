@@ -7,50 +7,61 @@ behind, and a revived workflow could be relying on the slots.
 import asyncio
 from contextlib import suppress
 
-from durable_core._claim import Claim
-from durable_core._engine.passes import WorkerPass
-from durable_core._engine.records.records import Records
 from durable_core._operations.ended_holders import free_above, free_if_ended
 from durable_core._operations.held_children import bequeath, is_still_held, open_children
 from durable_core._operations.holds import slots_of
 from durable_core.contract import Durable
-from durable_core.errors import DurableError, Unread
-from durable_core.execution import ActivePass
-from durable_core.execution._holds import free_all, free_ended
+from durable_core.errors import DurableError, Fenced, Unread
+from durable_core.execution._holds import free_all
 from durable_core.history._holds import Held, open_holds
 from durable_core.keys import PARENT, STARTED, WAIT_LISTS
 from durable_core.run import Again
 from durable_core.worker._decisions import Decision, Fail, Finish, HandBack
+from durable_core.worker._features.feature import Feature
+from durable_core.worker._features.view import TurnNotes, TurnView
 
 
-async def free_before(
-    decision: Decision,
-    store: Durable,
-    claim: Claim,
-    records: Records | None,
-    active: WorkerPass | None,
-) -> None:
-    """Frees the slots that a workflow does not need after a decision. Safe to repeat.
+class Holds(Feature):
+    """The part of a workflow that may hold slots, or for which its parent may keep some."""
 
-    Raises:
-        Unread: A message came that the workflow has to see before finishing.
-    """
-    if not (isinstance(decision, Finish) or _is_final_failure(decision)):
-        if active is not None and not isinstance(decision, HandBack):
-            await free_ended(active, has_failed=isinstance(decision, Fail))
-        return
-    if isinstance(decision, Finish) and active is not None:
-        await _refuse_if_unread(decision, active)
-    if records is None:
-        try:
-            loaded = await store.checkpointer.load(claim.holder.workflow)
-            records = Records(store.checkpointer, claim, loaded, None)
-        except DurableError:  # a history that cannot be read is left to the next waiter
+    def __init__(self, turn: TurnView) -> None:
+        self._turn = turn
+
+    async def release(self, decision: Decision) -> None:
+        """Frees the slots that the workflow does not need after a decision.
+
+        Raises:
+            Unread: A message came that the workflow has to see before finishing.
+        """
+        turn, records = self._turn, self._turn.notes
+        if isinstance(decision, HandBack) or (records is not None and not records.hold_markers):
             return
-    kept = await _kept_for_children(store, records, active) if _is_bad_end(decision) else []
-    if isinstance(decision, Finish):
-        await bequeath(store, claim.holder.workflow, kept, records)
-    await free_all(store, records, kept)
+        if not (isinstance(decision, Finish) or _is_final_failure(decision)):
+            await turn.free_unneeded_holds(has_failed=isinstance(decision, Fail))
+            return
+        if records is None:
+            try:
+                records = await turn.load_notes()
+            except DurableError:  # a history that cannot be read is left to the next waiter
+                return
+        if isinstance(decision, Finish) and turn.depends_on_empty_inbox:
+            await _refuse_if_unread(decision, records)
+        kept = await _kept_for_children(turn, records) if _is_bad_end(decision) else []
+        if isinstance(decision, Finish):
+            await bequeath(turn.store, turn.workflow, kept, records)
+        await free_all(turn.store, records, kept)
+
+    async def follow_up(self, accepted: Decision | None) -> None:
+        """Frees the slots that only the store's answer to a decision shows to be unneeded."""
+        if (records := self._turn.notes) is not None:
+            await _free_after(accepted, self._turn.store, records)
+
+
+async def free_while_running(turn: TurnView) -> None:
+    """Frees the slots of the blocks that a running pass has left."""
+    if turn.has_ended_holds:
+        with suppress(Exception, Fenced):  # the next call or the pause frees them otherwise
+            await turn.free_ended_holds()
 
 
 def _is_final_failure(decision: Decision | None) -> bool:
@@ -63,22 +74,21 @@ def _is_bad_end(decision: Decision | None) -> bool:
     return is_cancelled or _is_final_failure(decision)
 
 
-async def _kept_for_children(
-    store: Durable, records: Records, active: WorkerPass | None
-) -> list[Held]:
+async def _kept_for_children(turn: TurnView, records: TurnNotes) -> list[Held]:
     """Returns the holds that outlast a workflow's bad end. [RUN-HOLD-CHILDREN]"""
     if not records.hold_markers or not (children := open_children(records)):
         return []
+    store = turn.store
     kept: list[Held] = []
     for held in open_holds(records, records.hold_markers):
-        if active is not None and active.has_left(held):
+        if turn.has_left(held):
             continue
         slots = await slots_of(store, records.workflow, held)
         kept += [held for slot in slots if await is_still_held(store, held.limit, slot, children)]
     return kept
 
 
-async def _refuse_if_unread(finish: Finish, active: ActivePass) -> None:
+async def _refuse_if_unread(finish: Finish, records: TurnNotes) -> None:
     """Keeps the slots of a workflow whose finish the store would refuse. [RUN-RECEIVE-NONE]
 
         if await run.pending("notes", str, after=None):  # is empty, and a message comes just after
@@ -88,14 +98,14 @@ async def _refuse_if_unread(finish: Finish, active: ActivePass) -> None:
     `test_a_finish_that_a_message_delays_keeps_the_slot`.
     """
     is_restart = isinstance(finish.value, Again)
-    if active.has_unrecorded_reads and finish.seen is not None and not is_restart:
-        await active.records.refresh()
-        if active.records.entries(finish.seen or None):
-            raise Unread(active.records.workflow)
+    if finish.seen is not None and not is_restart:
+        await records.refresh()
+        if records.entries(finish.seen or None):
+            raise Unread(records.workflow)
 
 
-async def free_after(accepted: Decision | None, store: Durable, records: Records) -> None:
-    """Frees the slots that only the store's answer to a decision shows to be unneeded.
+async def _free_after(accepted: Decision | None, store: Durable, records: TurnNotes) -> None:
+    """Frees the slots of a lost or badly ended workflow, and those that were kept for it.
 
     A pass may have taken a slot while `delete` was at work, and `delete` has not seen the slot. The
     last child may have ended while the parent was failing. And this workflow may be such a child.

@@ -18,14 +18,13 @@ with a delay, which the worker ends as soon as the store has the end.
 Tests: `test_job_failures.py` and `test_job_failure_order.py` of `durable-flow`.
 """
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime, timedelta
 from typing import Protocol, cast
 
 from durable_core import keys
-from durable_core._engine.records.records import Records
 from durable_core._failure_report import trace_of
 from durable_core._log import log
 from durable_core.backend import _sizes
@@ -33,7 +32,6 @@ from durable_core.backend._wrappers import prefers
 from durable_core.client import status
 from durable_core.contract import (
     Catalog,
-    Delivery,
     Durable,
     E,
     Failed,
@@ -48,7 +46,8 @@ from durable_core.history import History, read_outcome
 from durable_core.history._calls import has_waiting_key, waiting_calls
 from durable_core.history._context import with_context
 from durable_core.history._details import as_noted
-from durable_core.history._handlers import handler_id, handler_input
+from durable_core.history._handlers import handler_id, handler_input, job_name
+from durable_core.history._lost_attempts import counted_steps
 from durable_core.history._revivals import tried_since_revival
 from durable_core.history.bad_ends import (
     BadEnd,
@@ -59,7 +58,9 @@ from durable_core.history.bad_ends import (
 )
 from durable_core.history.starts import start_note
 from durable_core.worker._decisions import Decision, Fail, Finish, HandBack, Pause
+from durable_core.worker._features.feature import Feature
 from durable_core.worker._features.later_calls import follow_run, join_equal_calls
+from durable_core.worker._features.view import TurnNotes, TurnView
 from durable_core.worker._settings import WorkflowFunction
 
 
@@ -82,27 +83,27 @@ def as_handled(function: object) -> Handled | None:
     return cast("Handled", function) if has_handler else None  # only jobs have that method
 
 
-class JobLink:
-    """One turn's duties to a job's failure handler, and to the next run of a `waiting_key`.
+def handler_for(
+    store: Durable[E], workflow: str, find: Callable[[str], object]
+) -> WorkflowFunction[E] | None:
+    """Returns the function for the id of a handler. `find` returns the job of a name."""
+    name, _, key = workflow.partition("/")
+    handled = as_handled(find(job_name(name)))
+    return None if handled is None else handled.failure_handler(store, key)
 
-    Attributes:
-        has_waiting_key: Whether the workflow is a job with a `waiting_key`.
-        passed_over: A failure to report, which the store does not get because another run follows.
-    """
 
-    def __init__(
-        self, store: Durable, records: Records, delivery: Delivery, handled: Handled
-    ) -> None:
+class JobLink(Feature):
+    """One turn's duties to a job's failure handler, and to the next run of a `waiting_key`."""
+
+    def __init__(self, turn: TurnView, records: TurnNotes, handled: Handled) -> None:
+        self._turn = turn
         self._handled = handled
-        self._store = store
+        self._store = turn.store
         self._records = records
-        self._delivery = delivery
+        self._delivery = turn.lease.turn.delivery
         self._started: Start | None = None
         self._is_handled = False  # whether the store has had the bad end of this turn before
-        self.passed_over: Fail | None = None
-        self.has_waiting_key: bool = (
-            has_waiting_key(records.workflow) and start_note(records).by_message
-        )
+        self._has_waiting_key = has_waiting_key(turn.workflow) and start_note(records).by_message
 
     @property
     def has_reported(self) -> bool:
@@ -119,10 +120,10 @@ class JobLink:
             self._is_handled = not delivery.lapses
             return None
         # A call revives a job for its own run, and not for the one that has failed.
-        if delivery.lapses or (self.has_waiting_key and waiting_calls(records)):
+        if delivery.lapses or (self._has_waiting_key and waiting_calls(records)):
             self._is_handled = not delivery.lapses
             return Fail(end.reason, None, error=GiveUp(end.reason))
-        if self.has_waiting_key and tried_since_revival(records):
+        if self._has_waiting_key and tried_since_revival(records):
             log.warning(
                 "%s: repeats a failed run with count_lost, for store.revive() or for a delay() "
                 "that has stalled. If the job must never repeat, use key= and not waiting_key=",
@@ -131,11 +132,27 @@ class JobLink:
         await records.note(revival_key(count_bad_ends(records)), None)
         return None
 
+    async def prepare(self, decision: Decision) -> Decision:
+        """Prepares the revival of a job that fails, and only then reports the decision.
+
+        After a crash from then on, a job with `count_lost` fails without a pass, and would need two
+        revivals.
+        Test: `test_one_revival_suffices_after_a_crash_at_any_write`.
+        """
+        if isinstance(decision, Fail) and decision.is_permanent and self._has_counted_steps:
+            await self._turn.reset_attempts(decision.error)
+        await self.report(decision)
+        return decision
+
+    @property
+    def _has_counted_steps(self) -> bool:
+        return self._turn.has_run and bool(counted_steps(self._records))
+
     async def report(self, decision: Decision) -> None:
         """Starts the handler if the decision is a bad end. Safe to repeat."""
         records = self._records
         is_urgent = await self._is_cancelled_next(decision)
-        may_be_inherited = self.has_waiting_key and keys.CANCEL in records  # by the key's next run
+        may_be_inherited = self._has_waiting_key and keys.CANCEL in records  # by the key's next run
         if (is_urgent or may_be_inherited) and offers(self._store, Prioritizer):
             ahead = start_note(records).ahead
             if is_urgent:
@@ -166,7 +183,7 @@ class JobLink:
         if isinstance(decision, HandBack) or decision.reason is None:  # no backoff
             return keys.CANCEL in records
         if decision.due == records.deadline:
-            return not self.has_waiting_key  # it may succeed, and leave the next run its priority
+            return not self._has_waiting_key  # it may succeed, and leave the next run its priority
         # the attempt may have failed before the pass has heard of the cancellation
         newer = await records.checkpointer.load(records.workflow, skip=len(records.loaded))
         return keys.CANCEL in newer
@@ -206,13 +223,13 @@ class JobLink:
             await self._make_due(start)
         return start
 
-    async def wake_handler(self) -> None:
+    async def follow_up(self, accepted: Decision | None) -> None:
         """Ends the handler's delay, once the store has the end.
 
         If a failover has lost the handler since, it has lost the end too, and the job may yet
         succeed. So this must not start the handler anew. [RUN-CROSSING]
         """
-        if (start := self._started) is None:
+        if accepted is None or (start := self._started) is None:
             return
         with suppress(Exception):  # the delay ends by itself
             try:
@@ -220,28 +237,34 @@ class JobLink:
             except Misconfigured:  # a store that keeps no waits
                 await self._make_due(start)
 
-    async def follow(self, end: Finish | Fail, *, has_run: bool) -> Finish | Fail:
+    async def replace_end(self, end: Finish | Fail) -> Finish | Fail | None:
         """Returns the end of a `waiting_key`'s run, or what a later call puts in its place.
 
         No store refuses a failure for a call that comes after this. The failure handler then
         revives the job, and the job's next turn comes here again.
         """
+        if not self._has_waiting_key:
+            return None
         if isinstance(end, Finish):
-            return await follow_run(self._store, self._records, Finished(end.value)) or end
-        if has_run:
+            return await follow_run(self._turn, self._records, Finished(end.value)) or end
+        if self._turn.has_run:
             await join_equal_calls(self._records)
         await self._records.refresh()
         failed = as_noted(self._records, Failed(end.reason))
-        instead = await follow_run(self._store, self._records, failed)
+        instead = await follow_run(self._turn, self._records, failed)
         if instead is not None and not self._is_handled:
-            self.passed_over = end
+            self._turn.passed_over = end
         return instead or end
 
-    async def records_of_last_run(self) -> list[Mapping[str, object]]:
+    async def narrow_to_failed_run(
+        self, parts: list[Mapping[str, object]]
+    ) -> list[Mapping[str, object]]:
         """Returns the records of a failed job, or none if a call has come meanwhile.
 
         `follow_run` then tells the waiters of this run from the waiters of the next.
         """
+        if not self._has_waiting_key:
+            return parts
         with suppress(Exception):  # a waiter also looks by itself
             latest = await self._store.checkpointer.load(self._records.workflow)
             is_same_run = latest.get(keys.LIFE) == self._records.life

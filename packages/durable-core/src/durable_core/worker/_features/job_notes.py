@@ -4,36 +4,55 @@ An undisturbed job gets no such note. `durable_flow.jobs._withdrawing` and `_rer
 """
 
 from contextlib import suppress
+from datetime import timedelta
 
-from durable_core._engine.records.records import Records
 from durable_core._marks import is_of_closed_limit
 from durable_core.errors import Fenced
 from durable_core.history._jobs import AT_CLOSED_LIMIT, CANCELLED_JOB, TRIED
-from durable_core.worker._decisions import Decision, Fail, Finish
+from durable_core.keys import CANCEL
+from durable_core.worker._decisions import Decision, Fail, Finish, HandBack
+from durable_core.worker._features.feature import Feature
+from durable_core.worker._features.view import TurnNotes, TurnView
 from durable_core.worker._settings import queue_of_pass
 
 
-async def note_for_operators(records: Records, decision: Decision, *, lapses: int) -> None:
-    """Notes what the store will forget: the queue, a lease expiry, or an unrecorded failure."""
-    if isinstance(decision, Finish):
-        if decision.ending == "cancelled" and CANCELLED_JOB not in records:
-            await records.note(CANCELLED_JOB, queue_of_pass.get())
-        return
-    is_closed = isinstance(decision, Fail) and is_of_closed_limit(decision.error)
-    has_failed = isinstance(decision, Fail) and not is_closed
-    if lapses or has_failed:
-        await note_tried(records)
-    elif is_closed:
-        await _mark(records, AT_CLOSED_LIMIT)
+class JobNotes(Feature):
+    """The part of a job whose turn does not complete it."""
 
+    def __init__(self, turn: TurnView, records: TurnNotes) -> None:
+        self._lease = turn.lease
+        self._records = records
 
-async def note_tried(records: Records) -> None:
-    """Notes that the job's function may have begun, unless the records show that."""
-    if not records.has_failures:
-        await _mark(records, TRIED)
+    def adjust_backoff(
+        self, again_in: timedelta | None, failures: int, error: BaseException | None
+    ) -> timedelta | None:
+        """A cancelled job has no cleanup for which to wait at a limit. [RUN-WORK-CLOSED-LIMIT]"""
+        return None if CANCEL in self._records and is_of_closed_limit(error) else again_in
 
+    async def prepare(self, decision: Decision) -> Decision:
+        """Notes what the store will forget: the queue, a lease expiry, or an unrecorded failure."""
+        lapses = self._lease.turn.delivery.lapses
+        if isinstance(decision, Finish):
+            if decision.ending == "cancelled" and CANCELLED_JOB not in self._records:
+                await self._records.note(CANCELLED_JOB, queue_of_pass.get())
+        elif isinstance(decision, HandBack):
+            if decision.ending == "lost" and not lapses:  # or the store has counted a loss
+                await self._note_tried()
+        elif lapses:
+            await self._note_tried()
+        elif isinstance(decision, Fail) and is_of_closed_limit(decision.error):
+            await self._mark(AT_CLOSED_LIMIT)
+        elif isinstance(decision, Fail):
+            await self._note_tried()
+        return decision
 
-async def _mark(records: Records, key: str) -> None:
-    if key not in records:
-        with suppress(Exception, Fenced):  # a marker must not keep the decision from the store
-            await records.checkpointer.record(records.claim.holder, key, None)
+    async def _note_tried(self) -> None:
+        """Notes that the job's function may have begun, unless the records show that."""
+        if not self._records.has_failures:
+            await self._mark(TRIED)
+
+    async def _mark(self, key: str) -> None:
+        records = self._records
+        if key not in records:
+            with suppress(Exception, Fenced):  # a marker must not keep the decision from the store
+                await records.checkpointer.record(records.claim.holder, key, None)

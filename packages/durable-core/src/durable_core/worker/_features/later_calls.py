@@ -6,12 +6,10 @@
 from itertools import takewhile
 
 from durable_core import keys
-from durable_core._engine.records.records import Records
-from durable_core._engine.waits.early_answers import EarlyAnswers
 from durable_core._operations.waiters import notify, waiters_in
 from durable_core.backend.crossings import Sender
 from durable_core.codec import is_same_value
-from durable_core.contract import Durable, Failed, Finished
+from durable_core.contract import Failed, Finished
 from durable_core.history._calls import (
     JOINED_READ,
     calls_in,
@@ -25,10 +23,11 @@ from durable_core.history.signals import Signal
 from durable_core.history.waiters import end_record
 from durable_core.run import Again
 from durable_core.worker._decisions import Finish
+from durable_core.worker._features.view import TurnNotes, TurnView
 from durable_core.worker._next_run import end_cancellation, next_run
 
 
-async def join_equal_calls(records: Records) -> None:
+async def join_equal_calls(records: TurnNotes) -> None:
     """Lets calls share a run of a `waiting_key` that has failed before the function was called.
 
     The sharing calls have the run's arguments, and the run's last pass has seen them. Each would
@@ -46,7 +45,7 @@ async def join_equal_calls(records: Records) -> None:
 
 
 async def follow_run(
-    store: Durable, records: Records, ended: Finished[object] | Failed
+    turn: TurnView, records: TurnNotes, ended: Finished[object] | Failed
 ) -> Finish | None:
     """Returns the replacement for the end of a `waiting_key`'s run, if a later call has come.
 
@@ -70,13 +69,13 @@ async def follow_run(
     next_call = later[len(dropped)]
     served = [pair for pair in waiters_in(records, records.workflow) if pair[0].origin < next_call]
     await end_cancellation(records)
-    after = await EarlyAnswers(records).carry_over(
+    after = await turn.carry_over(
         following.after,
         used=[*marks, *(signal for signal, _ in served)],
         added=[_keep_end(ended, max([joined, *dropped]))],
     )
     sender = Sender(records.claim.holder, has_ended=False)
-    await notify(store, (waiter for _, waiter in served), ended, sender)
+    await notify(turn.store, (waiter for _, waiter in served), ended, sender)
     return Finish(Again(following.input), after, "began again")
 
 

@@ -4,64 +4,66 @@ from collections.abc import Mapping
 from contextlib import suppress
 
 from durable_core import history
-from durable_core._details import Details, attach_details
+from durable_core._details import attach_details, details_of
 from durable_core._operations.family import is_ending, is_left_over, report_end, wake_parent
 from durable_core._values.plain_form import is_list
 from durable_core.backend.crossings import on_behalf_of
-from durable_core.contract import Durable, Failed, Finished
+from durable_core.contract import Failed, Finished
 from durable_core.errors import Fenced, GiveUp
 from durable_core.history._cancellation import cancel_reason
 from durable_core.history._children import starting_link
+from durable_core.history._details import as_noted
 from durable_core.history._records import last_failure_id, reported_trace
 from durable_core.keys import CANCEL, INPUT, LIFE, PARENT
-from durable_core.worker._decisions import Fail, Finish
+from durable_core.worker._decisions import Decision, Fail, Finish
 from durable_core.worker._failure_line import RetryRefused
-from durable_core.worker._lease import Lease
+from durable_core.worker._features.feature import Feature
+from durable_core.worker._features.view import TurnView
 
 
-class ParentLink:
-    """One turn's duties to the workflow's parent, if any."""
+async def restore_link(turn: TurnView, records: Mapping[str, object]) -> bool:
+    """Records a link that only the start's note has, and returns whether. [RUN-CHILD-LINK]"""
+    link = starting_link(turn.workflow, records)
+    if link is not None:
+        await turn.store.checkpointer.record(turn.lease.turn.holder, PARENT, link)
+    return link is not None
 
-    def __init__(self, store: Durable, lease: Lease) -> None:
-        self._store = store
-        self._lease = lease
-        self._parent: str | None = None  # until it has been notified
+
+class ParentLink(Feature):
+    """One turn's duties to the workflow's parent."""
+
+    def __init__(self, turn: TurnView, records: Mapping[str, object]) -> None:
+        self._turn = turn
+        self._store = turn.store
+        self._lease = turn.lease
+        self._records = records  # as they were when the turn began
+        self._parent = history.parent_of(records)  # until it has been notified
         self._is_left_over = False
-        self._is_cancelled = False
-        self._records: Mapping[str, object] = {}  # as they were when the turn began
+        self._is_cancelled = CANCEL in records
         self._to_wake: str | None = None  # a parent that has the record of an earlier end
-        self.has_reported: bool = False
+        self._has_reported = False
 
     @property
-    def is_waiting(self) -> bool:
-        """Whether there is a parent that has yet to be notified."""
+    def awaits_end(self) -> bool:
+        """Whether the parent has yet to be notified."""
         return self._parent is not None
 
-    def recall(self, records: Mapping[str, object]) -> None:
-        """Reads who the parent is, for a workflow that was admitted in an earlier turn."""
-        self._parent = history.parent_of(records)
-        self._records = records
-        self._is_cancelled = CANCEL in records
+    @property
+    def has_reported(self) -> bool:
+        """Whether this turn has notified the parent."""
+        return self._has_reported
 
-    async def restore(self, records: Mapping[str, object]) -> bool:
-        """Records a link that only the start's note has, and returns whether. [RUN-CHILD-LINK]"""
-        holder = self._lease.turn.holder
-        link = starting_link(holder.workflow, records)
-        if link is not None:
-            await self._store.checkpointer.record(holder, PARENT, link)
-        return link is not None
-
-    async def admit(self, records: Mapping[str, object]) -> Fail | Finish | None:
-        """Reads who the parent is. Returns how a child ends that must not run."""
-        parent = self._parent = history.parent_of(records)
-        self._records = records
-        self._is_left_over = parent is not None and is_left_over(records)
-        self._is_cancelled = CANCEL in records
-        if parent is not None and CANCEL in records and INPUT not in records:
+    async def refuse(self) -> Fail | Finish | None:
+        """Returns how a child ends that must not run."""
+        parent, records = self._parent, self._records
+        if parent is None:
+            return None
+        self._is_left_over = is_left_over(records)
+        if CANCEL in records and INPUT not in records:
             # its start was interrupted, and nobody will complete that [RUN-CHILD-ORPHAN]
             return Finish.cancelled(cancel_reason(records))
-        reported = None if parent is None else history.reported_failure(records)
-        if parent is None or reported is None:
+        reported = history.reported_failure(records)
+        if reported is None:
             return None
         if not history.is_cancellation_pending(records):  # a cancelled child runs in order to end
             if self._lease.turn.delivery.lapses:
@@ -84,41 +86,44 @@ class ParentLink:
         life = (await self._store.checkpointer.load(parent)).get(LIFE)
         return life is not None and is_list(link) and list(link[2:]) != [life]
 
-    async def report_failure(self, reason: str, details: Details, trace: str) -> None:
-        """Notes a permanent failure in the child's records, and then notifies the parent."""
-        if self._parent is None:
+    async def announce_end(self, end: Finish | Fail) -> None:
+        """Notifies the parent. A failure is first noted in the child's records."""
+        if (parent := self._parent) is None:
             return
+        if isinstance(end, Finish):
+            await self._report(parent, Finished(end.value))
+            return
+        details = details_of(as_noted(self._turn.notes or {}, Failed(end.reason)))
         holder = self._lease.turn.holder
         key = history.failure_report_key(holder.token)
-        record = history.failure_report_record(reason, trace)
+        record = history.failure_report_record(end.reason, end.trace)
         await self._store.checkpointer.record(holder, key, record)
-        is_due_to_parent = self._is_cancelled and await is_ending(self._store, self._parent)
-        await self.report(attach_details(Failed(reason, cancelled=is_due_to_parent), details))
+        is_due_to_parent = self._is_cancelled and await is_ending(self._store, parent)
+        failed = Failed(end.reason, cancelled=is_due_to_parent)
+        await self._report(parent, attach_details(failed, details))
 
-    async def report(self, ended: Finished[object] | Failed) -> None:
+    async def _report(self, parent: str, ended: Finished[object] | Failed) -> None:
         """Notifies the parent, unless another pass has the workflow and may end differently."""
-        if self._parent is None:
-            return
         holder = self._lease.turn.holder
         if await self._store.renew(self._lease.turn) is None:
             raise Fenced(holder.workflow, holder.token)
-        if not self._is_left_over or await self._is_awaited(self._parent):
+        if not self._is_left_over or await self._is_awaited(parent):
             record = history.child_end_record(ended)
             with on_behalf_of(self._store.checkpointer, holder):
-                failure = await report_end(self._store, self._parent, holder.workflow, record)
+                failure = await report_end(self._store, parent, holder.workflow, record)
             # a later failure may equal the first one
             if failure is not None and (failure.value != record or last_failure_id(self._records)):
-                self._to_wake = self._parent
+                self._to_wake = parent
         self._parent = None
-        self.has_reported = True
+        self._has_reported = True
 
-    async def wake(self) -> None:
+    async def follow_up(self, accepted: Decision | None) -> None:
         """Wakes the parent of a revived child, once the store has the end. [RUN-REVIVED-WAKE]
 
         This saves the parent its own look. After a first end it would only cut a backoff of the
         parent short.
         """
-        if self._to_wake is not None:
+        if accepted is not None and self._to_wake is not None:
             with suppress(Exception):  # the parent's look remains
                 await wake_parent(self._store, self._to_wake)
 

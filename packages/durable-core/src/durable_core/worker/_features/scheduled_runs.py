@@ -1,4 +1,4 @@
-"""Holds back a retried run of a schedule until the schedule's `overlap` lets the run begin."""
+"""The worker's side of schedules: their function, their backoff, and their retried runs."""
 
 from collections.abc import Callable
 from datetime import timedelta
@@ -6,14 +6,19 @@ from functools import cache, partial
 from typing import Protocol, cast
 
 from durable_core import keys
-from durable_core._engine.records.records import Records
+from durable_core._backoff import Retry
 from durable_core._failure_report import reason_of
 from durable_core._log import log
 from durable_core.contract import Durable, E, Wait
-from durable_core.history._schedules import SCHEDULES_TURN, admission_key, schedule_name_of
+from durable_core.errors import DurableError
+from durable_core.history._schedules import SCHEDULES_TURN, admission_key
+from durable_core.hooks.note import Notes
 from durable_core.worker._decisions import Pause
+from durable_core.worker._features.feature import Feature
+from durable_core.worker._settings import WorkerSettings, WorkflowFunction
 
 _ASK_AGAIN = timedelta(minutes=1)
+_LONGEST_IN_OUTAGE = timedelta(seconds=15)
 
 
 class _Schedules(Protocol):
@@ -24,22 +29,58 @@ class _Schedules(Protocol):
         ...
 
 
-async def wait_for_schedule(store: Durable[E], records: Records[E]) -> Pause | None:
-    """Returns a pause if the workflow is a retried run whose turn has not come."""
-    workflow = records.workflow
-    name = schedule_name_of(workflow)
-    if name is None or keys.CANCEL in records:  # a cleanup does not wait
+class ScheduledRun(Feature):
+    """Holds back a retried run until the `overlap` of its schedule lets it begin."""
+
+    def __init__(self, store: Durable, records: Notes, schedule: str) -> None:
+        self._store = store
+        self._records = records
+        self._schedule = keys.SCHEDULE + schedule
+
+    async def hold_back(self) -> Pause | None:
+        """Returns a pause if the workflow is a retried run whose turn has not come."""
+        records = self._records
+        if keys.CANCEL in records:  # a cleanup does not wait
+            return None
+        key = admission_key(records)
+        if key is None or key in records or (make := function_of_schedules()) is None:
+            return None
+        # as the entry point promises
+        schedules = cast("_Schedules", make(self._store, _find_nothing))
+        ask = partial(schedules.holds_back, self._schedule, records.workflow, key)
+        if not await records.claim.insist(None, ask):
+            await records.note(key, None)  # or a later policy could stop the run halfway
+            return None
+        due = records.claim.now() + _ASK_AGAIN
+        return Pause(due, (Wait("time", SCHEDULES_TURN, due),), "sleeping")
+
+
+def backoff_in_outage(
+    settings: WorkerSettings, failures: int, error: BaseException | None, workflow: str
+) -> timedelta | None:
+    """Returns the delay of a schedule whose store may be unavailable, and otherwise `None`.
+
+    One shard may refuse writes for hours while the store accepts other requests. A schedule runs no
+    code of the application, so it has nothing else to give up on. [RUN-SCHEDULE-OUTAGE]
+    """
+    if not workflow.startswith(keys.SCHEDULE) or not _may_be_outage(error):
         return None
-    key = admission_key(records)
-    if key is None or key in records or (make := function_of_schedules()) is None:
+    given = cast("object", settings.retry)  # an application's own policy needs only `again_in`
+    policy = given if isinstance(given, Retry) else Retry()
+    return min(policy.delay(failures), _LONGEST_IN_OUTAGE)
+
+
+def _may_be_outage(error: BaseException | None) -> bool:
+    """Tells errors apart as RUN-STORE does. A pass whose record was refused has no error."""
+    return not isinstance(error, (DurableError, ValueError, TypeError))
+
+
+def function_for(store: Durable[E], find: Callable[[str], object]) -> WorkflowFunction[E] | None:
+    """Returns the workflow function of all schedules, if it is installed."""
+    make = function_of_schedules()
+    if make is None:
         return None
-    schedules = cast("_Schedules", make(store, _find_nothing))  # as the entry point promises
-    ask = partial(schedules.holds_back, keys.SCHEDULE + name, workflow, key)
-    if not await records.claim.insist(None, ask):
-        await records.note(key, None)  # or a later policy could stop the run halfway
-        return None
-    due = records.claim.now() + _ASK_AGAIN
-    return Pause(due, (Wait("time", SCHEDULES_TURN, due),), "sleeping")
+    return cast("WorkflowFunction[E]", make(store, find))  # as the entry point promises
 
 
 def _find_nothing(_workflow: str) -> None:
