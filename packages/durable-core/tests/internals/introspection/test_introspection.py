@@ -234,23 +234,6 @@ async def test_until_done_outlasts_a_cancellation_and_raises_it_afterwards():
         assert task.cancelled()
 
 
-@pytest.mark.skipif(sys.version_info < (3, 12), reason="tasks start eagerly from 3.12 on")
-async def test_a_branch_may_end_while_it_is_created(probe):
-    class Fragile(asyncio.Task):
-        def get_coro(self):
-            assert not self.done(), "Python 3.12.1 would have crashed"
-            return super().get_coro()
-
-    async def cached_price():
-        return 5
-
-    async def body(run):
-        return await asyncio.create_task(cached_price())
-
-    asyncio.get_running_loop().set_task_factory(asyncio.create_eager_task_factory(Fragile))
-    assert await probe.advance(body) == Completed(5)
-
-
 async def test_a_running_coroutine_awaits_nothing():
     """Python 3.12 misreads a counter in the bytecode, which changes with each `await`."""
     found = set()

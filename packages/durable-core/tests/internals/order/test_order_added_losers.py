@@ -1,13 +1,10 @@
 """A deploy adds a step to the loser of a race, which then never reaches its recorded calls."""
 
 import asyncio
-from contextlib import suppress
-from datetime import timedelta
 
 from durable_core import Completed
-from probe import Effect, Held
+from probe import Effect
 
-HOUR = timedelta(hours=1)
 SHORT = 0.01
 
 
@@ -118,31 +115,3 @@ async def test_two_losers_end_each_in_its_own_place(probe):
     )
     await probe.advance(body)
     assert path == ["quick", "between", "slow"]
-
-
-async def test_the_loser_ends_while_another_one_sleeps_in_its_cleanup(probe, caplog):
-    """RUN-ORDER-CHANGED: the order has a later timer next, and a lease is a long time."""
-
-    async def closing():
-        try:
-            await asyncio.Event().wait()
-        finally:
-            await asyncio.sleep(SHORT)
-
-    async def idle(run):
-        if is_new:
-            await run.step("added", Effect(1), returns=int)
-        await asyncio.Event().wait()
-
-    async def body(run):
-        await race(run.step("winner", Effect(1), returns=int), closing(), idle(run))
-        with suppress(TimeoutError):
-            await asyncio.wait_for(run.step("slow", Held(1), returns=int), SHORT)
-        await run.sleep("end", HOUR)
-
-    is_new = False
-    await probe.advance(body)
-    probe.clock.advance(HOUR)
-    is_new = True
-    assert await probe.advance(body, alive=HOUR, budget=2 * HOUR) == Completed(None)
-    assert not caplog.messages

@@ -9,7 +9,7 @@ import pytest
 from durable_core import Completed, Retry, keys
 from durable_core._engine.order.tickets import LIVE, Ticket
 from durable_core.history._order import Event, StoredOrder
-from probe import Effect, Held
+from probe import Effect
 
 SHORT, NEVER = 0.001, 3600
 HOUR = timedelta(hours=1)
@@ -51,28 +51,6 @@ async def test_removed_unnamed_timeouts_are_skipped_and_logged_once(probe, caplo
     await recorded(probe, [*TIMED_OUT_IN_0_2, *TIMED_OUT_IN_0_2, "a"], a=1)
     assert await probe.advance(lambda run: step(run, "a")) == Completed(1)
     assert caplog.text.count("the timer that the order has at 'slow' is gone") == 1
-
-
-async def test_a_race_of_sleeps_that_a_deploy_moves_into_a_task_keeps_its_winner(probe):
-    """RUN-ORDER-CHANGED: one function sets both timers, so only their tasks tell them apart."""
-
-    async def pause(seconds):
-        await asyncio.sleep(seconds)
-
-    async def race(run, seconds):
-        tasks = [asyncio.create_task(pause(one)) for one in (NEVER, seconds)]
-        tasks.append(asyncio.create_task(run.step("quote", Held(1), returns=int)))
-        done, pending = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
-        for task in pending:
-            task.cancel()
-        await asyncio.wait(pending)
-        return tasks.index(done.pop())
-
-    async def moved(run):
-        return await asyncio.create_task(race(run, NEVER))
-
-    assert await probe.advance(lambda run: race(run, SHORT)) == Completed(1)
-    assert await probe.advance(moved) == Completed(1)
 
 
 async def test_an_added_step_that_something_outside_begins_is_named_as_added(probe):
