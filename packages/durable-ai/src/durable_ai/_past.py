@@ -18,7 +18,7 @@ from typing import Literal, Never, TypeAlias
 from durable_ai._internal_steps import internal_step
 from durable_ai._names import names_of
 from durable_ai._questions import ASKED
-from durable_core import history
+from durable_core.history.reader import Reader
 from durable_core.run import Run
 from durable_core.run.current import history_of, is_recorded
 
@@ -37,12 +37,8 @@ def record_of(run: Run[Never], step: str) -> object:
 
 def has_run(run: Run[Never], step: str) -> bool:
     """Returns whether a tool's step has a result or a permanent failure, or must not run again."""
-    records = history_of(run)
-    return (
-        step in records
-        or history.failure_key(records, step) is not None
-        or history.is_outcome_unknown(records, step)
-    )
+    call = Reader(history_of(run)).call(step)
+    return call.has_result or call.has_failed or call.is_outcome_unknown
 
 
 def has_note(run: Run[Never], call: str, note: Note) -> bool:

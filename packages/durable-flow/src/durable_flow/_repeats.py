@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from typing import cast
 
 from durable_core._flow.functions import failed_steps_in
-from durable_core.history import attempt_keys, read_attempt
+from durable_core._flow.history import Inspection
 from durable_core.hooks.note import Notes
 from durable_flow._history.markers import LOGGED
 
@@ -82,9 +82,8 @@ class Repeats:
         After each, the same text is about another failure.
         Test: `test_a_failure_after_a_revival_is_logged_although_its_handler_waits`.
         """
-        records = self._records
-        attempts = [key for step in failed_steps_in(error) for key in attempt_keys(records, step)]
-        return sum(read_attempt(records[key]) is None for key in attempts)
+        inspection = Inspection(self._records)
+        return sum(inspection.call(step).reopenings for step in failed_steps_in(error))
 
     async def after_turn(self, *, is_waiting: bool) -> None:
         """Writes the note of a turn, if a text was new. Safe to repeat."""

@@ -11,8 +11,9 @@ from durable_conformance.memory import MemoryDurable
 from durable_conformance.memory._checkpointer import MemoryCheckpointer
 from durable_core.contract import Recorded, Torn, Turn
 from durable_core.errors import EffectTorn
+from durable_core.history.reader._fork import copied_before
 from durable_flow.fork import fork
-from durable_flow.fork._fork import copied_before
+from durable_flow.fork._fork import SAGA_MARKERS
 
 ZERO = timedelta(0)
 MINUTE = timedelta(minutes=1)
@@ -216,5 +217,5 @@ def test_a_torn_key_is_not_copied() -> None:
     """
     records: dict[str, object] = {"input": 1, "paid": Torn("it raised after a write"), "shipped": 3}
     with pytest.raises(EffectTorn, match="'paid' of workflow 'a' is torn: it raised after a write"):
-        copied_before("a", records, "shipped")
-    assert copied_before("a", records, "paid") == {"input": 1}
+        copied_before("a", records, "shipped", SAGA_MARKERS)
+    assert copied_before("a", records, "paid", SAGA_MARKERS) == {"input": 1}

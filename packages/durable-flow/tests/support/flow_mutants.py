@@ -136,7 +136,9 @@ def _(real: Callable[..., object], claim, checkpointer: object) -> object:
 
 
 @breaks(
-    "RUN-FORK", "durable_flow.fork._fork:_is_copied", "everything is copied, the outcome as well"
+    "RUN-FORK",
+    "durable_core.history.reader._fork:_is_copied",
+    "everything is copied, the outcome as well",
 )
 def _(_real: object, *_arguments: object) -> bool:
     return True
@@ -153,7 +155,7 @@ def _(_real: object, *_arguments: object) -> list[str]:
 
 @breaks(
     "RUN-FORK-ORDER",
-    "durable_flow.fork._fork:_end_of_order",
+    "durable_core.history.reader._fork:_end_of_order",
     "the copied order reaches beyond the fork point",
 )
 def _(_real: object, *_arguments: object) -> dict[str, object]:

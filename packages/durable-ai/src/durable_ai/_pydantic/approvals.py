@@ -26,7 +26,7 @@ from durable_ai._exact import METADATA
 from durable_ai._names import names_of
 from durable_ai._past import has_note, has_run, make_note, record_of, was_asked
 from durable_ai._questions import ask, together
-from durable_core import keys
+from durable_core.history.reader import Reader
 from durable_core.run import Run
 from durable_core.run.current import history_of
 
@@ -77,16 +77,19 @@ class Approvals:
 
         That key has the tool's own name, which a toolset may have changed for the model.
         """
-        records = history_of(self._run)
+        reader = Reader(history_of(self._run))
         start, end = f"{self._name}/{ctx.run_step}/", f"/{call.tool_call_id}{self._answers.suffix}"
-        for key in records:
-            step = key.removeprefix(keys.START).removeprefix(keys.FAILED)
-            if not (step.startswith(start) and step.endswith(end)):
+        for key in history_of(self._run):
+            event = reader.event(key) if key.endswith(end) else None
+            if event is None or not event.call.startswith(start):
                 continue
-            step = names_of(self._run).next_key(step)  # this pass may have replayed a deferral
+            if event.what not in ("began", "returned", "failed"):
+                continue
+            # this pass may have replayed a deferral
+            step = names_of(self._run).next_key(event.call)
             record = record_of(self._run, step)
             is_result = _kind_of(record) is not None and not is_deferral(record)
-            if is_result or (step not in records and has_run(self._run, step)):
+            if is_result or (not reader.call(step).has_result and has_run(self._run, step)):
                 return step
         return None
 

@@ -10,11 +10,10 @@ from typing import Generic, TypeVar, cast
 from durable_conformance._passes import Completed
 from durable_conformance.testing._driver import Ending, Stuck
 from durable_conformance.testing._entities import replies_in
-from durable_conformance.testing._history import finished_children
-from durable_core import keys
 from durable_core.contract import Failed, Finished, HasDetails
 from durable_core.errors import Cancelled, with_details
 from durable_core.frozen import add_note
+from durable_core.history.reader import Reader
 
 T = TypeVar("T")
 T_co = TypeVar("T_co", covariant=True)
@@ -62,11 +61,13 @@ class Runs(Generic[T]):
         arrived_during: Mapping[str, str],
     ) -> None:
         """Notes a run. `what` happened in it, and `returned` are the steps that it has run."""
-        returned = [key for key in returned if keys.CHILD + key not in records]
+        returned = [key for key in returned if Reader(records).call(key).child is None]
         self._steps.update(returned)
         if not isinstance(ending, Completed) and isinstance(ending.error, Stuck):
             return
-        names = {key: key for key in self._steps} | finished_children(records) | replies_in(records)
+        names = (
+            {key: key for key in self._steps} | _finished_children(records) | replies_in(records)
+        )
         recorded = [names[key] for key in records if key in names]
         self._runs.append(
             (what, tuple(dict.fromkeys([*recorded, *returned])), ending, arrived_during)
@@ -106,3 +107,9 @@ async def _objection_to(ended: Ended[T], check: Callable[[Ended[T]], object]) ->
     except AssertionError as error:
         return str(error).partition("\n")[0] or "an assertion does not hold"
     return None if verdict is None or verdict else f"it returned {verdict!r}"
+
+
+def _finished_children(records: Mapping[str, object]) -> dict[str, str]:
+    """Returns the names of the calls whose children have finished, by the keys of their ends."""
+    endings = ((call.name, call.child_ending) for call in Reader(records).calls())
+    return {ending.key: name for name, ending in endings if ending and ending.how == "value"}

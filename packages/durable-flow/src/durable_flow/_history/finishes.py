@@ -12,9 +12,9 @@ from typing import Literal, TypeAlias, assert_never
 
 from durable_core import keys
 from durable_core._flow.history import BEGUN as BEGUN
-from durable_core._flow.history import given_up
+from durable_core._flow.history import Inspection, given_up
 from durable_core.errors import TooLarge
-from durable_core.history import History, read_failure
+from durable_core.history import History
 
 BLOCKED = "undo: (blocked)"  # the step that holds the undos while a `finish` may have taken effect
 
@@ -66,11 +66,12 @@ def begun_record(place: str, first_undo: str, returns: str) -> dict[str, str]:
 
 def answer_of(records: History, step: str) -> Answer:
     """Returns how a step has ended. Any result is a success, even one that cannot be read."""
-    if keys.FAILED + step in records:
-        failure = read_failure(records[keys.FAILED + step])
+    call = Inspection(records).call(step)
+    if call.declared_failure_key:
+        failure = call.declared_failure
         has_returned = failure is not None and failure.kind == TooLarge.__name__
         return "succeeded" if has_returned else "refused"
-    if step in records:
+    if call.has_result:
         return "succeeded"
     return "given up" if step in given_up(records) else "pending"
 

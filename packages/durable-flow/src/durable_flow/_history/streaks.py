@@ -1,31 +1,18 @@
 """How long a run has been failing. A *streak* is a series of failures with no success between."""
 
 from collections.abc import Iterator, Mapping
-from datetime import datetime, timedelta
-from typing import NamedTuple
+from datetime import timedelta
 
 from durable_core import NotParsed, Retry, keys
 from durable_core._flow import load_at_least
+from durable_core._flow.history import Streak, open_streaks
 from durable_core.contract import Checkpointer, Listed, Written
-from durable_core.history import read_attempt
 from durable_flow._history.snoozes import first_period_key, has_snoozed
 
 _NONE = timedelta(0)
 _MOST_RECORDS = 300  # of a longer history, only so many at its end are read
 _MEAN_JITTER = 0.75
 _LATE = timedelta(seconds=10)  # if an attempt has begun so late, a snooze may have come before it
-
-
-class _Streak(NamedTuple):
-    """The failures of one step, as positions in a series of records."""
-
-    prefix: str
-    step: str
-    first: int
-    last: int
-
-    def key(self, position: int) -> str:
-        return f"{self.prefix}{position}:{self.step}"
 
 
 def estimate_pass_streak(one: Listed) -> timedelta:
@@ -63,8 +50,10 @@ async def _read_whole_streak(checkpointer: Checkpointer, one: Listed) -> timedel
     history = await checkpointer.history(one.workflow)
     records = {key: written.value for key, written in history.items()}
     longest = _NONE
-    for streak in _open_streaks(records, one):
-        first = _first_since_snooze(history, streak) if has_snoozed(records) else streak.first
+    for streak in _current_streaks(records, one):
+        first = (
+            _first_since_snooze(history, records, streak) if has_snoozed(records) else streak.first
+        )
         longest = max(longest, history[streak.key(streak.last)].at - history[streak.key(first)].at)
     return longest
 
@@ -72,7 +61,7 @@ async def _read_whole_streak(checkpointer: Checkpointer, one: Listed) -> timedel
 async def _read_ends_of_streak(checkpointer: Checkpointer, one: Listed) -> timedelta:
     """A part of a history has no times, so this counts from when the first retry was due."""
     latest = await checkpointer.load(one.workflow, skip=one.records - _MOST_RECORDS)
-    streaks = list(_open_streaks(latest, one))
+    streaks = list(_current_streaks(latest, one))
     if not streaks or one.failed_at is None:
         return _NONE
     first_keys = [streak.key(streak.first) for streak in streaks]
@@ -80,45 +69,28 @@ async def _read_ends_of_streak(checkpointer: Checkpointer, one: Listed) -> timed
     earliest = await load_at_least(checkpointer, one.workflow, [*first_keys, first_snooze])
     if first_snooze in earliest:  # only the times tell which failures were in a row
         return await _read_whole_streak(checkpointer, one)
-    dues = filter(None, (_retry_due(earliest.get(key)) for key in first_keys))
+    dues = filter(None, (streak.due(earliest, streak.first) for streak in streaks))
     return one.failed_at - min(dues, default=one.failed_at)
 
 
-def _open_streaks(records: Mapping[str, object], one: Listed) -> Iterator[_Streak]:
-    """Leaves out the steps that have ended, or were abandoned, as the loser of a race is."""
-    last_positions: dict[tuple[str, str], int] = {}
-    for prefix in keys.AGAIN, keys.BACKGROUND:
-        for key in records:
-            position, _, step = key.removeprefix(prefix).partition(":")
-            if key.startswith(prefix) and position.isdecimal():
-                last_positions[prefix, step] = int(position)
+def _current_streaks(records: Mapping[str, object], one: Listed) -> Iterator[Streak]:
+    """Leaves out the steps that were abandoned, as the loser of a race is."""
     awaited = {wait.key for wait in one.waiting}
-    for (prefix, step), last in last_positions.items():
-        streak = _Streak(prefix, step, 1, last)
-        record = records.get(streak.key(last))
-        due = _retry_due(record)
-        if due is None or step in records or keys.FAILED + step in records:
-            continue
-        if attempt := read_attempt(record):  # a revival begins a new round
-            streak = streak._replace(first=max(1, last - attempt.number + 1))
-        if step in awaited or (one.failed_at is not None and due >= one.failed_at):
+    for streak in open_streaks(records):
+        due = streak.due(records, streak.last)
+        is_due_later = due is not None and one.failed_at is not None and due >= one.failed_at
+        if streak.step in awaited or is_due_later:
             yield streak
 
 
-def _retry_due(record: object) -> datetime | None:
-    """Reads the record of an attempt, or that of a retry in the background."""
-    if isinstance(record, str):
-        return datetime.fromisoformat(record)
-    attempt = read_attempt(record)
-    return None if attempt is None else attempt.due
-
-
-def _first_since_snooze(history: Mapping[str, Written], streak: _Streak) -> int:
+def _first_since_snooze(
+    history: Mapping[str, Written], records: Mapping[str, object], streak: Streak
+) -> int:
     """A snooze has no record. It shows in that the next failure comes later than it was due."""
     for position in range(streak.last, streak.first, -1):
         failure = history[streak.key(position)]
         began = failure.at - (failure.took or _NONE)
-        due = _retry_due(history[streak.key(position - 1)].value)
+        due = streak.due(records, position - 1)
         if due is None or began - due >= _LATE:
             return position
     return streak.first

@@ -1,7 +1,7 @@
 """Whether the records of a job show that it has begun, was withdrawn, or can run again."""
 
 from durable_core import keys
-from durable_core._flow.history import ADMITTED, cancel_reason, has_waiting_key
+from durable_core._flow.history import ADMITTED, cancel_reason, has_waiting_key, is_of_cancellation
 from durable_core._flow.jobs import CANCELLED_JOB, TRIED
 from durable_core.history import History, parent_of
 from durable_core.history.bad_ends import count_bad_ends
@@ -16,7 +16,7 @@ WITHDRAWN = "withdrawn before it began"
 WAITING_KEY_IS_FREE = "its waiting key is free, so enqueue it again"
 
 _OF_DELAY = (keys.CLOCK + WOKEN, keys.SLEEP + DELAY)
-_OF_WAITING = (ADMITTED, DECLARED, keys.LIFE, keys.INBOX, keys.PARENT, keys.CANCEL, keys.CANCELLED)
+_OF_WAITING = (ADMITTED, DECLARED, keys.LIFE, keys.INBOX, keys.PARENT)
 _OF_ATTEMPTS = (keys.ATTEMPT, keys.CHECKPOINT, TRIED)  # among the markers under `life:`
 
 
@@ -33,7 +33,7 @@ def may_have_begun(records: History) -> bool:
 
 
 def _is_of_waiting(key: str) -> bool:
-    if key == keys.INPUT or key in _OF_DELAY:
+    if key == keys.INPUT or key in _OF_DELAY or is_of_cancellation(key):
         return True
     return key.startswith(_OF_WAITING) and not key.startswith(_OF_ATTEMPTS)
 

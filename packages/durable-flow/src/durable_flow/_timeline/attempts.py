@@ -9,10 +9,13 @@ from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from typing import Literal
 
-from durable_core import keys
-from durable_core._flow.history import Interrupted, is_lost, read_begun_key, read_interruptions
+from durable_core._flow.history import (
+    Inspection,
+    Interrupted,
+    Try,
+    read_interruptions,
+)
 from durable_core.contract import Listed, Written
-from durable_core.history import attempt_count, attempt_key, call_of, read_attempt
 from durable_flow._timeline import lost_workers
 from durable_flow._timeline.lost_workers import Loss
 from durable_flow._timeline.waits import running_steps
@@ -71,18 +74,16 @@ class Attempts:
         self._losses = sorted(losses, key=lambda loss: loss.noticed)
         self._noticed = [loss.noticed for loss in self._losses]
         self._shown: set[int] = set()  # indexes of losses
-        # both by step and position
-        self._markers: dict[tuple[str, int], Written] = {}
+        self._inspection = Inspection({key: written.value for key, written in history.items()})
+        # by step and position
         self._notes = defaultdict[tuple[str, int], list[tuple[Interrupted, str]]](list)
-        calls: list[str] = []
         for key, written in history.items():
-            if key.startswith(keys.ATTEMPT):
-                self._markers[read_begun_key(key)] = written
-            elif key.startswith(keys.AGAIN):
-                calls.append(call_of(key))
             for note in read_interruptions(key, written.value):
                 self._notes[note.step, note.position].append((note, written.worker))
-        calls += [step for step, _ in (*self._markers, *self._notes)]
+        events = list(self._inspection.events())
+        calls = [event.call for event in events if event.what in ("attempt failed", "reopened")]
+        calls += [event.call for event in events if event.what == "attempt began"]
+        calls += [step for step, _ in self._notes]
         self.by_call: dict[str, tuple[Attempt, ...]] = {
             call: tuple(self._of_call(call)) for call in dict.fromkeys(calls)
         }
@@ -91,30 +92,29 @@ class Attempts:
         ]
 
     def _of_call(self, call: str) -> Iterator[Attempt]:
-        for position in range(1, attempt_count(self._history, call) + 2):
-            if (call, position) in self._markers:
-                yield from self._with_marker(call, position)
+        for one in self._inspection.call(call).tries():
+            if one.begun is None:
+                yield from self._without_marker(call, one)
             else:
-                yield from self._without_marker(call, position)
+                yield from self._with_marker(call, one, self._history[one.begun])
 
-    def _without_marker(self, call: str, position: int) -> Iterator[Attempt]:
-        for note, worker in self._notes.get((call, position), ()):
+    def _without_marker(self, call: str, one: Try) -> Iterator[Attempt]:
+        for note, worker in self._notes.get((call, one.position), ()):
             yield _interrupted(note, worker)
-        if (failed := self._failed(call, position)) is None:
+        if (failed := self._failed(one)) is None:
             return
         if failed.end == "lost":  # the pass after `--kill-after` has reported it
             failed = self._with_loss(failed, bisect_right(self._noticed, failed.ended) - 1)
         yield failed
 
-    def _with_marker(self, step: str, position: int) -> Iterator[Attempt]:
+    def _with_marker(self, step: str, one: Try, marker: Written) -> Iterator[Attempt]:
         """Yields an attempt with `count_lost` once, however many records tell of it."""
-        marker = self._markers[step, position]
-        failed = self._failed(step, position)
+        failed = self._failed(one)
         if failed is not None and failed.end == "raised":
             yield failed
             return
-        notes = [note for note, _ in self._notes.get((step, position), ())]
-        is_current = attempt_key(step, position) not in self._history
+        notes = [note for note, _ in self._notes.get((step, one.position), ())]
+        is_current = one.ended is None
         if is_current and not notes and (self._has_result(step) or self._is_running(step, marker)):
             return
         if failed is None and notes and notes[0].cause == "raised":
@@ -124,20 +124,21 @@ class Attempts:
         lost = replace(lost, began=marker.at, has_start=True, worker=marker.worker)
         yield lost if notes else self._with_loss(lost, bisect_right(self._noticed, marker.at))
 
-    def _failed(self, call: str, position: int) -> Attempt | None:
-        written = self._history.get(attempt_key(call, position))
-        if written is None or (failed := read_attempt(written.value)) is None:
+    def _failed(self, one: Try) -> Attempt | None:
+        if one.ended is None or one.failure is None:
             return None
+        written, failed = self._history[one.ended], one.failure
         reason = in_words_of_jobs(error_line(failed.kind, failed.message))
         attempt = Attempt(began_of(written), written.at, reason, failed.due, written.worker)
-        if is_lost(written.value):
+        if one.is_lost:
             return replace(attempt, end="lost", has_start=False, worker="")
         return attempt
 
     def _has_result(self, step: str) -> bool:
         """Returns false also for a result that an operator has supplied."""
-        result = self._history.get(step) or self._history.get(keys.FAILED + step)
-        return result is not None and result.token is not None
+        call = self._inspection.call(step)
+        key = call.result_key or call.declared_failure_key
+        return key is not None and self._history[key].token is not None
 
     def _is_running(self, step: str, marker: Written) -> bool:
         one = self._listed

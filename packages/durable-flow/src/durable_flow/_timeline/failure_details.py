@@ -3,14 +3,13 @@
 from collections.abc import Mapping
 
 from durable_core._flow.history import (
+    Inspection,
     as_noted,
     details_in,
     details_of,
-    read_caught,
     readable_details,
 )
 from durable_core.contract import Failed, Listed, Written
-from durable_core.history import attempt_keys
 
 
 def of_workflow(one: Listed, records: Mapping[str, object]) -> object:
@@ -24,7 +23,4 @@ def of_call(name: str, end: Written | None, records: Mapping[str, object]) -> ob
     """Returns the details of a failed call, from its `end` or else from its last attempt."""
     if end is not None:
         return readable_details(details_in(end.value))
-    attempts = list(attempt_keys(records, name))
-    last = records[attempts[-1]] if attempts else None
-    caught = read_caught(last)
-    return readable_details(details_in(last if caught is None else caught.form))
+    return readable_details(Inspection(records).call(name).last_details)

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from difflib import get_close_matches
 
 from durable_core import NotParsed, Store, history
-from durable_core._flow.history import command_line, ignores_cancel, open_hold_up
+from durable_core._flow.history import Inspection, command_line, ignores_cancel
 from durable_core.contract import Listed
 from durable_flow._history.entities import WHOLE_REQUEST
 from durable_flow._history.finishes import finishes_in
@@ -56,7 +56,7 @@ def warn_of_near_miss(workflows: Sequence[Listed], give_up: str) -> list[str]:
 
 def _awaited_steps(records: history.History) -> list[str]:
     """Returns the steps that are known to hold up a cancellation, now or after the first one."""
-    hold_up = open_hold_up(records)
+    hold_up = Inspection(records).hold_up
     steps = [*hold_up.steps] if hold_up else []
     steps += [finish.step for finish in finishes_in(records) if finish.answer == "pending"]
     for decision in decisions_in(records):

@@ -11,6 +11,7 @@ from durable_console._service.reading.screening import may_have_record
 from durable_core import NotParsed, Store, keys
 from durable_core._flow import prefers
 from durable_core.contract import Excerpts, Listed, RecordSearch, offers
+from durable_core.history.reader import Reader
 from durable_flow._timeline.entities import is_cancel_ignored
 from durable_flow._timeline.waits import running_steps
 
@@ -68,7 +69,7 @@ async def _outlives(store: Store, one: Listed, now: datetime) -> bool:
         return False
     if one.moved is None or one.moved > request.at:  # this pass runs the cleanup
         return False
-    if keys.CANCELLED not in history:
+    if Reader({key: written.value for key, written in history.items()}).cancellation.is_pending:
         return True
     steps = running_steps(one)
     return bool(steps) and steps[0].began < request.at - _SAMPLING

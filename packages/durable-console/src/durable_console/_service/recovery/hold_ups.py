@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from durable_core import keys
-from durable_core._flow.history import HoldUp, open_hold_up
+from durable_core._flow.history import HoldUp, Inspection
 from durable_core.contract import Written
 
 
@@ -13,4 +13,4 @@ def hold_up_in(history: Mapping[str, Written]) -> HoldUp | None:
     """Returns what holds up the cancellation of a workflow, if anything."""
     if keys.CANCEL not in history:
         return None
-    return open_hold_up({key: written.value for key, written in history.items()})
+    return Inspection({key: written.value for key, written in history.items()}).hold_up

@@ -22,6 +22,7 @@ from durable_core import NotParsed, Store, history, keys, status
 from durable_core._flow import is_left_over, load_at_least
 from durable_core._flow.history import MOST_WAITS, end_key, is_of_other_codec
 from durable_core.contract import Listed, Locator, RecordSearch, State, offers
+from durable_core.history.reader import Reader
 from durable_core.history.sealing import CODEC_NOTE
 
 T = TypeVar("T")
@@ -118,7 +119,7 @@ def _may_be_cancelled(one: Listed) -> bool:
 
 def _is_cancelling(records: Mapping[str, object]) -> bool:
     """Such a parent waits for all its children, also for those whose calls it has dropped."""
-    return keys.CANCEL in records and keys.CANCELLED not in records
+    return Reader(records).cancellation.is_pending
 
 
 async def _read_awaited(

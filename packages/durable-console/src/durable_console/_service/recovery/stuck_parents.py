@@ -20,8 +20,13 @@ from durable_console._service.recovery.parted_children import (
     may_wait_for_child,
 )
 from durable_console._service.recovery.reuniting import describe
-from durable_core import NotParsed, Store, history, status
-from durable_core._flow.history import awaits_revived_child, child_of, command_line
+from durable_core import NotParsed, Store, status
+from durable_core._flow.history import (
+    Inspection,
+    child_of,
+    command_line,
+    first_attempt_key,
+)
 from durable_core.contract import Listed, State
 from durable_flow._timeline.status import ended_at
 
@@ -141,14 +146,14 @@ async def _screen(store: Store, parents: Sequence[Listed]) -> Sequence[Listed]:
         return parents
     revived = set[str]()
     for call, workflows in by_call.items():
-        revived |= await may_have_record(store, history.attempt_key(call, 1), workflows)
+        revived |= await may_have_record(store, first_attempt_key(call), workflows)
     return [one for one in parents if one.workflow in revived]
 
 
 async def _check(store: Store, one: Listed) -> RevivedParent | None:
     records = await store.checkpointer.load(one.workflow)
     for call in _child_calls(one):
-        if not awaits_revived_child(records, call):
+        if not Inspection(records).call(call).awaits_revived_child:
             continue
         child = child_of(records, call)
         now = await store.scheduler.now()

@@ -4,8 +4,15 @@ from collections import defaultdict
 from collections.abc import Mapping
 
 from durable_core import keys
-from durable_core._flow.history import LateSignal, signal_of, untaken_signals
-from durable_core.history.signals import Signal, carrier, is_signal, signals_in
+from durable_core.history._later_waits import signal_of
+from durable_core.history.signals import (
+    Signal,
+    _LateSignal,  # pyright: ignore[reportPrivateUsage]
+    _untaken_signals,  # pyright: ignore[reportPrivateUsage]
+    carrier,
+    is_signal,
+    signals_in,
+)
 
 
 def keep_pending_signals(
@@ -16,7 +23,7 @@ def keep_pending_signals(
     A key with a pending signal keeps the earlier signals, each in position: a later wait finds its
     signal by counting the signals that the recorded answers have taken. [RUN-AWAIT-AGAIN]
     """
-    unread, late = untaken_signals(taken, taken)
+    unread, late = _untaken_signals(taken, taken)
     pending = {signal.key for signal in (*unread, *late)} - {signal_of(before)}
     by_entry: defaultdict[str, list[Signal]] = defaultdict(list)
     for signal in signals_in(taken):
@@ -27,7 +34,7 @@ def keep_pending_signals(
         signals = by_entry[entry]
         if not signals:
             del copied[entry]
-        elif isinstance(signals[0], LateSignal):
+        elif isinstance(signals[0], _LateSignal):
             copied[entry] = signals[0].as_entry(None)  # a fork is in its first iteration
         else:
             copied[entry] = carrier(signals)
