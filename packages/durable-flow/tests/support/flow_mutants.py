@@ -231,7 +231,7 @@ async def _(_real, *_arguments) -> None:
 
 @breaks(
     "RUN-SCHEDULE-OUTAGE",
-    "durable_core.worker._decisions:_may_be_outage",
+    "durable_core.worker._features.scheduled_runs:_may_be_outage",
     "the store's errors use up a schedule's attempts",
 )
 def _(_real: object, _error: object) -> bool:

@@ -7,6 +7,8 @@ behind, and a revived workflow could be relying on the slots.
 import asyncio
 from contextlib import suppress
 
+# The package comes before its modules, or two threads that import them can deadlock.
+from durable_core import execution as execution
 from durable_core._operations.ended_holders import free_above, free_if_ended
 from durable_core._operations.held_children import bequeath, is_still_held, open_children
 from durable_core._operations.holds import slots_of

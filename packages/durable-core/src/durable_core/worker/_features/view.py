@@ -4,6 +4,8 @@ from collections.abc import Collection, Mapping
 from datetime import datetime
 from typing import Protocol
 
+# The package comes before its modules, or two threads that import them can deadlock.
+from durable_core import execution as execution
 from durable_core._engine.passes import WorkerPass
 from durable_core._engine.records.records import Records
 from durable_core._engine.waits.early_answers import EarlyAnswers
