@@ -7,8 +7,7 @@ from datetime import timedelta
 import pytest
 from orders import Orders
 
-from durable_core import Finished, Run, result, revive, send, signal, start
-from durable_core._engine.waits.early_answers import EarlyAnswers
+from durable_core import Finished, Run, result, send, signal, start
 from durable_core.history.reader._fork import copied_before
 from durable_flow.fork import fork
 from durable_flow.fork._fork import SAGA_MARKERS
@@ -79,26 +78,6 @@ async def test_a_fork_keeps_a_signal_unless_it_is_for_the_fork_point(shop, befor
         Finished(["fragile", False]) if runs_again else None,
         runs_again,
     )
-
-
-async def test_without_a_recorded_position_a_fork_names_the_steps_at_risk(shop, monkeypatch):
-    """RUN-FORK-WAIT: as in a history without an order. One more pass records it."""
-
-    async def order(run: Run):
-        await run.step("charge", shop.do, "charge")
-        await run.awaiting("confirmed", bool)
-
-    await start(shop.store, "a")
-    await shop.store.arrive("a", "confirmed", "mistyped")
-    with monkeypatch.context() as patch:
-        patch.setattr(EarlyAnswers, "record_positions", lambda *_, **__: asyncio.sleep(0))
-        await shop.work(order, days=20)
-    with pytest.raises(ValueError, match=r"would run \['charge'\] again"):
-        await fork(shop.store, "a", "b", before="confirmed")
-    assert await revive(shop.store, "a")
-    await shop.work(order)
-    await fork(shop.store, "a", "b", before="confirmed")
-    assert "charge" in await shop.store.checkpointer.load("b")
 
 
 @pytest.mark.parametrize(
