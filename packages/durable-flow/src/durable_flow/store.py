@@ -9,7 +9,7 @@ from concurrent.futures import CancelledError
 from typing import TYPE_CHECKING, TypeVar, cast
 
 from durable_core import Store
-from durable_core._flow.engine import store_of_step
+from durable_core._flow.hooks import calling_step
 from durable_core.errors import DurableError, Misconfigured
 from durable_flow._bridge.other_loop import InOtherLoop
 from durable_flow._bridge.store_thread import StoreThread, is_in_event_loop, refuse_event_loop
@@ -81,18 +81,17 @@ def _store_for_caller() -> object:
 
 
 def _of_worker() -> tuple[Store, asyncio.AbstractEventLoop]:
-    if (found := store_of_step("current_store")) is None:
+    if (step := calling_step("current_store")) is None:
         raise Misconfigured(
             "current_store() was called outside a step or a job: use your own store or client. To "
             "test a step function, run its workflow under a worker"
         )
-    store, loop = found
-    if store is None:
+    if (store := step.notes.claim.store) is None:
         raise Misconfigured(
             "current_store() needs the whole store, and this pass has only a checkpointer: run the "
             "workflow under a worker, or call resume(..., durable=store)"
         )
-    return cast("Store", store), loop  # what the worker was given
+    return cast("Store", store), step.loop  # what the worker was given
 
 
 class _WorkersLoop(StoreThread):

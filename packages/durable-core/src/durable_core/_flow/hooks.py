@@ -2,12 +2,24 @@
 
 from typing import Never
 
+from durable_core._steps.calling import CallingStep, calling_step
+from durable_core.hooks._policies import FlowPolicy
 from durable_core.hooks._relay import Ended, Obstacle, Relay
 from durable_core.hooks._turn import FlowTurns
 from durable_core.run import Run
 from durable_core.run._run import Askable, TakesInput
 
-__all__ = ["Askable", "Ended", "Obstacle", "Relay", "TakesInput", "turns_of"]
+__all__ = [
+    "Askable",
+    "CallingStep",
+    "Ended",
+    "FlowPolicy",
+    "Obstacle",
+    "Relay",
+    "TakesInput",
+    "calling_step",
+    "turns_of",
+]
 
 
 def turns_of(run: Run[Never]) -> FlowTurns:

@@ -7,7 +7,6 @@ from durable_core._engine.steps.options import (
     failures_of,
     parser_of,
 )
-from durable_core._engine.steps.transactional import as_transaction
 from durable_core._engine.suspension import Stopped, is_gate
 from durable_core._introspection.awaiters import possible_awaiters
 from durable_core._introspection.cleanup_blocks import Site, site_of_caller, tasks_in_cleanups
@@ -15,6 +14,7 @@ from durable_core._introspection.futures import error_in
 from durable_core._introspection.tasks import Task, context_of, tasks_awaited_by, waits_for_peer
 from durable_core._introspection.variables import calls_on_target, captured_by, mentions
 from durable_core._operations.family import cancel_if_started
+from durable_core._steps.transactional import transactional_call
 from durable_core.execution._saga_pass import SagaPass, sagas_of
 
 __all__ = [
@@ -22,7 +22,6 @@ __all__ = [
     "Site",
     "Stopped",
     "Task",
-    "as_transaction",
     "calls_on_target",
     "cancel_if_started",
     "captured_by",
@@ -40,5 +39,6 @@ __all__ = [
     "site_of_caller",
     "tasks_awaited_by",
     "tasks_in_cleanups",
+    "transactional_call",
     "waits_for_peer",
 ]

@@ -34,7 +34,7 @@ start_checks: list[Callable[[Collection[object]], None]] = []
 """With these `durable-flow` refuses a worker whose workflow functions lack a step context."""
 # the key of the step whose context managers are open, so that its `in_thread` calls share them
 _entered_for: ContextVar[object] = ContextVar("durable_step_contexts_entered", default=None)
-# An attribute of a step function. `durable-ai` sets it by this name, to work with any core.
+# An attribute of a step function. `durable-ai` of release 0.14 sets it by this name.
 _INTERNAL = "__durable_internal__"
 
 
@@ -96,9 +96,10 @@ def _is_factory(given: object) -> bool:
 
 
 def internal_step(function: F) -> F:
-    """Marks an async step function as the library's own. [RUN-STEP-INTERNAL]
+    """Marks an async step function that runs no code of the application. [RUN-STEP-INTERNAL]
 
-    Its context would be entered in the event loop, where Django refuses the context's queries.
+    No `step_context` surrounds such a step, and `simulate` injects no fault into it. A context
+    would be entered in the event loop, where Django refuses the context's queries.
     """
     setattr(function, _INTERNAL, True)
     return function

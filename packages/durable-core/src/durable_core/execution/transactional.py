@@ -3,6 +3,6 @@
 Applications use `durable_flow.django.atomic` or `durable_flow.sqlalchemy.transactional`.
 """
 
-from durable_core._engine.steps.transactional import Recorder, TransactionalStep
+from durable_core._steps.transactional import Recorder, TransactionalStep
 
 __all__ = ["Recorder", "TransactionalStep"]

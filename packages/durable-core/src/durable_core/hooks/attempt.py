@@ -2,79 +2,45 @@
 
 from typing import Protocol
 
-from durable_core._backoff import Retry, report_if_stuck
-from durable_core._failure_report import name_step
+from durable_core._backoff import Retry
+from durable_core._functions.step_contexts import internal_step
 from durable_core.contract import Wait
-from durable_core.history import Attempt
 from durable_core.hooks.note import Notes
 
-__all__ = ["Attempts", "StepPolicy"]
+__all__ = ["Attempts", "StepPolicy", "internal_step"]
 
 
 class StepPolicy:
-    """The policy of an ordinary step. A subclass overrides what differs, and serves one pass.
+    """Takes part in each attempt of a step. The defaults change nothing.
 
-    Attributes:
-        label: What messages call a step that is all of its workflow, and whose name no user has
-            chosen. The log treats the failure of such a step as that of the workflow.
-        is_called_by_user: Whether the user's code calls the step, and so could have an
-            `except StepFailed` around it.
-        keeps_result: Whether the function's result is recorded, or else `None`.
-        retries_library_errors: Whether `retry=` applies to a `DurableError` too.
-        may_snooze: Whether `postpones` is asked, and `snooze_wait` even though no attempt has
-            failed.
-        awaits_reply: Whether the step snoozes until an entity replies.
-        makes_crossings: Whether the function writes to other workflows on behalf of the pass.
-        advice_on_exit: Ends the error of a step with `retry=` whose function has raised something
-            other than an `Exception`.
+    A step that *snoozes* begins again later, as the same attempt: that is no failure, and has no
+    record. A policy serves one pass, so it notes what a later pass has to know. It is not asked
+    when the step is replayed, and must make no call of the run.
     """
 
-    label = ""
-    is_called_by_user = True
-    keeps_result = True
-    retries_library_errors = False
-    may_snooze = False
-    awaits_reply = False
-    makes_crossings = False
-    advice_on_exit = (
-        "retry= does not count that: catch it in the step, and raise an ordinary exception"
-    )
-
-    async def postpones(self, _notes: Notes, /) -> bool:
-        """Returns whether the step snoozes instead of an attempt that is just about to begin."""
-        return False
-
-    def snoozes(self, _notes: Notes, _raised: BaseException, /) -> bool:
-        """Returns whether an exception only postpones the step, until the next `snooze_wait`."""
-        return False
-
     async def snooze_wait(self, _notes: Notes, /) -> Wait | None:
-        """Returns a wait in place of the backoff. Is asked before the attempts, and after each."""
+        """Returns what the next attempt waits for, or `None` for the backoff of `retry=`, if any.
+
+        Is asked when a pass comes to the step, and after each attempt that snoozes or is retried.
+        Return `Wait("time", key, due)` with the name of the step. Meanwhile the workflow needs no
+        worker, and can be cancelled.
+        """
         return None
 
-    def ends_snooze(self, _wait: Wait, /) -> tuple[str, str] | None:
-        """Returns a record that ends a wait early, and the workflow whose end brings it."""
-        return None
-
-    def accepts_group(self, _workflow: str, _group: BaseException, /) -> bool:
-        """Returns whether an exception group of final answers is final too."""
+    async def before_attempt(self, _notes: Notes, /) -> bool:
+        """Runs when nothing else delays an attempt. Returns false to snooze instead."""
         return True
 
-    async def failure_for(self, _notes: Notes, raised: BaseException, /) -> BaseException:
-        """Returns the error of an attempt that has raised, and does not snooze."""
-        return raised
-
-    async def is_overruled(self, _notes: Notes, /) -> bool:
-        """Returns whether one of `failures` is void, because the records now have a result."""
+    def snoozes(self, _notes: Notes, _raised: BaseException, /) -> bool:
+        """Returns whether what the function has raised only makes the step snooze."""
         return False
 
-    def fallback_result(self, _workflow: str, _key: str, _last: Attempt, /) -> object:
-        """Returns a result to record in place of the last failed attempt, or `None` to fail."""
-        return None
+    async def failure_for(self, _notes: Notes, raised: BaseException, /) -> BaseException:
+        """Returns the error that counts for `failures=` and `retry=`, if the step does not snooze.
 
-    def report_retry(self, workflow: str, key: str, retry: Retry, failed: Attempt, /) -> None:
-        """Logs an error if the step is stuck. Is called after each attempt that is retried."""
-        report_if_stuck(retry, workflow, name_step(key, self.label), failed.number, failed.kind)
+        The function may also have been cancelled. Return unchanged what you do not know.
+        """
+        return raised
 
 
 class Attempts(Protocol):

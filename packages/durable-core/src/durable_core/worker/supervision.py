@@ -3,10 +3,9 @@
 from collections.abc import Collection
 from typing import Generic
 
-from durable_core._engine.passes import attempt_of
+from durable_core._steps.calling import calling_step
 from durable_core.contract import E
 from durable_core.errors import Misconfigured
-from durable_core.run._progress import _running_step  # pyright: ignore[reportPrivateUsage]
 from durable_core.worker import Worker
 from durable_core.worker._os_signals import StopRequests
 from durable_core.worker._running import RunningStep
@@ -88,8 +87,5 @@ def is_interrupted_by_stop(error: BaseException) -> bool:
     result. If a signal has ended the step's subprocess, a plain step waits up to a second here for
     the worker's own signal.
     """
-    if (found := _running_step("is_interrupted_by_stop")) is None:
-        return False
-    active, step = found
-    attempt = attempt_of(active, step)
-    return attempt is not None and attempt.would_be_excused(error)
+    step = calling_step("is_interrupted_by_stop")
+    return step is not None and step.would_be_excused(error)

@@ -91,7 +91,7 @@ def _(real, attempt):
 
 @breaks(
     "RUN-CHECKPOINT",
-    "durable_core._engine.steps.checkpoints:StepCheckpoints._gap",
+    "durable_core._steps.checkpoints:StepCheckpoints._gap",
     "every checkpoint is a record",
 )
 def _(real, checkpoints):

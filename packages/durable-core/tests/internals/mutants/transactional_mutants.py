@@ -5,7 +5,7 @@ from replacing import Mutants
 MUTANTS = Mutants()
 breaks = MUTANTS.breaks
 
-MODULE = "durable_core._engine.steps.transactional"
+MODULE = "durable_core._steps.transactions"
 
 
 @breaks("RUN-STEP-TRANSACTIONAL", f"{MODULE}:_Attempt._has_landed", "an error outranks a commit")
@@ -13,7 +13,11 @@ async def _(_real, _attempt):
     return False
 
 
-@breaks("RUN-STEP-TRANSACTIONAL", f"{MODULE}:_is_test_double", "any store runs it at least once")
+@breaks(
+    "RUN-STEP-TRANSACTIONAL",
+    "durable_core._steps.transactional:is_test_double",
+    "any store runs it at least once",
+)
 def _(_real, _durable):
     return True
 

@@ -218,7 +218,7 @@ def _(_real, _wrapper):
 
 @breaks(
     "RUN-RETRY-FOREVER",
-    "durable_core.hooks.attempt:report_if_stuck",
+    "durable_core.hooks._policies:report_if_stuck",
     "a step is retried in silence",
 )
 def _(*_):

@@ -5,7 +5,7 @@ from contextlib import suppress
 from operator import attrgetter
 from urllib.parse import quote, unquote
 
-from durable_core._flow.engine import store_of_step
+from durable_core._flow.hooks import calling_step
 from durable_core.errors import Misconfigured
 
 _SQLITE = "sqlite:///"
@@ -76,7 +76,6 @@ def _working_directory() -> str | None:
 def _file_of_worker() -> object:
     """Returns the path of the SQLite store whose step is calling, if there is one."""
     with suppress(Misconfigured, AttributeError):  # a workflow function, or another store
-        if (found := store_of_step("a blocking client")) is not None:
-            store, _ = found
-            return attrgetter("checkpointer.connection.path")(store)
+        if (step := calling_step("a blocking client")) is not None:
+            return attrgetter("checkpointer.connection.path")(step.notes.claim.store)
     return None

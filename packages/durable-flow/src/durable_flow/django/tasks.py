@@ -38,7 +38,7 @@ from django.utils.module_loading import import_string
 
 import durable_core
 from durable_core import Failed, GiveUp, Run, Store, keys, status
-from durable_core._flow.engine import keep_bound
+from durable_core._flow.hooks import calling_step
 from durable_core.contract import Listed
 from durable_core.errors import Cancelled, DurableError, Misconfigured
 from durable_core.execution import check_storable
@@ -246,7 +246,8 @@ class _TaskStep:
             if is_interrupted_by_stop(error):
                 raise
             self.error = error
-            keep_bound(self.run, error)  # the workflow raises it
+            if (step := calling_step("execute")) is not None:
+                step.keep_bound(error)  # the workflow raises it
             attempt = replace(
                 attempt,
                 finished_at=_now(),

@@ -15,10 +15,11 @@ import asyncio
 from collections.abc import Callable, Coroutine
 from typing import TypeVar, cast
 
-from durable_core._flow.engine import guarded_step
+from durable_core._flow import attempting
+from durable_core._flow.hooks import CallingStep, calling_step
 from durable_core.client import status
 from durable_core.codec import coding_of
-from durable_core.contract import Catalog, Client, offers
+from durable_core.contract import Catalog, Client, Footed, offers
 from durable_core.errors import Fenced
 from durable_flow._bridge.store_thread import blocks_event_loop
 
@@ -31,19 +32,30 @@ async def write_for_undo(
     client: Client, write: Callable[[Client], Coroutine[object, object, T]]
 ) -> T:
     """Returns `write(client)`. In an undo, `write` may get the worker's store instead."""
-    step, other = guarded_step(), cast("object", client)
-    if step is None or other is step.store or not offers(other, Catalog):
+    step, other = _guarded_undo(), cast("object", client)
+    if step is None:
         return await write(client)
-    if blocks_event_loop.get() or not _have_same_codec(step.store, other):
+    claim = step.notes.claim
+    if claim.store is None or other is claim.store or not offers(other, Catalog):
         return await write(client)
-    store, workflow = cast("Catalog", step.store), step.holder.workflow  # every server has one
+    if blocks_event_loop.get() or not _have_same_codec(claim.store, other):
+        return await write(client)
+    store, workflow = cast("Catalog", claim.store), step.notes.workflow  # every server has one
     theirs = await status(other, workflow)
     own = await _in_loop(step.loop, status(store, workflow))
     if own is None:  # it was deleted, or a failover has lost it
-        raise Fenced(workflow, step.holder.token)
+        raise Fenced(workflow, claim.holder.token)
     if theirs is None or theirs.first != own.first:
         return await write(client)
     return await _in_loop(step.loop, write(cast("Client", store)))
+
+
+def _guarded_undo() -> CallingStep | None:
+    """Returns the calling step if it is an undo, on a store that can lose writes."""
+    attempt = attempting.get()
+    if attempt is None or attempt.has_ended or (step := calling_step("send")) is None:
+        return None
+    return step if step.policy.is_undo and offers(step.notes.checkpointer, Footed) else None
 
 
 def _have_same_codec(store: object, other: object) -> bool:

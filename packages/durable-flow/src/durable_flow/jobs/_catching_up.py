@@ -66,36 +66,36 @@ class CatchUp:
 
     # Before the function
 
-    async def resume(self, records: Notes) -> None:
+    async def resume(self, notes: Notes) -> None:
         """Looks at the keys before the job takes the slot of a limit, which a wait would waste."""
-        if (store := _store_of(records)) is None:
+        if (store := _store_of(notes)) is None:
             return
-        last = open_round(records)
-        if last is not None and await records.claim.insist(None, partial(self._lasts, store, last)):
+        last = open_round(notes)
+        if last is not None and await notes.claim.insist(None, partial(self._lasts, store, last)):
             self.awaited = last
         elif last is not None or self._counts_lost:
-            await self._look(records)
+            await self._look(notes)
 
-    async def begin_attempt(self, records: Notes) -> None:
+    async def begin_attempt(self, notes: Notes) -> None:
         """Looks at the keys just before the function would begin."""
-        await self._look(records)
+        await self._look(notes)
         if self.awaited is not None:
             return
         if self._last is not None:
-            await records.note(next_round_key(records), None)
+            await notes.note(next_round_key(notes), None)
         self._warn_of_suspect()
 
-    async def _look(self, records: Notes) -> None:
+    async def _look(self, notes: Notes) -> None:
         """Checks the keys that the function is known to need."""
-        if (store := _store_of(records)) is None:
+        if (store := _store_of(notes)) is None:
             return
         self.awaited = self._suspect = None
-        self._began = records.claim.now()
-        self._last = open_round(records)
-        self._unchecked = enqueuing_lines(self._job, records)
+        self._began = notes.claim.now()
+        self._last = open_round(notes)
+        self._unchecked = enqueuing_lines(self._job, notes)
         needed = [] if self._last is None else [self._last["line"]]
         for line in sorted(self._unchecked) if self._counts_lost else needed:
-            if await records.claim.insist(None, partial(self._has_to_wait, store, line)):
+            if await notes.claim.insist(None, partial(self._has_to_wait, store, line)):
                 return
 
     async def _has_to_wait(self, store: Durable[Never], line: str) -> bool:
@@ -183,24 +183,24 @@ class CatchUp:
 
     # After either
 
-    async def snooze(self, records: Notes) -> Wait | None:
+    async def snooze(self, notes: Notes) -> Wait | None:
         """Records the round, if the job has to wait, and returns the wait until its next look."""
         if (awaited := self.awaited) is None:
             return None
-        waited = records.claim.now() - datetime.fromisoformat(awaited["moment"])
+        waited = notes.claim.now() - datetime.fromisoformat(awaited["moment"])
         if waited >= _LONG_WAIT and "is_logged" not in awaited:
             log.warning(
                 "%s: waits until the key that has enqueued it has handled its messages: see `%s`. "
                 "If a request there waits for this job, the job must not read the state",
-                records.workflow,
+                notes.workflow,
                 command_line("show", awaited["line"]),
             )
             awaited = awaited.copy()
             awaited["is_logged"] = True
-        if awaited != open_round(records):
-            await records.note(next_round_key(records), awaited)
-        await free_until_next_call(records.claim)  # a request may need the same limit
-        return snooze_until(records.claim.now() + self._pause(awaited, waited))
+        if awaited != open_round(notes):
+            await notes.note(next_round_key(notes), awaited)
+        await free_until_next_call(notes.claim)  # a request may need the same limit
+        return snooze_until(notes.claim.now() + self._pause(awaited, waited))
 
     def _pause(self, awaited: Round, waited: timedelta) -> timedelta:
         for_backlog = min(awaited["count"] * _PER_MESSAGE, _LONG_WAIT)
@@ -210,9 +210,9 @@ class CatchUp:
         return pause
 
 
-def _store_of(records: Notes) -> Durable[Never] | None:
+def _store_of(notes: Notes) -> Durable[Never] | None:
     """Returns `None` for a pass that no worker runs, as in `replay`."""
-    return cast("Durable[Never] | None", records.claim.store)  # no transaction is used
+    return cast("Durable[Never] | None", notes.claim.store)  # no transaction is used
 
 
 current_catch_up: ContextVar[CatchUp | None] = ContextVar("durable_catch_up", default=None)

@@ -9,11 +9,10 @@ from typing import NamedTuple, TypeAlias
 
 from durable_conformance.testing._changes import is_application
 from durable_conformance.testing._io.kinds import Kind
+from durable_core.execution.frames import calls_workflow, runs_workflows
 
-# The frames of these modules run a workflow's code, so nothing further out belongs to it.
+# These modules run a workflow's code as the engine does, so nothing further out belongs to it.
 _RUNNERS = (
-    "durable_core._engine.lane.lane",
-    "durable_core._engine.lane.timers",
     "durable_flow.entities._inline",
     "durable_conformance.testing._interceptor",
     "durable_conformance.testing._io.hook",
@@ -125,7 +124,7 @@ def module_of(frame: FrameType) -> str:
 
 def _callers(frame: FrameType | None) -> Iterator[FrameType]:
     outermost = _frame_of_task()  # an eager task begins on the stack of its creator
-    while frame is not None and module_of(frame) not in _RUNNERS:
+    while frame is not None and module_of(frame) not in _RUNNERS and not calls_workflow(frame):
         yield frame
         frame = None if frame is outermost else frame.f_back
 
@@ -136,6 +135,6 @@ def _frame_of_task() -> object:
     except RuntimeError:  # this thread has no event loop
         return None
     # Only the tasks of a pass have an origin, not those of an `asyncio.run` in a `def` workflow.
-    if task is None or "create_task" not in getattr(task.get_loop(), "__dict__", ()):
+    if task is None or not runs_workflows(task.get_loop()):
         return None
     return getattr(task.get_coro(), "cr_frame", None)

@@ -85,6 +85,11 @@ class LoopHost:
         host._guests += 1
         return host
 
+    @staticmethod
+    def wraps(loop: asyncio.AbstractEventLoop) -> bool:
+        """Returns whether a pass runs on a loop, or is cached there."""
+        return _HOST in getattr(loop, "__dict__", ())
+
     def leave(self) -> None:
         """Restores the loop if this was the loop's last pass.
 

@@ -2,14 +2,13 @@
 
 from durable_core._engine.passes.active_pass import BUDGET, ActivePass, PassResult
 from durable_core._engine.passes.restart import prepare_restart
-from durable_core._engine.passes.worker_pass import WorkerPass, attempt_of
+from durable_core._engine.passes.worker_pass import WorkerPass
 
 __all__ = [
     "BUDGET",
     "ActivePass",
     "PassResult",
     "WorkerPass",
-    "attempt_of",
     "prepare_restart",
 ]
 

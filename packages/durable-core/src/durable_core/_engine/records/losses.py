@@ -1,4 +1,4 @@
-"""Finds the footing of a pass, and reports the records that a store has lost.
+"""Reports the records that a store has lost.
 
 [RUN-LOST-WRITES] A pass that a `Footed` store fences for lost records ends without a failed
     attempt, and the workflow is replayed. Each such loss is logged once, as an error that names the
@@ -11,18 +11,12 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING
 
-from durable_core.backend.footing import Footing, Footings, _log_loss
+from durable_core._operations.footings import footing_of
+from durable_core.backend.footing import _log_loss
 from durable_core.contract import Pass
 
 if TYPE_CHECKING:
     from durable_core.events import Observer
-
-
-def footing_of(checkpointer: object, holder: Pass) -> Footing | None:
-    """Returns the footing of a pass, if its store keeps one."""
-    footings = getattr(checkpointer, "footings", None)  # `offers` is too slow for every turn
-    found = footings.open.get(holder.workflow) if isinstance(footings, Footings) else None
-    return found if found and found.holder.token == holder.token else None
 
 
 def observe_losses(checkpointer: object, holder: Pass, observer: Observer) -> None:

@@ -8,7 +8,7 @@ from durable_core._details import details_of
 from durable_core._engine.records.records import Records
 from durable_core._failure_report import message_of
 from durable_core.contract import Recorded
-from durable_core.hooks.attempt import StepPolicy
+from durable_core.hooks._policies import FlowPolicy
 
 _UNLIMITED = 10**9  # attempts: from here on, a limit only stands for "forever"
 
@@ -16,7 +16,7 @@ _UNLIMITED = 10**9  # attempts: from here on, a limit only stands for "forever"
 async def record_failed_attempt(
     records: Records,
     key: str,
-    policy: StepPolicy,
+    policy: FlowPolicy,
     retry: Retry,
     error: Exception,
     took: timedelta | None,

@@ -32,7 +32,7 @@ from durable_core.parsing import as_declared
 
 
 class Destination(Protocol):
-    """Where a result goes: usually the `Records` of a pass."""
+    """Where a result goes: usually the records of a pass."""
 
     claim: Claim
 

@@ -12,9 +12,9 @@ from asyncio.tasks import sleep
 from contextlib import suppress
 
 from durable_core import history
-from durable_core._engine.records.records import Records
 from durable_core._introspection.futures import retrieve_error
 from durable_core.errors import Fenced
+from durable_core.hooks.note import Notes
 
 _AT_ONCE = 100
 _FIRST_GAP = 0.1  # seconds
@@ -24,11 +24,11 @@ _GROWTH = 1.02
 class StepCheckpoints:
     """Writes the checkpoints of one attempt of a step. Only for the event loop's thread."""
 
-    def __init__(self, records: Records, step: str) -> None:
-        self._records = records
+    def __init__(self, notes: Notes, step: str) -> None:
+        self._notes = notes
         self._step = step
         self._loop = asyncio.get_running_loop()
-        self._count = history.checkpoint_count(records, step)
+        self._count = history.checkpoint_count(notes, step)
         self._written_at = self._loop.time()
         self._unwritten: list[object] = []  # one value at most
         self._writing = asyncio.Lock()
@@ -78,7 +78,7 @@ class StepCheckpoints:
         async with self._writing:
             if self._unwritten:
                 key = history.checkpoint_key(self._step, self._count + 1)
-                await self._records.note(key, self._unwritten.pop())
+                await self._notes.note(key, self._unwritten.pop())
                 self._count += 1
 
     async def close(self) -> None:
@@ -88,7 +88,7 @@ class StepCheckpoints:
         attempt still has to read the last checkpoint. Test: `test_a_deploy_loses_no_checkpoint`.
         """
         self._stop_timer()
-        if self._step in self._records:
+        if self._step in self._notes:
             self._unwritten.clear()
         with suppress(Fenced):  # the next write of the pass finds out, and reports it
             await self._write()

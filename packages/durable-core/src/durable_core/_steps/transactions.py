@@ -1,26 +1,23 @@
-"""Steps whose own writes commit with the step's record, in a transaction of the application."""
+"""Runs one attempt of a transactional step, and commits its record with its writes."""
 
 import asyncio
-import inspect
 import traceback
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable
 from contextlib import AsyncExitStack, suppress
 from dataclasses import dataclass, replace
 from datetime import timedelta
-from functools import partial, update_wrapper
-from types import MethodType
-from typing import Protocol, cast
+from functools import partial
+from typing import cast
 
-from durable_core._engine.records.losses import footing_of
-from durable_core._engine.records.records import Records
-from durable_core._engine.records.results import record_result
-from durable_core._functions.scope import scope
 from durable_core._functions.step_entries import StepEntries
 from durable_core._functions.step_transaction import StepTransaction, attempted
 from durable_core._functions.threads import USES_THREAD, ReturnedLate
 from durable_core._introspection.uncancellable import until_done
 from durable_core._log import log
-from durable_core._values.hints import signature_of
+from durable_core._operations.footings import footing_of
+from durable_core._steps.calling import CallingStep
+from durable_core._steps.results import record_result
+from durable_core._steps.transactional import TransactionalCall, is_test_double
 from durable_core.backend._callers import DjangoConnection
 from durable_core.backend.drivers import is_of_orm, package_of
 from durable_core.contract import (
@@ -31,102 +28,12 @@ from durable_core.contract import (
     Pass,
     Recorded,
     SingleWriter,
-    StandIn,
     offers,
 )
-from durable_core.errors import Fenced, Misconfigured, TooLarge
+from durable_core.errors import Fenced, TooLarge
 from durable_core.frozen import AsyncTransparent
-from durable_core.hooks._policies import ORDINARY
-from durable_core.hooks.attempt import StepPolicy
+from durable_core.hooks.note import Notes
 from durable_core.simulation import Simulator
-
-
-class Recorder(Protocol):
-    """Runs the function of a step, and writes the step's record in the same transaction."""
-
-    @property
-    def is_test_double(self) -> bool:
-        """Whether the store is in memory, so that a test may have a transaction around the step."""
-        ...
-
-    async def record(self, connection: object, work: Callable[[], Awaitable[object]], /) -> None:
-        """Checks the fence, awaits `work` unless the step has a record, and records the result.
-
-        This method may be called in any thread, and suspends only if `connection` or `work` does.
-
-        Args:
-            connection: With a transaction open, as for `joined`. The caller commits if this
-                returns, and rolls back if this raises.
-            work: Calls the function.
-        """
-        ...
-
-
-class TransactionalStep:
-    """The base class for step functions that write through an ORM, exactly once.
-
-    [RUN-STEP-TRANSACTIONAL] The writes of a transactional function and the record of the step are
-        one commit, also if the function is a method or is wrapped in `functools.partial`. If an
-        exception follows the commit, the step returns the recorded result, and the exception is
-        logged. A store that is no `Host` refuses the step before the function runs, unless the
-        store is a test double in memory.
-
-    Args:
-        function: The application's function, whose name and annotations the object takes.
-
-    Attributes:
-        name: The function's qualified name.
-        blocks: Whether the function is a plain `def`.
-        is_method: Whether the function's first argument is the instance or class.
-    """
-
-    def __init__(self, function: Callable[..., object]) -> None:
-        kind: object = type(function)
-        if kind is classmethod or kind is staticmethod:
-            raise Misconfigured(
-                f"{function.__qualname__} has its decorators in the wrong order: put "
-                f"@{type(function).__name__} on top"
-            )
-        update_wrapper(self, function)  # type: ignore[arg-type] # pyright: ignore[reportArgumentType]
-        self.name: str = getattr(function, "__qualname__", repr(function))
-        self.blocks: bool = not inspect.iscoroutinefunction(function)
-        self.is_method: bool = _first_parameter(function) in ("self", "cls")
-
-    def __set_name__(self, owner: type, name: str) -> None:
-        if self.name == f"{owner.__qualname__}.{name}":  # it is defined there, not just assigned
-            self.is_method = True
-
-    def __get__(self, instance: object, owner: type | None = None) -> Callable[..., object]:
-        step = cast("Callable[..., object]", self)  # subclasses have `__call__`
-        return MethodType(step, instance) if self.is_method and instance is not None else step
-
-    def __repr__(self) -> str:
-        return f"<{type(self).__name__} {self.name}>"
-
-    async def attempt(
-        self, recorder: Recorder, args: Sequence[object], kwargs: Mapping[str, object], /
-    ) -> None:
-        """Begins a transaction, awaits `recorder.record` inside, and commits."""
-        raise NotImplementedError
-
-    def refuse_call_in_workflow(self) -> None:
-        """Refuses a direct call from a workflow or another step, which could write twice.
-
-        Raises:
-            Misconfigured: The caller runs in a workflow.
-        """
-        if scope.get() is not None:
-            raise Misconfigured(
-                f"{self.name} was called directly in a workflow or a step, where a crash would "
-                f"repeat its writes: write run.step('name', {self.name}, …), with no other "
-                "decorator above its own"
-            )
-
-
-def _first_parameter(function: Callable[..., object]) -> str:
-    if not inspect.isfunction(function):
-        return ""
-    return next(iter(signature_of(function).parameters), "")
 
 
 @dataclass(frozen=True, slots=True)
@@ -178,129 +85,90 @@ class WriteLock:
 
 
 def as_transaction(
-    step: object,
-    args: Sequence[object],
-    durable: object,
-    records: Records,
-    key: str,
-    parse: object,
-    policy: StepPolicy = ORDINARY,
-) -> tuple[Callable[[], Awaitable[object]], WriteLock | None] | None:
-    """Returns the runner of one attempt and the lock needed, or `None` for an ordinary step.
+    call: TransactionalCall, step: CallingStep, parse: object
+) -> tuple[Callable[[], Awaitable[object]], WriteLock | None]:
+    """Returns the runner of one attempt, and the lock needed.
 
     Raises: `Misconfigured` if the store cannot commit with the step.
     """
-    kwargs: dict[str, object] = {}
-    while isinstance(step, partial):
-        args = (*step.args, *args)
-        kwargs = step.keywords | kwargs
-        step = step.func
-    if isinstance(step, MethodType):
-        args = (step.__self__, *args)
-        step = step.__func__
-    # a mock with such a spec passes the first test
-    if not isinstance(step, TransactionalStep) or TransactionalStep not in type(step).__mro__:
-        return None
-    if not offers(durable, Host) and not _is_test_double(durable):
-        store = "resume() without durable=" if durable is None else type(durable).__name__
-        raise Misconfigured(
-            f"step {key!r} of workflow {records.workflow!r} commits the writes of "
-            f"{step.name} with its record, which {store} cannot do: use the Postgres or SQLite "
-            "store on the application's database, or make it an ordinary, idempotent step"
-        )
-
+    durable = step.notes.claim.store
+    call.check_store(durable, step.notes.workflow, step.key)
     write_lock = WriteLock(durable) if offers(durable, SingleWriter) else None
 
     async def attempt() -> object:
-        transaction = _Attempt(durable, records, key, parse, policy, write_lock)
-        return await transaction.run(step, args, kwargs)
+        return await _Attempt(step, parse, write_lock).run(call)
 
-    setattr(attempt, USES_THREAD, step.blocks)
+    setattr(attempt, USES_THREAD, call.function.blocks)
     return attempt, write_lock
-
-
-def _is_test_double(durable: object) -> bool:
-    return offers(durable, StandIn) and bool(durable.is_test_double)
 
 
 class _Attempt:
     """One transaction of a step, and the step's `Recorder`."""
 
-    def __init__(
-        self,
-        durable: object,
-        records: Records,
-        key: str,
-        parse: object,
-        policy: StepPolicy,
-        write_lock: WriteLock | None,
-    ) -> None:
+    def __init__(self, step: CallingStep, parse: object, write_lock: WriteLock | None) -> None:
+        durable = step.notes.claim.store
         self._write_lock = write_lock
         self._host = durable if offers(durable, Host) else None
-        self.is_test_double = _is_test_double(durable)
-        self._records = records
-        self._key = key
+        self.is_test_double = is_test_double(durable)
+        self._step = step
+        self._notes = step.notes
+        self._key = step.key
         self._parse = parse
-        self._keeps_result = policy.keeps_result
         self._guest: Guest | None = None
         self._entries: StepEntries | None = None  # if the guest can publish
         self._recorded: Recorded | None = None
         self._has_worked = False
         self._result: object = None
-        self._transaction = StepTransaction(records.workflow, key, write_lock is not None)
+        self._transaction = StepTransaction(self._notes.workflow, step.key, write_lock is not None)
 
-    async def run(
-        self, step: TransactionalStep, args: Sequence[object], kwargs: Mapping[str, object]
-    ) -> object:
+    async def run(self, call: TransactionalCall) -> object:
         """Returns `Committed`, or on a test double the result that is yet to be recorded."""
-        records = self._records
+        notes, stream = self._notes, self._step.stream
         attempted.set(self._transaction)  # in the step's own task
         if self._host is not None:
-            self._guest = await records.claim.insist(self._key, self._host.guest)
+            self._guest = await notes.claim.insist(self._key, self._host.guest)
         guest: object = self._guest  # mypy takes a `Guest` with a hook for impossible
         if offers(guest, GuestPublisher):
-            self._entries = StepEntries(records.stream, self._key, blocks=step.blocks)
+            self._entries = StepEntries(stream, self._key, blocks=call.function.blocks)
             if self._write_lock is not None:  # the store could not write them before the commit
                 self._entries.withhold()
         try:
-            result = await self._commit(step, args, kwargs)
+            result = await self._commit(call)
         finally:
             if self._entries is not None:
-                self._entries.end(has_committed=self._key in records)
-        has_entries = records.stream.entries or records.stream.publishing.locked()
+                self._entries.end(has_committed=self._key in notes)
+        has_entries = stream.entries or stream.publishing.locked()
         if has_entries and isinstance(result, Committed):
-            await records.claim.insist(self._key, records.stream.flush)
+            await notes.claim.insist(self._key, stream.flush)
         return result
 
-    async def _commit(
-        self, step: TransactionalStep, args: Sequence[object], kwargs: Mapping[str, object]
-    ) -> object:
-        records = self._records
-        sent = records.claim.monotonic()
+    async def _commit(self, call: TransactionalCall) -> object:
+        notes = self._notes
+        sent = notes.claim.monotonic()
         try:
-            await step.attempt(self, args, kwargs)
+            await call.function.attempt(self, call.args, call.kwargs)
         except ReturnedLate:
             pass  # its thread could not be stopped, and has committed
         except BaseException as error:
             if isinstance(error, TooLarge) and self._has_worked:
-                raise await records.record_too_large(self._key, error) from error
+                raise await self._step.record_too_large(error) from error
             may_have_committed = self._has_worked and not isinstance(error, Fenced)
             if not may_have_committed or not await self._has_landed():
                 self._explain_commit(error)
                 raise
             log.warning(
                 "%s: step %r has committed and keeps its result, but then raised %s at\n%s",
-                records.workflow,
+                notes.workflow,
                 self._key,
                 type(error).__name__,
                 "".join(traceback.format_tb(error.__traceback__)),  # its text may hold users' data
             )
-            return Committed(Recorded(records[self._key], False))
+            return Committed(Recorded(notes[self._key], False))
         if self._recorded is None or self.is_test_double:
             return self._result
-        if (footing := footing_of(records.checkpointer, records.claim.holder)) is not None:
+        if (footing := footing_of(notes.checkpointer, notes.claim.holder)) is not None:
             footing.committed(self._key)  # the guest does not see the commit
-        records.wrote(sent, self._key, self._recorded)
+        self._step.note_commit(sent, self._recorded)
         return Committed(self._recorded)
 
     async def record(self, connection: object, work: Callable[[], Awaitable[object]], /) -> None:
@@ -312,9 +180,9 @@ class _Attempt:
             if self._guest is None:
                 await self._work(work)
                 if (simulator := Simulator.current) is not None:
-                    simulator._before_commit(connection, self._result)  # pyright: ignore[reportPrivateUsage]
+                    simulator.before_commit(connection, self._result)
                 return
-            holder = replace(self._records.claim.holder)  # a copy, which `_work_under` changes
+            holder = replace(self._notes.claim.holder)  # a copy, which `_work_under` changes
             stored_result = partial(self._work_under, holder, work)
             self._recorded = await self._guest.apply(connection, holder, self._key, stored_result)
             if self._entries is not None:
@@ -335,15 +203,15 @@ class _Attempt:
         value = await self._work(work)
         if self._entries is not None:
             await self._entries.gather()
-        object.__setattr__(holder, "token", self._records.claim.holder.token)
+        object.__setattr__(holder, "token", self._notes.claim.holder.token)
         return value
 
     async def _work(self, work: Callable[[], Awaitable[object]]) -> object:
         """Calls the function, and returns its result as any step would record it."""
         self._result = await work()
         self._has_worked = True
-        dry_run = _DryRun(self._records)
-        result = self._result if self._keeps_result else None
+        dry_run = _DryRun(self._notes)
+        result = None if self._step.policy.is_undo else self._result
         await record_result(dry_run, self._key, result, self._parse, timedelta(0))
         return dry_run.value
 
@@ -352,7 +220,7 @@ class _Attempt:
         guest: object = self._guest  # as in `run`
         if self._recorded is None or not offers(guest, CommitExplainer):
             return
-        workflow = self._records.workflow
+        workflow = self._notes.workflow
         if (clearer := guest.explain_commit(error, workflow, self._key)) is not None:
             raise clearer from error
 
@@ -373,21 +241,21 @@ class _Attempt:
         with suppress(asyncio.CancelledError):
             await until_done(looking, lambda: None)
         looking.result()  # raises if that task itself was cancelled
-        return self._key in self._records
+        return self._key in self._notes
 
     async def _look(self, host: Host) -> None:
-        claim = self._records.claim
+        claim = self._notes.claim
         await claim.insist(self._key, partial(host.wait_for_guests, claim.holder.workflow))
-        await self._records.refresh()
+        await self._notes.refresh()
 
 
 class _DryRun:
     """Stands in for the records in `record_result`, and keeps what would be written."""
 
-    def __init__(self, records: Records) -> None:
-        self.claim = records.claim
-        self.checkpointer = records.checkpointer
-        self._as_stored = records.as_stored
+    def __init__(self, notes: Notes) -> None:
+        self.claim = notes.claim
+        self.checkpointer = notes.checkpointer
+        self._as_stored = notes.as_stored
         self.value: object = None
 
     async def record(self, key: str, value: object, took: timedelta | None = None) -> Recorded:
