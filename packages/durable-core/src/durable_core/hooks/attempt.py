@@ -22,8 +22,8 @@ class StepPolicy:
         """Returns what the next attempt waits for, or `None` for the backoff of `retry=`, if any.
 
         Is asked when a pass comes to the step, and after each attempt that snoozes or is retried.
-        Return `Wait("time", key, due)` with the name of the step. Meanwhile the workflow needs no
-        worker, and can be cancelled.
+        Return `Wait("time", key, due)` with the name of the step, and `None` once that time has
+        passed. Meanwhile the workflow needs no worker, and can be cancelled.
         """
         return None
 
