@@ -11,10 +11,10 @@ from polling import until
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable
 from durable_core import Failed, Finished, Retry, Run, Worker, cancel, result, send, start, status
+from durable_core._flow.hooks import FlowPolicy
 from durable_core.backend.footing import Footings
 from durable_core.errors import StepFailed
 from durable_core.events import GaveUp, PutBack, Retried
-from durable_core.hooks.attempt import StepPolicy
 from durable_core.run.current import hooks_of
 
 MINUTE = timedelta(minutes=1)
@@ -185,8 +185,8 @@ async def test_it_is_kept_after_an_outage():
         assert await result(store, "report/1", wait=LONG) == Finished(1)
 
 
-class Crossing(StepPolicy):
-    makes_crossings = True
+class Undo(FlowPolicy):
+    is_undo = True
 
 
 @pytest.mark.parametrize(
@@ -196,20 +196,21 @@ async def test_a_step_runs_again_if_the_outage_may_have_lost_its_crossing(
     writes, is_server, copies
 ):
     """RUN-CROSSING-OVERRUN"""
-    store, export, footings = Store(), Export(), Footings()
+    store, export, footings, ended = Store(), Export(), Footings(), []
     if is_server:
         store.checkpointer.footings = footings
     else:
         store.checkpointer.senders = footings.senders
 
-    def write_and_export() -> int:
+    def write_and_export() -> None:
         if writes:
             assert footings.senders.current()  # as a store asks at each write
-        return export.run()
+        ended.append(export.run())
 
     async def report(run: Run) -> int:
-        hooks_of(run).attempts.set_policy("export", Crossing())
-        return await run.step("export", write_and_export)
+        hooks_of(run).attempts.set_policy("export", Undo())
+        await run.step("export", write_and_export)
+        return max(ended)
 
     async def has_ended():
         if (await status(store, "report/1")).state in ("sleeping", "retrying"):  # it was requeued

@@ -52,7 +52,7 @@ class Stream:
         self.before_add: Callable[[], None] | None = None  # while `Telling` withholds entries
         # names with the attempt's number, for retries within this pass and its token
         self.names: dict[str, str] = {}
-        self.labels: dict[str, str] = {}  # those of `StepPolicy`, by key
+        self.labels: dict[str, str] = {}  # those of `FlowPolicy`, by key
         self.publishing: asyncio.Lock = asyncio.Lock()
         self._moving = threading.Lock()  # for `entries` and the next two
         self._withheld: set[str] = set()  # names

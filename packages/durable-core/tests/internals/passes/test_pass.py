@@ -10,7 +10,7 @@ from durable_core import (
 )
 from durable_core._engine.branches import branch
 from durable_core._engine.pass_warnings import log_outside_cancellation
-from durable_core._flow.engine import keep_bound
+from durable_core._steps.calling import calling_step
 
 
 async def test_the_path_of_a_branch_stays_short_in_a_chain_of_tasks():
@@ -24,11 +24,11 @@ async def test_the_path_of_a_branch_stays_short_in_a_chain_of_tasks():
 
 
 async def test_without_a_worker_a_step_keeps_no_error_for_the_log(probe):
-    async def catch(run) -> str:
-        keep_bound(run, KeyError())
+    async def catch() -> str:
+        calling_step("catch").keep_bound(KeyError())
         return "went on"
 
-    assert await probe.advance(lambda run: run.step("catch", catch, run)) == Completed("went on")
+    assert await probe.advance(lambda run: run.step("catch", catch)) == Completed("went on")
 
 
 def test_a_cancellation_from_outside_is_logged_once_for_each_function_and_call(caplog):

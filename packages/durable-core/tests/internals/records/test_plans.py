@@ -20,8 +20,8 @@ from near_misses import STRAYS, Level, NearMisses
 from special_classes import SPECIAL_CLASSES
 
 from durable_core import JsonCodec, NotEncodable, NotParsed, TooLarge, _log, codec
-from durable_core._engine.records.results import Planned, record_result
 from durable_core._operations.store_calls import as_stored
+from durable_core._steps.results import Planned, record_result
 from durable_core._values import conversions, models, plans, unions
 from durable_core._values.plans import comes_back, planned_form, planned_list
 from durable_core._values.small import Inexact
