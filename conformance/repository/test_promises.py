@@ -13,7 +13,7 @@ MAY_NAME_THE_ENGINE = [
     TESTS / "support/tuning.py",
     TESTS / "test_pickled_paths.py",  # stored pickles name these paths, whatever the engine is
 ]
-SPECIFICATION = [TESTS / "engine", TESTS / "run", TESTS / "execution"]
+SPECIFICATION = [TESTS / "engine", TESTS / "run", TESTS / "execution", TESTS / "hooks"]
 
 OF_THE_ENGINE = re.compile(
     r"\b(?:_engine|_introspection)\b|\._pass\b"

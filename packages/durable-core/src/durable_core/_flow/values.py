@@ -3,7 +3,6 @@
 # The package comes before its modules, or two threads that import them can deadlock.
 from durable_core import client as client
 from durable_core import keys
-from durable_core._engine.records.copies import copy_of
 from durable_core._values.ambiguity import comparing_with
 from durable_core._values.classes import (
     annotation_of,
@@ -14,6 +13,7 @@ from durable_core._values.classes import (
 )
 from durable_core._values.comparison import Changed, Comparison, Path, difference_from_record
 from durable_core._values.conversions import unread
+from durable_core._values.copies import copy_of
 from durable_core._values.hints import annotation_of as parameter_annotation
 from durable_core._values.hints import class_of, members_of, written_annotations
 from durable_core._values.known_keys import dropped_keys

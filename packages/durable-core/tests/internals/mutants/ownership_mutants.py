@@ -6,14 +6,12 @@ MUTANTS = Mutants()
 breaks = MUTANTS.breaks
 
 
-@breaks(
-    "RUN-OWN-COPY", "durable_core._engine.records.copies:copy_of", "the workflow gets the record"
-)
+@breaks("RUN-OWN-COPY", "durable_core._values.copies:copy_of", "the workflow gets the record")
 def _(real, stored):
     return stored
 
 
-@breaks("RUN-OWN-COPY", "durable_core._engine.records.copies:_copy_object", "only JSON is copied")
+@breaks("RUN-OWN-COPY", "durable_core._values.copies:_copy_object", "only JSON is copied")
 def _(real, stored, made):
     return stored
 

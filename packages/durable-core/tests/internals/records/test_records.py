@@ -9,11 +9,11 @@ import pytest
 from durable_conformance.memory import MemoryDurable
 from durable_core import Completed, Finished, StepFailed, history, keys
 from durable_core._claim import Claim
-from durable_core._engine.records.copies import copy_of
 from durable_core._engine.records.exception_form import PartlyRecorded, form_of_exception, rebuild
 from durable_core._engine.records.records import Records
 from durable_core._engine.records.rejections import Rejections
 from durable_core._engine.records.revival import note_revivable, revive_steps
+from durable_core._values.copies import copy_of
 from durable_core.contract import Torn
 from durable_core.errors import EffectTorn, NotParsed
 from durable_core.execution import ActivePass, read_ahead, resume
