@@ -4,7 +4,7 @@ import inspect
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial, update_wrapper
 from types import MethodType
-from typing import NamedTuple, Protocol, cast
+from typing import Protocol, cast
 
 from durable_core._functions.scope import scope
 from durable_core._values.hints import signature_of
@@ -104,12 +104,15 @@ def _first_parameter(function: Callable[..., object]) -> str:
     return next(iter(signature_of(function).parameters), "")
 
 
-class TransactionalCall(NamedTuple):
+class TransactionalCall:
     """A transactional function, with all its arguments."""
 
-    function: TransactionalStep
-    args: Sequence[object]
-    kwargs: Mapping[str, object]
+    def __init__(
+        self, function: TransactionalStep, args: Sequence[object], kwargs: Mapping[str, object]
+    ) -> None:
+        self.function = function
+        self.args = args
+        self.kwargs = kwargs
 
     def check_store(self, durable: object, workflow: str, key: str) -> None:
         """Raises `Misconfigured` if the store cannot commit with the step."""
