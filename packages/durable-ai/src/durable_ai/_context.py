@@ -15,7 +15,6 @@ from contextlib import ExitStack, contextmanager, suppress
 from typing import Any, Never, NotRequired, TypeAlias, TypedDict, TypeVar  # noqa: TID251 # a record is what an adapter made
 
 from durable_ai._exact import is_scalar
-from durable_ai._internal_steps import internal_step
 from durable_ai._snapshots import (
     MAX_PARTS,
     Change,
@@ -30,6 +29,7 @@ from durable_ai._snapshots import (
 from durable_core import Retry
 from durable_core.errors import DurableError
 from durable_core.events import log
+from durable_core.hooks.attempt import internal_step
 from durable_core.run import Run
 
 T = TypeVar("T")

@@ -15,10 +15,10 @@ from __future__ import annotations
 
 from typing import Literal, Never, TypeAlias
 
-from durable_ai._internal_steps import internal_step
 from durable_ai._names import names_of
 from durable_ai._questions import ASKED
 from durable_core.history.reader import Reader
+from durable_core.hooks.attempt import internal_step
 from durable_core.run import Run
 from durable_core.run.current import history_of, is_recorded
 

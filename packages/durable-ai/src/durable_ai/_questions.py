@@ -10,9 +10,9 @@ from dataclasses import dataclass
 from datetime import timedelta
 from typing import Any, Literal, Never, cast  # noqa: TID251 # a record is what `ask` put there
 
-from durable_ai._internal_steps import internal_step
 from durable_ai._names import names_of
 from durable_core import Store, status, tell
+from durable_core.hooks.attempt import internal_step
 from durable_core.keys import check_duration
 from durable_core.parsing import Parser
 from durable_core.run import Run

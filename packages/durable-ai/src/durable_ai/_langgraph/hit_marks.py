@@ -5,13 +5,13 @@ like a node that failed and was replaced by a fallback. Only a mark tells them a
 of mark is a call. Tests: `test_cancel_after_a_cached_failure.py`.
 """
 
-from typing import Never, Protocol, cast
+from typing import Never
 
 from durable_ai._exact import METADATA
 from durable_ai._past import record_of
 from durable_core import keys
 from durable_core.run import Run
-from durable_core.run.current import history_of
+from durable_core.run.current import history_of, hooks_of
 
 # Among the writes in the record of a graph's input. With two items it would be read as changes.
 GRAPH_MARK = [METADATA, "hits", "recorded"]
@@ -19,12 +19,6 @@ GRAPH_MARK = [METADATA, "hits", "recorded"]
 # the one record that a step function may add, without a crash test missing it on replay. No step
 # is named as the input is, and tools hide the checkpoints of a name that has its record.
 _HISTORY_MARK = f"{keys.CHECKPOINT}1:{keys.INPUT}"
-
-
-class _Noting(Protocol):
-    """What core's records have beyond `History`."""
-
-    async def note(self, key: str, value: object, /) -> object: ...
 
 
 class HitMarks:
@@ -46,5 +40,4 @@ class HitMarks:
         if self._is_marking or self.covers(graph) or self._run.unasked:
             return
         self._is_marking = True
-        # No public function writes a marker.
-        await cast("_Noting", history_of(self._run)).note(_HISTORY_MARK, GRAPH_MARK)
+        await hooks_of(self._run).notes.note(_HISTORY_MARK, GRAPH_MARK)

@@ -63,7 +63,6 @@ from pydantic_core import to_json, to_jsonable_python
 
 from durable_ai._answers import Answers
 from durable_ai._context import AllChanges, Watch, watch_of, watched_step
-from durable_ai._internal_steps import internal_step
 from durable_ai._names import calls_tool, names_of
 from durable_ai._openai import records, responses
 from durable_ai._openai.config import Durability, durability_of
@@ -82,6 +81,7 @@ from durable_ai._questions import ask, together
 from durable_ai._replaced import replace_methods
 from durable_core import tell
 from durable_core.errors import Misconfigured
+from durable_core.hooks.attempt import internal_step
 from durable_core.parsing import signature_of
 from durable_core.run import Run
 from durable_core.run.current import current_run
