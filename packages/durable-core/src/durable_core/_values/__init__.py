@@ -21,6 +21,7 @@
 | `storable` | finds the types of which no value can be stored |
 | `comparison`, `verification` | check at the write that a value will come back as it was given |
 | `plans`, `model_plans`, `writers` | spare that check where a type cannot change a value |
+| `copies` | gives each caller its own copy of a recorded value |
 | `small` | checks and copies small JSON data in one walk |
 | `conversions`, `ambiguity` | warn at the read of what the writer could not check |
 | `constructors` | warns at the read of a field that a constructor has changed |
