@@ -70,3 +70,4 @@ def test_the_commands_say_so(tmp_path):
     assert "warning: It was written by a later release" in output("show", "order/1")
     assert "later release" in json.loads(output("show", "order/1", "--json"))["warning"]
     assert "later release" in output("list")
+    assert "upgrade this installation to replay it" in output("replay", f"{__name__}:order")

@@ -25,11 +25,6 @@ def sleep_end(records: History, call: str) -> datetime:
     return moment_at(records, keys.SLEEP + call)
 
 
-def wait_deadline(records: History, call: str) -> datetime:
-    """Returns when a wait with a recorded timeout expires."""
-    return moment_at(records, keys.UNTIL + call)
-
-
 # Retries in the background [RUN-CAUGHT-BACKGROUND]
 
 
