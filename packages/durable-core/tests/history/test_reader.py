@@ -6,6 +6,7 @@ import sys
 from datetime import timedelta
 
 import pytest
+from tuning import ENGINE
 
 from durable_conformance.memory import MemoryDurable
 from durable_core import Cancelled, Retry, Run, Worker, cancel, send, start
@@ -187,7 +188,7 @@ def test_a_question_about_one_call_does_not_search_the_history():
 def test_the_reader_loads_neither_the_engine_nor_asyncio():
     code = "import sys, durable_core.history.reader; print(*sys.modules)"
     loaded = subprocess.check_output([sys.executable, "-c", code], text=True).split()
-    assert [name for name in loaded if name == "asyncio" or "._engine." in name] == []
+    assert [name for name in loaded if name == "asyncio" or name.startswith(ENGINE)] == []
 
 
 async def test_replay_refuses_the_history_of_a_later_release():
