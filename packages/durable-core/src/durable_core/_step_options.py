@@ -6,7 +6,6 @@ from datetime import timedelta
 from typing import TypeAlias, TypedDict, cast
 
 from durable_core._backoff import Retry, as_policy
-from durable_core._engine.steps.limits import Limiting
 from durable_core._operations.store_calls import has_json_codec
 from durable_core._values.classes import SCALARS, is_sequence, is_set
 from durable_core._values.mocks import is_mock, parser_of_mock
@@ -14,6 +13,7 @@ from durable_core._values.step_functions import function_of, is_async, is_async_
 from durable_core._values.storable import check_storable
 from durable_core._values.wait_types import split_type, type_stored
 from durable_core.errors import Misconfigured, shortened
+from durable_core.hooks.gate import Limiting
 from durable_core.keys import check_duration
 from durable_core.parsing import Parser, check_parser, returned_by
 
