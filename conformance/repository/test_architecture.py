@@ -40,7 +40,7 @@ def hooks():
     for file in files_in(FLOW):
         for statement in pattern.findall(file.read_text("utf-8")):
             exec(statement, {}, found)
-    assert "records_of" in found
+    assert "turns_of" in found
     return found
 
 

@@ -31,13 +31,12 @@ MOVED = f"{ENTITIES}._moved_steps"
 QUESTION = f"{ENTITIES}._questions:OpenQuestion"
 QUEUES = f"{ENTITIES}._queues"
 REQUEST = f"{ENTITIES}._request:Request"
-STALLS = "durable_core._engine.records.stalls"
 STARTS = f"{ENTITIES}._starts:Starts"
 STATES = f"{ENTITIES}._state:States"
 THREAD = f"{ENTITIES}._request_thread:RequestThread"
 TIMERS = f"{ENTITIES}._timers:Timers"
 TIMER_INDEX = f"{ENTITIES}._timer_index"
-WORKERS_TURN = "durable_core.worker._features.workers_turn:WorkersTurn"
+WORKERS_TURN = "durable_core.worker._features.workers_turn"
 WORKFLOW_ASK = f"{ENTITIES}._workflow_asks:WorkflowAsk"
 
 
@@ -70,10 +69,12 @@ async def _(*_):
 
 
 @breaks(
-    "RUN-ENTITY-COMMIT", "durable_core.worker._features.entities:commit", "the line gets no report"
+    "RUN-ENTITY-COMMIT",
+    "durable_core.worker._features.entities:Request._commit",
+    "the line gets no report",
 )
-async def _(_real, _store, records, finish):
-    await records.note(ENDING, {"outcome": finish.value, "report": records.hooks.report})
+async def _(_real, request, finish):
+    await request._notes.note(ENDING, {"outcome": finish.value, "report": request._handover.report})
     return finish
 
 
@@ -229,12 +230,16 @@ def _(*_):
     return datetime.min
 
 
-@breaks("RUN-ENTITY-STALL", f"{STALLS}:delete_request", "it is not fenced")
+@breaks("RUN-ENTITY-STALL", f"{WORKERS_TURN}:delete_request", "it is not fenced")
 async def _(_real, store, _records, request):
     await store.delete(request)
 
 
-@breaks("RUN-ENTITY-STALL", f"{STALLS}:check_claim", "a stale claim goes on")
+@breaks(
+    "RUN-ENTITY-STALL",
+    "durable_core._engine.records.records:Records.check_claim",
+    "a stale claim goes on",
+)
 @breaks("RUN-ENTITY-STALL", "durable_core._operations.entities:has_turn", "a late start runs")
 async def _(*_):
     return True
@@ -457,7 +462,7 @@ async def _(real, store, request, ending, *_):
 @breaks("RUN-ENTITY-BATCH", f"{ENTITIES}._batches:_may_follow_timer", "messages overtake a timer")
 @breaks("RUN-ENTITY-BATCH-FAILURE", f"{ENTITIES}._batches:count_alone", "a crash is forgotten")
 @breaks("RUN-ENTITY-BATCH-FAIR", f"{BATCHES}.has_used_slice", "only commits count")
-@breaks("RUN-ENTITY-BATCH-SEEN", f"{WORKERS_TURN}.announce", "observers hear nothing")
+@breaks("RUN-ENTITY-BATCH-SEEN", f"{WORKERS_TURN}:WorkersTurn.announce", "observers hear nothing")
 @breaks("RUN-ENTITY-NO-STEPS", f"{ENTITIES}._declaration:_check_form", "any function is taken")
 def _(*_, **_options):
     return False
@@ -480,7 +485,7 @@ def _(*_):
 
 @breaks(
     "RUN-ENTITY-MOVED",
-    "durable_core.worker._features.entities:Entity.check_return",
+    "durable_core.worker._features.entities:Request.check_return",
     "it pays twice",
 )
 @breaks("RUN-ENTITY-MOVED", f"{MOVED}:MovedSteps.note_form", "only the start tells the form")
@@ -523,8 +528,8 @@ async def _(real, batches, *arguments):
 
 
 @breaks("RUN-ENTITY-BATCH-FAILURE", f"{ENTITIES}._inline:run_inline", "a bug fails the line")
-async def _(real, declaration, draft):
-    if not await real(declaration, draft):
+async def _(real, *arguments):
+    if not await real(*arguments):
         raise KeyError
     return True
 
@@ -542,9 +547,9 @@ async def _(real, *arguments):
 
 
 @breaks("RUN-ENTITY-BATCH-SEEN", f"{ENTITIES}._line:Lines.run", "a wrapper is passed over")
-async def _(real, lines, store, records, worker):
+async def _(real, lines, worker):
     worker.served = lines.entity
-    return await real(lines, store, records, worker)
+    return await real(lines, worker)
 
 
 @breaks("RUN-ENTITY-NO-STEPS", f"{ENTITIES}._current:CurrentRequest.now", "it is the arrival")

@@ -3,6 +3,7 @@
 from typing import Never
 
 from durable_core._steps.calling import CallingStep, calling_step
+from durable_core.hooks._entities import LineEnd, LineOutcome, LineRestart, LineTurn, RequestTurn
 from durable_core.hooks._policies import FlowPolicy
 from durable_core.hooks._relay import Ended, Obstacle, Relay
 from durable_core.hooks._turn import FlowTurns
@@ -14,8 +15,13 @@ __all__ = [
     "CallingStep",
     "Ended",
     "FlowPolicy",
+    "LineEnd",
+    "LineOutcome",
+    "LineRestart",
+    "LineTurn",
     "Obstacle",
     "Relay",
+    "RequestTurn",
     "TakesInput",
     "calling_step",
     "turns_of",

@@ -1,14 +1,27 @@
 """The members of the turn hook that only flow uses."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import Protocol
 
+from durable_core.hooks._entities import RequestTurn
 from durable_core.hooks._relay import FindObstacle, Relay
 from durable_core.hooks.turn import Turns
 
 
 class FlowTurns(Turns, Protocol):
     """What `durable_core._flow.hooks.turns_of` returns."""
+
+    @property
+    def request(self) -> RequestTurn:
+        """The turn of a workflow that is the request of an entity."""
+        ...
+
+    def chosen_context(self, workflow: str, /) -> Mapping[str, object] | None:
+        """Returns the context for another workflow, if the function is in a `carrying` block."""
+        ...
+
+    def name_in_log(self, hidden: str, name: str, /) -> None:
+        """Has the log say `name` for the call `hidden`, which the caller makes next."""
 
     def relay(self, find_obstacle: FindObstacle, module: str, /) -> Relay:
         """Lets the calling task run the workflow function in a thread.

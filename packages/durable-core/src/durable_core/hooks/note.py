@@ -78,12 +78,20 @@ class Notes(History, Protocol):
 
         A marker is no call: it has no place in a replay, is no progress of the workflow, and
         observers do not hear of it. The first value under a key stays. `Again` removes it, and a
-        fork leaves it out.
+        fork leaves it out. Each call asks the store, so it raises `Fenced` for a replaced pass.
         """
         ...
 
     async def refresh(self) -> None:
         """Learns the records that others have written since the last refresh."""
+        ...
+
+    async def check_claim(self) -> None:
+        """Raises `Fenced` if the pass was replaced. A fresh claim costs no call of the store.
+
+        Await it right before a write to another workflow, since not every store guards a
+        `crossing`. A stall between the check and the write goes unseen.
+        """
         ...
 
     def crossing(self) -> AbstractContextManager[None]:

@@ -10,13 +10,13 @@ import hashlib
 from typing import NamedTuple, Never
 
 from durable_core import keys
-from durable_core._flow.engine import Records
 from durable_core._flow.history import command_line, role_of, started_by
 from durable_core.contract import Checkpointer
 from durable_core.errors import NotParsed
 from durable_core.events import log
 from durable_core.history import History
 from durable_core.history.waiters import awaited_by
+from durable_core.hooks.note import Notes
 from durable_flow._history.answers import ASKED, IN_CIRCLE, notice_key, question_of
 from durable_flow._history.entities import line_of
 
@@ -55,7 +55,7 @@ async def find_circle(checkpointer: Checkpointer[Never], request: str) -> Circle
     return None
 
 
-async def warn_if_in_circle(records: Records, request: str) -> None:
+async def warn_if_in_circle(records: Notes, request: str) -> None:
     """Logs the circle of a request, once for the workflow of `records`."""
     if (circle := await find_circle(records.checkpointer, request)) is None:
         return

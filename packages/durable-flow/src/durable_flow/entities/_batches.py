@@ -28,22 +28,20 @@ from asyncio.tasks import sleep
 from dataclasses import dataclass
 from datetime import datetime
 from functools import partial
-from typing import TYPE_CHECKING, cast
+from typing import cast
 
 from durable_core import keys
 from durable_core._flow import SLICE, agrees_with_load, copying, load_at_least
-from durable_core._flow.engine import Records
 from durable_core._flow.history import REPORT
-from durable_core.contract import Filer, RecordSearch, Wait
+from durable_core._flow.hooks import LineRestart, LineTurn
+from durable_core.contract import RecordSearch, Wait
 from durable_core.errors import NotEncodable
 from durable_flow._history.entities import Line, Memory, Saved, Turn, due_at, pending_timers
 from durable_flow.entities._declaration import Declaration
-from durable_flow.entities._inline import Draft, run_inline
+from durable_flow.entities._draft import Draft
+from durable_flow.entities._inline import run_inline
 from durable_flow.entities._starts import describe_start
 from durable_flow.entities._turns import MOST_TURNS, Turns, idle_wait, timer_of
-
-if TYPE_CHECKING:  # a client does not load the worker
-    from durable_core._flow.worker import WorkersTurn
 
 _MOST = 100  # requests
 _LONGEST = 0.05  # seconds for the requests of a batch, which also limits the size of its commit
@@ -66,19 +64,11 @@ class Batches:
         wait: What the line waits for, once a batch has ended the pass.
     """
 
-    def __init__(
-        self,
-        declaration: Declaration,
-        store: Filer,
-        records: Records,
-        worker: WorkersTurn,
-        turns: Turns,
-    ) -> None:
+    def __init__(self, declaration: Declaration, worker: LineTurn, turns: Turns) -> None:
         self.has_filed: bool = False
         self.wait: Wait | None = None
         self._declaration = declaration
-        self._store = store
-        self._records = records
+        self._records = worker.notes
         self._worker = worker
         self._turns = turns
         self._size = _MOST
@@ -148,8 +138,8 @@ class Batches:
             began = monotonic()
             start = describe_start(self._declaration, records, turn, saved)
             started = {keys.STARTED: start.note, keys.INPUT: start.value}
-            draft = Draft(records, start.workflow, started | self._worker.first_records)
-            if not await run_inline(self._declaration, draft):
+            draft = Draft(records, start.workflow, {**started, **self._worker.first_records})
+            if not await run_inline(self._declaration, draft, self._worker.may_log_messages):
                 self._failed = turn["request"]
                 break
             drafts.append(draft)
@@ -162,7 +152,7 @@ class Batches:
     async def _commit(self, line: Line, batch: _Batch) -> bool:
         """Returns false if the store refuses the batch, which has then changed nothing."""
         turn, saved = batch.turn, batch.saved
-        finished = {draft.workflow: draft.history() for draft in batch.drafts}
+        finished = {draft.workflow: draft.history for draft in batch.drafts}
         report = batch.drafts[-1].report
         handled = turn.get("entry", line.handled)
         # A wait for a timer that is due would put the key ahead of the whole queue again.
@@ -173,28 +163,21 @@ class Batches:
                 if saved is None or has_more:
                     own = self._turns.records_of(turn)
                     own[REPORT + turn["ticket"]] = {**report, "saved": saved}
-                    return await self._file(own, finished)
-                memory, wait = Memory(saved=saved, at=turn["at"]), idle_wait(saved)
-                if await self._worker.file_and_restart(memory, finished, handled, wait):
+                    return await self._worker.file(own, finished)
+                restart = LineRestart(Memory(saved=saved, at=turn["at"]), handled)
+                wait = idle_wait(saved)
+                if await self._worker.file_and_restart(restart, finished, wait):
                     self.wait = wait
                 return self.wait is not None
         except NotEncodable:
             return False
 
-    async def _file(self, own: dict[str, object], finished: dict[str, dict[str, object]]) -> bool:
-        claim = self._records.claim
-        sent = claim.monotonic()
-        if not await claim.insist(None, partial(self._store.file, claim.holder, own, finished)):
-            return False
-        claim.wrote(sent)
-        self._records.since.update(own)
-        return True
 
-
-def count_alone(records: Records, worker: WorkersTurn) -> int:
+def count_alone(worker: LineTurn) -> int:
     """Returns how many requests run as workflows, from the first of this iteration on."""
+    records = worker.notes
     has_marker = any(key.startswith(keys.BEGAN) for key in records.without_backlog())
-    if has_marker or worker.delivery.lapses:  # this pass has loaded the records before its marker
+    if has_marker or worker.lapses:  # the records lack the marker of this turn
         return _MOST + MOST_TURNS  # of which some may have come before the crash
     memory = cast("Memory | None", records[keys.INPUT])  # as `Line.memory`
     return 0 if memory is None else memory.get("alone", 0)

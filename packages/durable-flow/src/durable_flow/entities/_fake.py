@@ -6,9 +6,9 @@ from types import SimpleNamespace
 from typing import cast
 
 from durable_core import keys
-from durable_core._flow.engine import Records
 from durable_flow._history.entities import Call, RequestInput, line_id
 from durable_flow.entities._current import CurrentRequest
+from durable_flow.entities._draft import RequestNotes
 from durable_flow.workflows import Key
 from durable_flow.workflows._keys import id_of
 
@@ -57,7 +57,7 @@ class FakeRequest(CurrentRequest):
         if is_timer:
             given["timer"] = ""
         workflow = f"{line_id(_NAME, _text_of(key))}/{_text_of(once)}"
-        super().__init__(cast("Records", _NoRecords(workflow, given)), arrived_at, None)
+        super().__init__(cast("RequestNotes", _NoRecords(workflow, given)), arrived_at, None)
         self._now = now
         self.calls: list[tuple[object, tuple[object, ...], dict[str, object]]] = []
 
@@ -74,7 +74,7 @@ class FakeRequest(CurrentRequest):
 
 
 class _NoRecords(dict[str, object]):
-    """Has the few members of `Records` that a `CurrentRequest` reads."""
+    """Has the few members of `RequestNotes` that a `CurrentRequest` reads."""
 
     def __init__(self, workflow: str, given: RequestInput) -> None:
         super().__init__({keys.INPUT: given})

@@ -1,12 +1,12 @@
 """What `replay` checks of a line, which has no history to replay."""
 
-from durable_core._flow.engine import Records
 from durable_core.history.messages import message_in
+from durable_core.hooks.note import Notes
 from durable_flow._history.entities import Line, open_letter
 from durable_flow.entities._declaration import Declaration
 
 
-async def check_line(records: Records, declaration: Declaration) -> None:
+async def check_line(records: Notes, declaration: Declaration) -> None:
     """Raises what a request would if this code cannot read the state or a waiting message."""
     line = Line(records)
     if declaration.states is not None and (saved := line.saved()) is not None:

@@ -16,13 +16,13 @@ from durable_core import Retry, Run, keys
 from durable_core._flow import attempting, copying, load_at_least
 from durable_core._flow.functions import internal_step, retrieve_error
 from durable_core._flow.history import role_of
-from durable_core._flow.sagas import SagaPass
+from durable_core._flow.hooks import FlowPolicy, turns_of
 from durable_core._flow.values import deferring_refusals
 from durable_core.contract import Durable
 from durable_core.errors import DuplicateStep, Misconfigured
 from durable_core.events import log
 from durable_core.history import History
-from durable_core.hooks.attempt import StepPolicy
+from durable_core.run.current import hooks_of
 from durable_flow._carry import starts_carry
 from durable_flow._history.answers import question_of
 from durable_flow._history.entities import RequestInput
@@ -49,8 +49,8 @@ class EntityCall(ABC):
         """Checks the arguments before anything is recorded."""
         self._run = run
         self.name = name
-        self.active = SagaPass(run)
-        self._records = records = self.active.records
+        self.hooks = hooks_of(run)
+        records = self.hooks.notes
         keys.check_own_key(run.workflow, name)
         self._check_caller()
         with deferring_refusals() as self._refusals:
@@ -62,7 +62,7 @@ class EntityCall(ABC):
         if name not in records and question_of(records, name) is None:
             # The step is exempt from the limit for a value, since it may copy a reply.
             stored_message(records.checkpointer, letter.line, keys.INBOX, letter.message)
-            self.context = self.active.chosen_context(letter.line)
+            self.context = turns_of(run).chosen_context(letter.line)
 
     def __str__(self) -> str:
         return f"run.{self.method}({self.name!r}, ...)"
@@ -82,12 +82,12 @@ class EntityCall(ABC):
     async def make(self) -> None:
         """Returns once the step has its record. A cancellation waits for a call that has begun."""
         begins = f"{self.name} (begins)"
-        self._records.hooks.last_ask = begins, self.name
+        turns_of(self._run).name_in_log(begins, self.name)
         try:
             await self._run.now(begins)
         except DuplicateStep:
             raise DuplicateStep(self._run.workflow, self.name) from None
-        if self._refusals and f"{keys.CLOCK}{self.name} (begun)" not in self._records:
+        if self._refusals and f"{keys.CLOCK}{self.name} (begun)" not in self.hooks.notes:
             raise self._refusals[0]
         stepping = asyncio.create_task(self._run_step())
         stepping.add_done_callback(retrieve_error)
@@ -101,7 +101,8 @@ class EntityCall(ABC):
         run, name = self._run, self.name
         since = await run.now(f"{name} (begun)")
         self._spare_from_sagas()
-        self.active.policies[name] = posting = self._create_step(since)
+        posting = self._create_step(since)
+        self.hooks.attempts.set_policy(name, posting)
 
         @internal_step
         async def attempt() -> object:
@@ -126,13 +127,13 @@ class EntityCall(ABC):
             )
 
 
-class Posting(StepPolicy, ABC):
+class Posting(FlowPolicy, ABC):
     """The function and the policy of the step of a call, which has begun at `since`."""
 
     def __init__(self, call: EntityCall, since: datetime) -> None:
         self._call = str(call)
-        self._active = call.active
-        self._records = call.active.records
+        self._is_isolated = call.hooks.waits.is_isolated
+        self._records = call.hooks.notes
         self._name = call.name
         self._letter = call.letter
         self._messages = call.messages

@@ -13,7 +13,6 @@ from collections.abc import Collection, Iterator, Sequence
 from functools import partial
 
 from durable_core import keys
-from durable_core._flow.engine import Records
 from durable_core._flow.functions import list_names
 from durable_core._flow.history import (
     CALLED,
@@ -26,8 +25,10 @@ from durable_core._flow.history import (
     read_interruptions,
     unnoted_losses,
 )
+from durable_core._flow.hooks import RequestTurn
 from durable_core.errors import Misconfigured
 from durable_core.history import History, read_attempt
+from durable_core.hooks.note import Notes
 from durable_flow._history.entities import HAS_STEPS, WHOLE_REQUEST, has_code_with_steps
 from durable_flow.entities._declaration import Declaration
 
@@ -37,8 +38,10 @@ _OF_LIBRARY = "durable:"  # begins the names of a saga's own calls
 class MovedSteps:
     """What the earlier passes of a request may have done, under whichever code."""
 
-    def __init__(self, records: Records, *, has_steps: bool) -> None:
+    def __init__(self, records: Notes, turn: RequestTurn, *, has_steps: bool) -> None:
         self._records = records
+        self._earlier = turn.earlier
+        self._lapses = turn.lapses
         self._has_steps = has_steps
 
     async def note_form(self) -> None:
@@ -85,7 +88,7 @@ class MovedSteps:
 
     def _was_lost_with_steps(self) -> bool:
         """A pass notes the loss of the pass before it, and only then its own form."""
-        earlier = self._records.loaded
+        earlier = self._earlier
         losses = noted_losses(earlier)
         has_steps = has_code_with_steps({keys.INPUT: earlier[keys.INPUT]})  # at the start
         for key in earlier:
@@ -93,7 +96,7 @@ class MovedSteps:
                 has_steps = bool(earlier[key])
             elif has_steps and losses.get(key):
                 return True
-        return has_steps and unnoted_losses(earlier, self._records.hooks.lapses) > 0
+        return has_steps and unnoted_losses(earlier, self._lapses) > 0
 
 
 def _begun_except(request: History, called: Collection[str]) -> list[str]:

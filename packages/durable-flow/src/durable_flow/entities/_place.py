@@ -1,43 +1,43 @@
 """How a line gives its request its own place in the queue. [RUN-ENTITY-PLACE]
 
-The request's report brings the place back: see `commit` in core's `worker/_features/entities.py`.
+The worker brings the place back with the request's report.
 """
 
 from contextlib import suppress
 from datetime import datetime, timedelta
 from functools import partial
-from typing import Never, cast
+from typing import cast
 
 from durable_core import keys
 from durable_core._flow import SLICE, lead_since
-from durable_core._flow.engine import Records
-from durable_core.contract import Durable
+from durable_core._flow.hooks import LineTurn
 from durable_core.errors import NotAsked
 from durable_flow._history.entities import TURN, Turn
 
 
-async def pass_place_on(store: Durable[Never], records: Records, request: str) -> None:
+async def pass_place_on(worker: LineTurn, request: str) -> None:
     """Moves a request that has just been started to the place that its line has had.
 
     `Start.ahead` would save this write, but would also favour each retry of the request.
     """
-    if not (ahead := lead_of(records)):
+    if not (ahead := lead_of(worker)):
         return
     # The input is there already, so this only wakes. `make_due` would also wake a deleted request.
-    wake = partial(store.arrive, request, keys.INPUT, None, asked=True, ahead=ahead)
+    wake = partial(worker.store.arrive, request, keys.INPUT, None, asked=True, ahead=ahead)
     with suppress(NotAsked):
-        await records.claim.insist(None, wake)
+        await worker.notes.claim.insist(None, wake)
 
 
-def lead_of(records: Records) -> timedelta:
+def lead_of(worker: LineTurn) -> timedelta:
     """Returns how far a line is ahead of the queue's end, or zero if it gives that up."""
-    ahead = lead_since(records.hooks.due, records.claim.now())
-    return timedelta(0) if not ahead or has_used_slice(records) else ahead
+    ahead = lead_since(worker.due, worker.notes.claim.now())
+    return timedelta(0) if not ahead or has_used_slice(worker) else ahead
 
 
-def has_used_slice(records: Records) -> bool:
+def has_used_slice(worker: LineTurn) -> bool:
     """Returns whether a slice has passed since the line's first turn at its present place."""
-    due, now = records.hooks.due, records.claim.now()
+    records = worker.notes
+    due, now = worker.due, records.claim.now()
     for key in records.without_backlog():
         if key.startswith(TURN):
             since = datetime.fromisoformat(cast("Turn", records[key])["since"])

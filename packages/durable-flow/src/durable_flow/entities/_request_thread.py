@@ -13,19 +13,20 @@ from contextvars import Context, copy_context
 from itertools import dropwhile, takewhile
 from types import FrameType
 
-from durable_core._flow.engine import Records
 from durable_core._flow.functions import LIBRARY_PACKAGES, frames_of_thread
 from durable_core._flow.history import command_line
 from durable_core.backend.threads import call_in_background
 from durable_core.errors import Cancelled, Fenced
 from durable_core.events import log
+from durable_core.hooks.note import Notes
 from durable_flow._history.entities import WHOLE_REQUEST
 from durable_flow._repeats import inline_request
 from durable_flow.entities._declaration import Declaration
+from durable_flow.entities._draft import Draft
 from durable_flow.entities._handling import Handled, Handling
-from durable_flow.entities._inline import Draft
 
 _TICK = 0.05  # seconds between two looks at the worker's clock
+_READS_IN_LEASE = 20
 _MOST_FRAMES = 3  # in the log
 
 
@@ -33,12 +34,18 @@ class RequestThread:
     """The thread of one pass. `raise_if_skipped` is called whenever the records are read again."""
 
     def __init__(
-        self, records: Records, declaration: Declaration, raise_if_skipped: Callable[[], None]
+        self,
+        records: Notes,
+        declaration: Declaration,
+        raise_if_skipped: Callable[[], None],
+        *,
+        may_log_messages: bool,
     ) -> None:
         self._records = records
-        self._declaration = declaration
         self._raise_if_skipped = raise_if_skipped
         self._draft = Draft(records, records.workflow, {key: records[key] for key in records})
+        self._handling = Handling(self._draft, declaration, may_log_messages=may_log_messages)
+        self._read_at = records.claim.monotonic()
         self._loop = asyncio.get_running_loop()
         self._ended: asyncio.Future[Handled | BaseException] = self._loop.create_future()
         # Otherwise the engine walks the objects of the pass, to learn that the thread has it.
@@ -62,8 +69,9 @@ class RequestThread:
             watch.cancel()
         if not isinstance(ending, BaseException):
             return ending
-        for key, value in self._draft.since.copy().items():  # a retry needs them [RUN-ENTITY-NEW]
-            await self._records.note(key, value)
+        for key, value in self._draft.history.copy().items():
+            if key not in self._records:  # a marker, which a retry needs [RUN-ENTITY-NEW]
+                await self._records.note(key, value)
         raise ending
 
     async def _watch(self) -> None:
@@ -78,8 +86,10 @@ class RequestThread:
             self._end(skipped)
 
     async def _read_again_later(self) -> None:
-        while not self._records.is_stale:
+        claim = self._records.claim
+        while claim.since(self._read_at) <= claim.alive / _READS_IN_LEASE:
             await sleep(_TICK)
+        self._read_at = claim.monotonic()
         with suppress(Exception, Fenced):  # the heartbeat meets it too
             await self._records.refresh()
 
@@ -120,7 +130,7 @@ class RequestThread:
     async def _handle_draft(self) -> Handled | BaseException:
         inline_request.set(self._draft.workflow)
         try:
-            return await Handling(self._draft, self._declaration).handle()
+            return await self._handling.handle()
         except BaseException as error:  # nothing was awaited, so it is the application's
             return error
 

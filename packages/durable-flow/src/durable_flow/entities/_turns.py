@@ -3,9 +3,9 @@
 from datetime import datetime
 
 from durable_core import keys
-from durable_core._flow.engine import Records
 from durable_core.contract import Wait
 from durable_core.history.messages import message_in
+from durable_core.hooks.note import Notes
 from durable_flow._history.entities import (
     DUE,
     IDLE,
@@ -29,7 +29,7 @@ MOST_TURNS = 16  # in one iteration, unless it has a long backlog [RUN-ENTITY-BA
 class Turns:
     """Makes the turns of one pass."""
 
-    def __init__(self, records: Records) -> None:
+    def __init__(self, records: Notes) -> None:
         self._records = records
         self._arrivals = Arrivals(records)
 
@@ -63,7 +63,7 @@ class Turns:
         return turns
 
     async def take(self, line: Line, turn: Turn) -> None:
-        """Records a turn whose request is going to run as a workflow."""
+        """Notes a turn whose request is going to run as a workflow."""
         if "entry" in turn:
             await self._arrivals.keep(line, turn["entry"])
         for key, value in self.records_of(turn).items():
@@ -120,7 +120,7 @@ def last_time(line: Line) -> str | None:
     return None if last is None else last["at"]
 
 
-def message_of(records: Records, turn: Turn) -> Message:
+def message_of(records: Notes, turn: Turn) -> Message:
     """Returns the message that has a turn."""
     return open_letter(message_in(records[turn.get("entry", "")]))[1]
 

@@ -44,7 +44,7 @@ class WorkflowAsk(EntityCall):
     _advice_in_step = "ask there, and pass the reply to the step"
 
     def _check_caller(self) -> None:
-        if role_of(self._records) == "request":
+        if role_of(self.hooks.notes) == "request":
             raise asked_in_request(self._run.workflow, self.name, self._run.workflow)
         super()._check_caller()
 
@@ -55,7 +55,7 @@ class WorkflowAsk(EntityCall):
         """Returns the stored form of the reply. Raises: `Refused`, `NoReply`."""
         await self.make()
         # The record has the metadata that the step's parser drops.
-        answer = read_answer(self.letter.request, self._records[self.name])
+        answer = read_answer(self.letter.request, self.hooks.notes[self.name])
         if isinstance(answer, Finished):
             return answer.value
         if answer.why == "deleted":

@@ -12,7 +12,6 @@ from dataclasses import replace
 from datetime import datetime
 
 from durable_core import keys
-from durable_core._flow.engine import check_claim
 from durable_core._flow.history import role_of
 from durable_core.errors import TooLarge
 from durable_core.hooks.note import Notes
@@ -49,9 +48,9 @@ class _Sending(Posting):
 
     async def attempt(self) -> None:
         """Posts a repeat too, which the key drops: a failover may lose the request that it saw."""
-        if not self._active.has_real_children:  # a test tool has no entity
+        if self._is_isolated:  # a test tool has no entity
             return
         if not await self._has_request():
             await self._check_line()
-        await check_claim(self._records)
+        await self._records.check_claim()
         await self._post()

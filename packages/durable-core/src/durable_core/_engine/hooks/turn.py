@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Never, TypeVar, cast
 
 from durable_core._again import Again
+from durable_core._operations.carrying import context_within
 
 if TYPE_CHECKING:
     from durable_core._engine.passes import ActivePass
+    from durable_core.hooks._entities import RequestTurn
     from durable_core.hooks._relay import FindObstacle, Relay
     from durable_core.hooks.note import Notes
     from durable_core.hooks.turn import TurnListener
@@ -48,6 +50,19 @@ class TurnsOfPass:
 
     def never_cache(self) -> None:
         self._active.calls.never_keep()
+
+    @property
+    def request(self) -> RequestTurn:
+        from durable_core._engine.hooks.request import RequestOfPass  # few workflows are requests
+
+        return RequestOfPass(self._active)
+
+    def chosen_context(self, workflow: str, /) -> Mapping[str, object] | None:
+        outer = self._active._around_worker  # pyright: ignore[reportPrivateUsage]
+        return context_within(outer, workflow)
+
+    def name_in_log(self, hidden: str, name: str, /) -> None:
+        self._active.replay.cancellation.reports.last_ask = hidden, name
 
     def relay(self, find_obstacle: FindObstacle, module: str, /) -> Relay:
         from durable_core._engine.hooks.relay import ThreadRelay  # few workflows have a thread

@@ -26,7 +26,7 @@ from durable_core.history._handlers import HANDLER_SUFFIX as DERIVED_SUFFIX
 from durable_core.history._schedules import schedule_name_of
 from durable_core.keys import CANCEL, PARENT, SCHEDULE, STARTED
 from durable_core.worker._features import closed_limits, holds, job_link, parent, scheduled_runs
-from durable_core.worker._features.entities import Entity, decide_without_load
+from durable_core.worker._features.entities import Line, Request, decide_without_load
 from durable_core.worker._features.feature import Feature
 from durable_core.worker._features.job_notes import JobNotes
 from durable_core.worker._features.view import TurnNotes, TurnView
@@ -63,7 +63,7 @@ def pick_by_notes(turn: TurnView, notes: TurnNotes) -> list[Feature]:
     """Returns the features that have a say in whether the workflow runs."""
     picked: list[Feature] = []
     if STARTED in notes and (role := role_of(notes)) is not None:
-        picked.append(Entity(turn, role))
+        picked.append(Line(turn) if role == "line" else Request(turn))
     if (handled := job_link.as_handled(turn.function)) is not None:
         key = turn.workflow.partition("/")[2]
         if handled.failure_handler(turn.store, key) is not None:

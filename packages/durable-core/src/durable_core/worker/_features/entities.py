@@ -5,26 +5,22 @@ from datetime import datetime, timedelta
 from functools import partial
 from typing import TypeAlias, cast
 
+from durable_core._again import AgainWithCopy
 from durable_core._backoff import Retry
-from durable_core._engine.records.records import Records
-from durable_core._engine.records.stalls import delete_request
 from durable_core._operations.entities import SLICE, has_turn, lead_since, report_ending
-from durable_core.contract import Checkpointer, Durable, Failed, Wait
+from durable_core.contract import Checkpointer, Failed, Wait
 from durable_core.errors import Fenced
 from durable_core.history._cancellation import read_outcome
-from durable_core.history._entities import ENDING, Role, role_of, skipped_ending
-from durable_core.run import Again
+from durable_core.history._entities import ENDING, skipped_ending
+from durable_core.hooks._entities import Handover, LineOutcome, LineRestart, LineTurn
+from durable_core.hooks.note import Notes
 from durable_core.worker._decisions import Decision, Finish, HandBack, Pause, Paused
 from durable_core.worker._features.feature import Feature
 from durable_core.worker._features.view import TurnView
-from durable_core.worker._features.workers_turn import WorkersTurn
-from durable_core.worker._lease import Lease
-from durable_core.worker._settings import WorkerSettings, may_log_messages
+from durable_core.worker._features.workers_turn import WorkersTurn, delete_request
+from durable_core.worker._settings import may_log_messages
 
-# Returns what the line waits for, its next iteration, or `None` at its end. It sets `read_upto`.
-RunLine: TypeAlias = Callable[
-    [Durable, Records, WorkersTurn], Awaitable[Wait | Again[object] | None]
-]
+RunLine: TypeAlias = Callable[[LineTurn], Awaitable[LineOutcome]]
 
 # Returns the wait of a line, if that has to go on waiting whatever its inbox has.
 WaitOn: TypeAlias = Callable[[Checkpointer, str, datetime], Awaitable[Wait | None]]
@@ -38,41 +34,92 @@ _NO_ENTITY = HandBack(
 )
 
 
-class Entity(Feature):
-    """The part of a line or a request."""
+class Line(Feature):
+    """Runs a line. It replays nothing, so it does without a pass, which would double its cost."""
 
-    def __init__(self, turn: TurnView, role: Role) -> None:
+    def __init__(self, turn: TurnView) -> None:
         self._turn = turn
-        self._records = turn.engines_records
-        self._role = role
 
     async def replace_pass(self, *, may_run: bool) -> Decision | None:
-        """Runs a line, or ends a request that must not run again."""
-        turn = self._turn
-        return await decide_without_pass(
-            turn.function, turn.settings, turn.lease, self._records, may_run=may_run
-        )
-
-    async def check_return(self) -> None:
-        """Raises if a request that has returned must not end. [RUN-ENTITY-MOVED]"""
-        hooks = self._records.hooks
-        if (check := hooks.before_report) is not None:
-            hooks.before_report = None  # it refers to the records
-            await check(self._turn.reached)
+        """Returns what the line has decided."""
+        turn, records = self._turn, self._turn.engines_records
+        if not may_run:
+            return None
+        if (run_line := _line_runner_of(turn.function)) is None:
+            return _NO_ENTITY
+        given = WorkersTurn(turn.function, turn.settings, turn.lease, records)
+        with records.crossing():
+            outcome = await run_line(given)
+        if isinstance(outcome, Wait):
+            return _pause_for(outcome, Paused if given.has_ended else Pause)
+        records.read_upto = outcome.handled
+        if isinstance(outcome, LineRestart):
+            return Finish(AgainWithCopy(outcome.memory), outcome.handled, "began again")
+        return Finish(None, outcome.handled)
 
     def adjust_backoff(
         self, again_in: timedelta | None, failures: int, error: BaseException | None
     ) -> timedelta | None:
         """A line never gives up. [RUN-ENTITY-LINE]"""
-        if again_in is None and self._role == "line":
-            return min(Retry().delay(failures), _LONGEST_FOR_LINE)
-        return again_in
+        return min(Retry().delay(failures), _LONGEST_FOR_LINE) if again_in is None else again_in
+
+
+class Request(Feature):
+    """Admits a request, and gives its report to the line."""
+
+    def __init__(self, turn: TurnView) -> None:
+        delivery, records = turn.lease.turn.delivery, turn.engines_records
+        self._turn = turn
+        self._notes: Notes = records
+        self._due = delivery.due
+        self._handover = Handover(delivery.lapses, may_log_messages(turn.settings))
+        records.handover = self._handover
+
+    async def replace_pass(self, *, may_run: bool) -> Decision | None:
+        """Ends a request that must not run again."""
+        store, notes = self._turn.store, self._notes
+        if ENDING in notes:
+            return _finish_with(notes[ENDING])
+        if not may_run:
+            return None
+        if _line_runner_of(self._turn.function) is None:
+            return _NO_ENTITY
+        if await notes.claim.insist(None, partial(has_turn, store, notes)):
+            return None
+        await delete_request(store, notes, notes.workflow)
+        raise Fenced(notes.workflow, notes.claim.holder.token)
+
+    async def check_return(self) -> None:
+        """Raises if a request that has returned must not end. [RUN-ENTITY-MOVED]"""
+        if (check := self._handover.check) is not None:
+            self._handover.check = None  # it refers to the records
+            await check(self._turn.reached)
 
     async def prepare(self, decision: Decision) -> Decision:
         """Commits a request that finishes."""
-        if isinstance(decision, Finish) and self._role == "request":
-            return await commit(self._turn.store, self._records, decision)
-        return decision
+        return await self._commit(decision) if isinstance(decision, Finish) else decision
+
+    async def _commit(self, finish: Finish) -> Finish:
+        """Gives the line the report, and returns how the request finishes.
+
+        The ending is recorded first, so that no later pass and no `delete` can report another one.
+        Clauses: [RUN-ENTITY-COMMIT]
+        """
+        store, notes = self._turn.store, self._notes
+        if ENDING not in notes:
+            ending: object = {"outcome": finish.value, "report": self._handover.report}
+            if isinstance(ended := read_outcome(finish.value), Failed):
+                ending = skipped_ending(ended.reason)
+            await notes.note(ENDING, ending)
+        recorded = notes[ENDING]
+        now = notes.claim.now()
+        is_quick = now - notes.claim.holder.at < SLICE
+        ahead = lead_since(self._due, now) if is_quick else timedelta(0)
+        with notes.crossing():
+            has_line = await report_ending(store, notes, recorded, ahead)
+        if not has_line:
+            await delete_request(store, notes, notes.workflow)  # its key is gone
+        return _finish_with(recorded)
 
 
 async def decide_without_load(turn: TurnView) -> Pause | None:
@@ -85,65 +132,12 @@ async def decide_without_load(turn: TurnView) -> Pause | None:
     return None if wait is None else _pause_for(wait)
 
 
-async def decide_without_pass(
-    function: object, settings: WorkerSettings, lease: Lease, records: Records, *, may_run: bool
-) -> Decision | None:
-    """Returns the decision for a line or a request, or `None` to go on as for any workflow.
-
-    A line replays nothing, so it does without the engine, which would double its cost.
-    """
-    store, role = settings.durable, role_of(records)
-    records.hooks.due = lease.turn.delivery.due
-    records.hooks.may_log_messages = may_log_messages(settings)
-    records.hooks.lapses = lease.turn.delivery.lapses
-    if role == "request" and ENDING in records:
-        return _finish_with(records[ENDING])
-    if not may_run:
-        return None
-    run_line = cast("RunLine | None", getattr(function, "_run_line", None))  # of `@entity`
-    if run_line is None:
-        return _NO_ENTITY
-    if role == "request":
-        if await records.claim.insist(None, partial(has_turn, store, records)):
-            return None
-        await delete_request(store, records, records.workflow)
-        raise Fenced(records.workflow, records.claim.holder.token)
-    turn = WorkersTurn(function, settings, lease, records)
-    with records.crossing():
-        ending = await run_line(store, records, turn)
-    match ending:
-        case Wait() as wait:
-            return _pause_for(wait, Paused if turn.has_ended else Pause)
-        case None:
-            return Finish(None, records.read_upto)
-        case again:
-            return Finish(again, records.read_upto, "began again")
+def _line_runner_of(function: object) -> RunLine | None:
+    return cast("RunLine | None", getattr(function, "_run_line", None))  # of `@entity`
 
 
 def _pause_for(wait: Wait, kind: type[Pause] = Pause) -> Pause:
     return kind(wait.due, (wait,), "waiting" if wait.due is None else "sleeping")
-
-
-async def commit(store: Durable, records: Records, finish: Finish) -> Finish:
-    """Gives the line the report of a request, and returns how the request finishes.
-
-    The ending is recorded first, so that no later pass and no `delete` can report another one.
-    Clauses: [RUN-ENTITY-COMMIT]
-    """
-    if ENDING not in records:
-        ending: object = {"outcome": finish.value, "report": records.hooks.report}
-        if isinstance(ended := read_outcome(finish.value), Failed):
-            ending = skipped_ending(ended.reason)
-        await records.note(ENDING, ending)
-    recorded = records[ENDING]
-    now = records.claim.now()
-    is_quick = now - records.claim.holder.at < SLICE
-    ahead = lead_since(records.hooks.due, now) if is_quick else timedelta(0)
-    with records.crossing():
-        has_line = await report_ending(store, records, recorded, ahead)
-    if not has_line:
-        await delete_request(store, records, records.workflow)  # its key is gone
-    return _finish_with(recorded)
 
 
 def _finish_with(ending: object) -> Finish:
