@@ -22,8 +22,9 @@ from durable_core._engine.cancellation import relay, shields
 from durable_core._engine.children import children
 from durable_core._engine.failures import unread
 from durable_core._engine.records import step_events
-from durable_core._engine.steps import cancellable, late, steps, transactional
+from durable_core._engine.steps import cancellable, late, steps
 from durable_core._engine.waits import side_waits
+from durable_core._steps import transactions
 from durable_core._values.step_functions import is_async
 
 CORE = os.path.dirname(durable_core.__file__) + os.sep
@@ -85,7 +86,7 @@ async def test_one_more_step_takes_few_calls(effect, most, options):
 async def test_a_plain_workflow_runs_nothing_of_the_features_that_it_does_not_use():
     calls = await calls_of(3, retry=Retry(attempts=3))
     assert steps.__name__ in calls
-    for feature in (cancellable, children, interception, step_events, transactional, versions):
+    for feature in (cancellable, children, interception, step_events, transactions, versions):
         assert feature.__name__ not in calls
 
 
