@@ -200,6 +200,14 @@ async def test_the_error_of_a_policy_counts_also_after_each_crash():
     assert (await crash_everywhere(body)).value == "Declined: no funds"
 
 
+async def test_other_attributes_of_a_policy_mean_nothing_to_the_engine(world):
+    class Labelled(StepPolicy):
+        label = "mine"
+        is_undo = True
+
+    assert await world.settle(calling(Effect("done"), Labelled)) == Finished("done")
+
+
 @pytest.mark.parametrize(("options", "runs"), [({}, 2), ({"retry": ONCE}, 1)])
 async def test_the_default_retry_is_for_steps_without_one(world, options, runs):
     call = Effect(OSError())

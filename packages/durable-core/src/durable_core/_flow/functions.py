@@ -8,7 +8,6 @@ from durable_core._functions.step_contexts import (
     check_factory,
     entered,
     innermost_factories,
-    internal_step,
     start_checks,
     step_factories,
 )
@@ -43,7 +42,6 @@ __all__ = [
     "frames_of_thread",
     "futures_in_executors",
     "innermost_factories",
-    "internal_step",
     "leaves",
     "list_names",
     "mark_caution",

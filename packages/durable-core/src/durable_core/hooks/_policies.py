@@ -1,6 +1,11 @@
 """The members of the attempt hook that only flow uses, and the policies of a pass."""
 
+from durable_core._backoff import Retry, report_if_stuck
+from durable_core._failure_report import name_step
+from durable_core.contract import Wait
+from durable_core.history import Attempt
 from durable_core.hooks.attempt import StepPolicy
+from durable_core.hooks.note import Notes
 
 
 class FlowPolicy(StepPolicy):
@@ -16,16 +21,62 @@ class FlowPolicy(StepPolicy):
             a `DurableError` too, and all that its function writes is a crossing.
     """
 
+    label = ""
+    is_called_by_user = True
+    awaits_reply = False
+    is_undo = False
+
+    def ends_snooze(self, _wait: Wait, /) -> tuple[str, str] | None:
+        """Returns a record that ends a wait early, and the workflow whose end brings it."""
+        return None
+
+    # For sagas
+
+    def accepts_group(self, _workflow: str, _group: BaseException, /) -> bool:
+        """Returns whether an exception group of final answers is final too."""
+        return True
+
+    async def is_overruled(self, _notes: Notes, /) -> bool:
+        """Returns whether one of `failures` is void, because the records now have a result."""
+        return False
+
+    def fallback_result(self, _workflow: str, _key: str, _last: Attempt, /) -> object:
+        """Returns a result to record in place of the last failed attempt, or `None` to fail."""
+        return None
+
+    def report_retry(self, workflow: str, key: str, retry: Retry, failed: Attempt, /) -> None:
+        """Logs an error if the step is stuck. Is called after each attempt that is retried."""
+        report_if_stuck(retry, workflow, name_step(key, self.label), failed.number, failed.kind)
+
 
 ORDINARY = FlowPolicy()
 
 
-class StepPolicies(dict[str, StepPolicy]):
+class _OfLibrary(FlowPolicy):
+    """Asks a public policy, whose other attributes mean nothing to the engine."""
+
+    def __init__(self, policy: StepPolicy) -> None:
+        self._policy = policy
+
+    async def snooze_wait(self, notes: Notes, /) -> Wait | None:
+        return await self._policy.snooze_wait(notes)
+
+    async def before_attempt(self, notes: Notes, /) -> bool:
+        return await self._policy.before_attempt(notes)
+
+    def snoozes(self, notes: Notes, raised: BaseException, /) -> bool:
+        return self._policy.snoozes(notes, raised)
+
+    async def failure_for(self, notes: Notes, raised: BaseException, /) -> BaseException:
+        return await self._policy.failure_for(notes, raised)
+
+
+class StepPolicies(dict[str, FlowPolicy]):
     """The policies of one pass, by the name of the step. Any other step is `ORDINARY`."""
 
     def add(self, key: str, policy: StepPolicy) -> None:
         """Implements `Attempts.set_policy`."""
-        self[key] = policy
+        self[key] = policy if isinstance(policy, FlowPolicy) else _OfLibrary(policy)
 
     def label_of(self, key: str) -> str:
         """Returns the `label` of a step's policy."""

@@ -2,11 +2,9 @@
 
 from typing import Protocol
 
-from durable_core._backoff import Retry, report_if_stuck
-from durable_core._failure_report import name_step
+from durable_core._backoff import Retry
 from durable_core._functions.step_contexts import internal_step
 from durable_core.contract import Wait
-from durable_core.history import Attempt
 from durable_core.hooks.note import Notes
 
 __all__ = ["Attempts", "StepPolicy", "internal_step"]
@@ -43,35 +41,6 @@ class StepPolicy:
         The function may also have been cancelled. Return unchanged what you do not know.
         """
         return raised
-
-    # Only for flow
-
-    label = ""
-    is_called_by_user = True
-    awaits_reply = False
-    is_undo = False
-
-    def ends_snooze(self, _wait: Wait, /) -> tuple[str, str] | None:
-        """Returns a record that ends a wait early, and the workflow whose end brings it."""
-        return None
-
-    # For sagas
-
-    def accepts_group(self, _workflow: str, _group: BaseException, /) -> bool:
-        """Returns whether an exception group of final answers is final too."""
-        return True
-
-    async def is_overruled(self, _notes: Notes, /) -> bool:
-        """Returns whether one of `failures` is void, because the records now have a result."""
-        return False
-
-    def fallback_result(self, _workflow: str, _key: str, _last: Attempt, /) -> object:
-        """Returns a result to record in place of the last failed attempt, or `None` to fail."""
-        return None
-
-    def report_retry(self, workflow: str, key: str, retry: Retry, failed: Attempt, /) -> None:
-        """Logs an error if the step is stuck. Is called after each attempt that is retried."""
-        report_if_stuck(retry, workflow, name_step(key, self.label), failed.number, failed.kind)
 
 
 class Attempts(Protocol):

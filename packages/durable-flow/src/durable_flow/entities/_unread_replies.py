@@ -17,8 +17,8 @@ from typing import Never, cast
 
 from durable_core import Again, Retry, Run, client, keys
 from durable_core._flow import load_at_least
-from durable_core._flow.functions import internal_step
 from durable_core.contract import Catalog, Durable
+from durable_core.hooks.attempt import internal_step
 from durable_core.run.current import hooks_of
 from durable_flow._carry import starts_carry
 from durable_flow._history.entities import REPLY_READ, RequestInput, line_of, prefix_of_cleanups
