@@ -1,0 +1,124 @@
+"""This code goes on from each stop of the release, and ends as the release did."""
+
+from collections.abc import Container
+from dataclasses import replace
+
+import pytest
+
+import durable_core
+from conformance.compatibility import dumps
+from conformance.compatibility.histories import corpus, real_stores, release
+from conformance.compatibility.histories.comparison import differences, differences_of_seeds
+from conformance.compatibility.histories.layers import LAYERS, RANDOM, scripts_of
+from conformance.compatibility.histories.random_programs import BROKEN_RULE
+from conformance.compatibility.histories.stage import play
+
+# The numbers of the stops that end differently on purpose, by layer and script. Say why above each.
+CHANGED: dict[tuple[str, str], Container[int]] = {}
+
+# Of so many stops of a script, `.ci/compatibility` takes one.
+SAMPLE = dict.fromkeys(LAYERS, 3) | {"agents": 6, RANDOM: 12}
+
+# A killed worker leaves tasks behind, which may be collected while they wait.
+pytestmark = pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")
+
+
+def assert_same_endings(layer, scripts, stops):
+    found = []
+    for name, script in scripts.items():
+        changed = CHANGED.get((layer, name), ())
+        found += differences(script, corpus.read(layer)[name], stops, changed)
+    assert not found, f"{len(found)} stops end differently:\n" + "\n".join(found[:10])
+
+
+def steady_scripts(layer):
+    """The path of a racy program depends on the order of asyncio's sets, so it is no gate."""
+    scripts = scripts_of(layer).items()
+    return {name: one for name, one in scripts if layer != RANDOM or not one.program.is_racy}
+
+
+@pytest.mark.parametrize("layer", [layer for layer in LAYERS if layer != "agents"])
+def test_a_few_stops_end_as_under_the_release(layer):
+    first = next(iter(steady_scripts(layer).items()))
+    assert_same_endings(layer, dict([first]), slice(2, 20, 6))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("layer", LAYERS)
+def test_a_sample_of_every_script_ends_as_under_the_release(layer):
+    assert_same_endings(layer, steady_scripts(layer), slice(1, None, SAMPLE[layer]))
+
+
+@pytest.mark.nightly
+@pytest.mark.timeout(1200)
+@pytest.mark.parametrize("layer", LAYERS)
+def test_every_stop_ends_as_under_the_release(layer):
+    assert_same_endings(layer, scripts_of(layer), slice(None))
+
+
+@pytest.mark.nightly
+@pytest.mark.timeout(1200)
+def test_fresh_random_programs_end_as_under_the_release(checkout, tmp_path):
+    assert not differences_of_seeds(checkout(release.RELEASE), tmp_path, range(21, 27))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("kind", ["sqlite", "postgres", "redis"])
+@pytest.mark.parametrize(
+    ("layer", "name"),
+    [
+        ("cleanups", "rental, cancelled at 10, give back is flaky"),
+        ("timers", "contract, buyer at 10"),
+        ("holds", "booking, a rival"),
+        ("checkpoints", "migration, page 1 is flaky"),
+        ("children", "sale"),
+        ("jobs", "verify, verify ada is flaky"),
+        ("sagas", "checkout, cancelled at 12"),
+    ],
+)
+async def test_a_stop_ends_the_same_on_a_real_store(layer, name, kind):
+    stop, ending = real_stores.before_last_effect(corpus.read(layer)[name])
+    with dumps.empty(kind) as url:
+        async with durable_core.open(url) as store:
+            assert await real_stores.play_on(store, scripts_of(layer)[name], stop) == ending
+
+
+def stop_after(layer, name, key):
+    """Returns a script, its first stop that has a record, and what the release made of that."""
+    history = corpus.read(layer)[name]
+    stop, ending = next(one for one in history if key in [key for _, key in one[0].records])
+    return scripts_of(layer)[name], stop, ending
+
+
+def without(stop, key):
+    rows = [row for row in stop.store if row[0] != "record" or row[2]["Record"]["key"] != key]
+    return replace(stop, store=rows)
+
+
+class TestTheComparison:
+    @pytest.mark.parametrize(
+        ("layer", "name", "key"),
+        [
+            ("basics", "order", "charge"),
+            ("checkpoints", "migration", "life:checkpoint:1:copy"),
+            ("lost_attempts", "wire", "start:send"),
+            ("sagas", "checkout, charge is refusing", "undo: refund"),
+        ],
+    )
+    def test_notices_a_record_that_is_ignored(self, layer, name, key):
+        script, stop, ending = stop_after(layer, name, key)
+        assert not list(differences(script, [(stop, ending)]))
+        assert list(differences(script, [(without(stop, key), ending)]))
+
+    def test_notices_another_idempotency_key(self, monkeypatch):
+        script, history = scripts_of("basics")["order"], corpus.read("basics")["order"]
+        unrecorded = next(stop for stop, _ in history if stop.outside)
+        monkeypatch.setattr(durable_core.Run, "idempotency_key", lambda *_: "another")
+        assert "charge, with a new key" in play(script, unrecorded).effects
+
+    def test_notices_a_step_that_a_racy_program_repeats(self):
+        script, history = scripts_of(RANDOM)["seed 3"], corpus.read(RANDOM)["seed 3"]
+        stop = next(stop for stop, _ in history if any(row[0] == "settled" for row in stop.outside))
+        (_, _, step) = next(row[1] for row in stop.outside if row[0] == "settled")
+        ending = script.essence(play(script, without(stop, step)))
+        assert f"{BROKEN_RULE}a recorded step runs again" in ending.effects
