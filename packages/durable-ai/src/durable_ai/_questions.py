@@ -12,6 +12,7 @@ from typing import Any, Literal, Never, cast  # noqa: TID251 # a record is what 
 
 from durable_ai._names import names_of
 from durable_core import Store, status, tell
+from durable_core.history.reader import Reader
 from durable_core.hooks.attempt import internal_step
 from durable_core.keys import check_duration
 from durable_core.parsing import Parser
@@ -106,11 +107,8 @@ async def questions(
             return []
         keys = [wait.key for wait in found.waiting] if found is not None else []
         records = await store.checkpointer.load(workflow) if keys else {}
-        asked = [
-            question
-            for key in keys
-            if key not in records and (question := _question(key, records)) is not None
-        ]
+        unanswered = (key for key in keys if not Reader(records).call(key).has_result)
+        asked = [one for key in unanswered if (one := _question(key, records)) is not None]
         if asked or time.monotonic() >= until:
             return asked
         await sleep(0.1)  # no store can say when a workflow begins to wait

@@ -9,25 +9,22 @@
     failure of another call does not count once that call is retried.
 """
 
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Sequence
 from functools import partial
 
 from durable_core import keys
 from durable_core._flow.functions import list_names
 from durable_core._flow.history import (
     CALLED,
-    call_at_work,
-    calls_announced_by,
+    Inspection,
     command_line,
     count_numbered,
     noted_losses,
-    read_caught,
-    read_interruptions,
     unnoted_losses,
 )
 from durable_core._flow.hooks import RequestTurn
 from durable_core.errors import Misconfigured
-from durable_core.history import History, read_attempt
+from durable_core.history import History
 from durable_core.hooks.note import Notes
 from durable_flow._history.entities import HAS_STEPS, WHOLE_REQUEST, has_code_with_steps
 from durable_flow.entities._declaration import Declaration
@@ -112,30 +109,19 @@ def _begun_except(request: History, called: Collection[str]) -> list[str]:
     """
     begun: list[str] = []
     begun_before: dict[str, int] = {}  # how many of them precede the caught exception of a call
+    reader = Inspection(request)
     for key in request:
-        for name in _calls_shown_by(request, key):
+        names = [key.removeprefix(CALLED)] if key.startswith(CALLED) else reader.work_shown_by(key)
+        for name in names:
             if name not in called:
                 begun.append(name)
-            elif key.startswith(keys.AGAIN):
-                if read_caught(request[key]) is not None:
-                    begun_before[name] = len(begun)
-                elif read_attempt(request[key]) is None:  # a new round
-                    del begun[begun_before.pop(name, len(begun)) :]
+            elif (event := reader.event(key)) is None:
+                continue
+            elif event.what == "attempt failed" and reader.is_caught(key):
+                begun_before[name] = len(begun)
+            elif event.what == "reopened":
+                del begun[begun_before.pop(name, len(begun)) :]
     return [name for name in dict.fromkeys(begun) if not name.startswith(_OF_LIBRARY)]
-
-
-def _calls_shown_by(request: History, key: str) -> Iterator[str]:
-    if not keys.is_reserved(key):
-        if key != keys.INPUT:
-            yield key
-    elif key.startswith(keys.BEGAN):
-        yield from (attempt.step for attempt in read_interruptions(key, request[key]))
-    elif key.startswith(keys.STARTING):
-        yield from calls_announced_by(request, key)
-    elif key.startswith(CALLED):
-        yield key.removeprefix(CALLED)
-    elif (name := call_at_work(key)) is not None:
-        yield name
 
 
 def _is_entity_without_steps(target: object) -> bool:
