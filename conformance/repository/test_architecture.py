@@ -73,3 +73,22 @@ def test_flow_takes_no_part_of_a_pass_by_itself():
 def test_flow_reads_neither_locals_nor_bytecode():
     """Such code belongs in `durable_core._introspection`."""
     assert files_of_flow_with(r"\b(?:f_locals|f_lasti|cr_frame|import dis|from dis)\b") == []
+
+
+def test_no_layer_stands_on_the_extension_points_that_are_the_engine_itself():
+    """`durable_core.execution` exports them beside other names, so no import contract sees them."""
+    names = r"\b(?:ActivePass|GuardedPass|PassResult|ReadAhead|StepInterceptor|execute_pass|Call)\b"
+    imports = re.compile(r"from durable_core\.execution\S* import (?:\([^)]*\)|.*)")
+    sources = set(ROOT.glob("packages/*/src")) - {ROOT / "packages/durable-core/src"}
+    users = {
+        file.relative_to(source).as_posix()
+        for source in sources
+        for file in files_in(source)
+        if re.search(names, " ".join(imports.findall(file.read_text("utf-8"))))
+    }
+    assert {user for user in users if not user.startswith("durable_flow/_saga/")} == {
+        # `crash_everywhere` replaces the steps of a pass
+        "durable_conformance/_passes.py",
+        "durable_conformance/testing/_interceptor.py",
+        "durable_conformance/testing/_one_pass.py",
+    }

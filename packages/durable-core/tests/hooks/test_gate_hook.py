@@ -8,9 +8,11 @@ from datetime import timedelta
 import pytest
 from workbench import Workbench
 
+from durable_conformance.memory import MemoryDurable
 from durable_conformance.testing import crash_everywhere
-from durable_core import Failed, Finished, Retry, Run, cancel, signal, start, status
+from durable_core import Failed, Finished, Retry, Run, Worker, cancel, signal, start, status
 from durable_core.contract import Wait
+from durable_core.errors import Misconfigured
 from durable_core.run.current import hooks_of
 
 HOUR = timedelta(hours=1)
@@ -254,3 +256,19 @@ async def test_gates_survive_a_crash_after_each_record():
             return await run.step("ship", echo, packed, limit=Door(is_open=True))
 
     assert (await crash_everywhere(order)).value == "packed"
+
+
+async def test_a_second_guard_is_refused_and_does_not_replace_the_first():
+    first, second = Curfew(is_on=False), Curfew(is_on=False)
+
+    async def order(run: Run) -> None:
+        async with first.block(run), first.block(run):
+            with pytest.raises(Misconfigured, match="has the guard Curfew"):
+                hooks_of(run).gates.install(second)
+            await run.now("placed")
+
+    store = MemoryDurable()
+    await start(store, ID)
+    await Worker(store).settle([order])
+    assert await store.result(ID) == Finished(None)
+    assert (first.asked, second.asked) == (["placed"], [])

@@ -12,7 +12,7 @@ from durable_core._functions.step_contexts import (
     step_factories,
 )
 from durable_core._hold_slots import HoldSlots
-from durable_core._introspection.futures import retrieve_error
+from durable_core._introspection.futures import retrieve_error, share_with_thread
 from durable_core._introspection.stacks import bare_traceback
 from durable_core._introspection.threads import (
     frames_of_thread,
@@ -52,6 +52,7 @@ __all__ = [
     "reason_of",
     "retrieve_error",
     "scope_of_turn",
+    "share_with_thread",
     "start_checks",
     "step_factories",
     "step_of",

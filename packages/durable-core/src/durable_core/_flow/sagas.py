@@ -1,5 +1,6 @@
 """What flow's sagas take from the inside of a pass. No other module may import this one."""
 
+from durable_core._engine.records.records import Records
 from durable_core._engine.suspension import Stopped, is_gate
 from durable_core._introspection.awaiters import possible_awaiters
 from durable_core._introspection.cleanup_blocks import Site, site_of_caller, tasks_in_cleanups
@@ -18,6 +19,7 @@ from durable_core._steps.transactional import transactional_call
 from durable_core.execution._saga_pass import SagaPass, sagas_of
 
 __all__ = [
+    "Records",
     "SagaPass",
     "Site",
     "Stopped",

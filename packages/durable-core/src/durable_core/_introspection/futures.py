@@ -178,3 +178,8 @@ def remove_shield_log(future: asyncio.Future[object]) -> None:
 def retrieve_error(task: asyncio.Future[T]) -> BaseException | None:
     """Returns the exception of a task that has ended, if any, which asyncio then does not log."""
     return None if task.cancelled() else task.exception()
+
+
+def share_with_thread(future: asyncio.Future[T]) -> None:
+    """Marks a future that a thread will end, so that no search of the heap has to find that out."""
+    setattr(future, "_durable_shared", True)  # noqa: B010

@@ -7,7 +7,7 @@ through `SagaHooks`.
 import asyncio
 from asyncio.tasks import sleep
 from collections.abc import Awaitable, Callable, Collection
-from contextlib import AbstractContextManager, suppress
+from contextlib import suppress
 from contextvars import Context
 from typing import Never, NoReturn, TypeVar, cast
 
@@ -92,10 +92,6 @@ class SagaPass:
         self._replay.order.abort(error)
         self.raise_if_over()
         raise error
-
-    def reading_result(self, stored: object) -> AbstractContextManager[None]:
-        """Keeps the workflow from catching the refusal of a reply that would lose a part."""
-        return self._replay.reading_result(stored)
 
     def is_in_step(self, call: Call | None = None) -> bool:
         """Returns whether a step function has made a call, or else is the caller."""

@@ -132,7 +132,10 @@ class Gates(Protocol):
         ...
 
     def install(self, guard: Guard, /) -> None:
-        """Replaces the guard. A pass has only one, and `run.hold` installs its own."""
+        """Gives the pass its guard.
+
+        Raises: `Misconfigured` if it has another one. The first `run.hold` installs its own.
+        """
 
     @property
     def is_over(self) -> bool:

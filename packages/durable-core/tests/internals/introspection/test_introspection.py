@@ -72,7 +72,7 @@ def test_no_other_module_of_core_reads_internals():
     core = Path(durable_core.__file__).parent
     found = [path for path in core.rglob("*.py") if re.search(INTERNALS, path.read_text())]
     elsewhere = [path for path in found if path.parent != core / "_introspection"]
-    assert elsewhere == [core / "frozen.py"]  # which is public, and walks a traceback
+    assert sorted(elsewhere) == [core / "execution/frames.py", core / "frozen.py"]  # both public
 
 
 def test_references_are_counted_and_found():

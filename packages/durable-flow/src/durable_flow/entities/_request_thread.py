@@ -13,7 +13,7 @@ from contextvars import Context, copy_context
 from itertools import dropwhile, takewhile
 from types import FrameType
 
-from durable_core._flow.functions import LIBRARY_PACKAGES, frames_of_thread
+from durable_core._flow.functions import LIBRARY_PACKAGES, frames_of_thread, share_with_thread
 from durable_core._flow.history import command_line
 from durable_core.backend.threads import call_in_background
 from durable_core.errors import Cancelled, Fenced
@@ -48,8 +48,7 @@ class RequestThread:
         self._read_at = records.claim.monotonic()
         self._loop = asyncio.get_running_loop()
         self._ended: asyncio.Future[Handled | BaseException] = self._loop.create_future()
-        # Otherwise the engine walks the objects of the pass, to learn that the thread has it.
-        setattr(self._ended, "_durable_shared", True)  # noqa: B010
+        share_with_thread(self._ended)
         self._thread = threading.Thread(
             target=self._run,
             args=(copy_context(),),

@@ -9,6 +9,7 @@ from durable_core._engine.replay import Replay
 from durable_core._engine.suspension import Call
 from durable_core._functions.scope import scope
 from durable_core.contract import Wait
+from durable_core.errors import Misconfigured
 from durable_core.history._times import background_due, background_retries
 from durable_core.hooks.gate import GatedCall, Guard
 
@@ -26,6 +27,13 @@ class GatesOfPass:
         return self._replay.holds
 
     def install(self, guard: Guard, /) -> None:
+        installed = self._replay.holds
+        if installed is not None and installed is not guard:
+            raise Misconfigured(
+                f"workflow {self._records.workflow!r} has the guard {type(installed).__name__}, "
+                f"and cannot also have {type(guard).__name__}: `run.hold` needs the only guard of "
+                "a pass, so use a step's limit= for one of them"
+            )
         self._replay.holds = guard
 
     @property
