@@ -7,8 +7,11 @@ import json
 import logging
 import re
 from collections.abc import Callable
+from contextlib import AbstractContextManager, nullcontext
 from datetime import UTC, datetime, timedelta
+from importlib.util import find_spec
 from random import Random
+from types import MethodType
 from unittest import mock
 
 import durable_core as client
@@ -21,6 +24,7 @@ from durable_core import Failed, Finished, NotAsked, Store, Worker
 
 START = datetime(2024, 1, 1, tzinfo=UTC)  # of a `ManualClock`
 _LEASE = timedelta(seconds=3)
+_REQUEST_THREAD = "durable_flow.entities._request_thread"
 _AFTERMATH = 40  # seconds that the workflows get after the last move
 # Random ids, the microseconds in the id of a timer, and the token in that of an `on_failure`.
 _GENERATED_ID = re.compile(
@@ -136,6 +140,18 @@ async def _end(*tasks: asyncio.Task[None]) -> None:
             raise outcome
 
 
+def _awaiting_requests() -> AbstractContextManager[object]:
+    """After a crash, a request without steps runs in a thread. No time may pass meanwhile."""
+    if find_spec(_REQUEST_THREAD) is None:  # the release has no such thread
+        return nullcontext()
+
+    def start_and_join(start: MethodType, _: object) -> None:
+        start()
+        start.__self__.join()
+
+    return mock.patch(f"{_REQUEST_THREAD}.call_in_background", start_and_join)
+
+
 def play(script: Script, stop: Stop, watch: Callable[[Stage], None] = lambda _: None) -> Ending:
     """Goes on from a stop. `watch` is given the stage before anything happens on it."""
 
@@ -149,7 +165,11 @@ def play(script: Script, stop: Stop, watch: Callable[[Stage], None] = lambda _: 
     chance = Random(f"{script.name} {stop.seconds}")
     logging.disable()
     try:
-        with virtual_time(0) as runner, mock.patch("os.urandom", chance.randbytes):
+        with (
+            virtual_time(0) as runner,
+            _awaiting_requests(),
+            mock.patch("os.urandom", chance.randbytes),
+        ):
             return runner.run(run())
     finally:
         logging.disable(logging.NOTSET)
