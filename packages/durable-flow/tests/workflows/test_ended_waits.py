@@ -158,6 +158,30 @@ async def test_a_sleep_that_has_raised_cancelled_is_abandoned():
         assert calls[1].ended - calls[1].started == HOUR
 
 
+async def test_a_sleep_that_has_raised_cancelled_in_a_second_branch_is_abandoned_too():
+    """RUN-CALLS-CANCELLED"""
+
+    async def rent(run: Run, item: str) -> None:
+        try:
+            await run.sleep(item, 5 * HOUR)
+        except Cancelled:
+            await run.step(f"return {item}", save)
+            raise
+
+    async def rentals(run: Run) -> None:
+        await asyncio.gather(rent(run, "car"), rent(run, "bike"))
+
+    story = Story(rentals)
+    await story.calls_after()
+    await story.flow.cancel(story.store, 1)
+    await story.calls_after(hours=1)
+    calls = {call.name: call for call in await story.calls_after(hours=10)}
+    for item in "car", "bike":
+        assert calls[f"return {item}"].status == "succeeded"
+        assert calls[item].status == "abandoned"
+        assert calls[item].ended - calls[item].started == HOUR
+
+
 async def test_twin_a_shielded_sleep_outlasts_the_cancellation():
     """RUN-CALLS-CANCELLED"""
 
