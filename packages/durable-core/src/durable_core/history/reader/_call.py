@@ -27,9 +27,7 @@ from durable_core.history._times import background_key, background_retries, mome
 from durable_core.history.reader._events import Kind, kind_of
 from durable_core.history.waiters import awaited_by
 
-How: TypeAlias = Literal[
-    "value", "failed", "gave up", "raised", "cancelled", "interrupted", "skipped", "unknown"
-]
+How: TypeAlias = Literal["value", "failed", "gave up", "raised", "cancelled", "skipped", "unknown"]
 
 _OWN_PREFIXES = (
     *VALUE_PREFIXES,
@@ -47,9 +45,10 @@ class Ending(NamedTuple):
     | `"gave up"` | a step has used up its attempts, or a child has ended without a result |
     | `"raised"` | a step has raised an exception, which the workflow has caught |
     | `"cancelled"` | it has raised `Cancelled` |
-    | `"interrupted"` | its task was cancelled. So far, such a call is shown as open |
     | `"skipped"` | a cancelled workflow has passed over a step that a deploy had added |
     | `"unknown"` | an `at_most_once` step has begun, and has no end. It may still be running |
+
+    A later release may add to these, so let your code accept another word.
 
     Attributes:
         how: Which of these.
@@ -118,16 +117,20 @@ class RecordedCall:
 
     @property
     def ending(self) -> Ending | None:
-        """How it has ended, or `None` while it is open. A sleep may be over without an ending."""
+        """How it has ended, or `None` if no record says so.
+
+        A sleep may be over without an ending, and so may a call whose task was cancelled.
+        """
         records, name = self._records, self.name
         if (key := failure_key(records, name)) is not None:  # it outranks a result
             return self._failure_at(key)
         for prefix in VALUE_PREFIXES:
             if prefix + name in records:
                 return Ending("value", prefix + name, records[prefix + name])
-        if self.is_cancelled:
-            is_told = keys.TOLD + name in records
-            return Ending("cancelled", keys.TOLD + name if is_told else keys.CANCELLED)
+        if has_raised_cancelled(records, name):
+            return Ending("cancelled", keys.CANCELLED)
+        if keys.TOLD + name in records:
+            return Ending("cancelled", keys.TOLD + name)
         if is_outcome_unknown(records, name):
             return Ending("unknown", keys.START + name)
         if name in skipped_steps(records):
