@@ -40,8 +40,6 @@ ALLOWED = {
     "durable_console/telemetry.py": {"FAILED"},
     # a graph stores no order
     "graph/_verifying.py": {"ORDER"},
-    # the key in the error about an undecodable record
-    "_history/streaks.py": {"AGAIN"},
 }
 
 

@@ -3,9 +3,9 @@
 from collections.abc import Iterator, Mapping
 from datetime import timedelta
 
-from durable_core import NotParsed, Retry, keys
+from durable_core import Retry
 from durable_core._flow import load_at_least
-from durable_core._flow.history import Streak, open_streaks
+from durable_core._flow.history import Streak, open_streaks, unreadable_streak
 from durable_core.contract import Checkpointer, Listed, Written
 from durable_flow._history.snoozes import first_period_key, has_snoozed
 
@@ -42,8 +42,8 @@ async def read_step_streak(checkpointer: Checkpointer, one: Listed) -> timedelta
         if one.records > _MOST_RECORDS:
             return await _read_ends_of_streak(checkpointer, one)
         return await _read_whole_streak(checkpointer, one)
-    except (ValueError, TypeError) as error:  # another codec has decoded a record as something else
-        raise NotParsed(one.workflow, keys.AGAIN, "", "it is not an attempt") from error
+    except (ValueError, TypeError) as error:
+        raise unreadable_streak(one.workflow) from error
 
 
 async def _read_whole_streak(checkpointer: Checkpointer, one: Listed) -> timedelta:

@@ -5,6 +5,7 @@ from datetime import datetime
 from typing import NamedTuple
 
 from durable_core import keys
+from durable_core._exceptions import NotParsed
 from durable_core.history._retries import read_attempt
 
 
@@ -27,6 +28,11 @@ class Streak(NamedTuple):
             return datetime.fromisoformat(record)
         attempt = read_attempt(record)
         return None if attempt is None else attempt.due
+
+
+def unreadable_streak(workflow: str) -> NotParsed:
+    """Returns the error for a failure that another codec has decoded as something else."""
+    return NotParsed(workflow, keys.AGAIN, "", "it is not an attempt")
 
 
 def open_streaks(records: Mapping[str, object]) -> Iterator[Streak]:
