@@ -94,7 +94,7 @@ class Limiting(Protocol):
 
 
 class Guard(Protocol):
-    """The holds of a pass. They keep new calls waiting until the enclosing blocks have slots."""
+    """Keeps the new calls of a pass waiting, as `run.hold` does until its block has slots."""
 
     async def admit(self, call: GatedCall, /) -> Wait | None:
         """Returns what a new call or attempt has to wait for, or `None` if the call may begin.
