@@ -8,8 +8,9 @@ from pydantic import BaseModel
 from workbench import split
 
 from durable_core import Run, start
+from durable_core._flow.history import ENDING, skipped_ending
 from durable_core.errors import Misconfigured
-from durable_flow import current_request, entity, workflow
+from durable_flow import BlockingClient, current_request, entity, workflow
 
 
 async def without_message(run: Run) -> None: ...
@@ -188,3 +189,22 @@ async def test_a_worker_with_a_workflow_of_the_same_name_leaves_the_key_to_other
     bank.faults.clear()
     await bank.work(after=DAY)
     assert await bank.balance() == 105
+
+
+async def test_a_job_of_the_same_name_gets_no_on_failure_for_a_skipped_request():
+    bank = Bank({5: "step"})
+    await bank.handle(5)
+    # as from a worker that has died before the store had the outcome
+    await bank.store.checkpointer.supply("account/1/5", ENDING, skipped_ending("not wanted"))
+    alerts = []
+
+    async def alert() -> None:
+        alerts.append("failed")
+
+    @BlockingClient("sqlite:///unused.db").job(name="account", on_failure=alert)
+    async def account() -> None: ...
+
+    bank.clock.advance(DAY)
+    await bank.worker().settle([account])
+    assert (await bank.status("account/1/5")).state == "finished"
+    assert alerts == []

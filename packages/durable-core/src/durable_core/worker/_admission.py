@@ -6,22 +6,23 @@ from durable_core._engine.records.records import Records
 from durable_core.contract import Delivery
 from durable_core.worker._decisions import Decision
 from durable_core.worker._features import Feature
-from durable_core.worker._next_run import restore_cancellation
 from durable_core.worker._throttling import postpone_wakeup
 from durable_core.worker._timing import apply_start_options
 
 
-async def admit(
-    records: Records, delivery: Delivery, features: Sequence[Feature], refusal: Decision | None
-) -> Decision | None:
-    """Returns `None` if the workflow function is to run now, and otherwise the decision.
-
-    `refusal` is that of an earlier check, if any.
-    """
+async def decide_without_pass(features: Sequence[Feature], *, may_run: bool) -> Decision | None:
+    """Returns the decision of a feature whose workflow needs no pass, if any."""
     for feature in features:
-        if (decision := await feature.replace_pass(may_run=refusal is None)) is not None:
+        if (decision := await feature.replace_pass(may_run=may_run)) is not None:
             return decision
-    await restore_cancellation(records)
+    return None
+
+
+async def admit(
+    records: Records, delivery: Delivery, features: Sequence[Feature]
+) -> Decision | None:
+    """Returns `None` if the workflow function is to run now, and otherwise the decision."""
+    refusal = None
     for feature in features:
         refusal = refusal or await feature.admit()
     refusal = refusal or await apply_start_options(records)

@@ -44,6 +44,7 @@ __all__ = [
     "is_waived",
     "pick_at_end",
     "pick_by_history",
+    "pick_by_name",
     "pick_by_notes",
     "restore_history",
 ]
@@ -60,10 +61,18 @@ def pick_by_history(turn: TurnView, records: Mapping[str, object]) -> list[Featu
 
 
 def pick_by_notes(turn: TurnView, notes: TurnNotes) -> list[Feature]:
-    """Returns the features that have a say in whether the workflow runs."""
+    """Returns the features that may decide in place of a pass."""
+    if STARTED not in notes or (role := role_of(notes)) is None:
+        return []
+    return [Line(turn) if role == "line" else Request(turn)]
+
+
+def pick_by_name(turn: TurnView, notes: TurnNotes) -> list[Feature]:
+    """Returns the features that the id calls for, once no other has replaced the pass.
+
+    Until then the workflow may be an entity's, and only share its name with a job.
+    """
     picked: list[Feature] = []
-    if STARTED in notes and (role := role_of(notes)) is not None:
-        picked.append(Line(turn) if role == "line" else Request(turn))
     if (handled := job_link.as_handled(turn.function)) is not None:
         key = turn.workflow.partition("/")[2]
         if handled.failure_handler(turn.store, key) is not None:

@@ -61,10 +61,14 @@ class TurnView:
         self.lease: Lease = lease
         self.workflow: str = lease.turn.holder.workflow
 
-    def attach(self, records: Records | None, active: WorkerPass | None) -> None:
+    def attach(self, records: Records, active: WorkerPass | None = None) -> None:
         """For the worker: shows the features its records, and later its pass."""
         self._records = records
         self._pass = active
+
+    def detach(self) -> None:
+        """For the worker: drops all that may refer back to the turn, as a traceback does."""
+        self._records = self._pass = self.passed_over = None
 
     # The records
 
@@ -75,7 +79,7 @@ class TurnView:
 
     @property
     def engines_records(self) -> Records:
-        """The `notes` with their engine's type, for an entity's line."""
+        """The `notes` with their engine's type, through which an entity meets the engine."""
         assert self._records is not None
         return self._records
 
