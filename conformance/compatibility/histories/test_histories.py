@@ -17,7 +17,7 @@ from conformance.compatibility.histories.stage import play
 CHANGED: dict[tuple[str, str], Container[int]] = {}
 
 # Of so many stops of a script, `.ci/compatibility` takes one.
-SAMPLE = dict.fromkeys(LAYERS, 3) | {"agents": 6, RANDOM: 12}
+SAMPLE = dict.fromkeys(LAYERS, 5) | {"agents": 8, RANDOM: 30}
 
 # A killed worker leaves tasks behind, which may be collected while they wait.
 pytestmark = pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")
