@@ -4,6 +4,8 @@ import pickle
 
 import pytest
 
+from durable_core import Again, Retry
+
 
 @pytest.mark.parametrize(
     ("module", "name"),
@@ -22,3 +24,13 @@ import pytest
 def test_a_class_is_found_under_the_path_that_a_pickle_names(module, name):
     stored = f"cdurable_core.{module}\n{name}\n."  # how protocol 0 names a class
     assert pickle.loads(stored.encode()).__name__ == name
+
+
+@pytest.mark.parametrize(
+    ("value", "module"),
+    [(Again(1), "run"), (Retry(), "_backoff"), (Retry.forever(), "_backoff")],
+)
+def test_a_value_is_pickled_under_a_path_that_release_0_14_has(value, module):
+    stored = pickle.dumps(value, protocol=0)
+    assert f"cdurable_core.{module}\n{type(value).__name__}\n".encode() in stored
+    assert pickle.loads(stored) == value
