@@ -1,4 +1,4 @@
-"""Helpers for the application's functions, their threads and their failures. None knows a pass."""
+"""Helpers for functions, their threads, failures and slots. None reaches into a pass."""
 
 from durable_core._backoff import STUCK_AT, Forever
 from durable_core._failure_report import failed_steps_in, leaves, list_names, message_of, reason_of

@@ -8,11 +8,7 @@ from typing import Protocol, cast
 
 from durable_core._functions.scope import scope
 from durable_core._values.hints import signature_of
-from durable_core.contract import (
-    Host,
-    StandIn,
-    offers,
-)
+from durable_core.contract import Host, StandIn, offers
 from durable_core.errors import Misconfigured
 
 
