@@ -10,6 +10,9 @@ from timed_family import ORDER
 from timed_world import in_virtual_time, seconds
 
 from durable_core import Failed, Finished, GiveUp, Retry
+from durable_core.contract import Wait
+from durable_core.hooks.wait import Pause
+from durable_core.run.current import hooks_of
 from durable_flow._history.sagas import describe_kept, open_undos
 from durable_flow.limit import Limit
 from durable_flow.saga import Saga, Undone
@@ -232,6 +235,33 @@ async def test_the_block_runs_to_its_end_although_the_saga_beside_it_is_undone(
         await (shop.cancel(15) if is_cancelled else shop.after(15))
         assert (await shop.repair()).cancelled == is_cancelled
     assert {*shop.books} == {*shop.SHIPPED, "charge gift", "refund gift"}
+
+
+@in_virtual_time
+async def test_the_wait_of_a_library_below_it_holds_up_no_undo_of_the_saga_beside_it():
+    def wait_for_parcel(run):
+        hooks = hooks_of(run)
+
+        async def look():
+            return Pause(Wait("time", "parcel", hooks.notes.claim.now() + seconds(60), "parcel"))
+
+        return hooks.waits.call("parcel", look)
+
+    shop = Checkout(below=wait_for_parcel)
+
+    async def gift(run):
+        async with shop.paid(run, "gift"):
+            await run.sleep("screen", seconds(5))
+            raise GiveUp("sold out")
+
+    @shop.define
+    async def order(run):
+        await asyncio.gather(gift(run), shop.order(run))
+
+    async with shop.worker():
+        await shop.start(2)
+        assert "sold out" in (await shop.after(15)).reason
+    assert "refund gift" in shop.books
 
 
 @in_virtual_time

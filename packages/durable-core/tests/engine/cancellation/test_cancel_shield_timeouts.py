@@ -11,6 +11,9 @@ from timed_world import CACHES, W, answered, in_virtual_time, now, seconds
 
 from durable_conformance.testing import replay
 from durable_core import Run, start
+from durable_core.contract import Wait
+from durable_core.hooks.wait import Pause
+from durable_core.run.current import hooks_of
 from durable_flow.waiting import result_of
 
 TIMEOUT = 10
@@ -112,9 +115,20 @@ def end_of_another(run):
     return result_of(run, "other", "unserved/1", str)
 
 
+def of_a_library(run):
+    hooks = hooks_of(run)
+
+    async def look():
+        assert now() < LATE, "the timeout has not ended the wait"
+        return Pause(Wait("time", "parcel", hooks.notes.claim.now() + seconds(LATE), "parcel"))
+
+    return hooks.waits.call("parcel", look)
+
+
 @pytest.mark.parametrize("is_told_first", [False, True])
 @pytest.mark.parametrize(
-    ("work", "crash_at"), [(child, None), (child, 6), (acknowledged, None), (end_of_another, None)]
+    ("work", "crash_at"),
+    [(child, 6), *((one, None) for one in [child, acknowledged, end_of_another, of_a_library])],
 )
 @in_virtual_time
 async def test_a_cleanup_waits_no_longer_than_the_timeout(work, crash_at, is_told_first):

@@ -15,7 +15,6 @@ from durable_core._engine.suspension import Call
 from durable_core._introspection.cleanup_blocks import waiting_frames
 from durable_core._introspection.tasks import Task, tasks_awaited_by
 from durable_core._introspection.unwinding import awaits_only_once
-from durable_core.history.waiters import AWAITED_END
 
 
 class ShieldTimeouts:
@@ -70,7 +69,7 @@ class ShieldTimeouts:
         Test: `test_twin_a_shielded_branch_with_steps_runs_to_its_end`.
         """
         wait = call.wait
-        if wait is None or (wait.kind == "time" and wait.type != AWAITED_END):
+        if wait is None or (wait.kind == "time" and wait is not call.pause):
             return False
         strays, below = self._strays, self.below[timer]
         lineage = strays.lineage(call.task)
