@@ -69,7 +69,7 @@ class ShieldTimeouts:
         Test: `test_twin_a_shielded_branch_with_steps_runs_to_its_end`.
         """
         wait = call.wait
-        if wait is None or (wait.kind == "time" and wait is not call.pause):
+        if wait is None or (wait.kind == "time" and wait is not call._pause):  # pyright: ignore[reportPrivateUsage]
             return False
         strays, below = self._strays, self.below[timer]
         lineage = strays.lineage(call.task)

@@ -62,7 +62,7 @@ class WaitsOfPass:
 
     async def _pause(self, call: Call, pause: Pause, other: str) -> None:
         replay = self._replay
-        call.pause = pause.wait
+        call._pause = pause.wait  # pyright: ignore[reportPrivateUsage]
         if pause.wait.kind == "value":  # the next pass finds the answer as the record of the call
             return await replay.calls.wait_for(call, pause.wait)
         await self._listening.wait(call, pause.wait, pause.record, other)
