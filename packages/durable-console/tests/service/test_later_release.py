@@ -2,15 +2,19 @@
 
 import asyncio
 import json
+from datetime import timedelta
 
 import pytest
 from click.testing import CliRunner
 
 import durable_core
 from asking import ask, console
-from durable_conformance.testing import MemoryDurable
+from durable_conformance.testing import ManualClock, MemoryDurable
 from durable_console._cli import main
-from durable_core import Run, Worker, start
+from durable_console._cli.tables import doing
+from durable_console._service.recovery.advice import advise
+from durable_console._service.recovery.families import Families
+from durable_core import Run, Worker, start, status
 from durable_core.errors import Misconfigured
 from durable_flow import workflow
 from durable_flow.fork import fork
@@ -56,6 +60,18 @@ async def test_the_pages_say_so(page):
     assert "later release" in (await ask(site, page)).text
 
 
+@pytest.mark.parametrize("state", ["retrying", "due"])
+async def test_a_list_says_so_also_once_it_is_due_again(state):
+    clock = ManualClock()
+    store = await marked(MemoryDurable(clock=clock))
+    if state == "due":
+        clock.advance(timedelta(minutes=1))
+    one = await status(store, "order/1")
+    assert one.state == state
+    assert "later release" in doing(one, await store.scheduler.now())
+    assert "later release" in (await ask(console(store), "/list")).text
+
+
 def test_the_commands_say_so(tmp_path):
     url = f"sqlite:///{tmp_path}/shop.db"
 
@@ -71,3 +87,31 @@ def test_the_commands_say_so(tmp_path):
     assert "later release" in json.loads(output("show", "order/1", "--json"))["warning"]
     assert "later release" in output("list")
     assert "upgrade this installation to replay it" in output("replay", f"{__name__}:order")
+
+
+def test_replay_checks_the_other_workflows_and_does_not_pass(tmp_path):
+    url = f"sqlite:///{tmp_path}/shop.db"
+
+    async def fill():
+        async with durable_core.open(url) as store:
+            await start(store, "order/2")
+            await marked(store)
+
+    asyncio.run(fill())
+    ended = CliRunner().invoke(main, ["replay", f"{__name__}:order"], env={"DURABLE_URL": url})
+    assert "1 replayed, 0 incompatible" in ended.output
+    assert "a later release has run 1 more" in ended.output
+    assert ended.exit_code != 0
+
+
+async def test_no_retry_of_it_is_advised_or_counts_as_safe():
+    store = MemoryDurable()
+    await start(store, "order/1")
+    (turn,) = await store.begin(timedelta(0), timedelta(minutes=1))
+    for key, value in RECORDS.items():
+        await store.checkpointer.supply("order/1", key, value)
+    await store.fail(turn, "ConnectionError: down", None)
+    recovery = await advise(Families(store), await status(store, "order/1"))
+    assert recovery.actions == []
+    (caution,) = recovery.cautions
+    assert "later release" in caution.said

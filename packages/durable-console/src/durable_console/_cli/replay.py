@@ -22,6 +22,8 @@ from durable_console._service.reading import queries
 from durable_console._service.text import formatting
 from durable_core import Store, keys, status
 from durable_core.contract import State
+from durable_core.errors import Misconfigured
+from durable_core.history.reader import Reader
 
 if TYPE_CHECKING:
     from durable_core import Run
@@ -71,7 +73,7 @@ async def replay(
     if finished:
         refuse_queue("a finished workflow belongs to no queue")
     functions = _load_functions(code, serves_all=bool(prefix))
-    checked = failed = 0
+    checked = failed = of_later_release = 0
     left_out = Counter[str]()
     async for workflow in _ids_to_check(store, prefix, finished=finished):
         if (function := functions.of(workflow)) is None:
@@ -84,12 +86,27 @@ async def replay(
             replayed = await replay_check.replay(store, workflow, function)
         except LookupError:  # it was deleted meanwhile, or has recorded nothing yet
             continue
+        except Misconfigured as refused:
+            if not Reader(await store.checkpointer.load(workflow)).is_of_later_release:
+                raise
+            click.echo(formatting.one_line(str(refused)), err=True)
+            of_later_release += 1
+            continue
         checked += 1
         failed += not replayed.ok
         if as_json:
             print_json({**asdict(replayed), "ok": replayed.ok})
         elif not replayed.ok:
             click.echo(formatting.indented(str(replayed)))
+    click.echo(_summarize(code, checked, failed, left_out), err=as_json)
+    if of_later_release:
+        raise Trouble(f"the check is incomplete: a later release has run {of_later_release} more")
+    if failed:
+        raise click.exceptions.Exit(1)
+
+
+def _summarize(code: str, checked: int, failed: int, left_out: Counter[str]) -> str:
+    """Returns the last line. Raises: `Trouble` if the code has no function for any workflow."""
     others = ", ".join(
         f"{formatting.one_line(name)} ({count})" for name, count in left_out.most_common(10)
     )
@@ -100,9 +117,7 @@ async def replay(
     summary = f"{checked} replayed, {failed} incompatible"
     if others:
         summary += f"; no function for {others}"
-    click.echo(summary, err=as_json)
-    if failed:
-        raise click.exceptions.Exit(1)
+    return summary
 
 
 def _load_functions(code: str, *, serves_all: bool) -> Functions:

@@ -140,7 +140,8 @@ def _activity(one: Listed, remarks: Remarks, children: Mapping[str, str], now: d
         return running(one, now, is_cancelling=one.workflow in remarks.cancelling)
     if one.state == "due":
         is_explained = one.lapses or obstacle
-        return escape("due ") + ago(one.due, now) + ("" if is_explained else ", waits for a worker")
+        awaited = "" if is_explained else f", {activity.awaited_worker(one)}"
+        return escape("due ") + ago(one.due, now) + awaited
     return awaits(one, now, children, is_limit_named=bool(obstacle and obstacle.subject))
 
 

@@ -14,6 +14,8 @@ from durable_core.history.reader._events import Event, read_event, shows_path
 class Reader:
     """Reads the records of one workflow.
 
+    Ask `is_of_later_release` first: the other members do not refuse such a history.
+
     Args:
         records: The result of `checkpointer.load`, or a pass's `Notes`.
     """
