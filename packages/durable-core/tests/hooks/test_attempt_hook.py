@@ -28,7 +28,7 @@ from probe import Effect, Held
 
 HOUR = timedelta(hours=1)
 ONCE = Retry(attempts=1)
-DUE = "life:patience:due"
+DUE = "life:library:patience:due"
 
 
 class Busy(Exception):

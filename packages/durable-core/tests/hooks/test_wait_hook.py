@@ -23,7 +23,7 @@ def parcel_record(key):
 async def wait_for_parcel(run, key, timeout, on_look=lambda: None):
     """Returns what has arrived under `parcel_record`, or `None` at the timeout."""
     hooks = hooks_of(run)
-    notes, marker, record = hooks.notes, f"life:parcel:{key}", parcel_record(key)
+    notes, marker, record = hooks.notes, f"life:library:parcel:{key}", parcel_record(key)
 
     async def look():
         on_look()

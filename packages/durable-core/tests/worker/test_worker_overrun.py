@@ -11,11 +11,10 @@ from polling import until
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable
 from durable_core import Failed, Finished, Retry, Run, Worker, cancel, result, send, start, status
-from durable_core._flow.hooks import FlowPolicy
+from durable_core._flow.hooks import FlowPolicy, trusted_hooks
 from durable_core.backend.footing import Footings
 from durable_core.errors import StepFailed
 from durable_core.events import GaveUp, PutBack, Retried
-from durable_core.run.current import hooks_of
 
 MINUTE = timedelta(minutes=1)
 THIRD = MINUTE / 3
@@ -208,7 +207,7 @@ async def test_a_step_runs_again_if_the_outage_may_have_lost_its_crossing(
         ended.append(export.run())
 
     async def report(run: Run) -> int:
-        hooks_of(run).attempts.set_policy("export", Undo())
+        trusted_hooks(run).attempts.set_policy("export", Undo())
         await run.step("export", write_and_export)
         return max(ended)
 

@@ -8,7 +8,7 @@ from durable_core.hooks._policies import FlowPolicy
 from durable_core.hooks._relay import Ended, Obstacle, Relay
 from durable_core.hooks._turn import FlowTurns
 from durable_core.run import Run
-from durable_core.run._run import Askable, TakesInput
+from durable_core.run._run import Askable, TakesInput, trusted_hooks
 
 __all__ = [
     "Askable",
@@ -24,10 +24,11 @@ __all__ = [
     "RequestTurn",
     "TakesInput",
     "calling_step",
+    "trusted_hooks",
     "turns_of",
 ]
 
 
 def turns_of(run: Run[Never]) -> FlowTurns:
     """Returns the turn hook of a run."""
-    return run._hooks.turns  # pyright: ignore[reportPrivateUsage]
+    return trusted_hooks(run).turns

@@ -23,7 +23,8 @@ class StepPolicy:
 
         Is asked when a pass comes to the step, and after each attempt that snoozes or is retried.
         Return `Wait("time", key, due)` with the name of the step, and `None` once that time has
-        passed. Meanwhile the workflow needs no worker, and can be cancelled.
+        passed. Meanwhile the workflow needs no worker, and can be cancelled. A step that snoozes
+        ten times in a row without a wait raises `Misconfigured`.
         """
         return None
 
@@ -47,7 +48,10 @@ class Attempts(Protocol):
     """Says how the steps of one pass are attempted. Each pass has to say it again."""
 
     def set_policy(self, key: str, policy: StepPolicy, /) -> None:
-        """Gives a policy to the step of this name. Call it before the step."""
+        """Gives a policy to the step of this name. Call it before the step.
+
+        Raises: `Misconfigured` if the pass has made that call without a policy.
+        """
         ...
 
     def set_default_retry(self, retry: Retry, /) -> None:

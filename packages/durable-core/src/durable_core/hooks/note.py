@@ -74,11 +74,13 @@ class Notes(History, Protocol):
         ...
 
     async def note(self, key: str, value: object, /) -> None:
-        """Records a *marker*, whose key begins with `life:` and a word of the library.
+        """Records a *marker*, whose key begins with `life:library:` and the library's name.
 
         A marker is no call: it has no place in a replay, is no progress of the workflow, and
         observers do not hear of it. The first value under a key stays. `Again` removes it, and a
         fork leaves it out. Each call asks the store, so it raises `Fenced` for a replaced pass.
+
+        Raises: `Misconfigured` for another key, which the engine might act on.
         """
         ...
 

@@ -15,7 +15,7 @@ class TurnListener(Protocol):
         """Runs under the claim of each worker's turn that does not finish the workflow.
 
         It may be called again for the same turn, or after a crash not at all. An exception is
-        ignored.
+        ignored. The listeners of a turn are cancelled once they have taken half of the lease.
 
         Args:
             is_waiting: Whether the workflow now waits. Otherwise it has failed, or is requeued.

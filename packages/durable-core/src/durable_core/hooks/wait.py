@@ -57,6 +57,7 @@ class Waits(Protocol):
 
         Raises:
             Cancelled: The workflow was cancelled during the wait, even in a cleanup.
+            Misconfigured: A pause would never end, or ten in a row were over before their looks.
         """
         ...
 

@@ -6,7 +6,7 @@ from durable_core._functions.scope import running as running
 from durable_core._functions.scope import scope
 from durable_core.history import History
 from durable_core.hooks import Hooks
-from durable_core.run._run import Run
+from durable_core.run._run import Run, trusted_hooks
 
 __all__ = ["current_run", "history_of", "hooks_of", "is_recorded"]
 
@@ -26,8 +26,17 @@ def current_run() -> Run[Never] | None:
 
 
 def hooks_of(run: Run[Never], /) -> Hooks:
-    """Returns the hooks through which a library builds on the pass of a run."""
-    return run._hooks  # pyright: ignore[reportPrivateUsage]
+    """Returns the hooks through which a library builds on the pass of a run.
+
+    Raises: `TypeError` for what is no `Run`. The `BlockingRun` of a `def` workflow has no hooks.
+    """
+    from durable_core.hooks._checked import CheckedHooks  # few programs have such a library
+
+    if not isinstance(run, Run):  # pyright: ignore[reportUnnecessaryIsInstance]
+        raise TypeError(
+            f"hooks_of() takes the Run of an async def workflow, not {type(run).__name__}"
+        )
+    return CheckedHooks(trusted_hooks(run))
 
 
 def history_of(run: Run[Never], /) -> History:

@@ -16,14 +16,13 @@ from durable_core import Retry, Run, keys
 from durable_core._flow import attempting, copying, load_at_least
 from durable_core._flow.functions import retrieve_error
 from durable_core._flow.history import role_of
-from durable_core._flow.hooks import FlowPolicy, turns_of
+from durable_core._flow.hooks import FlowPolicy, trusted_hooks, turns_of
 from durable_core._flow.values import deferring_refusals
 from durable_core.contract import Durable
 from durable_core.errors import DuplicateStep, Misconfigured
 from durable_core.events import log
 from durable_core.history import History
 from durable_core.hooks.attempt import internal_step
-from durable_core.run.current import hooks_of
 from durable_flow._carry import starts_carry
 from durable_flow._history.answers import question_of
 from durable_flow._history.entities import RequestInput
@@ -50,7 +49,7 @@ class EntityCall(ABC):
         """Checks the arguments before anything is recorded."""
         self._run = run
         self.name = name
-        self.hooks = hooks_of(run)
+        self.hooks = trusted_hooks(run)
         records = self.hooks.notes
         keys.check_own_key(run.workflow, name)
         self._check_caller()

@@ -17,9 +17,9 @@ from typing import Never, cast
 
 from durable_core import Again, Retry, Run, client, keys
 from durable_core._flow import load_at_least
+from durable_core._flow.hooks import trusted_hooks
 from durable_core.contract import Catalog, Durable
 from durable_core.hooks.attempt import internal_step
-from durable_core.run.current import hooks_of
 from durable_flow._carry import starts_carry
 from durable_flow._history.entities import REPLY_READ, RequestInput, line_of, prefix_of_cleanups
 from durable_flow.entities._messages import digest
@@ -59,7 +59,7 @@ async def mark_as_read(store: Durable[Never], request: str, given: RequestInput)
 
 async def run_cleanup(run: Run[Never]) -> Again[None] | None:
     """Is the workflow function of a cleanup. It restarts to drop its input, which has a `once`."""
-    records = hooks_of(run).notes
+    records = trusted_hooks(run).notes
     store = cast("Durable[Never]", records.claim.store)  # which has started it
 
     @internal_step

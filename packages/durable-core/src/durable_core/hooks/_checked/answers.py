@@ -1,0 +1,59 @@
+"""Checks what the code of a library returns to the engine."""
+
+from datetime import datetime
+from typing import TypeVar
+
+from durable_core import keys
+from durable_core.contract import Wait
+from durable_core.errors import Misconfigured, shortened
+
+_MOST_WITHOUT_WAIT = 10  # a few are no slip: a time may pass while the store is asked
+
+_T = TypeVar("_T")
+
+
+class Answers:
+    """The answers of a library about one call, in one pass."""
+
+    def __init__(self, workflow: str, key: str) -> None:
+        self._key = key
+        self._call = f"{key!r} of workflow {workflow!r}"
+        self._without_wait = 0  # in a row
+
+    def typed(self, value: object, expected: type[_T], what: str) -> _T:
+        """Returns a value, or raises `TypeError` if it has another type."""
+        if not isinstance(value, expected):
+            raise self.wrong_type(value, f"a {expected.__name__}", what)
+        return value
+
+    def wrong_type(self, value: object, expected: str, what: str) -> TypeError:
+        """Returns the error for a value of the wrong type."""
+        return TypeError(f"{what} for {self._call} must be {expected}, not {shortened(value, 80)}")
+
+    def check_moment(self, moment: datetime, what: str) -> None:
+        """Refuses what is no aware `datetime`."""
+        keys.check_moment(moment, f"for {self._call}, {what}")
+
+    def check_wait(self, answer: object, what: str, record: str | None = None) -> Wait:
+        """Returns a wait, unless it is of another call, or nothing would end it."""
+        wait = self.typed(answer, Wait, what)
+        if wait.key != self._key or wait.kind not in ("time", "value"):
+            raise Misconfigured(
+                f"{what} for {self._call} must be Wait('time', {self._key!r}, due), not "
+                f"Wait({wait.kind!r}, {wait.key!r}, ...)"
+            )
+        if wait.due is not None:
+            self.check_moment(wait.due, "the due time")
+        elif wait.kind == "time" and record is None:
+            raise Misconfigured(f"{what} for {self._call} would never end: give it a due time")
+        return wait
+
+    def count_round(self, wait: Wait | None, asked_at: datetime) -> None:
+        """Refuses a call that begins again and again without a wait, and so blocks its worker."""
+        is_waiting = wait is not None and (wait.due is None or wait.due > asked_at)
+        self._without_wait = 0 if is_waiting else self._without_wait + 1
+        if self._without_wait >= _MOST_WITHOUT_WAIT:
+            raise Misconfigured(
+                f"{self._call} was put off {_MOST_WITHOUT_WAIT} times in a row without waiting: "
+                "wait for a time in the future, or for a record that has yet to arrive"
+            )
