@@ -9,9 +9,9 @@ from durable_core._claim import Claim
 from durable_core.backend.sizes import SizeLimits
 from durable_core.contract import Checkpointer
 from durable_core.errors import Misconfigured
+from durable_core.history._records import LIBRARY
 from durable_core.hooks.note import Notes
 
-_PREFIX = "life:library:"
 # Stored histories of `durable-ai` have this marker. No step is named as the input is.
 _OF_DURABLE_AI = f"{keys.CHECKPOINT}1:{keys.INPUT}"
 
@@ -24,10 +24,10 @@ class CheckedNotes:
 
     async def note(self, key: str, value: object, /) -> None:
         keys.check_name(key, "the key of a marker", workflow=self.workflow)
-        if not key.startswith(_PREFIX) and key != _OF_DURABLE_AI:
+        if not key.startswith(LIBRARY) and key != _OF_DURABLE_AI:
             raise Misconfigured(
                 f"workflow {self.workflow!r} cannot note {key!r}: begin the key of a marker with "
-                f"{_PREFIX!r} and the name of your library"
+                f"{LIBRARY!r} and the name of your library"
             )
         await self._notes.note(key, value)
 
