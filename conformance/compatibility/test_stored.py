@@ -97,7 +97,8 @@ async def check_unchanged(durable, release, workflow, before):
     assert now["attempt"] == before["attempt"], workflow
     assert now["due"] in due_times(workflow, before["due"]), workflow
     states = {STATES_OF_FORMAT_1.get(before["state"], before["state"])}
-    if before["due"] and datetime.fromisoformat(before["due"]) < datetime.now(UTC):
+    is_overdue = before["due"] and datetime.fromisoformat(before["due"]) < datetime.now(UTC)
+    if is_overdue and before["state"] != "finished":  # a moving schedule has ended with a wakeup
         states = {"due"}
     elif release.format == 1 and before["state"] == "sleeping":
         states |= {"retrying", "waiting"}  # which that format does not tell apart

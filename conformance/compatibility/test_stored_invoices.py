@@ -40,7 +40,8 @@ async def test_each_job_runs_once_and_reports_to_its_key(fixture):
             report = (await office.invoice.state(store, number))[-1]
             assert office.paid.count(number) == {"paid": 1, "not paid": 0}[report], number
     assert set(WANTED) <= set(office.paid)
-    assert set(NAMED_BY_JOB).isdisjoint(office.paid)
+    stopped = NAMED_BY_JOB if fixture.release.version == "0.14.0" else WITHDRAWN
+    assert set(stopped).isdisjoint(office.paid)
 
 
 @pytest.mark.slow
