@@ -6,7 +6,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from durable_conformance.testing import MemoryDurable
-from durable_core import Failed, Finished, Retry, Worker, result, start, status
+from durable_core import Failed, Finished, Retry, Worker, result, revive, start, status
 from durable_core.contract import Wait
 from durable_core.hooks.attempt import StepPolicy
 from durable_core.hooks.wait import Found, Pause
@@ -209,3 +209,32 @@ async def test_a_listener_that_hangs_does_not_keep_the_workflow_from_waiting():
     async with asyncio.timeout(60):
         store = await settled(body, lease=timedelta(seconds=2))
     assert (await status(store, "w/1")).state == "waiting"
+
+
+@pytest.mark.parametrize("is_gathered", [False, True])
+async def test_a_workflow_cannot_act_on_the_exception_of_a_look(is_gathered):
+    errors, caught = [OSError("the disk is away")], []
+
+    async def look():
+        if errors:
+            raise errors.pop()
+        return Found("found")
+
+    async def body(run):
+        waiting = hooks_of(run).waits.call("file", look)
+        try:
+            if is_gathered:
+                return (await asyncio.gather(waiting, run.step("charge", charge)))[0]
+            return await waiting
+        except OSError as error:
+            caught.append(error)
+            return await run.step("give up", charge)
+
+    store = await settled(body)
+    ended = await result(store, "w/1")
+    assert isinstance(ended, Failed)
+    assert "the disk is away" in ended.reason
+
+    await revive(store, "w/1")
+    await Worker(store).settle({"w": body})
+    assert (await result(store, "w/1"), caught) == (Finished("found"), [])

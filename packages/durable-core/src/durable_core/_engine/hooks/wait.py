@@ -9,6 +9,7 @@ from durable_core._engine.replay import Route
 from durable_core._engine.suspension import Call
 from durable_core.backend import _sizes
 from durable_core.contract import Recorded
+from durable_core.errors import Misconfigured, NotParsed
 from durable_core.hooks.wait import Found, Pause
 
 _Look = Callable[[], Awaitable[Found | Pause]]
@@ -50,7 +51,7 @@ class WaitsOfPass:
     async def _wait_and_record(self, call: Call, look: _Look, other: str) -> Recorded:
         replay = self._replay
         await replay.before_write(call)
-        while isinstance(seen := await look(), Pause):
+        while isinstance(seen := await self._look(look), Pause):
             await self._pause(call, seen, other)
         if isinstance(seen.cause, str):
             replay.order.note_arrived(call.key, seen.cause)
@@ -59,6 +60,25 @@ class WaitsOfPass:
         await replay.before_write(call)
         with _sizes.copying() if other else nullcontext():
             return await self._records.record(call.key, seen.value)
+
+    async def _look(self, look: _Look) -> Found | Pause:
+        """Fails the pass at an exception, which has no record and may not come again.
+
+            try:
+                await hooks_of(run).waits.call("file", look)  # raises once
+            except OSError:
+                await run.step("give up", give_up)  # a replay would go on without it
+
+        Test: `test_a_workflow_cannot_act_on_the_exception_of_a_look`.
+        """
+        try:
+            return await look()
+        except (Misconfigured, NotParsed):  # these come again
+            raise
+        except Exception as error:
+            self._replay.order.abort(error)
+            self._replay.calls.state.raise_if_over()
+            raise
 
     async def _pause(self, call: Call, pause: Pause, other: str) -> None:
         replay = self._replay
