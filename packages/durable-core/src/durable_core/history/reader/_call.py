@@ -142,8 +142,8 @@ class RecordedCall:
         record = self._records[key]
         if key.startswith(keys.FAILED):
             return Ending("failed", key, failure=read_failure(record))
-        how = "gave up" if read_caught(record) is None else "raised"
-        return Ending(how, key, failure=read_failure(record))
+        is_caught = read_caught(record) is not None
+        return Ending("raised" if is_caught else "gave up", key, failure=read_failure(record))
 
     @property
     def child_ending(self) -> Ending | None:
