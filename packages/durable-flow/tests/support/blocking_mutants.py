@@ -30,8 +30,8 @@ PARKING = "durable_flow.workflows._parking:Parking"
 
 
 @breaks("RUN-BLOCKING-CACHED", f"{PARKING}.find_obstacle", "a parked thread keeps its lock")
-def _(real, parking, _guarded_line):
-    return real(parking, None)
+def _(real, parking, _find_guarded_line):
+    return real(parking, lambda: None)
 
 
 @breaks("RUN-BLOCKING-CACHED", f"{PARKING}.leave", "a thread that has ended counts as parked")

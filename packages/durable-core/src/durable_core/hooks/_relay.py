@@ -28,8 +28,8 @@ class Obstacle(NamedTuple):
         return cls(reason, f"Move the wait out of it, {alternative}")
 
 
-FindObstacle: TypeAlias = Callable[[str | None], Obstacle | None]
-"""Gets the line, if any, at which the end of the pass would run code of the workflow."""
+FindObstacle: TypeAlias = Callable[[Callable[[], str | None]], Obstacle | None]
+"""Gets a search for the line at which the end of the pass would run code of the workflow."""
 
 
 class Relay(Protocol):

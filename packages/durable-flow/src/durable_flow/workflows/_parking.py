@@ -8,6 +8,7 @@
 """
 
 import asyncio
+from collections.abc import Callable
 from weakref import WeakKeyDictionary
 
 from durable_core._flow.hooks import Obstacle
@@ -30,7 +31,7 @@ _IS_FULL = Obstacle(
 _parked: WeakKeyDictionary[asyncio.AbstractEventLoop, set["Parking"]] = WeakKeyDictionary()
 
 
-def never_park(_guarded_line: str | None) -> Obstacle:
+def never_park(_find_guarded_line: Callable[[], str | None]) -> Obstacle:
     """Is `Parking.find_obstacle` for a workflow without `cached=True`."""
     return _NOT_ASKED
 
@@ -47,11 +48,11 @@ class Parking:
         """In the thread: notes that it is about to block."""
         self._has_connection = self._connections.may_be_connected()
 
-    def find_obstacle(self, guarded_line: str | None) -> Obstacle | None:
+    def find_obstacle(self, find_guarded_line: Callable[[], str | None]) -> Obstacle | None:
         """Returns why the workflow has to be replayed, and otherwise counts it as parked."""
         if self._has_connection:
             return _HAS_CONNECTION
-        if guarded_line is not None:
+        if (guarded_line := find_guarded_line()) is not None:
             return Obstacle.around(guarded_line, _OR_AGAIN)
         if len(self._parked) >= _MOST_THREADS and self not in self._parked:
             return _IS_FULL

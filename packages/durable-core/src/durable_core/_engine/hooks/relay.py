@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Collection
+from functools import partial
 from types import FrameType
 from typing import Never
 
@@ -42,6 +43,9 @@ class ThreadRelay(ReadAhead[Never]):
         self._caller = None
 
     def _obstacle_among(self, tasks: Collection[Task]) -> Obstacle | None:
+        return self._find_obstacle(partial(self._guarded_line, tasks))
+
+    def _guarded_line(self, tasks: Collection[Task]) -> str | None:
         in_thread = obstacle_in_thread(self._caller, self._module)
         in_tasks = (obstacle_in(task, passed_on_by=self._module) for task in tasks)
-        return self._find_obstacle(in_thread or next(filter(None, in_tasks), None))
+        return in_thread or next(filter(None, in_tasks), None)
