@@ -53,6 +53,7 @@ class Waits(Protocol):
             key: A name that is unique within the workflow.
             look: Checks once whether the wait is over. If it raises, the pass fails and the worker
                 retries it. The workflow cannot catch that exception, since it has no record.
+                Only `Misconfigured` and `NotParsed` reach the workflow.
             other: The workflow whose end the call waits for, if any. The value then counts as a
                 copy of its result, to which the size limit does not apply again.
 
