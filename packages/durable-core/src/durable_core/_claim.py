@@ -81,6 +81,7 @@ class Claim:
         self._step_began: float = sent  # when the step that began last did
         self._long_timeouts: dict[str, float] = {}  # by running step: when its timeout expires
         self._asking = asyncio.Lock()
+        self._is_given_back = False  # a store may accept its writes until the next claim
         self.shutdown: Shutdown | None = None
         """Stops the pass between two steps if its worker shuts down. `None` without a worker."""
         self.store: object = None  # the whole store, where the pass has more than a checkpointer
@@ -88,6 +89,11 @@ class Claim:
     def continue_as(self, later: "Claim") -> None:
         """Becomes a later claim of the same workflow, for all that refer to this claim."""
         vars(self).update(vars(later), store=self.store)
+
+    def _give_back(self) -> None:
+        """Notes that the worker's turn has ended."""
+        self.shutdown = None
+        self._is_given_back = True
 
     def _write_under(self, later: "Claim") -> None:
         """Lets the steps that still run record under a later claim. The budget is unchanged."""

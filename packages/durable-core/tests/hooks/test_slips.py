@@ -6,14 +6,27 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from durable_conformance.testing import MemoryDurable
-from durable_core import Failed, Finished, Retry, Worker, result, revive, start, status
+from durable_core import (
+    Failed,
+    Finished,
+    Retry,
+    Worker,
+    WorkflowCache,
+    result,
+    revive,
+    signal,
+    start,
+    status,
+)
 from durable_core.contract import Wait
+from durable_core.errors import Fenced
 from durable_core.hooks.attempt import StepPolicy
 from durable_core.hooks.wait import Found, Pause
 from durable_core.run.current import hooks_of
 
 PAST, FUTURE = datetime(2000, 1, 1, tzinfo=UTC), datetime(2999, 1, 1, tzinfo=UTC)
 NAIVE = FUTURE.replace(tzinfo=None)
+MOMENT = timedelta(milliseconds=1)
 
 
 async def charge() -> int:
@@ -69,6 +82,47 @@ async def test_the_key_of_a_marker_is_a_name(key, expected):
         await hooks_of(run).notes.note(key, 0)
 
     await assert_refused(body, expected)
+
+
+@pytest.mark.parametrize("is_waiting", [False, True])
+async def test_a_marker_after_the_turn_is_refused(is_waiting):
+    kept = []
+
+    async def body(run):
+        kept.append(hooks_of(run).notes)
+        if is_waiting:
+            await run.awaiting("paid", bool)
+
+    store = await settled(body)
+    with pytest.raises(Fenced, match="w/1"):
+        await kept[0].note("life:library:late", 0)
+    assert "life:library:late" not in await store.checkpointer.load("w/1")
+
+
+async def test_a_listener_writes_in_each_turn_of_a_cached_pass():
+    noted = asyncio.Queue()
+
+    class Counting:
+        def __init__(self, notes):
+            self.notes, self.turns = notes, 0
+
+        async def after_turn(self, *, is_waiting):
+            self.turns += 1
+            await self.notes.note(f"life:library:turn:{self.turns}", is_waiting)
+            noted.put_nowait(self.turns)
+
+    async def body(run):
+        hooks_of(run).turns.listener(Counting)
+        await run.awaiting("paid", bool)
+        await run.awaiting("shipped", bool)
+
+    store = MemoryDurable()
+    await start(store, "w/1", 0)
+    worker = Worker(store, cache=WorkflowCache(min_records=0))
+    async with asyncio.timeout(60), worker.running({"w": body}):
+        assert await noted.get() == 1
+        await signal(store, "w/1", "paid", True)
+        assert await noted.get() == 2
 
 
 async def test_a_policy_cannot_note_the_result_of_its_step():
@@ -165,6 +219,31 @@ async def test_a_step_that_snoozes_without_a_wait_is_not_repeated_without_end():
 
     await assert_refused(body, "without waiting")
     assert len(attempts) == 10
+
+
+async def test_snoozes_with_failed_attempts_between_them_are_not_in_a_row():
+    errors = [PermissionError("the token has expired"), OSError("the service is away")] * 12
+    is_done = asyncio.Event()
+
+    class Renewing(StepPolicy):
+        def snoozes(self, _notes, raised, /):
+            return isinstance(raised, PermissionError)
+
+    async def upload() -> str:
+        if errors:
+            raise errors.pop()
+        return "done"
+
+    async def body(run):
+        hooks_of(run).attempts.set_policy("upload", Renewing())
+        beside = asyncio.create_task(run.step("keep running", is_done.wait, returns=bool))
+        try:
+            return await run.step("upload", upload, retry=Retry(MOMENT, MOMENT))
+        finally:
+            is_done.set()
+            await beside
+
+    assert await result(await settled(body), "w/1") == Finished("done")
 
 
 async def test_a_policy_after_its_step_is_refused():

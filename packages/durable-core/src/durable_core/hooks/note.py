@@ -78,9 +78,11 @@ class Notes(History, Protocol):
 
         A marker is no call: it has no place in a replay, is no progress of the workflow, and
         observers do not hear of it. The first value under a key stays. `Again` removes it, and a
-        fork leaves it out. Each call asks the store, so it raises `Fenced` for a replaced pass.
+        fork leaves it out. Each call asks the store.
 
-        Raises: `Misconfigured` for another key, which the engine might act on.
+        Raises:
+            Fenced: The pass was replaced, or the worker has given the workflow back.
+            Misconfigured: The key has another prefix, so the engine might act on it.
         """
         ...
 

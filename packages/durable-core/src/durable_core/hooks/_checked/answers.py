@@ -48,6 +48,10 @@ class Answers:
             raise Misconfigured(f"{what} for {self._call} would never end: give it a due time")
         return wait
 
+    def count_anew(self) -> None:
+        """Notes that the call has got on, so that the next round is the first in a row."""
+        self._without_wait = 0
+
     def count_round(self, wait: Wait | None, asked_at: datetime) -> None:
         """Refuses a call that begins again and again without a wait, and so blocks its worker."""
         is_waiting = wait is not None and (wait.due is None or wait.due > asked_at)

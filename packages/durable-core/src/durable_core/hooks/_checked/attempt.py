@@ -46,6 +46,8 @@ class _CheckedPolicy(StepPolicy):
         if self._has_snoozed:
             self._has_snoozed = False
             self._answers.count_round(wait, asked_at)
+        else:
+            self._answers.count_anew()
         return wait
 
     async def before_attempt(self, notes: Notes, /) -> bool:

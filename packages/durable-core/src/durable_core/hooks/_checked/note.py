@@ -8,7 +8,7 @@ from durable_core import keys
 from durable_core._claim import Claim
 from durable_core.backend.sizes import SizeLimits
 from durable_core.contract import Checkpointer
-from durable_core.errors import Misconfigured
+from durable_core.errors import Fenced, Misconfigured
 from durable_core.history._records import LIBRARY
 from durable_core.hooks.note import Notes
 
@@ -29,6 +29,8 @@ class CheckedNotes:
                 f"workflow {self.workflow!r} cannot note {key!r}: begin the key of a marker with "
                 f"{LIBRARY!r} and the name of your library"
             )
+        if self.claim._is_given_back:  # pyright: ignore[reportPrivateUsage]
+            raise Fenced(self.workflow, self.claim.holder.token, key)
         await self._notes.note(key, value)
 
     def __contains__(self, key: str, /) -> bool:
