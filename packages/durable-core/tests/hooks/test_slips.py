@@ -64,7 +64,7 @@ def answering(answer):
 
 
 @pytest.mark.parametrize(
-    "key", ["charge", "cancel:", "outcome:", "life:", "life:order:1", "life:hold:1", "life:mine"]
+    "key", ["charge", "cancel:", "outcome:", "life:", "life:start", "life:hold:1", "life:mine"]
 )
 async def test_a_marker_cannot_have_a_key_of_the_engine(key):
     async def body(run):

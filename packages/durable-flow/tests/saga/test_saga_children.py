@@ -9,7 +9,7 @@ from timed_family import ORDER, fanned_out, gathered, grouped, one_parcel, send
 from timed_world import in_virtual_time, seconds
 
 from durable_core import Finished, GiveUp, NotParsed, Retry, Worker, keys, revive
-from durable_core._engine import branches
+from durable_core._functions.scope import scope
 from durable_flow.saga import Undone
 
 each_store = pytest.mark.parametrize("is_split", [False, True])
@@ -144,11 +144,7 @@ async def test_a_child_whose_records_cannot_be_read_is_awaited(is_split, monkeyp
     load = shop.store.checkpointer.load
 
     async def load_unless_stopping(workflow, **options):
-        if (
-            workflow != ORDER
-            and not options.get("skip")
-            and branches.scope.get() == "durable:stopping 1"
-        ):
+        if workflow != ORDER and not options.get("skip") and scope.get() == "durable:stopping 1":
             raise NotParsed(workflow, "input", "", "another codec")
         return await load(workflow, **options)
 
