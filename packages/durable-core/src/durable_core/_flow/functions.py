@@ -13,7 +13,7 @@ from durable_core._functions.step_contexts import (
 )
 from durable_core._hold_slots import HoldSlots
 from durable_core._introspection.futures import retrieve_error, share_with_thread
-from durable_core._introspection.stacks import bare_traceback
+from durable_core._introspection.stacks import bare_traceback, calls_steps
 from durable_core._introspection.threads import (
     frames_of_thread,
     futures_in_executors,
@@ -35,6 +35,7 @@ __all__ = [
     "Forever",
     "HoldSlots",
     "bare_traceback",
+    "calls_steps",
     "check_factory",
     "entered",
     "failed_steps_in",

@@ -26,6 +26,8 @@ _CALLERS = {
     ("durable_core._functions.threads", "call"),
     ("durable_core.worker._left_threads", "_run"),
 }
+# These call the function itself.
+_STEP_CALLERS = ("durable_core._functions.step_contexts", "durable_core._engine.steps.attempt")
 _BARE = "__durable_bare__"  # among the globals of a frame without variables
 
 
@@ -88,6 +90,11 @@ def _other_threads() -> list[FrameType]:
         for frame in sys._current_frames().values()  # pyright: ignore[reportPrivateUsage]
         if frame.f_code is not _other_threads.__code__
     ]
+
+
+def calls_steps(file: str) -> bool:
+    """Returns whether the frames that follow one of this file, in a dump, may be a step's."""
+    return file.removesuffix(".py").replace("/", ".").endswith(_STEP_CALLERS)
 
 
 def bare_traceback(stack: Sequence[tuple[str, int, str, str]]) -> TracebackType | None:

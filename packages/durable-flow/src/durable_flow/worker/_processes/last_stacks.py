@@ -21,6 +21,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TypeAlias
 
+from durable_core._flow.functions import calls_steps
 from durable_flow.worker._processes.messages import Overdue
 
 Stack: TypeAlias = list[tuple[str, int, str, str]]  # file, line, function and module
@@ -31,7 +32,6 @@ _AFTER_DEADLINE = 0.3  # seconds in which a process that is not blocked notices 
 _KEPT = 24 * 3600  # seconds: a worker on another machine may have resumed the workflow
 _FRAME = re.compile(r'^  File "(.*)", line (\d+) in (.*)$', re.MULTILINE)
 _OF_LIBRARY = re.compile(r"/durable_(core|flow)/")
-_CALLS_STEP = re.compile(r"/durable_core/_engine/(functions/step_contexts|steps/attempt)\.py$")
 
 
 class LastStacks:
@@ -103,7 +103,7 @@ def _stack_of_step(thread: str) -> Stack:
     stack: Stack = []
     for escaped, line, function in _FRAME.findall(thread):  # the innermost first
         file = _unescape(escaped)
-        if _CALLS_STEP.search(file):
+        if calls_steps(file):
             return stack[::-1]
         if not _OF_LIBRARY.search(file):
             stack.append((file, int(line), _unescape(function), Path(file).stem))
