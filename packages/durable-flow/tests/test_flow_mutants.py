@@ -26,7 +26,9 @@ def tests(request: pytest.FixtureRequest) -> Mapping[str, Sequence[pytest.Item]]
 @pytest.mark.filterwarnings("ignore:.*fork.*:DeprecationWarning")
 @pytest.mark.parametrize("mutant", MUTANTS, ids=str)
 def test_a_test_of_its_clause_notices(
-    mutant: Mutant, tests: Mapping[str, Sequence[pytest.Item]], tmp_path: Path
+    mutant: Mutant,
+    tests: Mapping[str, Sequence[pytest.Item]],
+    tmp_path_factory: pytest.TempPathFactory,
 ) -> None:
     """One fails with the mutant, and passes without it."""
-    check_noticed(mutant, tests[mutant.clause], tmp_path / "log", Path(__file__).parent)
+    check_noticed(mutant, tests[mutant.clause], tmp_path_factory, Path(__file__).parent)

@@ -87,8 +87,14 @@ def passes(tests: Sequence[pytest.Item], mutant: Mutant | None, log: Path, secon
         os._exit(code)
 
 
-def check_noticed(mutant: Mutant, tests: Sequence[pytest.Item], log: Path, folder: Path) -> None:
-    """See that a test of the clause fails with the mutant, and passes without it."""
+def check_noticed(
+    mutant: Mutant, tests: Sequence[pytest.Item], temporary: pytest.TempPathFactory, folder: Path
+) -> None:
+    """See that a test of the clause fails with the mutant, and passes without it.
+
+    The caller must not use `tmp_path`. Each fork would inherit it, with the files of the last one.
+    """
+    log = temporary.mktemp("mutant") / "log"
     assert tests, "no test names this clause"
     file = folder / "noticed_by.txt"
     noticers = dict(line.split("\t") for line in file.read_text().splitlines())
