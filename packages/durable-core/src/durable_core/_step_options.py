@@ -140,6 +140,10 @@ def parser_of(workflow: str, key: str, step_function: object, returns: Returns) 
         raise Misconfigured(f"step {key!r} of workflow {workflow!r}: {refused}") from None
 
 
+def ignore_result(_: object) -> None:
+    """The parser of a step of the engine whose record the workflow does not get."""
+
+
 def check_result_type(checkpointer: object, workflow: str, key: str, parse: object) -> None:
     """Refuses to run a step whose result could not be stored, whatever the value.
 

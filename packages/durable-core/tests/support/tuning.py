@@ -18,13 +18,13 @@ _SETTINGS = {
     # Counts
     "polls_at_once": f"{ENGINE}.listening.watch._IN_TURN",
     "tasks_of_each": f"{ENGINE}.steps.each._WINDOW",
-    "children_without_group": f"{ENGINE}.children.fan_out._MOST_CHILDREN",
-    "children_in_sequence": f"{ENGINE}.children.fan_out._IN_SEQUENCE",
+    "children_without_group": "durable_core._children.fan_out._MOST_CHILDREN",
+    "children_in_sequence": "durable_core._children.fan_out._IN_SEQUENCE",
     "cleanup_steps": f"{ENGINE}.cancellation.cleanups._MOST_STEPS",
     "cleanup_reads": f"{ENGINE}.cancellation.loaded._MOST_CALLS",
     "shielded_calls": f"{ENGINE}.cancellation.shields._MOST_CALLS",
     "shielded_steps_after_end": f"{ENGINE}.cancellation.shields._MOST_BESIDE",
-    "entries_in_stream_page": f"{ENGINE}.added.telling._PAGE",
+    "entries_in_stream_page": "durable_core._records.telling._PAGE",
     "records_of_expensive_replay": f"{ENGINE}.passes.keeping._EXPENSIVE",
     # Stand-ins
     "step_clock": f"{ENGINE}.steps.attempt.time",  # the module `time`, for the attempts of steps

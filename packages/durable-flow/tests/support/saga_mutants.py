@@ -138,7 +138,7 @@ def _(*_):
 
 @breaks(
     "RUN-CROSSING",
-    "durable_core._engine.records.records:Records.crossings_of_step",
+    "durable_core._records.records:Records.crossings_of_step",
     "an undo writes as a client",
 )
 def _(*_):

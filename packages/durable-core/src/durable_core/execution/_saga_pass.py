@@ -12,7 +12,6 @@ from contextvars import Context
 from typing import Never, NoReturn, TypeVar, cast
 
 from durable_core._engine.branches import branch
-from durable_core._engine.records.records import Records
 from durable_core._engine.suspension import Call, SagaHooks, is_gate
 from durable_core._functions.scope import scope
 from durable_core._introspection.cleanup_blocks import cleanup_in, first_line_outside
@@ -25,6 +24,7 @@ from durable_core._introspection.tasks import (
 )
 from durable_core._marks import mark_out_of_group, take_step_of_group
 from durable_core._operations.carrying import context_within
+from durable_core._records.records import Records
 from durable_core.contract import Recorded, Wait
 from durable_core.errors import Cancelled, Nondeterministic
 from durable_core.history._context import Carried

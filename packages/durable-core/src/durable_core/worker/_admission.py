@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 
-from durable_core._engine.records.records import Records
+from durable_core._records.records import Records
 from durable_core.contract import Delivery
 from durable_core.worker._decisions import Decision
 from durable_core.worker._features import Feature

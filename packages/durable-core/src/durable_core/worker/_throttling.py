@@ -21,7 +21,7 @@ from itertools import islice
 
 from durable_core import keys
 from durable_core._engine.passes import WorkerPass
-from durable_core._engine.records.records import Records
+from durable_core._records.records import Records
 from durable_core.contract import Delivery
 from durable_core.errors import Fenced
 from durable_core.history._backoffs import (

@@ -377,7 +377,7 @@ async def _(real: Real, *arguments: object, **options: object) -> object:
 
 @breaks(
     "RUN-PENDING-FRESH",
-    "durable_core._engine.records.records:Records.refresh",
+    "durable_core._records.records:Records.refresh",
     "the inbox is as it was at the top of the pass",
 )
 async def _(_real: object, _run: object) -> None:
@@ -735,7 +735,7 @@ async def _(_real: object, _claim: object, _key: object, ask: Effect) -> object:
 
 @breaks(
     "RUN-OLD-KEYS",
-    "durable_core._engine.records.records:Records.adopt",
+    "durable_core._records.records:Records.adopt",
     "a sleep of a migrated history starts again",
 )
 def _(real, *arguments):

@@ -14,7 +14,7 @@ def _(real, *arguments):
 
 @breaks(
     "RUN-SIZE-STEP",
-    "durable_core._engine.records.records:Records.record_too_large",
+    "durable_core._records.records:Records.record_too_large",
     "a refused result leaves no record",
 )
 async def _(real, records, key, refused):

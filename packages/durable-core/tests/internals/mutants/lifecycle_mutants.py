@@ -67,7 +67,7 @@ def _(_real, _claim, _key):
 
 @breaks(
     "RUN-SIGNAL",
-    "durable_core._engine.waits.early_answers:EarlyAnswers.carry_over",
+    "durable_core._records.early_answers:EarlyAnswers.carry_over",
     "Again treats signals as messages",
 )
 async def _(_real, _early, seen, **_):
@@ -81,7 +81,7 @@ async def _(_real, client, _durable, workflow, message, once):
 
 @breaks(
     "RUN-EARLY",
-    "durable_core._engine.waits.early_answers:log_discarded",
+    "durable_core._records.early_answers:log_discarded",
     "Again discards an answer in silence",
 )
 def _(_real, _workflow, _answers):
@@ -174,7 +174,7 @@ def _(_real, _records):
 
 @breaks(
     "RUN-SIGNAL-LATE",
-    "durable_core._engine.waits.early_answers:EarlyAnswers.log_late_signals",
+    "durable_core._records.early_answers:EarlyAnswers.log_late_signals",
     "Again discards it in silence",
 )
 def _(_real, _early):

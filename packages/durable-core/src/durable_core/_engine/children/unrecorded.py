@@ -14,7 +14,7 @@ Test: `test_a_race_keeps_its_winner_after_a_crash_at_any_write`.
 from functools import partial
 
 from durable_core import keys
-from durable_core._engine.records.records import Records
+from durable_core._records.records import Records
 from durable_core.backend._excerpts import load_at_least
 from durable_core.history._children import noted_children, starting_call
 

@@ -1,1 +1,1 @@
-"""The records of a workflow, as known to one pass, and the pass's additions."""
+"""What only this engine adds to the records of `durable_core._records`."""

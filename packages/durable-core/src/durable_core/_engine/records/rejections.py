@@ -12,7 +12,7 @@ Tests: `test_rejected_results_count_as_failures_and_not_as_progress`,
 """
 
 from durable_core import history
-from durable_core._engine.records.records import Records
+from durable_core._records.records import Records
 
 
 class Rejections:

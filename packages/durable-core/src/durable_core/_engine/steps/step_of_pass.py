@@ -2,10 +2,10 @@
 
 from asyncio import AbstractEventLoop
 
-from durable_core._engine.records.records import Records
 from durable_core._engine.steps.attempt import StepAttempt
 from durable_core._functions.step_contexts import bound_at
 from durable_core._functions.streams import Stream
+from durable_core._records.records import Records
 from durable_core._steps.checkpoints import StepCheckpoints
 from durable_core.contract import Recorded
 from durable_core.errors import StepFailed, TooLarge

@@ -7,8 +7,8 @@ from typing import Protocol
 # The package comes before its modules, or two threads that import them can deadlock.
 from durable_core import execution as execution
 from durable_core._engine.passes import WorkerPass
-from durable_core._engine.records.records import Records
-from durable_core._engine.waits.early_answers import EarlyAnswers
+from durable_core._records.early_answers import EarlyAnswers
+from durable_core._records.records import Records
 from durable_core.contract import Durable
 from durable_core.execution._holds import HoldersNotes, free_ended
 from durable_core.history._holds import Held

@@ -16,8 +16,8 @@ If the read raised, one bad request would fail the workflow for all callers. Tes
 from functools import partial
 
 from durable_core import keys
-from durable_core._engine.records.records import Records
 from durable_core._log import log
+from durable_core._records.records import Records
 from durable_core.errors import NotParsed
 from durable_core.history._replies import reply_key
 from durable_core.history.messages import Envelope, open_envelope

@@ -13,14 +13,14 @@ from typing import TYPE_CHECKING, Generic
 from durable_core import history
 from durable_core._claim import Claim
 from durable_core._details import Details, details_of
-from durable_core._engine.records.backlog import Backlog, Backlogged
-from durable_core._engine.records.caught import CaughtRecords
-from durable_core._engine.records.hooks import PassHooks
 from durable_core._functions.streams import Stream
 from durable_core._operations.carrying import attempting
 from durable_core._operations.details import store_details
 from durable_core._operations.size_limits import last_read, limits_of
 from durable_core._operations.store_calls import as_stored
+from durable_core._records.backlog import Backlog, Backlogged
+from durable_core._records.caught import CaughtRecords
+from durable_core._records.hooks import PassHooks
 from durable_core._values.copies import copy_of
 from durable_core.backend import _sizes, sizes
 from durable_core.backend.crossings import (
@@ -67,7 +67,7 @@ if TYPE_CHECKING:
     # For pyright, a `cached_property` does not satisfy a property of `Notes`.
     from builtins import property as cached_property
 
-    from durable_core._engine.records.step_events import StepEvents
+    from durable_core._records.step_events import StepEvents
     from durable_core.events import Observer
     from durable_core.hooks._entities import Handover
 else:
@@ -198,7 +198,7 @@ class Records(Generic[E_contra]):
     def _create_events(self) -> StepEvents | None:
         if self._observer is None:
             return None
-        from durable_core._engine.records import step_events
+        from durable_core._records import step_events
 
         return step_events.StepEvents(self._observer, self.claim.holder)
 

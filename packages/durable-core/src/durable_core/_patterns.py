@@ -1,21 +1,20 @@
 """The calls of a run that are made of other calls: `children`, `reply` and `tag`."""
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
-from typing import cast
+from typing import Protocol, cast
 
 from durable_core import keys
-from durable_core._engine.added.skipping import ignore_result
-from durable_core._engine.children.children import Children
-from durable_core._engine.children.fan_out import Batch, FanOut, describe_batch
-from durable_core._engine.children.options import checked_options
-from durable_core._engine.replay import Replay
-from durable_core._engine.steps.each import items_of
-from durable_core._engine.steps.steps import Steps
+from durable_core._children.fan_out import Batch, ChildCalls, FanOut, describe_batch
+from durable_core._children.options import checked_options
 from durable_core._functions.step_contexts import internal_step
+from durable_core._functions.unawaited import NotAwaited
 from durable_core._functions.workflow_functions import resolve_children
+from durable_core._records.items import items_of
+from durable_core._records.records import Records
+from durable_core._step_options import Options, Returns, ignore_result
 from durable_core._values.narrowing import deferring_refusals
 from durable_core._values.subclasses import as_queue
 from durable_core.codec import as_sent
@@ -29,22 +28,36 @@ from durable_core.history.tags import TagValue, changes_as_text, tags_in
 from durable_core.parsing import Parser, check_parser
 
 
+class _Steps(Protocol):
+    def idempotency_key(self, key: str) -> str: ...
+
+    async def step(
+        self,
+        key: str,
+        function: Callable[..., object],
+        args: tuple[object, ...],
+        returns: Returns,
+        options: Options,
+    ) -> object: ...
+
+
 class Patterns:
     """Implements these calls for one pass."""
 
     def __init__(
         self,
-        replay: Replay,
-        steps: Steps,
-        children: Children,
+        records: Records,
+        not_awaited: NotAwaited,
+        steps: _Steps,
+        children: ChildCalls,
         durable: Durable | None,
     ) -> None:
-        self._replay = replay
+        self._not_awaited = not_awaited
         self._steps = steps
         self._children = children
         self._durable = durable
-        self._records = replay.records
-        self._workflow = replay.workflow
+        self._records = records
+        self._workflow = records.workflow
 
     def child_id(self, name: str, key: str) -> str:
         """Implements `Run.child_id`."""
@@ -60,7 +73,7 @@ class Patterns:
         at_once: int,
         queue: str | None,
         return_failures: bool,
-        cancellable: bool,
+        cancellable: bool | None,
         options: StartOptions,
     ) -> list[object]:
         """Implements `Run.children`.
@@ -73,7 +86,7 @@ class Patterns:
         copies the items too, unless groups have all items.
         Test: `test_children_get_their_items_as_they_were_at_the_call`.
         """
-        self._replay.not_awaited.pop(key, None)
+        self._not_awaited.pop(key, None)
         keys.check_limit(at_once, "at_once")
         if (queue := as_queue(queue)) is not None:
             keys.check_name(queue, f"the queue of {key!r}", workflow=self._workflow)
@@ -106,7 +119,7 @@ class Patterns:
         if refusals and (has_begun or self._may_have_started(prefix, first_calls[1])):
             refusals = ()
         fan_out = FanOut(
-            self._replay,
+            self._workflow,
             self._children,
             self.child_id,
             batch,
@@ -138,7 +151,7 @@ class Patterns:
     async def group(self) -> list[object]:
         """Runs the children of a group, whose input is a batch, and returns their ends."""
         batch = Batch.from_input(self._records[keys.INPUT])
-        return await FanOut(self._replay, self._children, self.child_id, batch).ends()
+        return await FanOut(self._workflow, self._children, self.child_id, batch).ends()
 
     async def reply(self, entry: Entry[object], value: object) -> None:
         """Implements `Run.reply`. [RUN-ASK]"""
@@ -147,7 +160,7 @@ class Patterns:
                 f"run.reply() of workflow {self._workflow!r} was given {shortened(entry)}: it "
                 "takes an entry that run.receive() has returned since the last Again"
             )
-        self._replay.not_awaited.pop(keys.INPUT, None)  # where a call without a key is noted
+        self._not_awaited.pop(keys.INPUT, None)  # where a call without a key is noted
         key = reply_key(entry.key)
         value = self._records.snapshot(key, as_sent(self._records.checkpointer, value))
         await self._steps.step(

@@ -21,18 +21,26 @@ from collections.abc import Collection
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
+from typing import Protocol
 
 from durable_core import keys
-from durable_core._engine.added.ahead import HistoryAhead
-from durable_core._engine.records.records import Records
 from durable_core._functions.scope import scope
 from durable_core._functions.step_contexts import internal_step
 from durable_core._functions.streams import step_of_entry, tell
 from durable_core._log import log
 from durable_core._operations.store_calls import streams_of
+from durable_core._records.records import Records
 from durable_core.contract import Wait
 
 _PAGE = 1_000  # entries
+
+
+class Ahead(Protocol):
+    """Knows how far an earlier pass has got."""
+
+    async def find_calls(self, called: Collection[str], /) -> Collection[str]:
+        """Returns the recorded calls that lie ahead of those that the workflow has made."""
+        ...
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,7 +55,7 @@ class _Withheld:
 class Telling:
     """Implements `Run.tell` for one pass. `called` is a view of the names of the pass's calls."""
 
-    def __init__(self, records: Records, ahead: HistoryAhead, called: Collection[str]) -> None:
+    def __init__(self, records: Records, ahead: Ahead, called: Collection[str]) -> None:
         self._records = records
         self._ahead = ahead
         self._called = called

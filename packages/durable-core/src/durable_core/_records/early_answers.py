@@ -9,9 +9,9 @@ from collections.abc import Collection, Iterable
 from itertools import count
 
 from durable_core import keys
-from durable_core._engine.records.records import Records
 from durable_core._log import log
 from durable_core._operations.waiters import signals_to_keep
+from durable_core._records.records import Records
 from durable_core._values.copies import copy_of
 from durable_core.backend import _sizes
 from durable_core.codec import is_same_value

@@ -14,7 +14,7 @@ from itertools import islice, takewhile
 from typing import Self
 
 from durable_core import keys
-from durable_core._engine.records.memory import memory_of
+from durable_core._records.memory import memory_of
 from durable_core._values.copies import is_json
 from durable_core.backend import _sizes
 from durable_core.history.signals import is_signal

@@ -12,7 +12,7 @@ Test: `test_an_answer_that_was_read_counts`.
 from collections.abc import Collection, Container
 
 from durable_core import history, keys
-from durable_core._engine.records.records import Records
+from durable_core._records.records import Records
 
 # prefixes of the records that only a pass writes for a call
 _OF_PASS = (keys.UNTIL, keys.ANSWERED, keys.SLEEP, keys.CLOCK, keys.READ, keys.CHILD, keys.START)

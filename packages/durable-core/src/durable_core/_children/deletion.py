@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Collection
 
 from durable_core import history, keys
-from durable_core._engine.records.records import Records
+from durable_core._records.records import Records
 from durable_core.backend._excerpts import excerpts_of
 
 

@@ -5,8 +5,8 @@ from datetime import timedelta
 from durable_core import history
 from durable_core._backoff import Retry
 from durable_core._details import details_of
-from durable_core._engine.records.records import Records
 from durable_core._failure_report import message_of
+from durable_core._records.records import Records
 from durable_core.contract import Recorded
 from durable_core.hooks._policies import FlowPolicy
 

@@ -11,18 +11,18 @@ group is a child workflow that every worker can run, and which does the same.
 """
 
 import asyncio
-from collections.abc import Callable, Coroutine, Iterator, Sequence
+from collections.abc import Callable, Coroutine, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from math import ceil
-from typing import TypedDict, cast
+from typing import Protocol, TypedDict, cast
 
 from durable_core import history, keys
+from durable_core._children.group_input import WITH_OPTIONS, split_head
+from durable_core._children.options import ChildOptions
 from durable_core._details import details_of
-from durable_core._engine.children.children import Children
-from durable_core._engine.children.group_input import WITH_OPTIONS, split_head
-from durable_core._engine.children.options import ChildOptions
-from durable_core._engine.replay import Replay, step_failed
 from durable_core._failure_report import leaves
+from durable_core._records.failures import step_failed
+from durable_core.contract import T
 from durable_core.errors import NotEncodable, StepFailed, Suspended
 from durable_core.history._child_ids import GROUP_CALL, ITEM_CALL
 from durable_core.history._details import as_field
@@ -31,6 +31,33 @@ from durable_core.parsing import Parser
 _MOST_CHILDREN = 50
 # Where children run one after the other, small groups cost no concurrency, and replay less.
 _IN_SEQUENCE = 10
+
+
+class ChildCalls(Protocol):
+    """An engine's calls of children."""
+
+    async def call(
+        self,
+        key: str,
+        child: str,
+        value: object,
+        returns: Parser[T] | None,
+        queue: str = "",
+        options: ChildOptions | None = None,
+        *,
+        cancellable: bool | None = False,
+        is_failure_returned: bool = False,
+        refusals: Sequence[NotEncodable] = (),
+    ) -> T:
+        """Implements `Run.child`. `cancellable` is `None` if the workflow has not said."""
+        ...
+
+    def read_result(self, key: str, returns: Parser[T], stored: object) -> T:
+        """Parses a child's result."""
+        ...
+
+    def note_failures(self, calls: Iterable[str]) -> None:
+        """Notes that the failures of several children reach the workflow now, as one."""
 
 
 class _Settings(TypedDict):
@@ -79,17 +106,17 @@ class FanOut:
 
     def __init__(
         self,
-        replay: Replay,
-        children: Children,
+        workflow: str,
+        children: ChildCalls,
         child_id: Callable[[str, str], str],
         batch: Batch,
         *,
-        cancellable: bool = False,
+        cancellable: bool | None = False,
         refusals: Sequence[NotEncodable] = (),
     ) -> None:
         self._refusals = refusals
         self._cancellable = cancellable
-        self._replay = replay
+        self._workflow = workflow
         self._children = children
         self._child_id = child_id
         self._batch = batch
@@ -99,15 +126,14 @@ class FanOut:
 
     async def results(self, returns: Parser[object]) -> list[object]:
         """Returns the result or the `StepFailed` of each item."""
-        workflow = self._replay.workflow
         results: list[object] = []
         for number, end in zip(self._batch.numbers, await self.ends(), strict=True):
             key = ITEM_CALL.format(key=self._key, number=number)
             match end:
                 case {"value": object() as value}:
-                    results.append(self._replay.read_child_result(key, returns, value))
+                    results.append(self._children.read_result(key, returns, value))
                 case _:
-                    results.append(step_failed(workflow, key, end))
+                    results.append(step_failed(self._workflow, key, end))
         return results
 
     async def ends(self) -> list[object]:
@@ -139,9 +165,7 @@ class FanOut:
             await _run_all(list(map(self._run_group, parts, shares)))
         if self._failures and not self._batch.settings["return_failures"]:
             # so that reviving this workflow revives them
-            for failed in self._failures.values():
-                self._replay.just_failed.add(failed.key)
-                self._replay.collected.note_failure(failed.key)
+            self._children.note_failures(failed.key for failed in self._failures.values())
             raise self._failures[min(self._failures)]
         return self._ends
 

@@ -3,6 +3,7 @@
 from collections.abc import Mapping
 from typing import TypedDict
 
+from durable_core.errors import shortened
 from durable_core.history._start_checks import describe_start
 from durable_core.history.starts import StartOptions
 
@@ -23,3 +24,9 @@ def checked_options(parent: str, key: str, child: str, given: StartOptions) -> C
     except (TypeError, ValueError) as error:
         raise type(error)(f"{key!r} of workflow {parent!r} starts no child: {error}") from None
     return ChildOptions(tags=start.tags, note=start.note) if start.tags or start.note else None
+
+
+def check_cancellable(key: str, cancellable: object) -> None:
+    """Refuses an option that is not a bool, such as the text "False"."""
+    if type(cancellable) is not bool:
+        raise TypeError(f"child {key!r} was given cancellable={shortened(cancellable)}: write True")

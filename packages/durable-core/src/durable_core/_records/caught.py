@@ -10,7 +10,7 @@ from collections import deque
 from dataclasses import replace
 
 from durable_core import history
-from durable_core._engine.records.exception_form import bare_form
+from durable_core._records.exception_form import bare_form
 from durable_core.history._retries import Caught, read_caught
 
 _SHORT_MESSAGE = 200

@@ -1,0 +1,9 @@
+"""What any engine needs in order to start children.
+
+| module | job |
+| --- | --- |
+| `starts` | starts one child, once, also beside a crash or a deletion |
+| `deletion` | tells whether `delete` is at work on the parent |
+| `options` | checks the options of a call |
+| `fan_out`, `group_input` | runs many children, in groups |
+"""
