@@ -1,11 +1,15 @@
 """The deadline and the tags of a child. Clauses: [RUN-CHILD-OPTIONS]"""
 
 from collections.abc import Mapping
-from typing import TypedDict
+from functools import wraps
+from typing import TypedDict, cast
 
+from durable_core._functions.unawaited import Method
 from durable_core.errors import shortened
 from durable_core.history._start_checks import describe_start
 from durable_core.history.starts import StartOptions
+
+_OMITTED = object()
 
 
 class ChildOptions(TypedDict, total=False):
@@ -26,7 +30,21 @@ def checked_options(parent: str, key: str, child: str, given: StartOptions) -> C
     return ChildOptions(tags=start.tags, note=start.note) if start.tags or start.note else None
 
 
-def check_cancellable(key: str, cancellable: object) -> None:
-    """Refuses an option that is not a bool, such as the text "False"."""
+def noting_omitted_cancellable(method: Method) -> Method:
+    """Lets `checked_cancellable` tell `cancellable=False` from a call that leaves it out."""
+
+    @wraps(method)
+    def call(*args: object, **options: object) -> object:
+        options.setdefault("cancellable", _OMITTED)
+        return method(*args, **options)
+
+    return cast("Method", call)  # it takes the same arguments
+
+
+def checked_cancellable(key: str, cancellable: object) -> bool | None:
+    """Returns the option, or `None` if it is omitted. Refuses others, such as the text "False"."""
+    if cancellable is _OMITTED:
+        return None
     if type(cancellable) is not bool:
         raise TypeError(f"child {key!r} was given cancellable={shortened(cancellable)}: write True")
+    return cancellable

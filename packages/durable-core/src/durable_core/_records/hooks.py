@@ -1,10 +1,14 @@
 """`PassHooks`: the callbacks that the worker and flow give to a pass."""
 
+import asyncio
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from contextvars import Context
 from datetime import timedelta
 from typing import TypeAlias
 
+from durable_core._claim import Claim
+from durable_core.errors import Fenced
 from durable_core.hooks.turn import TurnListener
 
 OnFailure: TypeAlias = Callable[[str, str, Exception, timedelta | None], object]
@@ -38,3 +42,14 @@ class PassHooks:
 
     listeners: Mapping[object, TurnListener] = {}
     """Those of `Turns.listener`, by what has created them."""
+
+    async def tell_listeners(self, claim: Claim, *, is_waiting: bool) -> None:
+        """Tells the listeners that the turn is over."""
+        if not self.listeners:
+            return
+        # The rest of the lease is for the decision, which a listener must not keep from the store.
+        until = asyncio.get_running_loop().time() + claim.alive.total_seconds() / 2
+        for listener in self.listeners.values():
+            with suppress(Exception, Fenced):
+                async with asyncio.timeout_at(until):
+                    await listener.after_turn(is_waiting=is_waiting)

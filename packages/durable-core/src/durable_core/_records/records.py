@@ -33,6 +33,7 @@ from durable_core.errors import Fenced, NotEncodable, StepFailed, TooLarge
 from durable_core.history._context import Carried, context_of
 from durable_core.history._deadlines import OVERDUE
 from durable_core.history._details import as_field, as_noted, details_key
+from durable_core.history._engine_events import EVENTS
 from durable_core.history._entities import role_of, with_cancel_ignored
 from durable_core.history._format1 import FormerNames
 from durable_core.history._interruptions import Interrupted
@@ -73,7 +74,7 @@ if TYPE_CHECKING:
 else:
     from functools import cached_property
 
-_OF_ATTEMPTS = AGAIN, ATTEMPT, BACKGROUND, BACKOFF  # the records that an outage piles up
+_OF_ATTEMPTS = AGAIN, ATTEMPT, BACKGROUND, BACKOFF, EVENTS  # the records that an outage piles up
 
 
 class _Extended(Mapping[str, object]):

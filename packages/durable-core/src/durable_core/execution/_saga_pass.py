@@ -36,7 +36,7 @@ SagasT = TypeVar("SagasT", bound=SagaHooks)
 
 def sagas_of(run: Run[Never], create: Callable[["SagaPass"], SagasT]) -> SagasT:
     """Returns the sagas of a pass. The first call creates them, and gives them to the engine."""
-    calls = run._pass.calls  # pyright: ignore[reportPrivateUsage]
+    calls = run._old_pass("sagas").calls  # pyright: ignore[reportPrivateUsage]
     calls.check_caller()
     if calls.sagas is None:
         calls.sagas = create(SagaPass(run))
@@ -47,7 +47,7 @@ class SagaPass:
     """The pass of a run, as seen by its sagas."""
 
     def __init__(self, run: Run[Never]) -> None:
-        active = run._pass  # pyright: ignore[reportPrivateUsage]
+        active = run._old_pass("sagas")  # pyright: ignore[reportPrivateUsage]
         self._around_worker = active._around_worker  # pyright: ignore[reportPrivateUsage]
         self._replay = active.replay
         self._calls = self._replay.calls

@@ -8,9 +8,10 @@ It precedes the first record that this release would misread. `after` counts the
 that engine. `Again` removes the mark with the other records.
 """
 
+from durable_core import keys
 from durable_core.errors import NotParsed
-from durable_core.history._order import is_engine_mark, order_key
-from durable_core.history._records import History
+from durable_core.history._order import engine_in, order_key
+from durable_core.history._records import History, count_numbered
 
 _FIRST = order_key(1)
 
@@ -23,12 +24,20 @@ Do not reword it: a later worker can tell only from this text which workflows wa
 
 def has_later_engines_mark(records: History) -> bool:
     """Returns whether only a later release can run a workflow. It reads at most one value."""
-    if _FIRST not in records:
-        return False
-    last = 1
-    while order_key(last + 1) in records:
-        last += 1
+    return _FIRST in records and engine_of_mark(records) is not None
+
+
+def engine_of_mark(records: History) -> int | None:
+    """Returns the number of the engine that has marked a history, if any has."""
+    if not (count := count_numbered(records, keys.ORDER)):
+        return None
     try:
-        return is_engine_mark(records[order_key(last)])
+        return engine_in(records[order_key(count)])
     except NotParsed:  # of the codec, which whoever reads the order reports
-        return False
+        return None
+
+
+def next_mark(records: History, engine: int, after: int) -> tuple[str, dict[str, object]]:
+    """Returns the key and the value of the mark for a history that has none."""
+    key = order_key(count_numbered(records, keys.ORDER) + 1)
+    return key, {"order": [{"engine": engine, "after": after}]}

@@ -4,9 +4,8 @@ from collections.abc import Mapping
 from typing import cast
 
 from durable_core._engine.pass_warnings import log_unasked
-from durable_core._engine.passes import WorkerPass
+from durable_core._seam import TurnPass
 from durable_core.contract import Wait
-from durable_core.execution import PassResult
 from durable_core.history.sealing import Sealer
 from durable_core.run import Again
 from durable_core.worker._decisions import Finish, Pause
@@ -17,7 +16,7 @@ _MAX_WAITS = 20
 
 
 async def decide_finish(
-    active: WorkerPass, result: PassResult[object], value: object
+    active: TurnPass, value: object, unasked: tuple[str, ...]
 ) -> tuple[Finish, list[str]]:
     """Decides for a workflow that has returned, and logs any unread input.
 
@@ -27,17 +26,17 @@ async def decide_finish(
     """
     workflow = active.records.workflow
     if not isinstance(value, Again):
-        log_unasked(workflow, result.unasked, active.records)
-        return Finish(value, active.discard_signals(result.seen)), []
-    seen, discarded = await active.prepare_again(result.seen)
-    unasked = tuple(key for key in result.unasked if key not in discarded)
+        log_unasked(workflow, unasked, active.records)
+        return Finish(value, active.discard_signals(active.seen)), []
+    seen, discarded = await active.prepare_again(active.seen)
+    unasked = tuple(key for key in unasked if key not in discarded)
     log_unasked(workflow, unasked, active.records)
     again = cast("Again[object]", value)  # its value may be anything
     return Finish(again, await active.carry_over(seen), "began again"), discarded
 
 
 def decide_pause(
-    active: WorkerPass, waits: tuple[Wait, ...], sealer: Sealer, traces: Mapping[str, str]
+    active: TurnPass, waits: tuple[Wait, ...], sealer: Sealer, traces: Mapping[str, str]
 ) -> Pause:
     """Decides for a workflow that waits. `traces` are those of the steps that are retried."""
     due = min((wait.due for wait in waits if wait.due is not None), default=None)

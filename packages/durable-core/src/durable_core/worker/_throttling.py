@@ -20,8 +20,8 @@ from datetime import timedelta
 from itertools import islice
 
 from durable_core import keys
-from durable_core._engine.passes import WorkerPass
 from durable_core._records.records import Records
+from durable_core._seam import TurnPass
 from durable_core.contract import Delivery
 from durable_core.errors import Fenced
 from durable_core.history._backoffs import (
@@ -62,7 +62,7 @@ async def postpone_wakeup(records: Records, delivery: Delivery) -> HandBack | No
 
 
 async def note_throttle(
-    active: WorkerPass, failures: int, again_in: timedelta, *, is_counted: bool
+    active: TurnPass, failures: int, again_in: timedelta, *, is_counted: bool
 ) -> None:
     """Notes a failed pass, if wakeups may be cutting the workflow's backoffs short."""
     records = active.records

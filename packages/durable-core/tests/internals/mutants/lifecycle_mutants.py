@@ -269,7 +269,7 @@ def _(_real, _function):
 
 @breaks(
     "RUN-CHILD-UNRECORDED",
-    "durable_core._engine.children.unrecorded:record_ended_children",
+    "durable_core._children.unrecorded:record_ended_children",
     "the call records the start",
 )
 async def _(_real, _records):
@@ -278,7 +278,7 @@ async def _(_real, _records):
 
 @breaks(
     "RUN-CHILD-UNRECORDED",
-    "durable_core._engine.children.unrecorded:_is_child_of",
+    "durable_core._children.unrecorded:_is_child_of",
     "any end under the id counts",
 )
 async def _(_real, *_):

@@ -2,13 +2,14 @@
 
 from durable_core._engine.passes.active_pass import BUDGET, ActivePass, PassResult
 from durable_core._engine.passes.restart import prepare_restart
-from durable_core._engine.passes.worker_pass import WorkerPass
+from durable_core._engine.passes.worker_pass import WorkerPass, as_old_pass
 
 __all__ = [
     "BUDGET",
     "ActivePass",
     "PassResult",
     "WorkerPass",
+    "as_old_pass",
     "prepare_restart",
 ]
 

@@ -8,18 +8,18 @@ Test: `test_a_request_that_a_restart_removes_gets_no_reply`.
 """
 
 from durable_core._engine.cancellation.cancellation import cancel_children
-from durable_core._engine.passes.active_pass import ActivePass
 from durable_core._log import log
 from durable_core._operations.family import PARENT_BEGAN_AGAIN
 from durable_core._records.records import Records
 from durable_core._records.requests import drop_requests, unanswered_requests
+from durable_core._seam import EndedPass
 from durable_core.contract import Durable
 
 
 async def prepare_restart(
     durable: Durable | None,
     records: Records,
-    active: ActivePass | None,
+    active: EndedPass | None,
     after: str | None,
 ) -> None:
     """Cancels the children, and answers the requests up to `after`, which the restart removes.

@@ -6,9 +6,10 @@ from typing import Protocol
 
 # The package comes before its modules, or two threads that import them can deadlock.
 from durable_core import execution as execution
-from durable_core._engine.passes import WorkerPass
+from durable_core._engine.passes import WorkerPass, as_old_pass
 from durable_core._records.early_answers import EarlyAnswers
 from durable_core._records.records import Records
+from durable_core._seam import TurnPass
 from durable_core.contract import Durable
 from durable_core.execution._holds import HoldersNotes, free_ended
 from durable_core.history._holds import Held
@@ -53,7 +54,8 @@ class TurnView:
     function: object = None
     passed_over: Fail | None = None
     _records: Records | None = None
-    _pass: WorkerPass | None = None
+    _pass: TurnPass | None = None
+    _old_pass: WorkerPass | None = None
 
     def __init__(self, settings: WorkerSettings, lease: Lease) -> None:
         self.settings: WorkerSettings = settings
@@ -61,14 +63,15 @@ class TurnView:
         self.lease: Lease = lease
         self.workflow: str = lease.turn.holder.workflow
 
-    def attach(self, records: Records, active: WorkerPass | None = None) -> None:
+    def attach(self, records: Records, active: TurnPass | None = None) -> None:
         """For the worker: shows the features its records, and later its pass."""
         self._records = records
         self._pass = active
+        self._old_pass = as_old_pass(active)
 
     def detach(self) -> None:
         """For the worker: drops all that may refer back to the turn, as a traceback does."""
-        self._records = self._pass = self.passed_over = None
+        self._records = self._pass = self._old_pass = self.passed_over = None
 
     # The records
 
@@ -118,19 +121,19 @@ class TurnView:
 
     def has_left(self, held: Held) -> bool:
         """Returns whether the function has left the block of a hold without an exception."""
-        return self._pass is not None and self._pass.has_left(held)
+        return self._old_pass is not None and self._old_pass.has_left(held)
 
     @property
     def has_ended_holds(self) -> bool:
         """Whether such a block has ended, and the pass goes on with a step outside."""
-        return self._pass is not None and self._pass.has_ended_holds
+        return self._old_pass is not None and self._old_pass.has_ended_holds
 
     async def free_ended_holds(self) -> None:
         """Frees the slots of such blocks."""
-        if self._pass is not None:
-            await self._pass.free_ended_holds()
+        if self._old_pass is not None:
+            await self._old_pass.free_ended_holds()
 
     async def free_unneeded_holds(self, *, has_failed: bool) -> None:
         """Frees the slots that the workflow does not need during a pause, or until a retry."""
-        if self._pass is not None:
-            await free_ended(self._pass, has_failed=has_failed)
+        if self._old_pass is not None:
+            await free_ended(self._old_pass, has_failed=has_failed)
