@@ -1,0 +1,12 @@
+"""What a workflow calls. It checks arguments, makes calls of the machine, and parses their values.
+
+This code runs in the workflow's tasks, so it has to be as deterministic as the workflow. It makes
+no call in an `except` or a `finally`, which would protect that call.
+
+| module | job |
+| --- | --- |
+| `replay` | the calls of one replay, for `Run` |
+| `steps`, `waits`, `children` | `step` and `each`; sleeps, signals and messages; children |
+| `hooks` | the hooks of `durable_core.hooks` |
+| `caller` | what all calls have in common |
+"""

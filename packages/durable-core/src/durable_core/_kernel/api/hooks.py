@@ -1,0 +1,226 @@
+"""The hooks of `durable_core.hooks`, for one replay."""
+
+import asyncio
+import sys
+from collections.abc import Awaitable, Callable, Collection, Coroutine, Mapping
+from contextlib import AbstractContextManager
+from types import FrameType
+from typing import TypeVar, cast
+
+from durable_core._kernel.api.caller import Caller
+from durable_core._kernel.api.steps import StepCalls
+from durable_core._kernel.calls import Watch
+from durable_core._kernel.loop.sites import site_of
+from durable_core._kernel.loop.tasks import caller_at
+from durable_core._operations.carrying import context_within
+from durable_core.contract import T
+from durable_core.history import History
+from durable_core.hooks._checked import NotesView
+from durable_core.hooks._entities import Handover, LastCheck
+from durable_core.hooks._relay import FindObstacle
+from durable_core.hooks.attempt import Attempts
+from durable_core.hooks.gate import Gates
+from durable_core.hooks.note import Notes
+from durable_core.hooks.turn import TurnListener
+from durable_core.hooks.wait import Found, Pause, Waits
+
+Listener = TypeVar("Listener", bound=TurnListener)
+
+
+class Hooks:
+    """Implements `FlowHooks`."""
+
+    def __init__(self, caller: Caller, steps: StepCalls, turns: "Turns") -> None:
+        self.notes: Notes = WorkflowNotes(caller)
+        self.attempts: Attempts = steps
+        self.waits: Waits = LibraryWaits(caller)
+        self.turns = turns
+        self._caller = caller
+
+    @property
+    def gates(self) -> Gates:
+        self._caller.refuse("the gate hook")
+
+
+class WorkflowNotes(NotesView):
+    """Asks the store on the application's loop, while the workflow stands still."""
+
+    def __init__(self, caller: Caller) -> None:
+        super().__init__(caller.records)
+        self._loop = caller.machine.loop
+
+    async def note(self, key: str, value: object, /) -> None:
+        await self._outside(super().note(key, value))
+
+    async def refresh(self) -> None:
+        await self._outside(super().refresh())
+
+    async def check_claim(self) -> None:
+        await self._outside(super().check_claim())
+
+    def _outside(self, request: Coroutine[object, object, None]) -> Awaitable[None]:
+        return self._loop.outside(request) if self._loop.is_current else request
+
+
+class LibraryWaits:
+    """Implements `Waits`."""
+
+    def __init__(self, caller: Caller) -> None:
+        self._caller = caller
+
+    async def call(
+        self, key: str, look: Callable[[], Awaitable[Found | Pause]], /, *, other: str = ""
+    ) -> object:
+        self._caller.begin(key)
+        await self._caller.call(key, Watch(look, other), key)
+        return self._caller.records[key]
+
+    @property
+    def is_isolated(self) -> bool:
+        return False
+
+    def parsing(self, result: object, /) -> AbstractContextManager[None]:
+        return self._caller.parsing(result)
+
+
+class TurnState:
+    """How far a pass has come, for the turn hook of each of its replays.
+
+    Attributes:
+        around_worker: The `carrying` block outside the workflow function, if any.
+    """
+
+    def __init__(self, around_worker: object) -> None:
+        self.around_worker = around_worker
+        self.is_suspending = False
+        self.has_ended = False
+
+
+class Turns:
+    """Implements `FlowTurns`. No pass is cached, and rule 7 cancels a read that is left open."""
+
+    def __init__(self, caller: Caller, state: TurnState) -> None:
+        self._caller = caller
+        self._machine = caller.machine
+        self._state = state
+
+    @property
+    def is_closing(self) -> bool:
+        return self._machine.is_closed or self._machine.failures.has_skipped
+
+    @property
+    def is_suspending(self) -> bool:
+        return self._machine.is_closed and self._state.is_suspending
+
+    @property
+    def has_ended(self) -> bool:
+        return self._state.has_ended
+
+    def listener(self, create: Callable[[Notes], Listener], /) -> Listener:
+        records = self._caller.records
+        if create not in records.hooks.listeners:
+            records.hooks.listeners = {**records.hooks.listeners, create: create(records)}
+        return cast("Listener", records.hooks.listeners[create])  # which `create` has made
+
+    def relay(self, _find_obstacle: FindObstacle, module: str, /) -> "Relay":
+        return Relay(self._caller, module)
+
+    @property
+    def request(self) -> "RequestTurn":
+        return RequestTurn(self._caller)
+
+    def chosen_context(self, workflow: str, /) -> Mapping[str, object] | None:
+        return context_within(self._state.around_worker, workflow)
+
+    def on_stray_signal(self, warn: Callable[[str, str], None], /) -> None:
+        self._caller.records.hooks.on_unasked_signal = warn
+
+    def leave_to_next_iteration(self, _read: str, /) -> bool:
+        return False
+
+    def never_cache(self) -> None:
+        pass
+
+    def note_handled(self) -> None:
+        pass
+
+    def name_in_log(self, _hidden: str, _name: str, /) -> None:
+        pass
+
+
+class Relay:
+    """Gives the calls that a task makes for a thread the site that they have in that thread."""
+
+    def __init__(self, caller: Caller, module: str) -> None:
+        branch = caller.machine.loop.current_branch()
+        assert branch is not None
+        self.loop: asyncio.AbstractEventLoop = caller.machine.loop.errands.outer
+        self._module = module
+        self._branch = branch
+        self._own_site = branch.site
+        self._site = branch.site
+
+    def take(self, key: str, effect: object, args: tuple[object, ...], returns: object) -> None:
+        """Leaves every step to the run."""
+
+    def note_caller(self) -> None:
+        caller = caller_at(2)
+        site = site_of(caller, self._outermost(caller).f_code, sys.exception())
+        self._site = site.within(self._own_site)
+
+    def _outermost(self, frame: FrameType) -> FrameType:
+        """Returns the frame that has called the workflow function."""
+        found = frame
+        while frame.f_back is not None:
+            frame = frame.f_back
+            if frame.f_globals.get("__name__") == self._module:
+                found = frame
+        return found
+
+    def new_wakeup(self) -> asyncio.Future[None]:
+        return self.loop.create_future()
+
+    def catch_up(self) -> None:
+        self._branch.site = self._site
+
+    def prepare(self) -> None:
+        self._branch.site = self._own_site
+
+    def close(self) -> None:
+        self.prepare()
+
+
+class RequestTurn:
+    """Implements the `RequestTurn` of an entity."""
+
+    def __init__(self, caller: Caller) -> None:
+        self._machine = caller.machine
+        self._records = caller.records
+        self._handover = caller.records.handover or Handover()
+
+    @property
+    def lapses(self) -> int:
+        return self._handover.lapses
+
+    @property
+    def may_log_messages(self) -> bool:
+        return self._handover.may_log_messages
+
+    @property
+    def earlier(self) -> History:
+        return self._records.loaded
+
+    @property
+    def calls(self) -> Collection[str]:
+        return self._machine.calls.named
+
+    @property
+    def has_begun_work(self) -> bool:
+        return self._machine.calls.has_begun_work
+
+    def outside(self, work: Coroutine[object, object, T], /) -> Awaitable[T]:
+        return self._machine.loop.outside(work)
+
+    def hand_over(self, report: object, check: LastCheck | None, /) -> None:
+        self._handover.report = report
+        self._handover.check = check

@@ -1,0 +1,110 @@
+"""`Replay`: one call of the workflow function, with all that its `Run` needs."""
+
+from collections.abc import Awaitable, Callable, Collection
+from typing import TYPE_CHECKING, TypeVar
+from weakref import ref
+
+from durable_core import keys
+from durable_core._functions.scope import running, scope
+from durable_core._functions.streams import current
+from durable_core._functions.workflow_functions import call_workflow_function, result_as_declared
+from durable_core._kernel.api.caller import Caller
+from durable_core._kernel.api.children import BatchedPatterns, ChildCalls
+from durable_core._kernel.api.hooks import Hooks, Turns, TurnState
+from durable_core._kernel.api.steps import StepCalls
+from durable_core._kernel.api.waits import WaitCalls
+from durable_core._kernel.calls import current_batch
+from durable_core._kernel.driver.driver import Driver
+from durable_core._kernel.machine.machine import Machine
+from durable_core._records.telling import Telling
+from durable_core.errors import DurableError
+
+if TYPE_CHECKING:  # for pyright, a `cached_property` does not satisfy a property of a protocol
+    from builtins import property as cached_property
+else:
+    from functools import cached_property
+
+R = TypeVar("R")  # `Run`
+
+
+class Replay:
+    """Implements `RunCalls`."""
+
+    def __init__(self, machine: Machine, driver: Driver, state: TurnState) -> None:
+        caller = self._caller = Caller(machine)
+        self._machine = machine
+        self._driver = driver
+        self._state = state
+        self._run: object = None  # its steps have only a weak reference
+        self.records = caller.records
+        self.not_awaited = caller.not_awaited
+        self.mark = caller.mark
+        self.steps = StepCalls(caller, driver.steps)
+        self.waits = WaitCalls(caller, driver.waits.refusals)
+        self.children = ChildCalls(caller)
+        self.rejections = _Rejections(caller)
+        self.has_told = False
+
+    async def call_function(self, function: Callable[[R], Awaitable[object]], run: R) -> object:
+        """Calls the workflow function, in the main task. `sys.exit()` there only fails it."""
+        workflow = self.records.workflow
+        self._run = run
+        scope.set(self.mark)
+        running.set(ref(run))
+        current.set(self.records.stream)
+        current_batch.set(None)
+        try:
+            value = await call_workflow_function(function, run, workflow, self.not_awaited)
+        except (SystemExit, GeneratorExit) as left:
+            if scope.get() is not self.mark:
+                raise  # the coroutine is thrown away, and its task does not run it
+            raised = f"{type(left).__name__}({left})"
+            raise DurableError(f"the function of workflow {workflow!r} raised {raised}") from left
+        return result_as_declared(function, value)
+
+    @property
+    def patches(self) -> WaitCalls:
+        return self.waits
+
+    @property
+    def patterns(self) -> BatchedPatterns:
+        return BatchedPatterns(self._caller, self.steps, self.children, self._driver.durable)
+
+    @cached_property
+    def telling(self) -> Telling:
+        self.has_told = True
+        return Telling(self.records, self, self._machine.calls.made)
+
+    async def find_calls(self, _called: Collection[str], /) -> Collection[str]:
+        """Returns the recorded calls that this replay has not made, for `telling`."""
+        return {trace.call for trace in self._machine.deploys.unmade()}
+
+    @cached_property
+    def hooks(self) -> Hooks:
+        return Hooks(self._caller, self.steps, Turns(self._caller, self._state))
+
+    @property
+    def called(self) -> Collection[str]:
+        return self._machine.calls.named
+
+    @property
+    def unasked(self) -> tuple[str, ...]:
+        made = self._machine.calls.made
+        stored = (key for key in self.records.loaded_without_backlog if key not in made)
+        return tuple(key for key in stored if key != keys.INPUT and not keys.is_reserved(key))
+
+    def refuse_unless_old(self, feature: str) -> None:
+        self._caller.refuse(feature)
+
+
+class _Rejections:
+    """Stands in for `Run.rejections`. No history of this engine has rejected anything."""
+
+    def __init__(self, caller: Caller) -> None:
+        self._caller = caller
+
+    def __contains__(self, key: str) -> bool:
+        return False
+
+    def add(self, key: str, attempt: int) -> None:
+        self._caller.refuse("run.rejections")

@@ -1,0 +1,237 @@
+"""`WaitCalls`: implements sleeps, the clock, patches, signals and messages."""
+
+import asyncio
+from collections import Counter, defaultdict
+from datetime import datetime, timedelta
+from types import FrameType
+
+from durable_core import keys
+from durable_core._functions.timeouts import check_timeout
+from durable_core._kernel.api.caller import Caller
+from durable_core._kernel.calls import Clock, Patch, Read, Signal, Sleep
+from durable_core._kernel.loop.tasks import caller_at
+from durable_core._log import LIBRARY_PACKAGES
+from durable_core._marks import mark_step
+from durable_core._records.early_answers import EarlyAnswers
+from durable_core._records.read_answers import ReadAnswers
+from durable_core._records.requests import Refusals
+from durable_core._seam import NOTHING
+from durable_core._values.copies import copy_of
+from durable_core._values.plain_form import is_same_value
+from durable_core._values.readers import moment
+from durable_core.contract import Entry, T
+from durable_core.errors import Misconfigured, NotParsed
+from durable_core.history import _by_hand
+from durable_core.history._later_waits import wait_name
+from durable_core.parsing import Parser, as_declared, check_parser, optional, parsed
+
+_WRONG_MESSAGE = (
+    "The message is kept: widen the type, and revive the workflow. To skip such messages, read "
+    "with limit=1, catch NotParsed, and continue after its key"
+)
+_WRONG_ANSWER = (
+    "An answer cannot be changed: make the workflow accept it, fork the workflow before this "
+    "wait and delete the original, or cancel it. Do not fork inside a saga"
+)
+_WRONG_CODEC = "Check that this worker has the sender's codec and keys. "
+
+
+class WaitCalls:
+    """The waits and questions of one replay.
+
+    Attributes:
+        early: Knows which answers the workflow has asked for, and which it has read.
+    """
+
+    def __init__(self, caller: Caller, refusals: Refusals) -> None:
+        self.early = EarlyAnswers(caller.records)
+        self.read_answers = ReadAnswers(caller.records, self.early.asked)
+        self._caller = caller
+        self._records = caller.records
+        self._workflow = caller.workflow
+        self._refusals = refusals
+        self._seen: str | None = None
+        self._timeouts: Counter[str] = Counter()  # how many waits for a signal have had the default
+        self._patches: dict[str, bool] = {}
+        self._patch_locks: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
+
+    @property
+    def seen(self) -> str | None:
+        """The last message that was read or refused: `""` if none, and `None` without a read."""
+        refused = self._refusals.last
+        return max(self._seen or "", refused) if refused else self._seen
+
+    # Time and versions
+
+    async def sleep(self, key: str, duration: timedelta | datetime) -> None:
+        end = self._checked_end(key, duration)
+        self._caller.begin(key)
+        await self._caller.call(key, Sleep(end), keys.SLEEP + key)
+
+    def _checked_end(self, key: str, end: object) -> timedelta | datetime:
+        if isinstance(end, datetime):
+            try:
+                return keys.check_moment(end, "the time")
+            except ValueError as refused:  # which no further attempt would change
+                raise Misconfigured(
+                    f"sleep {key!r} of workflow {self._workflow!r}: {refused}"
+                ) from None
+        if not isinstance(end, timedelta):
+            raise Misconfigured(
+                f"run.sleep({key!r}, {end!r}) takes a timedelta: write timedelta(seconds=...), or "
+                "pass a datetime with a time zone"
+            )
+        now = self._records.claim.now()
+        if end > datetime.max.replace(tzinfo=now.tzinfo) - now:
+            raise ValueError(
+                f"{key!r} of workflow {self._workflow!r} would last {end}, which ends outside the "
+                "years 1 to 9999"
+            )
+        return max(end, timedelta(0))
+
+    async def now(self, key: str) -> datetime:
+        self._caller.begin(key)
+        record = keys.CLOCK + key
+        await self._caller.call(key, Clock(), record)
+        return parsed(self._workflow, record, moment, self._records[record])
+
+    async def is_patched(self, name: str) -> bool:
+        """Only the first question about a patch is a call. Others wait for its answer."""
+        keys.check_name(name, "the name of a patch", workflow=self._workflow)
+        self._caller.check_place(name)
+        record = keys.PATCH + name
+        async with self._patch_locks[name]:
+            if name not in self._patches:
+                await self._caller.call(record, Patch(), record)
+                self._patches[name] = parsed(self._workflow, record, bool, self._records[record])
+        return self._patches[name]
+
+    # Answers
+
+    async def input(self, returns: Parser[T]) -> T:
+        key = keys.INPUT
+        records = self._records
+        parse = check_parser(returns)
+        self._caller.check_place(key)
+        if key not in records:  # `resume` may come before the start
+            await self._caller.call(key, Signal(parse, None), key)
+        stored = records[key]
+        try:
+            read = parsed(self._workflow, key, returns, stored)
+            # a job that leaves its arguments to its thread reads `None`, and judges them there
+            if read is not None and _by_hand.is_input_to_judge(records):
+                names = _by_hand.mistyped_names(returns, stored, read)
+                await self._caller.machine.loop.outside(
+                    records.note(_by_hand.MISTYPED + key, names)
+                )
+            _by_hand.refuse_noted(self._workflow, records, key, returns, stored, read)
+        except NotParsed as refused:
+            if stored is None:
+                refused.advice = (
+                    "It was started without an input: delete it, then call `start(store, "
+                    f"{self._workflow!r}, value)`"
+                )
+            raise
+        return read
+
+    async def awaiting(
+        self, key: str, returns: Parser[T], timeout: timedelta | None, default: object
+    ) -> T:
+        """After a wait has had its default, the next one for that signal gets a name of its own."""
+        if (timeout is None) is not (default is NOTHING):
+            raise TypeError(
+                f"run.awaiting({key!r}, ...) takes timeout and default together, or neither"
+            )
+        if timeout is not None:
+            timeout = check_timeout(timeout, f"the timeout of {key!r}")
+        parse = check_parser(returns)
+        self._caller.begin(key)
+        name = wait_name(key, self._timeouts[key] + 1)
+        stored_default = None if timeout is None else self._stored_default(name, parse, default)
+        self.early.note_question(name)
+        await self._caller.call(name, Signal(parse, timeout, stored_default), name)
+        value = self._answer(name, parse)
+        self.early.read.add(name)
+        self.early.lines[name] = _line_of_caller()
+        self.read_answers.add(name, len(self._caller.machine.calls.made))
+        if timeout is not None and self._has_timed_out(key, stored_default):
+            self._timeouts[key] += 1
+        return value
+
+    def _stored_default(self, name: str, parse: Parser[object], default: object) -> object:
+        """A default of the wrong type fails now, and not after days of waiting."""
+        declared = as_declared(parse, default)
+        if name in self._records:
+            return self._records.snapshot(name, declared)
+        stored = self._records.as_stored(name, declared)
+        parsed(self._workflow, name, parse, copy_of(stored), fresh=True)
+        return stored
+
+    def _answer(self, name: str, parse: Parser[T]) -> T:
+        advice = _WRONG_CODEC + _WRONG_ANSWER
+        try:
+            stored = self._records[name]
+            advice = _WRONG_ANSWER
+            return parsed(self._workflow, name, parse, stored)
+        except NotParsed as refused:
+            refused.advice = advice
+            mark_step(refused, name)
+            raise
+
+    def _has_timed_out(self, key: str, default: object) -> bool:
+        """If the next wait has begun, a deploy may have changed the default since."""
+        number = self._timeouts[key] + 1
+        following = wait_name(key, number + 1)
+        if following in self._records or keys.UNTIL + following in self._records:
+            return True
+        return is_same_value(self._records[wait_name(key, number)], default)
+
+    # Messages
+
+    async def read_inbox(
+        self,
+        key: str,
+        returns: Parser[T],
+        after: str | None,
+        limit: int | None,
+        timeout: timedelta | None,
+        *,
+        wait: bool,
+    ) -> tuple[Entry[T], ...]:
+        parse = check_parser(returns)
+        if after is not None:
+            keys.inbox_number(after)
+        if limit is not None:
+            keys.check_limit(limit)
+        if timeout is not None:
+            timeout = check_timeout(timeout, f"the timeout of {key!r}")
+        self._caller.begin(key)
+        records = self._records
+        record = keys.READ + key
+        await self._caller.call(key, Read(parse, after, limit, timeout, wait), record)
+        last = parsed(self._workflow, record, optional(str), records.get(record))
+        self._seen = records.read_upto = max(self._seen or "", last or after or "")
+        if last is None:
+            return ()
+        entries = self._refusals.without_refused(records.entries(after, upto=last), record)
+        try:
+            return tuple(
+                Entry(entry, _by_hand.parse_message(self._workflow, records, entry, returns))
+                for entry in entries
+            )
+        except NotParsed as refused:
+            mark_step(refused, key)
+            refused.advice = _WRONG_MESSAGE
+            raise
+
+
+def _line_of_caller() -> str:
+    """Returns the function and the line in which the application has made a call, for the log."""
+    frame = caller_at(1)
+    while frame.f_back is not None and _is_of_library(frame):
+        frame = frame.f_back
+    return f"{frame.f_code.co_name} ({frame.f_code.co_filename}:{frame.f_lineno})"
+
+
+def _is_of_library(frame: FrameType) -> bool:
+    return str(frame.f_globals.get("__name__")).partition(".")[0] in LIBRARY_PACKAGES

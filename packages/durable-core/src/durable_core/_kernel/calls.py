@@ -1,0 +1,238 @@
+"""What a workflow can ask for. These are descriptions: the driver does the work.
+
+Each kind of work says what protection it `needs` from a cancellation, and has a `signature` by
+which a retry loop that repeats a call is told from two calls with one name.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Sequence
+from contextvars import Context, ContextVar
+from dataclasses import dataclass, field
+from datetime import datetime, timedelta
+from typing import ClassVar, TypeAlias
+
+from durable_core._kernel.loop.branch import Branch
+from durable_core._kernel.loop.event_loop import TimerHandle
+from durable_core._kernel.loop.sites import Protection, Site
+from durable_core._kernel.loop.tasks import PatientFuture
+from durable_core._step_options import Options
+from durable_core.contract import Start
+from durable_core.errors import NotEncodable
+from durable_core.history._engine_events import Ending
+from durable_core.hooks._policies import ORDINARY, FlowPolicy
+from durable_core.hooks.wait import Found, Pause
+from durable_core.parsing import Parser
+
+
+@dataclass(slots=True)
+class Step:
+    """A function whose result is recorded."""
+
+    function: Callable[..., object]
+    args: tuple[object, ...]
+    parse: Parser[object]
+    options: Options
+    policy: FlowPolicy = ORDINARY
+
+    @property
+    def needs(self) -> Protection:
+        return Protection.UNREACHABLE if self.options.get("cancellable") else Protection.EXCEPT
+
+    @property
+    def signature(self) -> object:
+        return self.function, self.args
+
+
+@dataclass(slots=True)
+class Transaction:
+    """An operation that the store commits together with its result."""
+
+    effect: object
+    parse: Parser[object]
+    within: timedelta | None
+    needs: ClassVar[Protection] = Protection.EXCEPT
+
+    @property
+    def signature(self) -> object:
+        return self.effect, self.within
+
+
+@dataclass(slots=True)
+class Child:
+    """Another workflow, which is started and waited for.
+
+    Attributes:
+        cancellable: Whether it is cancelled with its task. `None` if the workflow has not said.
+        refusals: Why its input cannot be stored, which matters only if it has yet to start.
+    """
+
+    start: Start
+    cancellable: bool | None
+    refusals: Sequence[NotEncodable] = ()
+    needs: ClassVar[Protection] = Protection.EXCEPT
+
+    @property
+    def signature(self) -> object:
+        return self.start.workflow, self.start.value
+
+
+@dataclass(slots=True)
+class Sleep:
+    """A wait for a time, or for so long."""
+
+    end: timedelta | datetime
+    needs: ClassVar[Protection] = Protection.SHIELD
+
+    @property
+    def signature(self) -> object:
+        return self.end
+
+
+@dataclass(slots=True)
+class Timer:
+    """A timer of asyncio. `has_waited` is whether a wait or a child has begun inside it."""
+
+    delay: timedelta
+    handle: TimerHandle
+    has_waited: bool = False
+    needs: ClassVar[Protection] = Protection.SHIELD
+    signature: ClassVar[None] = None
+
+
+@dataclass(slots=True)
+class Signal:
+    """A wait for a value. `default` is in its stored form."""
+
+    parse: Parser[object]
+    timeout: timedelta | None
+    default: object = None
+    needs: ClassVar[Protection] = Protection.FINALLY
+
+    @property
+    def signature(self) -> object:
+        return self.parse, self.timeout
+
+
+@dataclass(slots=True)
+class Read:
+    """A read of the messages after one. Unless it `waits`, it may find none."""
+
+    parse: Parser[object]
+    after: str | None
+    limit: int | None
+    timeout: timedelta | None
+    waits: bool
+
+    @property
+    def needs(self) -> Protection:
+        return Protection.FINALLY if self.waits else Protection.EXCEPT
+
+    @property
+    def signature(self) -> object:
+        return self.after, self.limit, self.timeout, self.waits
+
+
+@dataclass(slots=True)
+class Watch:
+    """A library's wait for something in the store. `other` is the workflow that it looks at."""
+
+    look: Callable[[], Awaitable[Found | Pause]]
+    other: str
+    needs: ClassVar[Protection] = Protection.UNREACHABLE
+
+    @property
+    def signature(self) -> object:
+        return self.other
+
+
+class Clock:
+    """A look at the time."""
+
+    needs = Protection.EXCEPT
+    signature = None
+
+
+class Patch:
+    """The question whether the history is past this point. No cancellation stops it."""
+
+    needs = Protection.NONE
+    signature = None
+
+
+Work: TypeAlias = Step | Transaction | Child | Sleep | Timer | Signal | Read | Watch | Clock | Patch
+
+
+def is_step(work: Work) -> bool:
+    """Returns whether work runs in this worker, and so has to end before anything overtakes it."""
+    return isinstance(work, Step | Transaction)
+
+
+def is_action(work: Work) -> bool:
+    """Returns whether work has effects outside the workflow."""
+    return isinstance(work, Step | Transaction | Child)
+
+
+def is_question(work: Work) -> bool:
+    """Returns whether work is answered at once."""
+    return isinstance(work, Clock | Patch) or (isinstance(work, Read) and not work.waits)
+
+
+def is_wait(work: Work) -> bool:
+    """Returns whether work waits for a time, a signal or a message."""
+    return not is_action(work) and not is_question(work)
+
+
+@dataclass(eq=False, slots=True)
+class Batch:
+    """The calls of one `each` or `children`.
+
+    Attributes:
+        at_once: How many of its steps may run at a time.
+        on_backoff: Is called with a step's name, at the record of its first failed attempt.
+        withheld: The failures that the workflow sees only when all calls have ended.
+    """
+
+    at_once: int
+    on_backoff: Callable[[str], None]
+    withheld: dict[str, BaseException] = field(default_factory=dict[str, BaseException])
+
+
+current_batch: ContextVar[Batch | None] = ContextVar("durable_batch", default=None)
+
+
+@dataclass(eq=False, slots=True)
+class Call:
+    """A call, from the moment that the workflow makes it until its ending is delivered.
+
+    Attributes:
+        key: The name that the workflow has given it.
+        name: How events name it. That differs from `key` if it repeats an earlier call.
+        site: Where it was made.
+        context: The caller's context variables, with which a step runs.
+        future: Gets the ending, or `None` if the call is skipped.
+        is_interrupted: Its task was cancelled.
+    """
+
+    key: str
+    name: str
+    work: Work
+    branch: Branch
+    site: Site
+    context: Context
+    future: asyncio.Future[Ending | None] | None = None
+    is_interrupted: bool = False
+
+    @property
+    def is_timer(self) -> bool:
+        return isinstance(self.work, Timer)
+
+    @property
+    def is_patient(self) -> bool:
+        """Whether its task was cancelled, and waits for the call's ending all the same."""
+        return isinstance(self.future, PatientFuture)
+
+    @property
+    def batch(self) -> Batch | None:
+        return self.context.get(current_batch)

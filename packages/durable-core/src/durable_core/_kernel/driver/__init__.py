@@ -1,0 +1,17 @@
+"""The live half of a pass: decides what happens next, does it, and records it.
+
+The workflow learns of a decision only from its record, so nothing here has to be deterministic.
+
+| module | job |
+| --- | --- |
+| `driver` | takes turns with the machine, until the workflow waits or ends |
+| `causes` | picks the wait that ends next: rule 3 |
+| `stopping` | ends the calls of a cancelled task or workflow |
+| `steps`, `attempt`, `outcomes`, `transaction` | run the attempts of steps, and record their ends |
+| `children` | starts, retries and cancels children |
+| `waits` | records deadlines, signals, reads and other answers |
+| `watches` | serves the wait hook |
+| `withdrawals` | reports the exceptions that the worker retries |
+| `activities` | the tasks in which steps and the starts of children run |
+| `writer` | writes records and events, and keeps the journal in the store's order |
+"""

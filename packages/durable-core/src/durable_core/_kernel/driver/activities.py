@@ -1,0 +1,71 @@
+"""`Activities`: the tasks on the application's loop that work for the calls of a pass."""
+
+import asyncio
+from collections.abc import Callable, Coroutine
+
+from durable_core._functions.scope import scope
+from durable_core._kernel.calls import Call
+from durable_core._kernel.loop.branch import Branch
+
+
+class Activities:
+    """At most one task for each call. It outlives its replay, if the function is replayed again.
+
+    Attributes:
+        news: Is set whenever the driver may have something to do.
+        error: What ends the pass, such as a lost claim. The workflow never sees it.
+    """
+
+    def __init__(self) -> None:
+        self.news = asyncio.Event()
+        self.error: BaseException | None = None
+        self._tasks: dict[str, asyncio.Task[None]] = {}
+        self._owners: dict[str, Branch] = {}
+
+    def __contains__(self, call: Call) -> bool:
+        return call.key in self._tasks
+
+    def __len__(self) -> int:
+        return len(self._tasks)
+
+    def start(
+        self, call: Call, owner: Branch, work: Callable[[], Coroutine[object, object, object]]
+    ) -> None:
+        """Runs work with the caller's context variables. `owner` is its replay's main branch."""
+        context = call.context.copy()
+        context.run(scope.set, call.key)
+        self._tasks[call.key] = asyncio.create_task(self._run(call.key, work), context=context)
+        self._owners[call.key] = owner
+
+    async def _run(self, key: str, work: Callable[[], Coroutine[object, object, object]]) -> None:
+        """It has to be entered before it is cancelled, so nothing cancels it from outside."""
+        try:
+            await work()
+        except asyncio.CancelledError:
+            pass  # the driver records the ending, if the pass goes on
+        except BaseException as error:
+            self.abort(error)
+        finally:
+            del self._tasks[key]
+            del self._owners[key]
+            self.news.set()
+
+    def abort(self, error: BaseException) -> None:
+        """Ends the pass with an error, unless it has one."""
+        if self.error is None:
+            self.error = error
+        self.news.set()
+
+    def raise_error(self) -> None:
+        """Raises the error of the pass, if any."""
+        if self.error is not None:
+            raise self.error
+
+    def works_for(self, owner: Branch) -> bool:
+        """Returns whether a task is left that a replay has begun."""
+        return owner in self._owners.values()
+
+    async def wait(self) -> None:
+        """Waits until all tasks have ended."""
+        if self._tasks:
+            await asyncio.wait(self._tasks.values())

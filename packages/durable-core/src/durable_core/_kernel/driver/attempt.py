@@ -1,0 +1,341 @@
+"""`Attempt`: runs a step function once, on the application's loop, and records how it ends."""
+
+import asyncio
+import math
+import time
+from collections.abc import Awaitable, Callable
+from contextlib import nullcontext
+from functools import partial
+from typing import NamedTuple
+
+from durable_core import history, keys
+from durable_core._failure_report import name_step
+from durable_core._functions.idle_threads import is_waiting_for_thread
+from durable_core._functions.pacing import pacer
+from durable_core._functions.threads import ReturnedLate, as_async, is_blocking, slots
+from durable_core._kernel.calls import Call, Step
+from durable_core._kernel.driver.outcomes import Outcomes
+from durable_core._kernel.driver.writer import Writer
+from durable_core._kernel.journal import Journal
+from durable_core._log import log
+from durable_core._operations.carrying import Attempting, attempting
+from durable_core._step_options import counts_lost, describe_result_type, failures_of
+from durable_core._steps.calling import CallingStep
+from durable_core._steps.transactional import transactional_call
+from durable_core._steps.transactions import Committed, WriteLock, as_transaction
+from durable_core._steps.wrapping import wrapped
+from durable_core._values.step_functions import function_of, is_async_def
+from durable_core.contract import Recorded
+from durable_core.history._engine_events import Unknown
+from durable_core.history._interruptions import Cause, Interrupted
+from durable_core.history._lost_attempts import attempt_marker, begun_key, start_marker
+from durable_core.hooks._policies import ORDINARY, FlowPolicy
+
+_STOPPING = 1.0  # seconds that an async function gets after its timeout, before that is logged
+_DONE = Recorded(None, False)  # for the locks and gates around an attempt, which pass it on
+
+
+class _Runner(NamedTuple):
+    """A step function with its arguments and step contexts.
+
+    Attributes:
+        blocks: It runs in a thread.
+        commits: It records its result itself, in its own transaction.
+    """
+
+    function: Callable[[], Awaitable[object]]
+    blocks: bool
+    commits: bool
+    write_lock: WriteLock | None
+
+
+def _runner_of(step: Step, calling: CallingStep) -> _Runner:
+    write_lock = None
+    transaction = (
+        None if is_async_def(step.function) else transactional_call(step.function, step.args)
+    )
+    if transaction is None:
+        bound: Callable[[], Awaitable[object]] = partial(as_async(step.function), *step.args)
+    else:
+        bound, write_lock = as_transaction(transaction, calling, step.parse)
+    function = wrapped(calling.notes.workflow, calling.key, step.function, step.options, bound)
+    return _Runner(
+        function, is_blocking(function_of(function)), transaction is not None, write_lock
+    )
+
+
+class Attempt:
+    """One attempt of a step.
+
+    Only the function can be stopped. Once it has returned or raised, that is recorded.
+
+    Attributes:
+        has_begun: It may have an effect, so its end has to be recorded.
+        is_running: The function has begun, and has not ended.
+        has_raised: The function has raised, for the threads that it has left.
+        timeout_at: When its timeout is over, by `time.monotonic`.
+        cancelled_at: When the workflow's cancellation has stopped it, likewise.
+    """
+
+    def __init__(self, journal: Journal, writer: Writer, call: Call, step: Step) -> None:
+        self.policy: FlowPolicy = step.policy
+        self.has_begun = False
+        self.is_running = False
+        self.has_raised = False
+        self.timeout_at: float = math.inf
+        self.cancelled_at: float = math.inf
+        self._journal = journal
+        self._writer = writer
+        self._records = journal.records
+        self._call = call
+        self._step = step
+        self._outcomes = Outcomes(journal, writer, call, step)
+        self._task: asyncio.Task[object] | None = None  # while it may be cancelled
+        self._timer: asyncio.TimerHandle | None = None
+        self._stopped_by: Cause | None = None
+        self._is_timed_out = False
+        self._is_committed = False  # to run to its end, as a step with `at_most_once`
+
+    # Stopping
+
+    @property
+    def is_to_stop(self) -> bool:
+        """Whether the function was cancelled. One in a thread has to poll this."""
+        return self._is_timed_out or self._stopped_by is not None
+
+    def stop(self, cause: Cause, *, may_spare: bool) -> None:
+        """Cancels the function, once. With `may_spare`, not that of an `at_most_once` step."""
+        if self._stopped_by is None and not (may_spare and self._is_committed):
+            self._stopped_by = cause
+            if cause == "cancel":
+                self.cancelled_at = time.monotonic()
+            self.cancel_function()
+
+    def cancel_function(self) -> None:
+        """Cancels the function, also a second time."""
+        if self._task is not None:
+            self._task.cancel()
+
+    def would_be_excused(self, error: BaseException) -> bool:
+        """Returns whether a worker that stops leaves an attempt uncounted that raises this."""
+        shutdown = self._records.claim.shutdown
+        if shutdown is None or not self._may_be_excused(error):
+            return False
+        return shutdown.would_excuse(self._call.key, error)
+
+    def _may_be_excused(self, error: BaseException) -> bool:
+        options = self._step.options
+        always_counts = self._is_committed or counts_lost(options) or self._is_timed_out
+        return not always_counts and not isinstance(error, failures_of(options))
+
+    # Running
+
+    async def run(self, calling: CallingStep) -> None:
+        """Makes the attempt. It leaves no ending if it snoozes, is retried, or is stopped."""
+        if await self._outcomes.settle_lost_attempt() or self._stopped_by is not None:
+            return
+        try:
+            runner = _runner_of(self._step, calling)
+        except Exception as error:  # such as a transactional step on the wrong store
+            await self._writer.add_raised(self._call, error)
+            return
+        self._task = asyncio.current_task()
+        try:
+            work = partial(self._run_in_slot, runner)
+            await (work() if runner.write_lock is None else runner.write_lock.run(work))
+        finally:
+            self._task = None
+            if calling.checkpoints is not None:
+                await calling.checkpoints.close()
+
+    async def _run_in_slot(self, runner: _Runner) -> Recorded:
+        """Waits for a free thread first: until then the step can be left to another worker."""
+        async with (slots.get() if runner.blocks else None) or nullcontext():
+            records = self._records
+            state = Attempting(records.workflow, self._call.key, self._number(), records.context)
+            attempting.set(state)
+            try:
+                if await self._begin(runner):
+                    await self._call_and_record(runner, state)
+            finally:
+                self._leave_pacer(runner)
+        return _DONE
+
+    def _number(self) -> int:
+        """Returns the number of this attempt, under the step's policy or else the worker's."""
+        if self._step.options.get("retry") is None:
+            backoff = self._journal.standing.backoffs.get(self._call.name)
+            return 1 if backoff is None else backoff.failures + 1
+        last = history.last_attempt(self._records, self._call.key)
+        return 1 if last is None else last.number + 1
+
+    def _leave_pacer(self, runner: _Runner) -> None:
+        if runner.blocks and (pace := pacer.get()) is not None:
+            pace.leave(self)
+
+    async def _begin(self, runner: _Runner) -> bool:
+        """Checks that the function may run now, and returns false if it must not."""
+        records = self._records
+        options = self._step.options
+        await self._extend_claim()
+        if runner.blocks and (pace := pacer.get()) is not None and await pace.admit(self):
+            await self._extend_claim()
+        shutdown = records.claim.shutdown
+        if shutdown is not None and not shutdown.admits(options.get("within")):
+            await shutdown.stop()
+        if self.policy is not ORDINARY:
+            if not await self.policy.before_attempt(records):
+                return False
+            await self._extend_claim()
+        if options.get("at_most_once") or counts_lost(options):
+            if not await self._note_beginning():
+                await self._writer.add(Unknown(self._call.name))
+                return False
+            await self._extend_claim()
+        return True
+
+    def _extend_claim(self) -> Awaitable[None]:
+        records = self._records
+        return records.claim.ready(
+            records.checkpointer, self._call.key, self._step.options.get("within")
+        )
+
+    async def _note_beginning(self) -> bool:
+        """Writes the marker which tells a later pass that this attempt may have had an effect.
+
+        Returns false if another pass has begun this `at_most_once` step.
+        """
+        records = self._records
+        key = self._call.key
+        result_type = describe_result_type(self._step.parse)
+        self.has_begun = True  # or a shutdown would lose an attempt that has never run
+        if not self._step.options.get("at_most_once"):
+            await records.note(begun_key(records, key), attempt_marker(result_type))
+            return True
+        self._is_committed = True
+        marker = start_marker(records.claim.holder.token, result_type)
+        return (await records.record(keys.START + key, marker)).first
+
+    async def _call_and_record(self, runner: _Runner, state: Attempting) -> None:
+        claim = self._records.claim
+        began = claim.monotonic()
+        try:
+            async with self._writer.placing(self._call.key) if runner.commits else nullcontext():
+                value = await self._call_function(runner)
+        except BaseException as raised:
+            self.has_raised = True
+            await self._fail(raised, began)
+            return
+        finally:
+            state.has_ended = True
+            state.raised = None
+        if not isinstance(value, Committed):
+            result = None if self.policy.is_undo else value
+            await self._outcomes.record_result(result, claim.since(began))
+
+    async def _call_function(self, runner: _Runner) -> object:
+        records = self._records
+        began = time.monotonic()  # a test may move the clock of the claim
+        self.has_begun = True
+        self.is_running = True
+        self._start_timeout(runner)
+        if records.events is not None:
+            records.events.emit_began(self._call.key)
+        try:
+            with records.crossings_of_step() if self.policy.is_undo else nullcontext():
+                return await runner.function()
+        except ReturnedLate as late:
+            if late.function is not function_of(runner.function):
+                raise
+            return late.value
+        finally:
+            self.is_running = False
+            self._task = None
+            self._leave_pacer(runner)  # the write of the result needs no thread
+            if self._timer is not None:
+                self._timer.cancel()
+                records.claim._forget_timeout(self._call.key)  # pyright: ignore[reportPrivateUsage]
+            if records.claim.shutdown is not None:
+                records.claim.shutdown.note(began)
+
+    async def _fail(self, raised: BaseException, began: float) -> None:
+        """Ends an attempt whose function has raised."""
+        records = self._records
+        snoozes = self.policy.snoozes(records, raised)
+        if records.events is not None:
+            records.events.emit_raised(self._call.key, raised, snoozes=snoozes)
+        if snoozes:
+            return
+        if not self.is_to_stop:
+            raised = self._outcomes.out_of_group(raised)
+        raised = await self.policy.failure_for(records, raised)
+        shutdown = records.claim.shutdown
+        may_be_excused = self._may_be_excused(raised)
+        if shutdown and may_be_excused and await shutdown.excuse(self._call.key, raised):
+            self.has_begun = False
+            self._note_interruption("shutdown", began)
+            await self._wait_for_shutdown()
+        elif not isinstance(raised, asyncio.CancelledError) or not self.is_to_stop:
+            await self._outcomes.record_error(raised, records.claim.since(began))
+        elif self._is_timed_out:
+            await self._outcomes.record_error(
+                self._timeout_error(raised), records.claim.since(began)
+            )
+        elif self._stopped_by is not None:
+            self._note_interruption(self._stopped_by, began)
+
+    async def _wait_for_shutdown(self) -> None:
+        shutdown = self._records.claim.shutdown
+        if shutdown is not None and self._stopped_by is None:
+            self._task = asyncio.current_task()
+            await shutdown.stop()
+
+    def _note_interruption(self, cause: Cause, began: float) -> None:
+        """Keeps the attempt for the worker's note to operators, unless its end is ordinary."""
+        records = self._records
+        if cause != "workflow" or counts_lost(self._step.options):
+            key = self._call.key
+            now = records.claim.now()
+            position = history.attempt_count(records, key) + 1
+            started = now - records.claim.since(began)
+            records.cut_off += (Interrupted(key, position, cause, started, now),)
+
+    # The timeout
+
+    def _start_timeout(self, runner: _Runner) -> None:
+        options = self._step.options
+        if (timeout := options.get("timeout")) is None:
+            return
+        self.timeout_at = time.monotonic() + timeout.total_seconds()
+        if options.get("within") is None:
+            self._records.claim._cover_timeout(self._call.key, timeout)  # pyright: ignore[reportPrivateUsage]
+        self._timer = asyncio.get_running_loop().call_later(
+            timeout.total_seconds(), self._expire, runner
+        )
+
+    def _expire(self, runner: _Runner) -> None:
+        if self._task is None or self._stopped_by is not None:
+            return
+        if is_waiting_for_thread(self._task):  # a busy worker is no fault of the step
+            self._start_timeout(runner)
+            return
+        self._is_timed_out = True
+        self._task.cancel()
+        patience = 0 if runner.blocks else _STOPPING
+        self._timer = asyncio.get_running_loop().call_later(patience, self._report_overrun)
+
+    def _report_overrun(self) -> None:
+        log.warning(
+            "%s: %s has exceeded its timeout of %s and cannot be stopped from outside: it runs "
+            "until it returns, calls raise_if_cancelled(), or its process ends. Give a blocking "
+            "call a timeout of its own",
+            self._records.workflow,
+            name_step(self._call.key, self.policy.label),
+            self._step.options.get("timeout"),
+        )
+
+    def _timeout_error(self, cancellation: BaseException) -> TimeoutError:
+        """Returns an error whose traceback says where the function has waited."""
+        step = f"step {self._call.key!r} of workflow {self._records.workflow!r}"
+        error = TimeoutError(f"{step} took longer than {self._step.options.get('timeout')}")
+        return error.with_traceback(cancellation.__traceback__)

@@ -1,0 +1,228 @@
+"""`Children`: starts the children of a pass, retries the failed ones, and cancels them."""
+
+from collections.abc import Awaitable, Callable
+from dataclasses import replace
+from datetime import datetime, timedelta
+from functools import partial
+
+from durable_core import history, keys
+from durable_core._children.deletion import forbids_starts
+from durable_core._children.starts import IN_CLEANUP, ChildStarts
+from durable_core._kernel.calls import Call, Child
+from durable_core._kernel.driver.activities import Activities
+from durable_core._kernel.driver.writer import Writer
+from durable_core._kernel.journal import Journal
+from durable_core._kernel.loop.branch import Branch
+from durable_core._kernel.machine.lone_waits import is_child_retried
+from durable_core._operations.carrying import carried_block
+from durable_core._operations.details import with_noted_details
+from durable_core._operations.family import cancel_child, cancel_if_started
+from durable_core._operations.revivals import note_revival
+from durable_core._operations.store_calls import revive_failed
+from durable_core.backend import _sizes
+from durable_core.backend._excerpts import load_at_least
+from durable_core.contract import Durable, Failed, Finished, T, Wait
+from durable_core.errors import DurableError, Misconfigured
+from durable_core.history._children import (
+    child_of,
+    is_start_requested,
+    read_child_result,
+    repeated_start_key,
+)
+from durable_core.history._retries import attempt_count, attempt_key
+from durable_core.history.sealing import Sealer
+
+_RECHECK = timedelta(seconds=2)  # while the child of a deleted workflow with this id cleans up
+_SOONEST_LOOK = timedelta(seconds=1)  # for a retried child, which only wakes its parent
+_LATEST_LOOK = timedelta(hours=1)
+
+
+class Children:
+    """Serves the calls of `run.child` in one pass. An *end* has the form of an `ended:` record.
+
+    Attributes:
+        looks: When to ask again for the end of a retried child, by the key of its call.
+    """
+
+    def __init__(
+        self, journal: Journal, writer: Writer, activities: Activities, durable: Durable | None
+    ) -> None:
+        self.looks: dict[str, datetime] = {}
+        self._journal = journal
+        self._writer = writer
+        self._activities = activities
+        self._records = journal.records
+        self._durable = durable
+        self._starts = ChildStarts(self._records, durable, carried_block.get())
+        self._rechecks: dict[str, datetime] = {}
+        self._later_ends: dict[str, object] = {}  # of retried children, and of deleted ones
+        self._cancelled: set[str] = set()
+
+    def has_begun(self, call: Call, work: Child) -> bool:
+        """Returns whether a call has started its child, or a crash has interrupted that."""
+        if keys.CHILD + call.key in self._records:
+            return True
+        return self._records.get(keys.STARTING + work.start.workflow) == call.key
+
+    def report_of(self, call: Call) -> str | None:
+        """Returns the key of the child's first end, if that has come and still counts."""
+        key = history.child_end_key(self._records, call.key)
+        if key not in self._journal.positions or self._is_being_deleted:
+            return None
+        return None if is_child_retried(self._journal, call, self._records[key]) else key
+
+    def end_of(self, call: Call) -> object:
+        """Returns the end of a child, or `None` if it has none."""
+        key = self.report_of(call)
+        return self._later_ends.get(call.key) if key is None else self._records[key]
+
+    @property
+    def _is_being_deleted(self) -> bool:
+        return keys.DELETING in self._records and keys.CANCEL not in self._records
+
+    def wait_of(self, call: Call) -> Wait:
+        """Returns what a call waits for."""
+        if self._is_being_deleted:
+            return Wait("time", keys.DELETING, None)
+        if (due := self._rechecks.get(call.key)) is not None:
+            return Wait("time", call.key, due)
+        return Wait("child", call.key, None)
+
+    # Starting
+
+    def needs_start(self, call: Call) -> bool:
+        """Returns whether a child has to be started now, also again for an operator."""
+        records = self._records
+        if keys.CHILD + call.key in records and not is_start_requested(records, call.key):
+            return False
+        is_put_off = self._rechecks.get(call.key, records.claim.holder.at) > records.claim.now()
+        return not is_put_off and not forbids_starts(records)
+
+    def start(self, call: Call, work: Child, owner: Branch) -> None:
+        """Begins the start of a child. Nothing stops it."""
+        self._activities.start(call, owner, partial(self._start, call, work))
+
+    async def _start(self, call: Call, work: Child) -> None:
+        records = self._records
+        is_repeat = keys.CHILD + call.key in records
+        try:
+            start = work.start
+            if is_repeat:
+                start = replace(start, workflow=child_of(records, call.key))
+            else:
+                await self._starts.note(call.key, start, work.refusals)
+            end = await self._starts.start_and_record(call.key, self._starts.with_notes(start, ()))
+        except DurableError as refused:
+            await self._writer.add_raised(call, refused)
+            return
+        if end is IN_CLEANUP:
+            self._rechecks[call.key] = records.claim.now() + _RECHECK
+            return
+        self._rechecks.pop(call.key, None)
+        if is_repeat:
+            await records.note(repeated_start_key(records, call.key), None)
+        self._journal.add(keys.CHILD + call.key)
+        if end is not None:
+            await self._writer.refresh()
+
+    # Retrying
+
+    def needs_look(self, call: Call) -> bool:
+        """Returns whether it is time to ask the store how a retried child stands."""
+        key = history.child_end_key(self._records, call.key)
+        if key not in self._journal.positions or call.key in self._later_ends:
+            return False
+        if not is_child_retried(self._journal, call, self._records[key]):
+            return False
+        return call.key not in self.looks or self.looks[call.key] <= self._records.claim.now()
+
+    async def look(self, call: Call) -> None:
+        """Passes the parent's retry on to a failed child, once, and then asks for its next end."""
+        records = self._records
+        child = child_of(records, call.key)
+        ended = await self._ask(call, self._result_of, child)
+        retried_at = self._retried_at(call)
+        may_retry = retried_at is None and call.key not in self._cancelled
+        if may_retry and not isinstance(ended, Finished) and not (ended and ended.cancelled):
+            await self._writer.prepare()
+            await self._ask(call, self._revive, child)
+            attempt = history.Attempt(
+                "Failed", ended.reason if ended else "", 1, records.claim.now()
+            )
+            async with self._writer.placing(history.next_attempt_key(records, call.key)):
+                await records.record_attempt(call.key, attempt)
+            ended = None
+        if ended is None:
+            now = records.claim.now()
+            waited = now - (retried_at or now)
+            self.looks[call.key] = now + min(max(waited, _SOONEST_LOOK), _LATEST_LOOK)
+            return
+        end = self._later_ends[call.key] = history.child_end_record(ended)
+        if (result := read_child_result(end)) is not None:
+            with _sizes.copying():
+                await self._writer.record(call.key, result.value)
+
+    def _retried_at(self, call: Call) -> datetime | None:
+        """Returns when the child was retried, if that was after the call's last withdrawal."""
+        journal = self._journal
+        last = attempt_key(call.key, attempt_count(self._records, call.key))
+        if journal.positions.get(last, -1) < journal.standing.withdrawn_at[call.name]:
+            return None
+        return history.next_attempt_due(self._records, call.key)
+
+    async def _result_of(self, durable: Durable, child: str) -> Finished[object] | Failed | None:
+        ended = Sealer.of(durable).reveal(await durable.result(child))
+        if ended is not None:
+            return await with_noted_details(durable, child, ended)
+        if history.parent_of(await durable.checkpointer.load(child)) == self._records.workflow:
+            return None
+        return Failed(f"{child!r} was deleted, or has finished and passed its retention", True)
+
+    async def _revive(self, durable: Durable, child: str) -> None:
+        with self._records.crossing():
+            await note_revival(durable, child)
+            await revive_failed(durable, child)
+
+    # Cancelling
+
+    async def cancel(self, call: Call, work: Child, reason: str) -> bool:
+        """Asks a child to stop, once in a pass. Returns whether it has done so now."""
+        records = self._records
+        if call.key in self._cancelled or self.end_of(call) is not None:
+            return False
+        self._cancelled.add(call.key)
+        await self._writer.prepare()
+        child = work.start.workflow
+        with records.crossing():
+            if keys.CHILD + call.key in records:
+                child = child_of(records, call.key)
+                exists = await self._ask(call, partial(_cancel_once, reason=reason), child)
+            else:
+                link = records.parent_record(call.key)
+                cancel = partial(cancel_if_started, link=link, reason=reason)
+                exists = await self._ask(call, cancel, child)
+        if not exists:
+            await self._writer.refresh()
+            gone = history.RecordedFailure("Deleted", f"{child!r} does not exist")
+            self._later_ends[call.key] = gone.as_record()
+        elif keys.CHILD + call.key not in records:
+            await self._writer.record(keys.CHILD + call.key, child)
+        self.looks.pop(call.key, None)
+        return True
+
+    def _ask(
+        self, call: Call, request: Callable[[Durable, str], Awaitable[T]], child: str
+    ) -> Awaitable[T]:
+        if self._durable is None:
+            raise Misconfigured(
+                f"only a worker can reach {child!r}, and this pass of {self._records.workflow!r} "
+                "was given only a checkpointer"
+            )
+        return self._records.claim.insist(call.key, partial(request, self._durable, child))
+
+
+async def _cancel_once(durable: Durable, child: str, reason: str) -> bool:
+    """A second request would wake a child whose cleanup has failed, and that child its parent."""
+    if keys.CANCEL in await load_at_least(durable.checkpointer, child, [keys.CANCEL]):
+        return True
+    return await cancel_child(durable, child, reason)

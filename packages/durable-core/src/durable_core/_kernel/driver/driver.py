@@ -1,0 +1,389 @@
+"""`Driver`: takes turns with the machine, until the workflow waits or its function has ended."""
+
+import asyncio
+from collections.abc import Callable, Iterator, Sequence
+from datetime import timedelta
+
+from durable_core import keys
+from durable_core._kernel import calls
+from durable_core._kernel.calls import Call, Child, Step
+from durable_core._kernel.driver.activities import Activities
+from durable_core._kernel.driver.causes import Causes
+from durable_core._kernel.driver.children import Children
+from durable_core._kernel.driver.steps import Steps
+from durable_core._kernel.driver.stopping import Stopping
+from durable_core._kernel.driver.waits import Waits
+from durable_core._kernel.driver.withdrawals import Withdrawals
+from durable_core._kernel.driver.writer import WorkersPolicy, Writer
+from durable_core._kernel.journal import Journal
+from durable_core._kernel.machine.machine import Machine
+from durable_core._kernel.machine.order import Hold
+from durable_core.contract import Durable, Wait
+from durable_core.errors import DurableError, Fenced
+from durable_core.history import _engine_events as events
+from durable_core.history._interruptions import Cause
+
+_FIRST_POLL = 0.05  # seconds until a pass that runs a step looks for news for its waits
+_POLL = 1.0  # at most, between two looks
+_TICK = 1e-6  # seconds at least, or a clock that rounds might never get there
+_LINGER = 2.0  # seconds: a pass stays for a timer of asyncio that is due so soon
+
+
+class Driver:
+    """Drives one pass. `replay` returns a new machine, which has yet to start."""
+
+    machine: Machine
+
+    def __init__(
+        self,
+        journal: Journal,
+        durable: Durable | None,
+        policy: WorkersPolicy,
+        replay: Callable[[asyncio.Event], Machine],
+    ) -> None:
+        self._journal = journal
+        self._records = journal.records
+        self.durable = durable
+        self.is_idle = False  # it only waits for steps, timers and news
+        self._replay = replay
+        self._activities = Activities()
+        self.writer = Writer(journal, self, policy)
+        self.steps = Steps(journal, self.writer, self._activities)
+        self.waits = Waits(journal, self.writer)
+        self.children = Children(journal, self.writer, self._activities, durable)
+        self.stopping = Stopping(journal, self.writer, self._activities, self.steps, self.children)
+        self.withdrawals = Withdrawals(journal)
+        self._causes = Causes(journal, self.writer, self.steps, self.waits, self.children)
+        self._machines: list[Machine] = []  # an earlier one stays for the steps that it has begun
+        self._is_draining = False
+        self._poll = _FIRST_POLL
+        self._looked_at = self.steps.loop.time()
+
+    # For the writer
+
+    @property
+    def has_parallel_calls(self) -> bool:
+        return bool(self._machines) and len(self.machine.calls) - self.machine.calls.timers > 1
+
+    @property
+    def may_get_result(self) -> bool:
+        """Without a rival, it does not matter when."""
+        waiting = self.steps.waiting
+        if waiting and self._machines:
+            waiting.difference_update([key for key in waiting if not self.machine.calls.get(key)])
+        return bool(waiting) and len(self.machine.calls) > 1
+
+    # For the worker
+
+    def drain(self) -> None:
+        """Lets running `at_most_once` steps end when the pass is cancelled next."""
+        self._is_draining = True
+
+    def lose(self, lost: Fenced) -> None:
+        """Ends the pass, because another one may have the workflow."""
+        self._activities.abort(lost)
+        self.steps.stop_all("budget", may_spare=False)
+
+    # The pass
+
+    async def run(self) -> tuple[Wait, ...] | None:
+        """Replays the function and goes on. Returns its waits, or `None` once it has ended."""
+        try:
+            try:
+                return await self._advance()
+            except Exception:
+                await self._activities.wait()
+                raise
+        finally:
+            await self._stop_activities()
+
+    async def _stop_activities(self) -> None:
+        """A result that has come is still recorded, so this waits even if it is cancelled again."""
+        cause: Cause = "shutdown" if self._activities.error is None else "budget"
+        may_spare = self._is_draining
+        while self._activities:
+            self.steps.stop_all(cause, may_spare=may_spare)
+            try:
+                await self._activities.wait()
+            except asyncio.CancelledError:
+                may_spare = False
+
+    async def close(self, spared: Machine | None = None) -> None:
+        """Disposes of the replays whose steps have ended."""
+        for machine in list(self._machines):
+            if machine is not spared and not self._activities.works_for(machine.main):
+                await machine.close()
+                self._machines.remove(machine)
+
+    async def _start_machine(self) -> None:
+        await self.close()
+        self.machine = self._replay(self._activities.news)
+        self._machines.append(self.machine)
+        await self.machine.start()
+
+    async def _advance(self) -> tuple[Wait, ...] | None:
+        await self._start_machine()
+        while True:
+            machine = self.machine
+            if len(self._machines) > 1:
+                await self.close(spared=machine)
+            self._activities.news.clear()
+            self._activities.raise_error()
+            self.writer.take_news()
+            await machine.catch_up()
+            if machine.is_void:
+                await self._start_over()
+            elif machine.end.is_over:
+                await self._activities.wait()
+                self._activities.raise_error()
+                return None
+            elif machine.hold is not None:
+                if (wait := await self._get_past(machine.hold)) is not None:
+                    await self.writer.flush()
+                    return (wait,)
+            elif await self._act():
+                continue
+            elif self._activities or machine.loop.errands or self._lingers():
+                await self._idle()
+            elif machine.uncaught():
+                await self._start_over()
+            else:
+                return await self._suspend()
+
+    async def _act(self) -> bool:
+        """Does the most urgent thing, and returns whether anything may have changed."""
+        if self._is_time_to_look():
+            await self._look()
+            return True
+        idle = [call for call in self.machine.calls if call not in self._activities]
+        await self.steps.ask_policies(idle)
+        return (
+            await self._set_deadlines(idle)
+            or self._has_news()
+            or await self._look_for_watch(idle)
+            or await self._end_a_call(idle)
+            or await self._begin(idle)
+            or self._has_news()
+            or self._activities.news.is_set()
+        )
+
+    async def _end_a_call(self, idle: Sequence[Call]) -> bool:
+        """A timer that was due after the cancellation must not overtake `Cancelled`.
+
+        try:
+            await asyncio.wait_for(run.awaiting("paid", bool), 3600)
+        except TimeoutError:
+            await run.step("remind", remind)  # not for an order that was cancelled in time
+        """
+        machine = self.machine
+        first = idle
+        if machine.calls.timers and any(map(machine.cancellation.is_exposed, idle)):
+            first = [call for call in idle if not call.is_timer]
+        return (
+            await self._causes.end_first(machine, first)
+            or await self.stopping.stop_next(machine, idle)
+            or (first is not idle and await self._causes.end_first(machine, idle))
+        )
+
+    async def _look_for_watch(self, idle: Sequence[Call]) -> bool:
+        watches = self.waits.watches
+        for call in idle:
+            if not isinstance(call.work, calls.Watch) or self.machine.cancellation.is_exposed(call):
+                continue
+            if watches.needs_look(call):
+                self._check_length(call)
+                await watches.look(call, call.work)
+                return True
+        return False
+
+    def _has_news(self) -> bool:
+        """A call that has its ending must not be taken for idle."""
+        return bool(self._journal.news) or self.machine.loop.errands.has_news
+
+    async def _start_over(self) -> None:
+        """Withdraws the uncaught exceptions, or notes that they are caught. Steps run on."""
+        machine = self.machine
+        gap = machine.deploys.gap(machine.order.next_position)
+        if gap is not None and not self._journal.knows_writer(gap.record):
+            await self.writer.load_written()
+        if names := machine.uncaught():
+            delay = max(machine.failures.again_in(name) or timedelta(0) for name in names)
+            has_failed = machine.end.error is not None
+            timers = machine.failures.timers_to_restart(names, has_failed=has_failed)
+            await self.writer.add(events.Void((*names, *timers), self._records.claim.now() + delay))
+            self.withdrawals.note(names, machine.end.error)
+        else:
+            await self.writer.add(*map(events.Kept, machine.failures.withdrawable()))
+        await self._start_machine()
+
+    async def _get_past(self, hold: Hold) -> Wait | None:
+        """Runs a call that a deploy has added. Returns its backoff, if that is not over."""
+        machine = self.machine
+        call = hold.added
+        if call is None:
+            await self.writer.load_written()
+            return None
+        is_lone_patch = isinstance(call.work, calls.Patch) and machine.calls.only is call
+        await self.steps.ask_policies([call])
+        if call.name not in self._journal.standing.added and not is_lone_patch:
+            if keys.CANCEL in self._records and not machine.cancellation.is_protected(call):
+                machine.deploys.refuse_to_hide(call, "a cancellation there")
+            await self.writer.add(events.Added(call.name))
+        elif call in self._activities:
+            await self._activities.news.wait()
+        elif machine.cancellation.is_exposed(call):
+            await self.stopping.cancel(machine, call)
+        elif calls.is_question(call.work):
+            await self.waits.answer(call, machine.deploys, lambda: False)
+        elif (
+            (wait := self.steps.wait_of(call)) and wait.due and wait.due > self._records.claim.now()
+        ):
+            await self._activities.wait()
+            return wait
+        else:
+            await self._begin_actions([call])
+        return None
+
+    # Beginning calls
+
+    async def _set_deadlines(self, idle: Sequence[Call]) -> bool:
+        has_set = False
+        for call in filter(self.waits.lacks_deadline, idle):
+            if not self.machine.cancellation.is_exposed(call) and not self._is_paused(call, idle):
+                self._check_length(call)
+                await self.waits.set_deadline(call)
+                has_set = True
+        return has_set
+
+    def _is_paused(self, call: Call, idle: Sequence[Call]) -> bool:
+        """A timeout that the worker has withdrawn starts over together with its step."""
+        backoff = self._journal.backoff_of(call) if call.is_timer else None
+        steps = (one for one in idle if calls.is_step(one.work))
+        return backoff is not None and backoff.due in map(self._causes.due_of, steps)
+
+    async def _begin(self, idle: Sequence[Call]) -> bool:
+        """Answers the first question, or begins all steps and children that may begin."""
+        machine = self.machine
+        ready: list[Call] = []
+        for call in idle:
+            work = call.work
+            if isinstance(work, Child) and self.children.needs_look(call):
+                await self.children.look(call)
+                return True
+            is_stopped = call.is_interrupted or machine.cancellation.is_exposed(call)
+            if is_stopped and not self.steps.is_doubtful(call):
+                continue
+            if calls.is_question(work):
+                self._check_length(call)
+                await self.waits.answer(call, machine.deploys, self._is_newly_cancelled)
+                return True
+            if self._may_begin(call):
+                ready.append(call)
+        if ready:
+            await self._begin_actions(ready)
+        return False
+
+    def _may_begin(self, call: Call) -> bool:
+        if isinstance(call.work, Child):
+            return self.children.needs_start(call)
+        return calls.is_step(call.work) and self.steps.wait_of(call) is None
+
+    def _is_newly_cancelled(self) -> bool:
+        return keys.CANCEL in self._records and self._journal.cancellation is None
+
+    async def _begin_actions(self, ready: Sequence[Call]) -> None:
+        machine = self.machine
+        for call in ready:
+            self._check_length(call)
+            machine.deploys.refuse_other_path(call)
+            is_noted = call.name in self._journal.standing.acted
+            if not is_noted and machine.failures.is_own(call.site.handling):
+                await self.writer.add(events.Acted(call.name))
+        self.stopping.refuse_beside_left_child(machine, ready[0])
+        await self.writer.prepare()
+        self._activities.raise_error()
+        for call in ready:
+            if self._journal.ending_of(call) is not None:  # an operator has just supplied it
+                continue
+            if isinstance(call.work, Child):
+                self.children.start(call, call.work, machine.main)
+            elif self.steps.has_room(call):
+                self.steps.begin(call, machine.main)
+
+    def _check_length(self, call: Call) -> None:
+        if not call.is_timer:
+            self._records.check_length(call.key)
+
+    # Waiting
+
+    def _is_listening(self) -> bool:
+        """Returns whether news from the store can change anything before the running steps end."""
+        for call in self.machine.calls:
+            is_cancellable = isinstance(call.work, Step) and call.work.options.get("cancellable")
+            if is_cancellable or not (call.is_timer or call in self._activities):
+                return True
+        return not self._activities
+
+    def _is_time_to_look(self) -> bool:
+        records = self._records
+        if records.is_stale or (records.is_overdue and keys.CANCEL not in records):
+            return True
+        is_due = self.steps.loop.time() >= self._looked_at + min(self._poll, _POLL)
+        return (
+            is_due and bool(self._activities or self.machine.calls.timers) and self._is_listening()
+        )
+
+    async def _look(self) -> None:
+        await self.writer.look()
+        self._looked_at = self.steps.loop.time()
+        self._poll = min(2 * self._poll, _POLL)
+
+    def _lingers(self) -> bool:
+        left = (self.waits.seconds_left(call) for call in self.machine.calls if call.is_timer)
+        return any(seconds is not None and seconds <= _LINGER for seconds in left)
+
+    async def _idle(self) -> None:
+        """Waits until a step or an errand ends, a wait is due, or it is time to look for news."""
+        self.withdrawals.log()
+        loop = self.steps.loop
+        delays = list(self._seconds_until_dues())
+        if (self._activities or self.machine.calls.timers) and self._is_listening():
+            delays.append(self._looked_at + min(self._poll, _POLL) - loop.time())
+        news = self._activities.news
+        timer = loop.call_later(max(min(delays), _TICK), news.set) if delays else None
+        self.is_idle = True
+        try:
+            await news.wait()
+        finally:
+            self.is_idle = False
+            if timer is not None:
+                timer.cancel()
+
+    def _seconds_until_dues(self) -> Iterator[float]:
+        now = self._records.claim.now()
+        for call in self.machine.calls:
+            if call.is_timer and (seconds := self.waits.seconds_left(call)) is not None:
+                yield seconds
+            elif (wait := self._wait_of(call)) is not None and wait.due is not None:
+                yield (wait.due - now).total_seconds()
+
+    async def _suspend(self) -> tuple[Wait, ...]:
+        waits = self.open_waits()
+        if not waits:
+            raise DurableError(
+                f"the tasks of workflow {self._journal.workflow!r} wait for each other, or for "
+                "something outside the workflow: do that in a step"
+            )
+        await self.waits.record_timers(self.machine.calls)
+        await self.writer.flush()
+        return waits
+
+    def open_waits(self) -> tuple[Wait, ...]:
+        """Returns what the calls wait for that are not at work."""
+        found = map(self._wait_of, self.machine.calls if self._machines else ())
+        return tuple(wait for wait in found if wait is not None)
+
+    def _wait_of(self, call: Call) -> Wait | None:
+        if call in self._activities:
+            return None
+        return self._causes.wait_of(call, is_exposed=self.machine.cancellation.is_exposed(call))

@@ -1,0 +1,177 @@
+"""`Outcomes`: records what a step function has returned or raised, as its options demand."""
+
+import asyncio
+from datetime import timedelta
+
+from durable_core import history, keys
+from durable_core._backoff import Retry, is_retryable
+from durable_core._failure_report import is_exception_group, message_of
+from durable_core._functions.groups import final_member
+from durable_core._functions.step_contexts import bound_at, bound_for
+from durable_core._kernel.calls import Call, Step
+from durable_core._kernel.driver.writer import Writer
+from durable_core._kernel.journal import Journal
+from durable_core._marks import is_of_killed_attempt, mark_out_of_group
+from durable_core._operations.details import store_details
+from durable_core._records.attempts import record_failed_attempt
+from durable_core._step_options import counts_lost, failures_of
+from durable_core._steps.results import Planned, record_result
+from durable_core.errors import (
+    AttemptLost,
+    DurableError,
+    Interruption,
+    NotEncodable,
+    TooLarge,
+)
+from durable_core.history._details import as_field
+from durable_core.history._engine_events import FailedWith, Unknown
+from durable_core.history._lost_attempts import begun_key
+from durable_core.history._retries import NEW_ROUND
+
+_LOST = "it was cut off, as by a crash or a shutdown, and may have had its effect"
+_ADVICE_ON_EXIT = (
+    "retry= does not count that: catch it in the step, and raise an ordinary exception"
+)
+
+
+class Outcomes:
+    """Writes the one record or event with which an attempt ends."""
+
+    def __init__(self, journal: Journal, writer: Writer, call: Call, step: Step) -> None:
+        self._journal = journal
+        self._writer = writer
+        self._records = journal.records
+        self._call = call
+        self._key = call.key
+        self._step = step
+
+    async def settle_lost_attempt(self) -> bool:
+        """Ends an earlier attempt that has left only its marker. Returns whether there is one."""
+        records = self._records
+        if keys.START + self._key in records:
+            await self._writer.add(Unknown(self._call.name))
+            return True
+        if self._has_withdrawn_attempts():
+            await records.note(history.next_attempt_key(records, self._key), dict(NEW_ROUND))
+        retry = self._step.options.get("retry")
+        if retry and counts_lost(self._step.options) and begun_key(records, self._key) in records:
+            await self._record_attempt(retry, AttemptLost(_LOST), None)
+            return True
+        return False
+
+    def _has_withdrawn_attempts(self) -> bool:
+        """Returns whether a retry has given the step all its attempts again."""
+        journal = self._journal
+        if self._records.has_failures and history.exhausted_key(self._records, self._key):
+            return True
+        if not journal.was_withdrawn(self._call):
+            return False
+        marker = journal.positions.get(begun_key(self._records, self._key))
+        return marker is not None and marker < journal.standing.withdrawn_at[self._call.name]
+
+    async def record_result(self, value: object, took: timedelta) -> None:
+        """Records a result, or why it cannot be stored."""
+        try:
+            async with self._writer.placing(self._key):
+                recorded = await record_result(
+                    self._records, self._key, value, self._step.parse, took
+                )
+                if recorded.first and type(recorded) is not Planned:
+                    self._journal.fresh.add(self._key)
+        except TooLarge as refused:
+            await record_too_large(self._journal, self._writer, self._call, refused)
+        except NotEncodable as refused:
+            await self._writer.add_raised(self._call, refused)
+
+    def out_of_group(self, raised: BaseException) -> BaseException:
+        """Returns the final answer in an exception group that `retry=` would retry, if any."""
+        options = self._step.options
+        if not is_exception_group(raised) or options.get("retry") is None:
+            return raised
+        member = final_member(raised, failures_of(options))
+        if member is None or not self._step.policy.accepts_group(self._records.workflow, raised):
+            return raised
+        bound_for(member, raised)
+        if self._step.policy.is_called_by_user:
+            mark_out_of_group(member, self._key)
+        return member
+
+    async def record_error(self, raised: BaseException, took: timedelta) -> None:
+        """Records an exception as a failure, a failed attempt, or the step's own exception."""
+        records = self._records
+        options = self._step.options
+        error = self._as_exception(raised)
+        if records.hooks.on_raised is not None:
+            records.hooks.on_raised(error, bound_at(raised))
+        details = store_details(records.checkpointer, records.workflow, error)
+        duration = None if is_of_killed_attempt(error) else took
+        self._journal.originals[self._call.name] = error
+        if self._key in self._journal.positions:  # its transaction has committed all the same
+            return
+        own = (records.workflow, self._key)
+        if isinstance(error, TooLarge) and (error.workflow, error.key) == own:
+            await record_too_large(self._journal, self._writer, self._call, error)
+        elif isinstance(error, failures_of(options)):
+            failure = history.RecordedFailure(type(error).__name__, message_of(error))
+            await self._record_failure(failure.as_record() | as_field(details), duration)
+        elif options.get("at_most_once"):
+            await self._writer.add(Unknown(self._call.name))
+        elif (retry := options.get("retry")) is not None and is_retryable(error):
+            await self._record_attempt(retry, error, duration)
+        else:
+            await self._writer.add_raised(self._call, error)
+
+    async def _record_failure(self, failure: object, took: timedelta | None) -> None:
+        key = keys.FAILED + self._key
+        if key in self._records:  # a cancellation has withdrawn that one
+            await self._writer.add(FailedWith(self._call.name, failure))
+            return
+        async with self._writer.placing(key):
+            await self._records.record(key, failure, took)
+
+    async def _record_attempt(self, retry: Retry, error: Exception, took: timedelta | None) -> None:
+        records = self._records
+        self._journal.originals[self._call.name] = error
+        async with self._writer.placing(history.next_attempt_key(records, self._key), self._key):
+            await record_failed_attempt(records, self._key, self._step.policy, retry, error, took)
+
+    def _as_exception(self, raised: BaseException) -> Exception:
+        """Returns what a step's exception means for the workflow. Raises what ends the pass.
+
+        `sys.exit()` only fails the step, or one workflow could stop every worker in turn.
+        """
+        workflow = self._records.workflow
+        step = f"step {self._key!r} of workflow {workflow!r}"
+        kind = type(raised).__name__
+        match raised:
+            case Exception():
+                return raised
+            case asyncio.CancelledError():
+                error = self._uncounted(
+                    f"the function of {step} was cancelled, and not by this library"
+                )
+            case KeyboardInterrupt():
+                raise raised
+            case Interruption() if getattr(raised, "workflow", None) == workflow:
+                raise raised
+            case Interruption():
+                what = f"an interruption that belongs to another workflow: {kind}: {raised}"
+                error = DurableError(f"{step} raised {what}")
+            case _:
+                error = self._uncounted(f"{step} raised {kind}({raised})")
+        error.__cause__ = raised
+        return error
+
+    def _uncounted(self, what: str) -> DurableError:
+        options = self._step.options
+        has_retry = options.get("retry") is not None
+        if has_retry and not counts_lost(options) and not self._step.policy.label:
+            what += f". {_ADVICE_ON_EXIT}"
+        return DurableError(what)
+
+
+async def record_too_large(journal: Journal, writer: Writer, call: Call, refused: TooLarge) -> None:
+    """Records a refused result as the failure of its step, which must not run again."""
+    journal.originals[call.name] = refused
+    async with writer.placing(keys.FAILED + call.key):
+        await journal.records.record_too_large(call.key, refused)

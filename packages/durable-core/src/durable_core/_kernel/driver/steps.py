@@ -1,0 +1,200 @@
+"""`Steps`: the attempts of a pass's steps, and what each step waits for between them."""
+
+import asyncio
+from collections import Counter
+from collections.abc import Iterable
+from functools import partial
+
+from durable_core import history, keys
+from durable_core._functions.step_contexts import bound_at
+from durable_core._functions.streams import Stream
+from durable_core._kernel.calls import Batch, Call, Step, Transaction
+from durable_core._kernel.driver.activities import Activities
+from durable_core._kernel.driver.attempt import Attempt
+from durable_core._kernel.driver.transaction import transact
+from durable_core._kernel.driver.writer import Writer
+from durable_core._kernel.journal import Journal
+from durable_core._kernel.loop.branch import Branch
+from durable_core._operations.carrying import attempting
+from durable_core._seam import WatchedStep
+from durable_core._steps.checkpoints import StepCheckpoints
+from durable_core.contract import Recorded, Wait
+from durable_core.errors import StepFailed, TooLarge
+from durable_core.history._interruptions import Cause
+from durable_core.hooks._policies import ORDINARY, FlowPolicy, StepPolicies
+from durable_core.hooks.note import Notes
+
+
+class Steps:
+    """Runs the steps of one pass, whichever of its replays has called them.
+
+    Attributes:
+        attempts: Those that are in flight, by the keys of their steps.
+        waiting: The keys of the steps that have had to wait for another attempt.
+    """
+
+    def __init__(self, journal: Journal, writer: Writer, activities: Activities) -> None:
+        self.attempts: dict[str, Attempt] = {}
+        self.checkpoints: dict[str, StepCheckpoints] = {}
+        self.policies = StepPolicies()
+        self.waiting: set[str] = set()
+        self.loop: asyncio.AbstractEventLoop = asyncio.get_running_loop()
+        self.journal = journal
+        self._writer = writer
+        self._activities = activities
+        self._transactions: dict[str, asyncio.Task[None]] = {}
+        self._snoozes: dict[str, Wait | None] = {}  # as the policies have answered
+        self._released: set[str] = set()  # whose wait is over
+        self._busy: Counter[Batch] = Counter()
+
+    @property
+    def running(self) -> tuple[str, ...]:
+        """The keys of the steps that have begun, and whose ends are not recorded yet."""
+        functions = (key for key, attempt in self.attempts.items() if attempt.has_begun)
+        return (*functions, *self._transactions)
+
+    def named(self, key: str) -> "RunningStep":
+        """Returns a step, for the code inside it."""
+        return RunningStep(self, key)
+
+    # Between attempts
+
+    async def ask_policies(self, idle: Iterable[Call]) -> None:
+        """Learns which steps snooze before their next attempt."""
+        for call in idle if self.policies else ():
+            work = call.work
+            if (
+                isinstance(work, Step)
+                and work.policy is not ORDINARY
+                and call.key not in self._snoozes
+            ):
+                self._snoozes[call.key] = await work.policy.snooze_wait(self.journal.records)
+
+    def wait_of(self, call: Call) -> Wait | None:
+        """Returns the snooze or the backoff that precedes the next attempt of a step, if any."""
+        wait = self._snoozes.get(call.key) or self._backoff_of(call)
+        if wait is None:
+            return None
+        self.waiting.add(call.key)
+        return None if call.key in self._released or call.is_interrupted else wait
+
+    def _backoff_of(self, call: Call) -> Wait | None:
+        records = self.journal.records
+        due = history.next_attempt_due(records, call.key) if records.has_failures else None
+        if (backoff := self.journal.backoff_of(call)) is not None:
+            due = backoff.due if due is None else max(due, backoff.due)
+        return None if due is None else Wait("time", call.key, due)
+
+    def release(self, call: Call) -> None:
+        """Notes that the wait of a step is over."""
+        self._released.add(call.key)
+
+    def is_doubtful(self, call: Call) -> bool:
+        """Returns whether an `at_most_once` step has begun, so that nothing may say it has not."""
+        return keys.START + call.key in self.journal.records
+
+    # Attempts
+
+    def has_room(self, call: Call) -> bool:
+        """Returns whether the `at_once` of a step's batch lets it begin."""
+        batch = call.batch
+        return batch is None or self._busy[batch] < batch.at_once
+
+    def begin(self, call: Call, owner: Branch) -> None:
+        """Begins an attempt of a step or a transaction."""
+        self._released.discard(call.key)
+        self._snoozes.pop(call.key, None)
+        work = call.work
+        if isinstance(work, Transaction):
+            self._activities.start(call, owner, partial(self._transact, call, work))
+            return
+        assert isinstance(work, Step)
+        attempt = self.attempts[call.key] = Attempt(self.journal, self._writer, call, work)
+        if (batch := call.batch) is not None:
+            self._busy[batch] += 1
+        self._activities.start(call, owner, partial(self._attempt, call, attempt))
+
+    async def _attempt(self, call: Call, attempt: Attempt) -> None:
+        try:
+            await attempt.run(self.named(call.key))
+        finally:
+            del self.attempts[call.key]
+            self.checkpoints.pop(call.key, None)
+            if (batch := call.batch) is not None:
+                self._busy[batch] -= 1
+
+    async def _transact(self, call: Call, work: Transaction) -> None:
+        task = asyncio.current_task()
+        assert task is not None
+        self._activities.raise_error()
+        self._transactions[call.key] = task
+        try:
+            await transact(self.journal, self._writer, call, work)
+        finally:
+            del self._transactions[call.key]
+
+    def stop_all(self, cause: Cause, *, may_spare: bool) -> None:
+        """Stops all that runs, because the pass ends."""
+        for attempt in self.attempts.values():
+            attempt.stop(cause, may_spare=may_spare)
+        for task in self._transactions.values():
+            if not task.cancelling():
+                task.cancel()
+
+
+class RunningStep(WatchedStep):
+    """Implements `CallingStep`. It is made anew for each use."""
+
+    def __init__(self, steps: Steps, key: str) -> None:
+        self.key: str = key
+        self.loop: asyncio.AbstractEventLoop = steps.loop
+        self.policy: FlowPolicy = steps.policies.get(key, ORDINARY)
+        self._steps = steps
+        self._records = steps.journal.records
+
+    @property
+    def notes(self) -> Notes:
+        return self._records
+
+    @property
+    def stream(self) -> Stream:
+        return self._records.stream
+
+    @property
+    def attempt(self) -> Attempt | None:
+        return self._steps.attempts.get(self.key)
+
+    @property
+    def is_to_stop(self) -> bool:
+        return self._is_superseded or (self.attempt is not None and self.attempt.is_to_stop)
+
+    @property
+    def _is_superseded(self) -> bool:
+        """Whether the caller is a thread or a task that an earlier attempt has left behind."""
+        own = attempting.get()
+        is_running = self.attempt is not None and self.attempt.is_running
+        return is_running and own is not None and own.has_ended
+
+    @property
+    def checkpoints(self) -> StepCheckpoints | None:
+        return self._steps.checkpoints.get(self.key)
+
+    def open_checkpoints(self) -> StepCheckpoints | None:
+        if self._is_superseded:  # it must not move the checkpoint of the retry
+            return None
+        if self.attempt is not None and self.checkpoints is None:
+            self._steps.checkpoints[self.key] = StepCheckpoints(self._records, self.key)
+        return self.checkpoints
+
+    def keep_bound(self, error: BaseException) -> None:
+        if (on_raised := self._records.hooks.on_raised) is not None:
+            on_raised(error, bound_at(error))
+
+    def would_be_excused(self, error: BaseException) -> bool:
+        return self.attempt is not None and self.attempt.would_be_excused(error)
+
+    def note_commit(self, sent: float, recorded: Recorded) -> None:
+        self._records.wrote(sent, self.key, recorded)
+
+    async def record_too_large(self, refused: TooLarge) -> StepFailed:
+        return await self._records.record_too_large(self.key, refused)

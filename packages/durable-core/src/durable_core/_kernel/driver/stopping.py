@@ -1,0 +1,149 @@
+"""`Stopping`: ends the calls of a cancelled task, and those of a cancelled workflow.
+
+What runs is stopped or waited for first. Only when nothing runs any more does a call raise
+`Cancelled`, so that a cleanup knows all that it has to undo.
+"""
+
+from collections.abc import Sequence
+
+from durable_core import keys
+from durable_core._kernel.calls import Call, Child, Step, is_action
+from durable_core._kernel.driver.activities import Activities
+from durable_core._kernel.driver.children import Children
+from durable_core._kernel.driver.steps import Steps
+from durable_core._kernel.driver.writer import Writer
+from durable_core._kernel.journal import Journal
+from durable_core._kernel.machine.machine import Machine
+from durable_core.errors import Misconfigured
+from durable_core.history._cancellation import CancellationPoint
+from durable_core.history._engine_events import WasCancelled, WasInterrupted
+
+DROPPED = "the workflow that started it no longer waits for it"
+
+
+class Stopping:
+    """Stops the calls of one pass."""
+
+    def __init__(
+        self,
+        journal: Journal,
+        writer: Writer,
+        activities: Activities,
+        steps: Steps,
+        children: Children,
+    ) -> None:
+        self._journal = journal
+        self._writer = writer
+        self._activities = activities
+        self._steps = steps
+        self._children = children
+        self._has_noted_point = keys.CANCELLED in journal.records
+
+    async def stop_next(self, machine: Machine, idle: Sequence[Call]) -> bool:
+        """Stops what has to stop. Returns whether the machine may have news."""
+        self._stop_functions(machine)
+        for call in idle:
+            is_stopped = call.is_interrupted or machine.cancellation.is_exposed(call)
+            if is_stopped and await self._stop_idle(machine, call):
+                return True
+        if machine.cancellation.reason is None or self._activities:
+            return False
+        if any(self._holds_cancellation_up(machine, call) for call in idle):
+            return False
+        exposed = filter(machine.cancellation.is_exposed, idle)
+        first = min(exposed, key=_is_in_background, default=None)
+        if first is not None:
+            await self.cancel(machine, first)
+        return first is not None
+
+    def _stop_functions(self, machine: Machine) -> None:
+        """The function may have been replayed since an attempt began, so its call is looked up."""
+        for key, attempt in self._steps.attempts.items():
+            call = machine.calls.get(key)
+            if call is None or not isinstance(call.work, Step):
+                continue
+            if call.is_interrupted:
+                attempt.stop("workflow", may_spare=True)
+            elif call.work.options.get("cancellable") and machine.cancellation.is_exposed(call):
+                attempt.stop("cancel", may_spare=True)
+
+    async def _stop_idle(self, machine: Machine, call: Call) -> bool:
+        work = call.work
+        if isinstance(work, Child) and self._children.has_begun(call, work):
+            if not work.cancellable and not machine.cancellation.is_exposed(call):
+                return False
+            reason = machine.cancellation.reason
+            return await self._children.cancel(call, work, DROPPED if reason is None else reason)
+        if call.is_interrupted and not self._steps.is_doubtful(call):
+            await self._writer.add(WasInterrupted(call.name))
+            return True
+        return False
+
+    def _holds_cancellation_up(self, machine: Machine, call: Call) -> bool:
+        """Returns whether a call has to end before any raises `Cancelled`."""
+        work = call.work
+        is_told = call.branch.awareness.is_told
+        if isinstance(work, Child) and self._children.has_begun(call, work):
+            if machine.cancellation.is_exposed(call):
+                return self._children.end_of(call) is None
+            return not is_told
+        if self._steps.is_doubtful(call):
+            return True
+        return is_action(work) and not is_told and self._is_spared(machine, call)
+
+    def _is_spared(self, machine: Machine, call: Call) -> bool:
+        cancellation = machine.cancellation
+        return cancellation.is_shielded(call.branch) and not cancellation.is_exposed(call)
+
+    async def cancel(self, machine: Machine, call: Call) -> None:
+        """Has a call raise `Cancelled`. Readers of the history learn of the first such call."""
+        journal = self._journal
+        if is_action(call.work) and not journal.was_withdrawn(call) and not self._has_run(call):
+            if not all(journal.knows_writer(one.record) for one in machine.deploys.work_ahead()):
+                await self._writer.load_written()
+            machine.deploys.refuse_to_hide(call, "a cancellation there")
+        await self._writer.add(WasCancelled(call.name))
+        if not self._has_noted_point:
+            self._has_noted_point = True
+            point = CancellationPoint(call.key, journal.records.claim.now())
+            self._writer.note_later(keys.CANCELLED, point.as_record())
+
+    def _has_run(self, call: Call) -> bool:
+        return isinstance(call.work, Child) and self._children.has_begun(call, call.work)
+
+    async def cancel_dropped_children(self, machine: Machine) -> None:
+        """Cancels the cancellable children whose tasks a failure of the workflow has cancelled."""
+        for call in list(machine.calls):
+            work = call.work
+            is_dropped = isinstance(work, Child) and call.is_interrupted and work.cancellable
+            if is_dropped and self._has_run(call):
+                await self._stop_idle(machine, call)
+
+    def refuse_beside_left_child(self, machine: Machine, action: Call) -> None:
+        """Refuses to go on while a child runs for which nothing waits, unless the code has said so.
+
+        with suppress(TimeoutError):
+            return await asyncio.wait_for(run.child("quick", airline, 1), 60)
+        return await run.child("slow", agency, 1)  # books a second time, or does it?
+        """
+        for call in machine.calls:
+            is_unsaid = isinstance(call.work, Child) and call.work.cancellable is None
+            is_left = is_unsaid and call.is_interrupted and self._has_run(call)
+            if is_left and not machine.cancellation.is_exposed(call):
+                raise Misconfigured(
+                    f"the task that waited for child {call.key!r} was cancelled, and the "
+                    f"workflow goes on to {action.key!r}. Give the child cancellable=True to "
+                    "stop it, or cancellable=False to let it run on, and retry the workflow"
+                )
+
+
+def _is_in_background(call: Call) -> bool:
+    """Such a call is cancelled last, since a cleanup may stop its task and then await it.
+
+    finally:
+        reminders.cancel()
+        with suppress(asyncio.CancelledError):
+            await reminders  # must not raise `Cancelled`
+        await run.step("release", release)
+    """
+    return call.branch.parent is not None and not call.branch.readers.is_awaited

@@ -1,0 +1,33 @@
+"""Has the store apply the operation of `run.transact`, and record its result, in one commit."""
+
+from typing import Never, cast
+
+from durable_core._kernel.calls import Call, Transaction
+from durable_core._kernel.driver.outcomes import record_too_large
+from durable_core._kernel.driver.writer import Writer
+from durable_core._kernel.journal import Journal
+from durable_core._steps.declared_effects import returning_declared
+from durable_core.contract import Recorded
+from durable_core.errors import TooLarge
+
+
+async def transact(journal: Journal, writer: Writer, call: Call, work: Transaction) -> None:
+    """Makes one attempt. Nothing stops it, since its commit might land after what follows."""
+    records = journal.records
+    claim = records.claim
+    effect: Never = cast("Never", returning_declared(work.effect, work.parse))  # typed by `Run`
+    await claim.ready(records.checkpointer, call.key, work.within)
+    try:
+        async with writer.placing(call.key):
+            sent = claim.monotonic()
+            value = await records.checkpointer.transact(claim.holder, call.key, effect)
+            records.wrote(sent, call.key, Recorded(value, True))
+            journal.fresh.add(call.key)
+    except Exception as error:
+        if call.key in journal.positions:  # only the reply to the commit was lost
+            return
+        own = (journal.workflow, call.key)
+        if isinstance(error, TooLarge) and (error.workflow, error.key) == own:
+            await record_too_large(journal, writer, call, error)
+        else:
+            await writer.add_raised(call, error)

@@ -1,0 +1,188 @@
+"""`Waits`: records the deadlines of waits, and the answers of waits and questions."""
+
+import asyncio
+from collections.abc import Callable, Iterable
+from datetime import datetime
+from typing import NamedTuple
+
+from durable_core import keys
+from durable_core._kernel.calls import Call, Clock, Patch, Read, Signal, Sleep, Timer
+from durable_core._kernel.driver.watches import Watches
+from durable_core._kernel.driver.writer import Writer
+from durable_core._kernel.journal import Journal
+from durable_core._kernel.machine.deploys import Deploys
+from durable_core._records.early_answers import EarlyAnswers
+from durable_core._records.requests import Refusals
+from durable_core.backend import _sizes
+from durable_core.errors import NotParsed
+from durable_core.history import _by_hand
+from durable_core.history._engine_events import Deadline
+
+
+class _Countdown(NamedTuple):
+    """When a timer is due: by the store's clock, and by the loop's, which a test does not stop."""
+
+    due: datetime
+    loop_time: float
+
+
+class Waits:
+    """Serves the sleeps, timers, signals, reads and questions of one pass."""
+
+    def __init__(self, journal: Journal, writer: Writer) -> None:
+        self._journal = journal
+        self._writer = writer
+        self._records = journal.records
+        self._early = EarlyAnswers(self._records)
+        self._loop = asyncio.get_running_loop()
+        self._countdowns: dict[tuple[str, int], _Countdown] = {}
+        self.refusals = Refusals(self._records)
+        self.watches = Watches(journal, writer)
+
+    # Deadlines
+
+    def lacks_deadline(self, call: Call) -> bool:
+        """Returns whether a wait has a timeout that does not count yet."""
+        if call.is_timer:
+            return self._timer_id(call) not in self._countdowns
+        key = _deadline_key(call)
+        return key is not None and key not in self._records
+
+    async def set_deadline(self, call: Call) -> None:
+        """Fixes the deadline of a wait. That of a timer is written only if the pass suspends."""
+        now = self._records.claim.now()
+        work = call.work
+        if isinstance(work, Timer):
+            recorded = self._journal.standing.deadlines.get(call.name)
+            due = now + work.delay if recorded is None else recorded[1]
+            loop_time = self._loop.time() + (due - now).total_seconds()
+            self._countdowns[self._timer_id(call)] = _Countdown(due, loop_time)
+            return
+        assert isinstance(work, Sleep | Signal | Read)
+        end = work.end if isinstance(work, Sleep) else work.timeout
+        key = _deadline_key(call)
+        assert end is not None
+        assert key is not None
+        due = end if isinstance(end, datetime) else now + end
+        await self._writer.record(key, due.isoformat())
+        if due <= now and not isinstance(work, Sleep):  # what is stored by now is in time
+            await self._writer.look()
+
+    def _timer_id(self, timer: Call) -> tuple[str, int]:
+        return timer.name, self._journal.standing.withdrawn_at.get(timer.name, -1)
+
+    def deadline_of(self, call: Call) -> datetime | None:
+        """Returns when a wait times out, once that is fixed."""
+        if call.is_timer:
+            countdown = self._countdowns.get(self._timer_id(call))
+            if countdown is None or countdown.loop_time > self._loop.time():
+                return None if countdown is None else countdown.due
+            return min(countdown.due, self._records.claim.now())
+        key = _deadline_key(call)
+        return None if key is None or key not in self._records else self._journal.deadline(key)
+
+    def seconds_left(self, timer: Call) -> float | None:
+        """Returns how long it is until a timer fires, if it counts."""
+        countdown = self._countdowns.get(self._timer_id(timer))
+        return None if countdown is None else countdown.loop_time - self._loop.time()
+
+    async def record_timers(self, calls: Iterable[Call]) -> None:
+        """Records the deadlines of the timers among some calls, for the next pass."""
+        recorded = self._journal.standing.deadlines
+        new = (call for call in calls if call.is_timer and call.name not in recorded)
+        deadlines = [Deadline(call.name, due) for call in new if (due := self.deadline_of(call))]
+        if deadlines:
+            await self._writer.add(*deadlines)
+
+    # Signals
+
+    def first_answer(self, call: Call, work: Signal) -> str | None:
+        """Returns the earliest record that answers a wait: its own, or an entry of the inbox."""
+        records = self._records
+        found = [call.key]
+        if records.has_signals and not self._is_waiting_for_correction(call, work):
+            found += (signal.entry for signal in records.signals.for_wait(records, call.key)[:1])
+        positions = self._journal.positions
+        return min(filter(positions.__contains__, found), key=positions.__getitem__, default=None)
+
+    def _is_waiting_for_correction(self, call: Call, work: Signal) -> bool:
+        """A signal of the wrong type fails the wait again only after the worker's backoff."""
+        backoff = self._journal.backoff_of(call)
+        if backoff is None or backoff.due <= self._records.claim.now():
+            return False
+        return self._early.is_mistyped(call.key, work.parse)
+
+    async def record_answer(self, call: Call, work: Signal) -> bool:
+        """Records a signal or else the default, unless a client has answered. The first one wins.
+
+        Returns false if the wait has ended with an error instead.
+        """
+        if call.key in self._journal.positions:
+            return True
+        try:
+            signal = self._early.signal_for(call.key, work.parse)
+        except NotParsed as refused:
+            await self._writer.add_raised(call, refused)
+            return False
+        with _sizes.copying():
+            await self._writer.record(call.key, work.default if signal is None else signal.value)
+        return True
+
+    # Messages
+
+    def unread(self, work: Read) -> list[str]:
+        """Returns the messages that a read would look at."""
+        positions = self._journal.positions
+        return [entry for entry in self._records.entries(work.after) if entry in positions]
+
+    def first_message(self, work: Read) -> str | None:
+        """Returns the first message that a read has not refused."""
+        records = self._records
+        entries = (key for key in records.entries(work.after) if keys.REFUSED + key not in records)
+        first = next(entries, None)
+        return first if first in self._journal.positions else None
+
+    async def read(self, call: Call, work: Read, entries: list[str], *, is_last: bool) -> None:
+        """Records how far a read gets. If it finds no message, it ends only if it `is_last`."""
+        records = self._records
+        found = await self.refusals.read(entries, work.parse, work.limit)
+        typos = _by_hand.markers_for_messages(records.workflow, records, found, work.parse)
+        for marker, names in typos.items():
+            await records.note(marker, names)
+        if found:
+            await self._writer.record(keys.READ + call.key, found[-1])
+        elif is_last:
+            await self._writer.add_empty_read(keys.READ + call.key)
+
+    # Questions
+
+    async def answer(self, call: Call, deploys: Deploys, is_stopped: Callable[[], bool]) -> None:
+        """Answers a question. `is_stopped` says whether a cancellation that it finds is first."""
+        match call.work:
+            case Clock():
+                now = self._records.claim.now()
+                await self._writer.record(keys.CLOCK + call.key, now.isoformat())
+            case Patch():
+                await self._writer.record(call.key, not await self._is_past_patch(deploys))
+            case Read() as work:
+                if self._writer.has_unrecorded_reads:  # or a loop of reads would record nothing
+                    await self._writer.flush()
+                await self._writer.look()
+                if not is_stopped():
+                    await self.read(call, work, self.unread(work), is_last=True)
+            case _:
+                raise AssertionError(call)
+
+    async def _is_past_patch(self, deploys: Deploys) -> bool:
+        """Returns whether an earlier pass has made a call that this replay has not."""
+        if not all(self._journal.knows_writer(trace.record) for trace in deploys.unmade()):
+            await self._writer.load_written()
+        return any(not trace.call.startswith(keys.PATCH) for trace in deploys.unmade())
+
+
+def _deadline_key(call: Call) -> str | None:
+    work = call.work
+    if isinstance(work, Sleep):
+        return keys.SLEEP + call.key
+    has_timeout = isinstance(work, Signal | Read) and work.timeout is not None
+    return keys.UNTIL + call.key if has_timeout else None

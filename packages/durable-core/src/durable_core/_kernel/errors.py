@@ -1,0 +1,83 @@
+"""The engine's own errors, and the questions that it asks about an exception."""
+
+from durable_core._failure_report import is_exception_group, leaves
+from durable_core.errors import (
+    SAME_EVERY_PASS,
+    Cancelled,
+    Misconfigured,
+    Nondeterministic,
+    Swallowed,
+)
+
+
+class NotBuilt(Misconfigured):
+    """The workflow needs something that this engine cannot do yet. No `except` can hide it."""
+
+    def __init__(self, what: str) -> None:
+        super().__init__(what)
+        self.what = what
+
+    def __str__(self) -> str:
+        return f"this engine does not support {self.what} yet"
+
+
+class NotRetried(Misconfigured):
+    """A workflow stays failed in spite of a retry or a cancellation. Its error is the cause."""
+
+
+class TaskSwallowed(Swallowed):
+    """A task begins a step or a child after the workflow function has returned."""
+
+    def __str__(self) -> str:
+        return (
+            f"workflow {self.workflow!r} has returned, and one of its tasks goes on to "
+            f"{self.keys[0]!r}. Await that task or cancel it, and retry the workflow"
+        )
+
+
+class CancellationSwallowed(Swallowed):
+    """A step or a child follows a `gather` that has returned `Cancelled` as a value."""
+
+    def __str__(self) -> str:
+        return (
+            f"workflow {self.workflow!r} has got Cancelled as a value, and goes on to "
+            f"{self.keys[0]!r}. Raise it, clean up in `except Cancelled`, and retry the workflow"
+        )
+
+
+def cancellation_in(error: BaseException | None) -> Cancelled | None:
+    """Returns the `Cancelled` that an exception is or holds."""
+    if error is None:
+        return None
+    return next((leaf for leaf in leaves(error) if isinstance(leaf, Cancelled)), None)
+
+
+def failure_in(error: BaseException | None) -> BaseException | None:
+    """Returns an exception, unless it is nothing but `Cancelled`."""
+    if error is None or all(isinstance(leaf, Cancelled) for leaf in leaves(error)):
+        return None
+    return error
+
+
+def is_permanent(error: BaseException) -> bool:
+    """Returns whether a replay would raise an exception again, or one in its group."""
+    return any(isinstance(leaf, (*SAME_EVERY_PASS, Nondeterministic)) for leaf in leaves(error))
+
+
+def stems_from(
+    error: BaseException, origin: BaseException | None, *, with_context: bool = False
+) -> bool:
+    """Returns whether an exception is another, holds it, or was raised `from` it.
+
+    With `with_context`, it also counts that it was raised while the other was being handled.
+    """
+    found = [error]
+    for one in found:
+        if one is origin:
+            return True
+        members = one.exceptions if is_exception_group(one) else ()
+        context = one.__context__ if with_context else None
+        for part in (*members, one.__cause__, context):
+            if part is not None and not any(part is known for known in found):
+                found.append(part)
+    return False

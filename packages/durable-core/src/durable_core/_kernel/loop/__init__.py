@@ -1,0 +1,14 @@
+"""The event loop of one workflow. It knows tasks and timers, and nothing of calls or records.
+
+| module | job |
+| --- | --- |
+| `event_loop` | runs the workflow's callbacks until it is quiet |
+| `tasks` | the tasks and futures that the loop makes, which note how they are awaited |
+| `branch` | what is known of a task |
+| `errands` | threads and other outside work, for which the workflow stands still |
+| `sites` | whether running code stands in a cleanup |
+| `bytecode` | the handlers of a function: the only reader of bytecode |
+
+These modules use private parts of asyncio: `_enter_task`, `_leave_task`, `_set_running_loop`, a
+future's `_loop`, `_log_traceback` and `_asyncio_future_blocking`, and a lock's `_loop`.
+"""

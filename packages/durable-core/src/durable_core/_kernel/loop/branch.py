@@ -1,0 +1,111 @@
+"""`Branch`: what the engine knows of one task of a workflow."""
+
+from __future__ import annotations
+
+import asyncio
+from dataclasses import dataclass, field
+
+from durable_core._kernel.errors import cancellation_in
+from durable_core._kernel.loop.sites import Protection, Site
+
+PlainTask = asyncio.Task[object]  # whose methods leave no note in a branch
+
+
+@dataclass(slots=True)
+class Awareness:
+    """What a task knows of the workflow's cancellation.
+
+    Attributes:
+        is_told: `Cancelled` was raised in it, or in its parent before it was created.
+        has_catcher: One of its tasks has caught `Cancelled`, and has returned.
+        has_missed: A task for which it has waited has ended with `Cancelled`.
+        has_swallowed: It has got `Cancelled` as a value.
+        pending: Is raised in it in place of the next `CancelledError`.
+    """
+
+    is_told: bool = False
+    has_catcher: bool = False
+    has_missed: bool = False
+    has_swallowed: bool = False
+    pending: BaseException | None = None
+
+    @property
+    def knows(self) -> bool:
+        """Whether the task has handled the cancellation, or its tasks have."""
+        return self.is_told or (self.has_catcher and not self.has_missed)
+
+
+@dataclass(slots=True)
+class Shield:
+    """One `asyncio.shield`. `is_awaited` is whether anything has waited for its future."""
+
+    is_awaited: bool = False
+
+
+@dataclass(slots=True)
+class Readers:
+    """Who waits for a task.
+
+    Attributes:
+        is_awaited: Something has waited for it.
+        is_in_group: A `TaskGroup` raises its exception in its parent.
+        is_retrieved: Something has asked for its exception, or `asyncio.wait` has returned it.
+        heir: The future of `gather` or `shield` to which its exception was passed on.
+        shields: The shields around it that protect it.
+    """
+
+    is_awaited: bool = False
+    is_in_group: bool = False
+    is_retrieved: bool = False
+    heir: asyncio.Future[object] | None = None
+    shields: list[Shield] = field(default_factory=list[Shield])
+
+
+class Branch:
+    """One task.
+
+    Attributes:
+        parent: The branch that has created it.
+        site: Where that was.
+        coroutine: What it runs.
+        timed_out: If a timer was the last to cancel it, the protection of that timer's site.
+        is_in_throw: It was woken by an exception, and has not waited since. Python then hides
+            some outer frames, and the exceptions that they are handling.
+    """
+
+    task: asyncio.Task[object]  # which is created after its branch
+
+    def __init__(self, parent: Branch | None, site: Site, coroutine: object) -> None:
+        self.parent = parent
+        self.site = site
+        self.coroutine = coroutine
+        self.readers = Readers()
+        self.timed_out: Protection | None = None
+        self.is_in_throw = False
+        self.awareness = Awareness(is_told=cancellation_in(site.handling) is not None)
+        if parent is not None:
+            self.awareness.is_told |= parent.awareness.knows
+            self.awareness.has_swallowed = parent.awareness.has_swallowed
+
+    @property
+    def error(self) -> BaseException | None:
+        """The exception with which the task has ended. To ask does not count as reading it."""
+        if not self.task.done() or self.task.cancelled():
+            return None
+        return PlainTask.exception(self.task)
+
+    @property
+    def is_unread(self) -> bool:
+        """Whether no code of the workflow has come by the task's exception."""
+        if not self.readers.is_retrieved:
+            return True
+        return getattr(self.readers.heir, "_log_traceback", False)
+
+    def is_shielded(self, *, only_if_awaited: bool) -> bool:
+        """Returns whether a shield is around the task, or around one that it stems from."""
+        branch: Branch | None = self
+        while branch is not None:
+            if any(one.is_awaited or not only_if_awaited for one in branch.readers.shields):
+                return True
+            branch = branch.parent
+        return False

@@ -1,0 +1,108 @@
+"""Finds the `except` and `finally` blocks of a function. No other module reads bytecode.
+
+CPython compiles each handler under one entry of the exception table, whose target restores the
+previous exception. It compiles a `finally` twice, for an exception and for none, and gives both
+copies the same positions in the source.
+"""
+
+import dis
+from collections.abc import Iterator, Mapping, Sequence
+from enum import IntEnum
+from functools import lru_cache
+from types import CodeType
+from typing import NamedTuple, Protocol, cast
+
+from durable_core.errors import Misconfigured
+
+_RESTORES = ["COPY", "POP_EXCEPT", "RERAISE"]
+_MATCHES = ("CHECK_EXC_MATCH", "CHECK_EG_MATCH")
+_UNIT = 2  # bytes of a code unit
+
+
+class Block(IntEnum):
+    """A kind of handler, by how well it protects a call."""
+
+    WITH = 0
+    EXCEPT = 1
+    FINALLY = 2
+
+
+class Handler(NamedTuple):
+    """A handler. `offset` tells it from the others of its function."""
+
+    offset: int
+    block: Block
+
+
+class _Entry(Protocol):
+    start: int
+    end: int
+    target: int
+
+
+class _Table(Protocol):
+    exception_entries: Sequence[_Entry]
+
+
+class Blocks:
+    """The handlers of one function, by the offset of an instruction."""
+
+    def __init__(self, code: CodeType) -> None:
+        self._running = list(_running_handlers(code))
+        best: dict[object, Block] = {}
+        for position, handlers in zip(code.co_positions(), self._running, strict=True):
+            blocks = [handler.block for handler in handlers]
+            best[position] = max([best.get(position, Block.WITH), *blocks])
+        self._written = [best[position] for position in code.co_positions()]
+
+    def written_in(self, offset: int) -> Block:
+        """Returns the best block around an instruction in the source, or else `WITH`."""
+        return self._written[offset // _UNIT]
+
+    def running_at(self, offset: int) -> tuple[Handler, ...]:
+        """Returns the handlers that an exception has entered there, innermost first."""
+        return self._running[offset // _UNIT]
+
+
+@lru_cache(maxsize=4096)
+def blocks_of(code: CodeType) -> Blocks:
+    """Returns the handlers of a function."""
+    return Blocks(code)
+
+
+def _running_handlers(code: CodeType) -> Iterator[tuple[Handler, ...]]:
+    """Yields the handlers around each code unit."""
+    bytecode = dis.Bytecode(code)
+    names = {instruction.offset: instruction.opname for instruction in bytecode}
+    entries = cast("_Table", bytecode).exception_entries  # which the stubs leave out
+    targets = {at: one.target for one in entries for at in range(one.start, one.end, _UNIT)}
+    blocks = _blocks_by_target(names, targets)
+    for offset in range(0, len(code.co_code), _UNIT):
+        handlers: list[Handler] = []
+        at = offset
+        while at in targets:
+            at = targets[at]
+            if names[at] == "PUSH_EXC_INFO":  # in the body of a `try`, and not in its handler
+                at = targets[at]
+            elif at in blocks:
+                handlers.append(Handler(at, blocks[at]))
+        yield tuple(handlers)
+
+
+def _blocks_by_target(names: Mapping[int, str], targets: Mapping[int, int]) -> dict[int, Block]:
+    """Returns the kind of each handler, by the offset that restores the previous exception."""
+    offsets = list(names)
+    opnames = list(names.values())
+    indexes = {offset: index for index, offset in enumerate(offsets)}
+    by_first_instruction = {"WITH_EXCEPT_START": Block.WITH, "POP_TOP": Block.EXCEPT}
+    blocks: dict[int, Block] = {}
+    for index, offset in enumerate(offsets):
+        if opnames[index] == "PUSH_EXC_INFO":
+            restoring = indexes[targets[offset]]
+            if opnames[restoring : restoring + len(_RESTORES)] != _RESTORES:
+                raise Misconfigured("this version of Python compiles `finally` in an unknown way")
+            blocks[targets[offset]] = by_first_instruction.get(opnames[index + 1], Block.FINALLY)
+    for offset in offsets:
+        if names[offset] in _MATCHES:
+            blocks[targets[offset]] = Block.EXCEPT
+    return blocks

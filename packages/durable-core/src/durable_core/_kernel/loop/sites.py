@@ -1,0 +1,122 @@
+"""`Site`: where a call or a task is made, as far as cleanups are concerned."""
+
+from collections.abc import Iterator
+from enum import IntEnum
+from inspect import CO_ASYNC_GENERATOR, CO_GENERATOR
+from types import CodeType, CoroutineType, FrameType
+from typing import NamedTuple
+
+from durable_core._frameworks import is_of_framework
+from durable_core._kernel.loop.bytecode import Block, blocks_of
+
+_EXITS = ("__aexit__", "__exit__")
+_GENERATORS = CO_GENERATOR | CO_ASYNC_GENERATOR
+
+
+class Protection(IntEnum):
+    """How well a place keeps a cancellation from its calls. Each kind of call needs a level."""
+
+    NONE = 0
+    EXCEPT = 1
+    SHIELD = 2
+    FINALLY = 3
+    UNREACHABLE = 4  # no place has it
+
+
+_PROTECTIONS = {
+    Block.WITH: Protection.NONE,
+    Block.EXCEPT: Protection.EXCEPT,
+    Block.FINALLY: Protection.FINALLY,
+}
+
+
+class Cleanup(NamedTuple):
+    """One run of a `finally`, or of the exit of a `with`, through which an exception is passing."""
+
+    frame: FrameType
+    offset: int
+
+
+class Site(NamedTuple):
+    """A place in running code.
+
+    Attributes:
+        protection: The best protection among the blocks around it.
+        handling: The exception that is being handled there.
+        handlers: What exceptions have entered, innermost first. `None` stands for an `except`.
+    """
+
+    protection: Protection = Protection.NONE
+    handling: BaseException | None = None
+    handlers: tuple[Cleanup | None, ...] = ()
+
+    def within(self, outer: "Site") -> "Site":
+        """Returns this site as a part of a task that was created at another."""
+        if outer is PLAIN:
+            return self
+        handling = outer.handling if self.handling is None else self.handling
+        protection = max(self.protection, outer.protection)
+        return Site(protection, handling, self.handlers + outer.handlers)
+
+
+PLAIN = Site()
+
+
+def site_of(frame: FrameType | None, outermost: CodeType, handling: BaseException | None) -> Site:
+    """Returns the site of a frame, from its callers below `outermost`."""
+    protection = _protection_of(frame, outermost)
+    if handling is None:
+        return Site(protection) if protection else PLAIN
+    return Site(protection, handling, tuple(_handlers_of(frame, outermost)))
+
+
+def _protection_of(frame: FrameType | None, outermost: CodeType) -> Protection:
+    """The blocks of a registered framework do not count. Those of `contextlib` are its caller's.
+
+        @asynccontextmanager
+        async def payment(run):
+            yield
+            await run.step("capture", capture)  # runs in an `__aexit__`, but is no cleanup
+
+    So only its own blocks protect a generator.
+    """
+    protection = Protection.NONE
+    found = Protection.NONE
+    is_around_generator = False
+    while frame is not None and (code := frame.f_code) is not outermost:
+        if frame.f_globals.get("__name__") != "contextlib":
+            found = max(found, _protection_in(frame))
+            if found > protection and not is_of_framework(frame):
+                protection = found
+            found = Protection.NONE
+            is_around_generator = bool(code.co_flags & _GENERATORS)
+        elif not is_around_generator:
+            found = max(found, _protection_in(frame))
+        frame = frame.f_back
+    return protection
+
+
+def _protection_in(frame: FrameType) -> Protection:
+    code = frame.f_code
+    if code.co_name in _EXITS:
+        return Protection.FINALLY
+    if not code.co_exceptiontable:
+        return Protection.NONE
+    return _PROTECTIONS[blocks_of(code).written_in(frame.f_lasti)]
+
+
+def _handlers_of(frame: FrameType | None, outermost: CodeType) -> Iterator[Cleanup | None]:
+    while frame is not None and frame.f_code is not outermost:
+        for offset, block in blocks_of(frame.f_code).running_at(frame.f_lasti):
+            yield None if block is Block.EXCEPT else Cleanup(frame, offset)
+        frame = frame.f_back
+
+
+def waits_in_cleanup(coroutine: object) -> bool:
+    """Returns whether an exception is on its way through a suspended coroutine."""
+    innermost = None
+    while isinstance(coroutine, CoroutineType) and (frame := coroutine.cr_frame) is not None:
+        if handlers := blocks_of(frame.f_code).running_at(frame.f_lasti):
+            innermost = handlers[0].block
+        coroutine = coroutine.cr_await
+    return innermost not in (None, Block.EXCEPT)

@@ -1,0 +1,188 @@
+"""The tasks and futures of a workflow's loop. They note in a `Branch` how they are awaited.
+
+asyncio tells nobody of a shield, a group or a `gather`. So these classes look at who calls them.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import sys
+from collections.abc import Callable, Coroutine, Generator
+from contextvars import Context
+from types import FrameType
+from typing import Protocol, Self, cast
+
+from durable_core._frameworks import is_of_framework
+from durable_core._kernel.errors import cancellation_in
+from durable_core._kernel.loop.branch import Branch, Shield
+from durable_core._kernel.loop.sites import Protection
+from durable_core.contract import T
+
+SHIELD_CODE = asyncio.shield.__code__
+_GROUP_CODE = asyncio.TaskGroup.create_task.__code__
+
+caller_at: Callable[[int], FrameType] = sys._getframe  # pyright: ignore[reportPrivateUsage]
+
+
+class Home(Protocol):
+    """What a task needs of its loop."""
+
+    firing: Protection | None
+
+    def current_branch(self) -> Branch | None:
+        """Returns the branch of the running task."""
+        ...
+
+    def take_shield(self) -> Shield | None:
+        """Returns the shield that is being opened, unless it comes too late to protect."""
+        ...
+
+    def before_task_runs(self) -> None:
+        """Is called in a task, each time that it goes on."""
+
+    def adopt(self, awaited: object) -> object:
+        """Returns what a task has to wait for in place of what it has awaited."""
+
+
+class ShieldFuture(asyncio.Future[object]):
+    """The future that `asyncio.shield` returns."""
+
+    def __init__(self, shield: Shield, loop: asyncio.AbstractEventLoop) -> None:
+        super().__init__(loop=loop)
+        self._shield = shield
+
+    def add_done_callback(
+        self, fn: Callable[[Self], object], /, *, context: Context | None = None
+    ) -> None:
+        self._shield.is_awaited |= caller_at(1).f_code is not SHIELD_CODE
+        super().add_done_callback(fn, context=context)
+
+
+class PatientFuture(asyncio.Future[T]):
+    """Wakes its task for a timeout, but not for another `cancel`, which anyio repeats forever."""
+
+    def cancel(self, msg: object = None) -> bool:
+        home = cast("Home", self.get_loop())  # only a machine makes such futures
+        return home.firing is not None and super().cancel(msg)
+
+    def end_patience(self) -> None:
+        """Cancels it after all."""
+        super().cancel()
+
+
+class WorkflowTask(asyncio.Task[object]):
+    """A task from `create_task`.
+
+    Its hash does not depend on its address, so that a set of tasks has the same order in each
+    replay, as in `asyncio.wait` and `as_completed`.
+    """
+
+    def __init__(
+        self,
+        coroutine: Coroutine[object, object, object],
+        branch: Branch,
+        home: Home,
+        number: int,
+        name: str | None,
+        context: Context | None,
+    ) -> None:
+        self.branch = branch
+        self._home = home
+        self._number = number
+        loop = cast("asyncio.AbstractEventLoop", home)  # which it is, at run time
+        super().__init__(_Watched(coroutine, branch, home), loop=loop, name=name, context=context)
+
+    def __hash__(self) -> int:
+        return self._number
+
+    def __await__(self) -> Generator[object, None, object]:
+        if self.done():
+            self._note_raise()
+        return super().__await__()
+
+    def add_done_callback(
+        self, fn: Callable[[Self], object], /, *, context: Context | None = None
+    ) -> None:
+        caller = caller_at(1).f_code
+        readers = self.branch.readers
+        readers.is_awaited = True
+        readers.is_in_group |= caller is _GROUP_CODE
+        is_shield = caller is SHIELD_CODE and not is_of_framework(caller_at(2))
+        if is_shield and (shield := self._home.take_shield()) is not None:
+            readers.shields.append(shield)
+        super().add_done_callback(fn, context=context)
+
+    def remove_done_callback(self, fn: Callable[[Self], object], /) -> int:
+        self.branch.readers.is_retrieved |= self.done()  # `asyncio.wait` is about to return it
+        return super().remove_done_callback(fn)
+
+    def result(self) -> object:
+        self._note_raise()
+        return super().result()
+
+    def _note_raise(self) -> None:
+        """Notes that the running task gets this one's result, or its exception raised."""
+        self.branch.readers.is_retrieved = True
+        if cancellation_in(self.branch.error) is not None:
+            reader = self._home.current_branch()
+            if reader is not None:
+                reader.awareness.is_told = True
+
+    def exception(self) -> BaseException | None:
+        error = super().exception()
+        self.branch.readers.is_retrieved = True
+        if error is not None:
+            self._note_reader(caller_at(1), error)
+        return error
+
+    def _note_reader(self, caller: FrameType, error: BaseException) -> None:
+        """Notes who gets the exception as a value, or the future that it is passed on to."""
+        function = caller.f_code.co_qualname
+        is_asyncio = str(caller.f_globals.get("__name__")).startswith("asyncio.")
+        reader = None if is_asyncio else self._home.current_branch()
+        if is_asyncio and function.startswith(("gather.", "shield.")):
+            self.branch.readers.heir = caller.f_locals.get("outer")
+            if function.startswith("gather."):
+                reader = self.branch.parent
+        if reader is not None and cancellation_in(error) is not None:
+            reader.awareness.has_swallowed = True
+
+    def cancel(self, msg: object = None) -> bool:
+        self.branch.timed_out = self._home.firing
+        return super().cancel(msg)
+
+
+class _Watched(Coroutine[object, object, object]):
+    """Stands between a task and its coroutine, to see what is raised there and what is awaited."""
+
+    def __init__(
+        self, inner: Coroutine[object, object, object], branch: Branch, home: Home
+    ) -> None:
+        self._inner = inner
+        self._branch = branch
+        self._home = home
+
+    def __getattr__(self, name: str) -> object:  # `cr_frame` and the like, for anyio and debuggers
+        return getattr(self._inner, name)
+
+    def __await__(self) -> Generator[object, None, object]:
+        return self._inner.__await__()
+
+    def send(self, value: object, /) -> object:
+        self._branch.is_in_throw = False
+        self._home.before_task_runs()
+        return self._home.adopt(self._inner.send(value))
+
+    def throw(self, error: BaseException, /) -> object:  # type: ignore[override]  # pyright: ignore[reportIncompatibleMethodOverride]
+        self._branch.is_in_throw = True
+        awareness = self._branch.awareness
+        if awareness.pending is not None and isinstance(error, asyncio.CancelledError):
+            error = awareness.pending
+            awareness.pending = None
+            self._branch.task.uncancel()
+        if cancellation_in(error) is not None:
+            awareness.is_told = True
+        return self._home.adopt(self._inner.throw(error))
+
+    def close(self) -> None:
+        self._inner.close()

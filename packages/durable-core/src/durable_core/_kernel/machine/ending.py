@@ -1,0 +1,98 @@
+"""Rule 7: the end waits for open steps, cleanups and awaited shields. Other waits are cancelled.
+
+    asyncio.create_task(run.step("mail", mail))  # is sent
+    asyncio.create_task(remind_every_day(run))  # is cancelled, and runs its `finally`
+    return receipt
+
+A task that fails meanwhile fails the workflow, and one that begins new work is refused.
+"""
+
+import asyncio
+from collections.abc import Callable, Iterable
+from functools import partial
+
+from durable_core._kernel.calls import Call
+from durable_core._kernel.errors import TaskSwallowed, failure_in
+from durable_core._kernel.loop.branch import Branch
+from durable_core._kernel.loop.event_loop import WorkflowLoop
+from durable_core._kernel.machine.cancellation import Cancellation
+from durable_core._kernel.machine.open_calls import OpenCalls
+from durable_core.contract import T
+from durable_core.errors import DurableError
+
+
+class End:
+    """How the workflow function of one replay has ended, and what is left to do."""
+
+    def __init__(
+        self,
+        workflow: str,
+        loop: WorkflowLoop,
+        calls: OpenCalls,
+        cancellation: Cancellation,
+        main: Branch,
+    ) -> None:
+        self._workflow = workflow
+        self._loop = loop
+        self._calls = calls
+        self._cancellation = cancellation
+        self._main = main
+        self._other_error: BaseException | None = None
+        self._has_cancelled_tasks = False
+
+    @property
+    def error(self) -> BaseException | None:
+        """The exception with which the workflow has failed. `Cancelled` is none."""
+        task = self._main.task
+        if not task.done():
+            return self._other_error
+        if task.cancelled() and self._cancellation.reason is None:
+            self.fail(
+                DurableError(f"the function of workflow {self._workflow!r} was cancelled by itself")
+            )
+        failure = failure_in(self._main.error)
+        return self._other_error if failure is None else failure
+
+    @property
+    def is_cancelled(self) -> bool:
+        """Whether a function that has not failed ends the workflow as cancelled."""
+        has_raised = self._main.task.cancelled() or self._main.error is not None
+        return has_raised or self._cancellation.is_unheard
+
+    @property
+    def is_over(self) -> bool:
+        """Whether the workflow has failed, or has nothing left to wait for."""
+        return self.error is not None or (self._main.task.done() and not self._owes_call())
+
+    def _owes_call(self) -> bool:
+        return any(map(self._cancellation.is_owed, self._calls))
+
+    def fail(self, error: BaseException | None) -> None:
+        """Fails the workflow with an error that its function has not raised."""
+        if self._other_error is None:
+            self._other_error = error
+
+    def note_end(self, branch: Branch) -> None:
+        """Notes the failure of a task that has outlived the function and its own parent."""
+        if self._main.task.done() and branch.parent is not None and branch.parent.task.done():
+            self.fail(failure_in(branch.error))
+
+    def refuse_if_late(self, action: Call) -> None:
+        """Refuses a step or a child that a task begins after the function's end, but no cleanup."""
+        if not self._cancellation.is_protected(action):
+            raise TaskSwallowed(self._workflow, (action.key,))
+
+    def next_cancellation(self) -> Callable[[], object] | None:
+        """Returns what cancels the waits that are not owed, and in the end all tasks."""
+        left = [call for call in self._calls if not self._cancellation.is_owed(call)]
+        if waits := [call.future for call in left if call.future and not call.is_patient]:
+            return partial(_cancel, waits)
+        if self._has_cancelled_tasks or not self._loop.branches or self._owes_call():
+            return None
+        self._has_cancelled_tasks = True
+        return partial(_cancel, list(self._loop.branches))
+
+
+def _cancel(futures: Iterable[asyncio.Future[T]]) -> None:
+    for future in futures:
+        future.cancel()

@@ -1,0 +1,237 @@
+"""Rule 6: a failure can be withdrawn until another step or child follows.
+
+    try:
+        await run.step("ship", ship)  # fails
+    except Exception:
+        await run.step("refund", refund)
+        raise
+
+Before the refund has begun, a retry may run "ship" again, and a cancellation may raise `Cancelled`
+there. Afterwards either would contradict the refund, so a retry is refused.
+
+**The worker withdraws a step's own exception that nothing catches:** it leaves the function, or it
+lies unread in a task when the workflow goes on. The function is then replayed, and the step backs
+off inside its call.
+
+    try:
+        await run.step("use", use)  # raises twice, and then succeeds
+    finally:
+        await run.step("release", release)
+
+**A cleanup runs once, because it is skipped until that is known.** The call of "release" raises the
+passing exception, without a record. If something then catches that, the driver records `kept`, and
+a replay makes the call.
+"""
+
+import asyncio
+from collections.abc import Callable, Iterable, Mapping
+from datetime import timedelta
+from typing import NamedTuple
+
+from durable_core._kernel.calls import Call, Child, Timer
+from durable_core._kernel.errors import stems_from
+from durable_core._kernel.journal import Journal
+from durable_core._kernel.loop.branch import Branch
+from durable_core._kernel.loop.sites import Cleanup, waits_in_cleanup
+from durable_core._kernel.machine.open_calls import OpenCalls
+from durable_core._kernel.machine.timers import timers_around
+from durable_core.errors import DurableError
+from durable_core.history._engine_events import Raised, Returned
+
+_MOST_SKIPS = 1000  # a cleanup may repeat its step until it succeeds
+
+
+class Failure(NamedTuple):
+    """A call that has raised an error, or without one a step that was interrupted after that."""
+
+    call: Call
+    error: BaseException | None
+
+
+class _Action(NamedTuple):
+    """A step or a child that has followed an exception."""
+
+    error: BaseException
+    key: str
+
+
+class Failures:
+    """The failures of one replay.
+
+    Attributes:
+        unanswered: Those that no step or child has followed, by the names of their calls.
+        outwaited: Those since which a wait has begun. Only an operator withdraws them.
+        has_stopped_child: A cancellable child was interrupted since the first of `unanswered`.
+    """
+
+    def __init__(self, journal: Journal, calls: OpenCalls) -> None:
+        self.unanswered: dict[str, Failure] = {}
+        self.outwaited: set[str] = set()
+        self.has_stopped_child = False
+        self._journal = journal
+        self._calls = calls
+        self._withheld: dict[str, Failure] = {}
+        self._recorded: list[BaseException] = []  # all that calls have raised
+        self._actions: list[_Action] = []
+        self._failed_tasks: list[Branch] = []
+        self._skipped: list[Cleanup | None] = []
+        self._is_held_up = False  # after the skips, a cleanup still waits for a task
+
+    # What happens
+
+    def note_error(self, call: Call, error: BaseException) -> None:
+        """Notes that a call raises an error that has a record."""
+        self._recorded.append(error)
+        if call.batch is None:
+            self.unanswered[call.name] = Failure(call, error)
+        else:
+            call.batch.withheld[call.name] = error
+            self._withheld[call.name] = Failure(call, error)
+
+    def reveal(self, withheld: Mapping[str, BaseException]) -> None:
+        """Notes that a batch has ended, so that the workflow sees its failures."""
+        self.unanswered.update((name, self._withheld.pop(name)) for name in withheld)
+
+    def note_interruption(self, call: Call) -> None:
+        """Notes that a call has ended for a failure, as in a `TaskGroup`. A retry reopens both."""
+        if self.unanswered:
+            self.unanswered[call.name] = Failure(call, None)
+
+    def note_left_child(self, child: Child) -> None:
+        """Notes that the task of a child's call was cancelled."""
+        self.has_stopped_child |= bool(child.cancellable and self.unanswered)
+
+    def note_wait(self) -> None:
+        """Notes that the workflow begins a wait."""
+        self.outwaited.update(self.unanswered)
+
+    def note_action(self, action: Call) -> None:
+        """Notes that the workflow begins a step or a child, and so answers all failures."""
+        errors = [action.site.handling, *(one.error for one in self.unanswered.values())]
+        self._actions += (_Action(error, action.key) for error in errors if error is not None)
+        self.unanswered.clear()
+        self.has_stopped_child = False
+
+    def note_end(self, branch: Branch) -> None:
+        """Notes that a task other than the function's has ended."""
+        if branch.error is not None:
+            self._failed_tasks.append(branch)
+
+    # What an operator's retry may do
+
+    def first_action_on(self, error: BaseException) -> str | None:
+        """Returns the first step or child that has followed an error or its cause, if any."""
+        return next((one.key for one in self._actions if stems_from(error, one.error)), None)
+
+    def unseen(self) -> list[Call]:
+        """Returns the calls that have failed, and whose failures the function has not got."""
+        calls = [failure.call for failure in self._withheld.values()]
+        for call in self._calls:
+            placed = self._journal.ending_of(call)
+            if placed is not None and not isinstance(placed.ending, Returned):
+                calls.append(call)
+        return calls
+
+    def is_own(self, error: BaseException | None) -> bool:
+        """Returns whether no record explains an exception, so that other code may not raise it."""
+        if not isinstance(error, Exception):
+            return False
+        return not any(stems_from(error, recorded) for recorded in self._recorded)
+
+    def is_spent(self, error: BaseException) -> bool:
+        """Returns whether a step's own exception is behind an error, which a replay repeats."""
+        fresh = [one.error for name, one in self.unanswered.items() if name not in self.outwaited]
+        for raised in self._recorded:
+            if not isinstance(raised, DurableError):
+                is_fresh = any(raised is one for one in fresh)
+                if is_fresh or stems_from(error, raised, with_context=True):
+                    return True
+        return False
+
+    # What the worker withdraws
+
+    def again_in(self, name: str) -> timedelta | None:
+        """Returns the worker's backoff for a call, if that has raised and has attempts left."""
+        standing = self._journal.standing
+        placed = standing.endings.get(name)
+        if placed is None or not isinstance(placed.ending, Raised) or name in standing.kept:
+            return None
+        return placed.ending.again_in
+
+    def withdrawable(self) -> list[str]:
+        """Returns the calls with such an exception that no step, child or wait has followed."""
+        names = (name for name in self.unanswered if name not in self.outwaited)
+        return [name for name in names if self.again_in(name) is not None]
+
+    def uncaught(
+        self, error: BaseException | None, is_final: Callable[[BaseException], bool]
+    ) -> list[str]:
+        """Returns those whose exception has failed the function, lies unread, or is held up."""
+        names = self.withdrawable() if self.unanswered else []
+        if not names:
+            return []
+        if error is not None:
+            unseen = [call.name for call in self.unseen() if self.again_in(call.name) is not None]
+            return [] if is_final(error) else list(dict.fromkeys(names + unseen))
+        if self._is_held_up:
+            return names
+        self._failed_tasks = [branch for branch in self._failed_tasks if branch.is_unread]
+        errors = (branch.error for branch in self._failed_tasks)
+        unread = [one for one in errors if one is not None and not is_final(one)]
+        return [name for name in names if self._is_behind(name, unread)]
+
+    def _is_behind(self, name: str, errors: Iterable[BaseException]) -> bool:
+        raised = self.unanswered[name].error
+        return any(stems_from(error, raised, with_context=True) for error in errors)
+
+    def timers_to_restart(self, names: Iterable[str], *, has_failed: bool) -> list[str]:
+        """Returns the timeouts around those calls that hold only steps, and that have not fired.
+
+        async with asyncio.timeout(30):
+            await run.step("fetch", fetch)  # is retried in a minute
+        """
+        known = {call.name: call for call in self.unseen()}
+        known.update((name, failure.call) for name, failure in self.unanswered.items())
+        found: dict[str, None] = {}
+        for timer in (one for name in names for one in timers_around(known[name])):
+            assert isinstance(timer.work, Timer)
+            is_left = has_failed or timer not in self._calls
+            if is_left and not timer.work.has_waited and self._journal.ending_of(timer) is None:
+                found[timer.name] = None
+        return list(found)
+
+    # Skipping cleanups
+
+    @property
+    def has_skipped(self) -> bool:
+        """Whether a call was skipped, so that this replay can only show who catches."""
+        return bool(self._skipped)
+
+    def next_to_skip(self) -> Call | None:
+        """Returns a call that holds a withdrawable exception up."""
+        if not self.unanswered or len(self._skipped) >= _MOST_SKIPS or not self.withdrawable():
+            return None
+        calls = [call for call in self._calls if call.is_interrupted or call.is_patient]
+        calls += (call for call in self._calls.new if call in self._calls and self._cleans_up(call))
+        if not calls:
+            return None
+        call = min(calls, key=lambda one: one.is_timer)  # a timeout ends with what is inside it
+        self._skipped.append(next(iter(call.site.handlers), None))
+        return call
+
+    def _cleans_up(self, call: Call) -> bool:
+        """An `except` inside a cleanup that is being skipped belongs to that cleanup."""
+        handlers = call.site.handlers
+        if isinstance(call.site.handling, asyncio.CancelledError):
+            return True
+        if handlers and handlers[0] is not None:
+            return True
+        return any(handler is not None and handler in self._skipped for handler in handlers)
+
+    def note_quiet(self, branches: Iterable[Branch]) -> None:
+        """Notes that the workflow has made no call after the skips.
+
+        finally:
+            await upload  # a task, whose step is still running
+        """
+        self._is_held_up = any(waits_in_cleanup(branch.coroutine) for branch in branches)

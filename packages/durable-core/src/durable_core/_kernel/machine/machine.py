@@ -1,0 +1,364 @@
+"""`Machine`: one replay of a workflow function, which goes on as records are added.
+
+Rule 1: a call returns only from its record.
+
+    receipt = await run.step("charge", charge)
+
+The machine notes the call, and the driver does the work and records its ending. The workflow gets
+that ending from the journal, the first time just as in each replay.
+"""
+
+import asyncio
+from asyncio.tasks import sleep
+from collections.abc import Callable, Coroutine
+from contextlib import suppress
+from contextvars import copy_context
+from datetime import timedelta
+from functools import partial
+from typing import assert_never
+
+from durable_core._kernel.calls import Call, Child, Patch, Timer, Work, is_action, is_step, is_wait
+from durable_core._kernel.errors import is_permanent
+from durable_core._kernel.journal import Journal
+from durable_core._kernel.loop.branch import Branch
+from durable_core._kernel.loop.event_loop import TimerHandle, WorkflowLoop
+from durable_core._kernel.loop.sites import PLAIN, Protection, Site
+from durable_core._kernel.loop.tasks import PatientFuture
+from durable_core._kernel.machine.cancellation import Cancellation
+from durable_core._kernel.machine.deploys import Deploys
+from durable_core._kernel.machine.ending import End
+from durable_core._kernel.machine.failures import Failures
+from durable_core._kernel.machine.open_calls import OpenCalls
+from durable_core._kernel.machine.order import Delivery, Hold, Order
+from durable_core._kernel.machine.timers import TimerNames
+from durable_core._marks import mark_step
+from durable_core._records.exception_form import rebuild
+from durable_core._records.failures import step_failed
+from durable_core.errors import Nondeterministic, OutcomeUnknown
+from durable_core.history import _engine_events as events
+
+_LONGEST_TIMER = 3e9  # seconds. anyio asks for an infinite one
+_DELIVERIES_IN_A_ROW = 200  # before a long replay lets the application's loop run
+_TEARDOWN_ROUNDS = 100
+_TEARDOWN_SECONDS = 5.0  # for threads
+
+
+class Machine:
+    """Runs the workflow function on a loop of its own.
+
+    Attributes:
+        hold: Why the replay cannot go on by itself, after `catch_up`.
+        is_void: The function has to be replayed, because of an exception that may be withdrawn.
+        is_closed: The pass no longer needs this replay.
+    """
+
+    def __init__(
+        self,
+        journal: Journal,
+        news: asyncio.Event,
+        function: Callable[["Machine"], Coroutine[object, object, object]],
+        is_final: Callable[[BaseException], bool],
+    ) -> None:
+        """`is_final` says whether the worker would give up at an error."""
+        workflow = journal.workflow
+        self.journal = journal
+        self.calls = OpenCalls(workflow)
+        self.loop = WorkflowLoop(workflow, self, news)
+        self.main: Branch = self.loop.create_main_task(function(self))
+        self.cancellation = Cancellation(workflow, self.calls, self.main)
+        self.deploys = Deploys(journal, self.calls)
+        self.order = Order(journal, self.calls, self.deploys, self.cancellation)
+        self.failures = Failures(journal, self.calls)
+        self.end = End(workflow, self.loop, self.calls, self.cancellation, self.main)
+        self.hold: Hold | None = None
+        self.is_void = False
+        self.is_closed = False
+        self._timers = TimerNames(journal, self.calls)
+        self._is_final = is_final
+
+    # For the workflow
+
+    async def call(self, key: str, work: Work) -> None:
+        """Makes a call, and returns when its value is in the records. Raises its error."""
+        if self.is_closed:
+            await self.loop.create_future()
+        own = self.loop.own_site()
+        call = self._open(key, self.calls.reserve(key, work), work, own)
+        self.order.notice(call)
+        ending = await self._wait_for_ending(call, own)
+        if not isinstance(ending, events.Returned):
+            raise self._error_of(call, ending)
+
+    def _open(self, key: str, name: str, work: Work, own: Site) -> Call:
+        branch = self.loop.current_branch() or self.main
+        call = Call(key, name, work, branch, own.within(branch.site), copy_context())
+        self.cancellation.note_call(call)
+        self.calls.add(call)
+        self.calls.new.append(call)
+        return call
+
+    async def _wait_for_ending(self, call: Call, own: Site) -> events.Ending | None:
+        """If the task is cancelled, a step still has to end first, and a cleanup goes on."""
+        future = call.future = asyncio.Future(loop=self.loop.as_asyncio)
+        interruption: asyncio.CancelledError | None = None
+        ending: events.Ending | None = None
+        is_put_off = False
+        while True:
+            try:
+                if call.branch.is_in_throw and not call.is_patient:
+                    own = await self._look_again(call)
+                ending = await future
+                break
+            except asyncio.CancelledError as error:
+                if self.is_closed:
+                    raise
+                if isinstance(future, PatientFuture) and not future.cancelled():
+                    ending = future.result()  # asyncio has kept back what it ignored
+                    break
+                if interruption is None and self._outlasts_cancel(call, own):
+                    is_put_off = True
+                elif interruption is None:
+                    interruption = error
+                    self._interrupt(call)
+                    if not is_step(call.work):
+                        self.calls.free(call)
+                        raise
+                if future.done() and not future.cancelled():  # it was delivered just before
+                    ending = future.result()
+                    break
+                future = call.future = PatientFuture(loop=self.loop.as_asyncio)
+        if interruption is not None:
+            self.calls.free(call)
+            raise interruption
+        if is_put_off:
+            self.loop.call_soon(_cancel_again, call.branch)
+        return ending
+
+    async def _look_again(self, call: Call) -> Site:
+        """Corrects the site of a call once its task shows all its frames again."""
+        await sleep(0)
+        own = self.loop.own_site()
+        call.site = own.within(call.branch.site)
+        self.cancellation.note_call(call)
+        return own
+
+    def _outlasts_cancel(self, call: Call, own: Site) -> bool:
+        """Returns whether a call is of a cleanup that its task's cancellation has to wait for.
+
+        A timeout inside the cleanup ends any call. One around it waits for steps.
+        """
+        branch = call.branch
+        is_told = own.protection > Protection.NONE and branch.awareness.is_told
+        if own.protection is not Protection.FINALLY and not is_told:
+            return False
+        is_around = branch.timed_out is Protection.NONE and is_step(call.work)
+        return (branch.timed_out is None or is_around) and self.cancellation.is_owed(call)
+
+    def _interrupt(self, call: Call) -> None:
+        """A step stays open until it has stopped, and a child because it may have to be stopped."""
+        call.is_interrupted = True
+        call.future = None
+        if isinstance(call.work, Child):
+            self.failures.note_left_child(call.work)
+        elif not is_step(call.work):
+            self.calls.remove(call)
+
+    def _error_of(self, call: Call, ending: events.Ending | None) -> BaseException:
+        """Returns what a call raises that has no value."""
+        workflow = self.journal.workflow
+        original = self.journal.originals.get(call.name)
+        error: Exception
+        match ending:
+            case None:
+                self.calls.free(call)
+                passing = call.site.handling
+                return asyncio.CancelledError() if passing is None else passing
+            case events.WasCancelled():
+                self.calls.free(call)
+                return self.cancellation.error_for(call)
+            case events.WasInterrupted() | events.Returned():
+                reason = "an earlier pass has cancelled that step here, and this code does not"
+                self.loop.refuse(Nondeterministic(workflow, call.key, reason))
+            case events.Unknown():
+                self.calls.free(call)
+                error = OutcomeUnknown(workflow, call.key)
+            case events.FailedWith(failure=failure):
+                error = step_failed(workflow, call.key, failure)
+            case events.Raised(error=caught):
+                self.calls.free(call)
+                error = rebuild(workflow, call.key, caught.form) if original is None else original
+                mark_step(error, call.key)
+            case _:
+                assert_never(ending)
+        if original is not None and original is not error:
+            error.__cause__ = original
+        self.failures.note_error(call, error)
+        return error
+
+    # For the loop
+
+    def open_timer(self, delay: float, timer: TimerHandle) -> None:
+        if self.is_closed:
+            return
+        name = self._timers.provisional_name()
+        work = Timer(timedelta(seconds=min(max(delay, 0), _LONGEST_TIMER)), timer)
+        call = self._open(name, name, work, self.loop.own_site())
+        timer.on_cancel = partial(self.calls.remove, call)
+        self._timers.enter(call)
+
+    def may_shield(self) -> bool:
+        branch = self.loop.current_branch()
+        site = PLAIN if branch is None else self.loop.own_site().within(branch.site)
+        return self.cancellation.may_shield(branch, site)
+
+    def note_end(self, branch: Branch) -> None:
+        if branch is not self.main and not branch.task.cancelled() and not self.is_closed:
+            self.failures.note_end(branch)
+            self.end.note_end(branch)
+            self.cancellation.note_end(branch)
+
+    # For the driver
+
+    async def start(self) -> None:
+        """Runs the function up to its first calls."""
+        await self._react(None)
+
+    async def catch_up(self) -> None:
+        """Delivers what the journal has for the workflow, until it has nothing more."""
+        self.hold = None
+        deliveries = 0
+        while self.end.error is None and not self.is_void:
+            deliveries += 1
+            if deliveries % _DELIVERIES_IN_A_ROW == 0:
+                await sleep(0)
+            if self.loop.errands.has_news:
+                await self._react(None)
+                continue
+            match following := self.order.take_next():
+                case Delivery():
+                    await self._take(following)
+                case events.Cancellation(reason):
+                    self.cancellation.reason = reason
+                    await self._react(None)
+                case Hold() | None:
+                    self.hold = following
+                    return
+                case _:
+                    await self._react(following)
+
+    async def _take(self, delivery: Delivery) -> None:
+        call, ending, is_added = delivery
+        if is_added and isinstance(ending, events.Raised):  # it is retried, and never caught
+            self.end.fail(self._error_of(call, ending))
+            self.is_void = bool(self.uncaught())
+            return
+        if is_added and not isinstance(ending, events.Returned):
+            self.deploys.refuse_to_hide(call, "a failure there")
+        if not is_added and not isinstance(call.work, Patch):
+            self._timers.epoch = call.name
+        await self._react(partial(self._deliver, call, ending))
+
+    def _deliver(self, call: Call, ending: events.Ending | None) -> None:
+        self.calls.remove(call)
+        if call.is_interrupted and not isinstance(ending, events.Returned):
+            self.failures.note_interruption(call)
+        if isinstance(call.work, Timer):
+            self.loop.fire(call.work.handle, call.site.protection)
+        elif call.future is not None and not call.future.done():
+            call.future.set_result(ending)
+
+    async def _react(self, event: Callable[[], object] | None) -> None:
+        """Lets the workflow react to one event, and then to what follows from its new state."""
+        had_returned = self.main.task.done()
+        await self.loop.settle(event)
+        if self.main.task.done() and not had_returned:
+            self.cancellation.note_return()
+        while self.end.error is None and (follow_up := self._follow_up()) is not None:
+            await self.loop.settle(follow_up)
+        if self.loop.refusal is not None:
+            raise self.loop.refusal
+        new = self.calls.new
+        self.calls.new = []
+        for timer in self._timers.name(new) if self.calls.timers else ():
+            self.order.notice(timer)
+        if self.failures.has_skipped and not any(call in self.calls for call in new):
+            self.failures.note_quiet(self.loop.branches.values())
+        has_moved = bool(new) or self.main.task.done() or self.end.error is not None
+        self.is_void = self.failures.has_skipped or (has_moved and bool(self.uncaught()))
+        if self.end.error is None and not self.is_void:
+            for call in new:
+                self._admit(call, is_late=had_returned)
+
+    def _follow_up(self) -> Callable[[], object] | None:
+        """Returns what moves the tasks on that no ending would move."""
+        call = self.failures.next_to_skip()
+        if call is not None:
+            return partial(self._deliver, call, None)
+        if self.main.task.done():
+            return self.end.next_cancellation()
+        if self.cancellation.finds_function_idle() and not self.loop.errands:
+            return self.cancellation.raise_in_function
+        return None
+
+    def _admit(self, call: Call, *, is_late: bool) -> None:
+        """Notes what a new call means for the failures before it, unless it never begins."""
+        if is_wait(call.work):
+            self.failures.note_wait()
+        if not is_action(call.work):
+            return
+        self.cancellation.refuse_if_swallowed(call)
+        if not call.is_interrupted and not self.cancellation.is_exposed(call):
+            if is_late:
+                self.end.refuse_if_late(call)
+            self.failures.note_action(call)
+
+    def uncaught(self) -> list[str]:
+        """Returns the calls whose exceptions the worker has to withdraw now."""
+        if not self.failures.unanswered:
+            return []
+        names = self.failures.uncaught(self.end.error, self._is_hopeless)
+        is_added = not self.journal.standing.added.isdisjoint(names)
+        return names if is_added or not names or not self.has_gone_on() else []
+
+    def _is_hopeless(self, error: BaseException) -> bool:
+        return is_permanent(error) or self._is_final(error)
+
+    def has_gone_on(self) -> bool:
+        """Returns whether older code has gone on from here, as with a handler that is removed."""
+        gap = self.deploys.gap(self.order.next_position)
+        return gap is not None and self.journal.knows_writer(gap.record)
+
+    async def close(self) -> None:
+        """Rule 4: suspension is no exception.
+
+            try:
+                await run.sleep("rent", WEEK)
+            finally:
+                await run.step("return", give_back)  # only after that week
+
+        When nothing runs, the pass ends. Its tasks are cancelled to dispose of them, and so their
+        `finally` blocks run, but no call in those is made.
+        """
+        self.is_closed = True
+        with suppress(TimeoutError):
+            for _ in range(_TEARDOWN_ROUNDS):
+                if not self.loop.branches and not self.loop.generators:
+                    return
+                async with asyncio.timeout(_TEARDOWN_SECONDS):
+                    await self.loop.settle(self._cancel_all)
+
+    def _cancel_all(self) -> None:
+        for call in self.calls:
+            if isinstance(call.future, PatientFuture):
+                call.future.end_patience()
+        cancelled = [task.cancel() for task in list(self.loop.branches)]
+        while self.loop.generators and not any(cancelled):
+            generator, _ = self.loop.generators.popitem()
+            _ = self.loop.create_task(generator.aclose())  # the loop keeps it
+
+
+def _cancel_again(branch: Branch) -> None:
+    """Repeats the cancellation that a cleanup has put off."""
+    if branch.task.cancelling() and not branch.task.done():
+        branch.task.uncancel()
+        branch.task.cancel()

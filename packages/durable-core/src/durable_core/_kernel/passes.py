@@ -1,0 +1,364 @@
+"""`KernelPass`: one pass of a workflow, from its records to its result, its waits or its error."""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Collection, Coroutine, Mapping
+from datetime import datetime, timedelta
+from typing import TypeVar, cast
+
+from durable_core import history, keys
+from durable_core._again import Again
+from durable_core._failure_report import leaves, reason_of
+from durable_core._functions.unawaited import check_all_awaited
+from durable_core._kernel.api.hooks import TurnState
+from durable_core._kernel.api.replay import Replay
+from durable_core._kernel.calls import is_step
+from durable_core._kernel.driver.attempt import Attempt
+from durable_core._kernel.driver.driver import Driver
+from durable_core._kernel.errors import NotBuilt, NotRetried, cancellation_in
+from durable_core._kernel.journal import Journal
+from durable_core._kernel.machine.machine import Machine
+from durable_core._kernel.verdict import Verdict, judge
+from durable_core._log import log
+from durable_core._operations.carrying import carried_block
+from durable_core._records.records import Records
+from durable_core._seam import RunCalls, StepBackoff, WorkersRetries
+from durable_core.contract import Durable, Failed, Finished, Wait
+from durable_core.errors import Cancelled, DurableError, Fenced, Interruption
+from durable_core.history import _engine_events as events
+from durable_core.history._cancellation import cancel_reason, given_up
+from durable_core.history._results import call_at_work
+from durable_core.history._revivals import NEEDS_REVIVE, REVIVED
+from durable_core.history.signals import Signal
+from durable_core.hooks._policies import StepPolicies
+
+R = TypeVar("R")  # `Run`
+
+_NO_CALL_LEFT = (
+    "it was cancelled, and no call is left to raise Cancelled: undo its steps by hand, and "
+    "delete it"
+)
+
+
+class KernelPass:
+    """Implements `NewPass`.
+
+    Attributes:
+        backoff: A step that waits for the worker's retry, once the pass has suspended.
+    """
+
+    _replay: Replay  # the latest one
+    _begin: Callable[[Replay], Coroutine[object, object, object]]
+
+    def __init__(
+        self, records: Records, durable: Durable | None, retries: WorkersRetries | None = None
+    ) -> None:
+        keys.check_workflow(records.workflow)
+        records.claim.store = durable
+        self.records = records
+        self.backoff: StepBackoff | None = None
+        self._retries = retries
+        self._journal = Journal(records)
+        self._driver = Driver(self._journal, durable, self._again_in, self._new_machine)
+        self._state = TurnState(carried_block.get())
+        self._verdict: Verdict | None = None
+        self._waits: tuple[Wait, ...] = ()
+        self._is_stopped = False
+
+    def _again_in(self, failures: int, error: BaseException) -> timedelta | None:
+        return None if self._retries is None else self._retries.again_in(failures, error)
+
+    def _new_machine(self, news: asyncio.Event) -> Machine:
+        def begin(machine: Machine) -> Coroutine[object, object, object]:
+            self._replay = Replay(machine, self._driver, self._state)
+            return self._begin(self._replay)
+
+        return Machine(self._journal, news, begin, lambda error: self._again_in(1, error) is None)
+
+    # The pass
+
+    async def execute(
+        self, function: Callable[[R], Awaitable[object]], new_run: Callable[[RunCalls], R]
+    ) -> Finished[object] | tuple[Wait, ...]:
+        """Runs the pass, and returns the workflow's result or its waits. Raises its error."""
+        self._begin = lambda replay: replay.call_function(function, new_run(replay))
+        if keys.OUTCOME in self.records:
+            return Finished(self.records[keys.OUTCOME])
+        if keys.CANCEL in self.records and given_up(self.records):
+            raise NotBuilt("the request to give up a step")
+        try:
+            refusal = await self._apply_retry()
+            while (waits := await self._driver.run()) is None:
+                if (error := self._driver.machine.end.error) is None:
+                    return Finished(await self._result())
+                await self._fail_or_withdraw(error, refusal)
+            self._suspend(waits)
+            return waits
+        finally:
+            await self._driver.close()
+            self._state.has_ended = True
+            self._driver.withdrawals.log()
+            if self.records.stream.entries:
+                await self.records.stream.publish()
+
+    def _suspend(self, waits: tuple[Wait, ...]) -> None:
+        if Wait("time", keys.DELETING, None) in waits:
+            log.warning("%s: is being deleted; if it stays, delete it again", self.records.workflow)
+        self._waits = waits
+        self._state.is_suspending = True
+        self.backoff = self._driver.withdrawals.at_suspension(self._driver.machine.calls)
+        self._end_telling()
+
+    def _end_telling(self) -> None:
+        if self._replay.has_told:
+            self._replay.telling.end_turn(self._waits)
+
+    async def _result(self) -> object:
+        """Returns the function's result as read back from the store, or raises `Cancelled`."""
+        machine = self._driver.machine
+        records = self.records
+        self._end_telling()
+        if machine.cancellation.reason is not None:
+            await self._driver.writer.flush()  # operators see where it was cancelled
+        if machine.end.is_cancelled:
+            reason = machine.cancellation.reason or ""
+            raise cancellation_in(machine.main.error) or Cancelled(
+                records.workflow, "asyncio", reason
+            )
+        check_all_awaited(self._replay.not_awaited, records.workflow)
+        value = machine.main.task.result()
+        if isinstance(value, Again):
+            await self._settle_cancellation_for_restart(machine)
+            return Again(records.as_stored(keys.INPUT, cast("Again[object]", value).value))
+        stored = records.as_stored(keys.OUTCOME, value)
+        if isinstance(history.read_outcome(stored), Failed):
+            raise DurableError(
+                f"workflow {records.workflow!r} returned a dict with the key 'cancelled:', which "
+                "is reserved for cancelled workflows"
+            )
+        return stored
+
+    async def _settle_cancellation_for_restart(self, machine: Machine) -> None:
+        """A restart drops the request if `cancelled:` is recorded, and else passes it on."""
+        records = self.records
+        if machine.main.awareness.knows:
+            if keys.CANCELLED not in records:
+                await records.note(keys.CANCELLED, None)
+        elif keys.CANCELLED in records:  # only a task for which nothing has waited has got it
+            raise Cancelled(records.workflow, "asyncio", cancel_reason(records))
+
+    # Failures
+
+    async def _apply_retry(self) -> str:
+        """Withdraws what a failed workflow has left to a retry. Returns any refusal."""
+        journal = self._journal
+        if journal.stop is None or self._retries is None:
+            return ""
+        position, stop = journal.stop
+        later = [trace for trace in journal.traces if trace.position > position]
+        if not all(journal.knows_writer(trace.record) for trace in later):
+            await self._driver.writer.load_written()
+        has_gone_on = not all(journal.is_supplied(trace.record) for trace in later)
+        if has_gone_on or not self._is_retried(position, self._retries):
+            return ""
+        if not stop.refusal:
+            await self._driver.writer.add(events.Void(stop.calls))
+            await self._driver.writer.flush()
+        return stop.refusal
+
+    def _is_retried(self, since: int, retries: WorkersRetries) -> bool:
+        """A crash or a `cancel` also leads to a pass. A retry by SQL leaves no request."""
+        positions = self._journal.positions
+        if any(key.startswith(REVIVED) and position > since for key, position in positions.items()):
+            return True
+        return not retries.is_redelivered and keys.CANCEL not in self.records
+
+    async def _fail_or_withdraw(self, error: BaseException, refused_retry: str) -> None:
+        """Raises the workflow's error, unless a cancellation takes its place in another replay."""
+        machine = self._driver.machine
+        writer = self._driver.writer
+        _raise_interruption(error, self.records.workflow)
+        verdict = judge(machine, error)
+        if not machine.cancellation.is_told:
+            await writer.look()
+        is_cancelled = keys.CANCEL in self.records and not machine.cancellation.is_told
+        if is_cancelled and verdict.for_cancellation:
+            await writer.add(events.Void(verdict.for_cancellation))
+            return
+        if is_cancelled and not self._has_done_work():
+            raise Cancelled(self.records.workflow, "asyncio", cancel_reason(self.records))
+        self._verdict = verdict
+        self._end_telling()
+        if self._retries is None:
+            if verdict.for_resume and not verdict.refusal:
+                await writer.withdraw_at_end(verdict.for_resume)
+            await writer.flush()
+        if refused_retry and verdict.refusal:
+            raise NotRetried(
+                f"{reason_of(error)} (it cannot be retried: {refused_retry})"
+            ) from error
+        if is_cancelled:
+            raise NotRetried(f"{reason_of(error)} ({_NO_CALL_LEFT})") from error
+        raise error
+
+    def _has_done_work(self) -> bool:
+        """Returns whether a step or a child may have had an effect that a cleanup would undo."""
+        standing = self._journal.standing
+        if standing.endings or standing.withdrawn_at:
+            return True
+        for key in self.records:
+            is_result = key != keys.INPUT and not keys.is_reserved(key)
+            if is_result or call_at_work(key) is not None or key.startswith(keys.STARTING):
+                return True
+        return False
+
+    @property
+    def has_final_failure(self) -> bool:
+        return self._verdict is not None and (self._verdict.is_spent or bool(self._verdict.refusal))
+
+    @property
+    def advice(self) -> str:
+        refusal = "" if self._verdict is None else self._verdict.refusal
+        return refusal and f"It cannot be retried: {refusal}"
+
+    @property
+    def caution(self) -> str:
+        return "" if self._verdict is None else self._verdict.refusal
+
+    @property
+    def just_failed(self) -> Collection[str]:
+        return [] if self._verdict is None else list(map(events.key_of, self._verdict.for_retry))
+
+    async def record_failure(self, error: BaseException | None, *, is_permanent: bool) -> None:
+        if is_permanent:
+            await self.reset_attempts(error)
+        await self._driver.writer.flush()
+
+    async def reset_attempts(self, error: BaseException | None = None) -> None:
+        """Records what a retry may withdraw. It must not yet, since a crash is no retry."""
+        verdict = self._verdict
+        writer = self._driver.writer
+        if verdict is None:
+            return
+        await self._driver.stopping.cancel_dropped_children(self._driver.machine)
+        if not self._is_stopped and (verdict.for_retry or verdict.refusal):
+            self._is_stopped = True
+            await writer.add(events.Stop(verdict.for_retry, verdict.refusal))
+            if NEEDS_REVIVE not in self.records:  # so that `revive` leaves its request
+                writer.note_later(NEEDS_REVIVE, True)
+        await writer.flush()
+
+    # While the pass runs
+
+    @property
+    def policies(self) -> StepPolicies:
+        return self._driver.steps.policies
+
+    @property
+    def running_steps(self) -> tuple[str, ...]:
+        return self._driver.steps.running
+
+    @property
+    def attempts(self) -> Mapping[str, Attempt]:
+        return self._driver.steps.attempts
+
+    @property
+    def open_questions(self) -> tuple[Wait, ...] | None:
+        if not self._driver.is_idle:
+            return None
+        return tuple(wait for wait in self._driver.open_waits() if wait.kind == "value")
+
+    def drain(self) -> None:
+        self._driver.drain()
+
+    def lose(self, lost: Fenced) -> None:
+        self._driver.lose(lost)
+
+    # Once it has ended
+
+    @property
+    def reached(self) -> Collection[str]:
+        return self._replay.called
+
+    @property
+    def unasked(self) -> tuple[str, ...]:
+        return self._replay.unasked
+
+    @property
+    def looks(self) -> Mapping[str, datetime]:
+        return self._driver.children.looks
+
+    @property
+    def retrying(self) -> tuple[str, str] | None:
+        for wait in self._waits:
+            call = self._driver.machine.calls.get(wait.key)
+            is_backoff = call is not None and is_step(call.work) and not wait.type
+            last = history.last_attempt(self.records, wait.key) if is_backoff else None
+            if last is not None and last.due is not None:
+                return wait.key, f"step {wait.key!r}: {last.kind}: {last.message}"
+        return None
+
+    async def tell_listeners(self, *, is_waiting: bool) -> None:
+        await self.records.hooks.tell_listeners(self.records.claim, is_waiting=is_waiting)
+
+    # Its inbox
+
+    @property
+    def seen(self) -> str | None:
+        return self._replay.waits.seen
+
+    @property
+    def has_unrecorded_reads(self) -> bool:
+        return self._driver.writer.has_unrecorded_reads
+
+    @property
+    def has_answers(self) -> bool:
+        return any(self._replay.waits.early.asked.values())
+
+    @property
+    def unanswered_waits(self) -> tuple[str, ...]:
+        return tuple(
+            name for name in self._replay.waits.early.asked if name not in self.records.loaded
+        )
+
+    async def record_empty_reads(self) -> None:
+        await self._driver.writer.flush()
+
+    async def record_read_answers(self) -> None:
+        await self._replay.waits.read_answers.record(self._driver.machine.calls.made)
+
+    async def record_answer_positions(self, *, has_failed: bool) -> None:
+        await self._replay.waits.early.record_positions(self.reached, has_failed=has_failed)
+
+    def note_pause(self, waits: Collection[Wait]) -> None:
+        if self.records.has_signals and any(wait.kind == "message" for wait in waits):
+            self._replay.waits.early.report_unasked_signal()
+
+    def discard_signals(self, seen: str | None) -> str | None:
+        self._replay.waits.early.log_unread_signals()
+        return self._replay.waits.early.skip_signals(seen)
+
+    def log_cancelled_signals(self) -> None:
+        if self._driver.machine.cancellation.reason is not None:
+            self._replay.waits.early.log_unread_signals()
+
+    async def prepare_again(self, seen: str | None) -> tuple[str | None, list[str]]:
+        early = self._replay.waits.early
+        await self.records.refresh()  # an answer may have come during the last step
+        discarded = await early.discarded(self.reached)
+        early.log_late_signals()
+        return seen, discarded
+
+    async def carry_over(
+        self, seen: str | None, *, used: Collection[Signal] = (), added: Collection[Signal] = ()
+    ) -> str | None:
+        return await self._replay.waits.early.carry_over(seen, used=used, added=added)
+
+
+def _raise_interruption(error: BaseException, workflow: str) -> None:
+    """Raises the `Fenced` in an error. That of another workflow is an ordinary failure."""
+    for leaf in leaves(error):
+        if isinstance(leaf, Interruption) and getattr(leaf, "workflow", None) != workflow:
+            what = f"an interruption that belongs to another workflow: {leaf}"
+            raise DurableError(f"workflow {workflow!r} raised {what}") from leaf
+        if isinstance(leaf, Fenced):  # the workflow has asked the store itself
+            raise leaf
