@@ -5,6 +5,8 @@ Outside `internals/`, only this module names the engine's private parts.
 
 import pytest
 
+from durable_core import _seam
+
 ENGINE = "durable_core._engine"
 
 _SETTINGS = {
@@ -30,6 +32,7 @@ _SETTINGS = {
     "step_clock": f"{ENGINE}.steps.attempt.time",  # the module `time`, for the attempts of steps
     "is_first_warning": f"{ENGINE}.pass_warnings.is_first",  # the others are not logged
 }
+_OF_KERNEL = {"poll_interval": "durable_core._kernel.driver.driver._POLL"}
 
 
 @pytest.fixture
@@ -39,5 +42,7 @@ def tune(monkeypatch):
     def change(**values):
         for name, value in values.items():
             monkeypatch.setattr(_SETTINGS[name], value)
+            if name in _OF_KERNEL and _seam.new_engine is not None:
+                monkeypatch.setattr(_OF_KERNEL[name], value)
 
     return change
