@@ -1,9 +1,10 @@
 """The pytest plugin for `--engine=kernel`, which runs the specification on the new engine.
 
-`kernel_failures.txt`, beside core's tests, lists those that fail there, under their causes. A
-listed test that passes fails the run, so the list can only shrink.
+The files in `kernel_failures/` list the tests that fail there, each below a `## ` with its cause. A
+line without parameters stands for all cases of its test. A listed test that passes fails the run.
 """
 
+import os
 import signal
 from collections.abc import Generator
 from functools import cache
@@ -12,11 +13,10 @@ from types import FrameType
 
 import pytest
 
-_ROOT = Path(__file__).parents[2]
-TESTS = _ROOT / "packages/durable-core/tests"
-FAILURES = TESTS / "kernel_failures.txt"
+FAILURES = Path(__file__).with_name("kernel_failures")
 
-_INTERNALS = TESTS / "internals"  # they pin the other engine
+_SITE = Path(__file__).with_name("kernel_site")
+_INTERNALS = "packages/*/tests/internals"  # they pin the other engine
 _PATIENCE = 60.0  # seconds for a test. A `slow` one gets ten times as long
 _PATIENCE_IF_LISTED = 1.0  # some of those hang
 _NOT_STRICT = "Unexplained, and only by chance or in the teardown"
@@ -30,33 +30,33 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption(
         "--engine",
         choices=["kernel"],
-        help="run all passes on this engine, and expect the listed tests of core to fail",
+        help="run all passes on this engine, and expect the listed tests to fail",
     )
 
 
 @cache
 def expected_failures() -> dict[str, str]:
-    """Returns the heading of each listed test, by its id below core's tests."""
+    """Returns the heading of each listed test, by its id."""
     causes: dict[str, str] = {}
     cause = ""
-    for line in FAILURES.read_text("utf-8").splitlines():
-        if line.startswith("## "):
-            cause = line.removeprefix("## ")
-        elif line and not line.startswith("#"):
-            causes[line] = cause
+    for file in sorted(FAILURES.glob("*.txt")):
+        for line in file.read_text("utf-8").splitlines():
+            if line.startswith("## "):
+                cause = line.removeprefix("## ")
+            elif line and not line.startswith("#"):
+                causes[line] = cause
     return causes
 
 
 def cause_of(item: pytest.Item) -> str | None:
-    """Returns why a test is expected to fail. A line without parameters stands for all cases."""
-    name = item.nodeid.removeprefix(f"{TESTS.relative_to(_ROOT).as_posix()}/")
+    """Returns why a test is expected to fail."""
     causes = expected_failures()
-    return causes.get(name) or causes.get(name.partition("[")[0])
+    return causes.get(item.nodeid) or causes.get(item.nodeid.partition("[")[0])
 
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
     """Leaves out the tests of the other engine's internals."""
-    return (config.getoption("engine") and collection_path.is_relative_to(_INTERNALS)) or None
+    return (config.getoption("engine") and collection_path.match(_INTERNALS)) or None
 
 
 def pytest_itemcollected(item: pytest.Item) -> None:
@@ -107,10 +107,11 @@ def pytest_runtest_teardown(item: pytest.Item) -> Generator[None, object, object
 
 @pytest.fixture
 def new_engine(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Has the workers and passes of a test use the engine of `durable_core._kernel`."""
+    """Has a test, and the processes that it starts, use the engine of `durable_core._kernel`."""
     from durable_core._kernel.engine import Kernel
 
     monkeypatch.setattr("durable_core._seam.new_engine", Kernel())
+    monkeypatch.setenv("PYTHONPATH", str(_SITE), prepend=os.pathsep)
 
 
 @pytest.fixture(autouse=True)

@@ -1,14 +1,23 @@
-"""`--engine=kernel` runs core's promises, and its list of failures names tests that exist."""
+"""`--engine=kernel` runs the promises, and its list of failures names tests that exist."""
 
 import subprocess
 import sys
 from functools import cache
+from pathlib import Path
 
 import pytest
 
-from conformance.repository.engines import FAILURES, TESTS, expected_failures
+from conformance.repository.engines import FAILURES, expected_failures
 
-CAUSES = ("Not built yet: ", "A deliberate break: ", "Unexplained")
+ROOT = Path(__file__).parents[2]
+TESTS = ROOT / "packages/durable-core/tests"
+CAUSES = (
+    "A deliberate break: ",
+    "Better now: ",
+    "Pins the other engine: ",
+    "Not built yet: ",
+    "Unexplained",
+)
 
 # These wait for no real time. Some of their tests are listed.
 QUICK = [
@@ -34,12 +43,13 @@ QUICK = [
 
 @cache
 def source_of(file):
-    return (TESTS / file).read_text("utf-8") if (TESTS / file).exists() else ""
+    return (ROOT / file).read_text("utf-8") if (ROOT / file).exists() else ""
 
 
 def exists(line):
     file, *_, name = line.partition("[")[0].split("::")
-    return f"def {name}(" in source_of(file)
+    source = source_of(file)
+    return bool(source) if file.endswith(".md") else f"def {name}(" in source
 
 
 def test_each_listed_test_exists_and_has_a_cause():
@@ -48,12 +58,15 @@ def test_each_listed_test_exists_and_has_a_cause():
     assert [cause for cause in set(causes.values()) if not cause.startswith(CAUSES)] == []
 
 
+def test_the_fixture_chooses_the_engine_of_other_processes_too(new_engine):
+    script = "from durable_core import _seam; print(type(_seam.new_engine).__name__)"
+    assert subprocess.check_output([sys.executable, "-c", script], text=True) == "Kernel\n"
+
+
 @pytest.mark.slow
 def test_a_quick_part_of_the_promises_holds_on_the_kernel():
     command = [sys.executable, "-m", "pytest", "-q", "-pno:cacheprovider", "--engine=kernel"]
     files = [str(TESTS / file) for file in QUICK]
-    ran = subprocess.run(
-        [*command, *files], cwd=TESTS.parents[2], capture_output=True, text=True, check=False
-    )
+    ran = subprocess.run([*command, *files], cwd=ROOT, capture_output=True, text=True, check=False)
     assert ran.returncode == 0, ran.stdout
     assert " xfailed" in ran.stdout

@@ -33,6 +33,6 @@ Read in this order. A module imports only from those above it:
 | `passes`, `readable` | one pass, for the worker and `resume`; the histories that it accepts |
 | `engine` | what `durable_core._seam.new_engine` is set to |
 
-What is not built raises `NotBuilt`, which no workflow can catch. `kernel_failures.txt`, beside
-core's tests, lists the promises that this engine does not keep.
+What is not built raises `NotBuilt`, which no workflow can catch. In the repository,
+`kernel_failures/` lists the promises that this engine does not keep.
 """
