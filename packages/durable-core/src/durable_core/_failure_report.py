@@ -7,7 +7,7 @@ from typing import TypeGuard
 
 # The package comes before its modules, or two threads that import them can deadlock.
 from durable_core import history as history
-from durable_core._introspection.tracebacks import without_library_frames
+from durable_core._interpreter.tracebacks import without_library_frames
 from durable_core._marks import is_final, step_of
 from durable_core.errors import Cancelled, DurableError, GiveUp, StepFailed
 from durable_core.history._traces import step_line

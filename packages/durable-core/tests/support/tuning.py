@@ -18,7 +18,7 @@ _SETTINGS = {
     "wait_for_timed_out_step": f"{ENGINE}.steps.attempt._STOPPING",  # before it counts as hung
     "stream_interval": "durable_core._functions.streams._EVERY",  # between writes of `tell`
     # Counts
-    "polls_at_once": f"{ENGINE}.listening.watch._IN_TURN",
+    "polls_at_once": "durable_core._records.watch._IN_TURN",
     "tasks_of_each": f"{ENGINE}.steps.each._WINDOW",
     "children_without_group": "durable_core._children.fan_out._MOST_CHILDREN",
     "children_in_sequence": "durable_core._children.fan_out._IN_SEQUENCE",
@@ -30,7 +30,7 @@ _SETTINGS = {
     "records_of_expensive_replay": f"{ENGINE}.passes.keeping._EXPENSIVE",
     # Stand-ins
     "step_clock": f"{ENGINE}.steps.attempt.time",  # the module `time`, for the attempts of steps
-    "is_first_warning": f"{ENGINE}.pass_warnings.is_first",  # the others are not logged
+    "is_first_unasked": "durable_core._records.unasked.is_first",  # the others are not logged
 }
 _OF_KERNEL = {"poll_interval": "durable_core._kernel.driver.driver._POLL"}
 

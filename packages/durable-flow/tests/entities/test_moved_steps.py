@@ -288,7 +288,7 @@ async def test_a_request_without_calls_of_then_goes_on():
 
 async def test_lookups_may_give_way_to_a_message_for_an_entity_without_steps(caplog, tune):
     """RUN-ENTITY-MOVED-HARMLESS"""
-    tune(is_first_warning=lambda *_: True)
+    tune(is_first_unasked=lambda *_: True)
     bench = await left_open("recorded", receipt="400 cents")
     bench.paid.clear()
     bench.target = bench.targets["ledger"]

@@ -12,14 +12,14 @@ from durable_core._functions.step_contexts import (
     step_factories,
 )
 from durable_core._hold_slots import HoldSlots
-from durable_core._introspection.futures import retrieve_error, share_with_thread
-from durable_core._introspection.stacks import bare_traceback, calls_steps
-from durable_core._introspection.threads import (
+from durable_core._interpreter.stacks import bare_traceback, calls_steps
+from durable_core._interpreter.threads import (
     frames_of_thread,
     futures_in_executors,
+    share_with_thread,
     values_on_stack,
 )
-from durable_core._introspection.uncancellable import until_done
+from durable_core._interpreter.uncancellable import retrieve_error, until_done
 from durable_core._log import LIBRARY_PACKAGES
 from durable_core._marks import (
     mark_caution,

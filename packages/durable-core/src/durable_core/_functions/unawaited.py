@@ -17,7 +17,7 @@ from operator import attrgetter
 from typing import Protocol, TypeAlias, TypeVar, cast
 
 from durable_core import keys
-from durable_core._introspection.callers import is_called_by_asyncio
+from durable_core._interpreter.callers import is_called_by_asyncio
 from durable_core._values.subclasses import as_name
 from durable_core.errors import Misconfigured
 

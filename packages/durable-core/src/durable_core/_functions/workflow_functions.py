@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Protocol, TypeVar, cast, get_args, get_origin
 
 from durable_core._again import Again
 from durable_core._functions.unawaited import NotAwaited
-from durable_core._introspection.compiled import compiled_function_in
+from durable_core._interpreter.compiled import compiled_function_in
 from durable_core._log import is_first, log
 from durable_core._values.classes import SCALARS
 from durable_core._values.hints import members_of, return_annotation, written_annotations

@@ -10,5 +10,7 @@
 | `early_answers`, `read_answers` | signals, and the answers that a workflow has read |
 | `requests` | answers the callers that get no reply from the workflow |
 | `telling` | `run.tell`, also if a deploy has added it |
+| `watch` | decides which passes of a worker poll the store |
+| `losses`, `unasked` | reports records that were lost, or never read |
 | `items` | limits the items of `each` and `children` |
 """

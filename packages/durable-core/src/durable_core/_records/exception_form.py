@@ -22,7 +22,7 @@ from typing import cast
 from durable_core import history as history
 from durable_core._details import Details, attach_details
 from durable_core._failure_report import MAX_REASON, is_exception_group, message_of
-from durable_core._introspection.lazy_imports import import_if_postponed
+from durable_core._interpreter.lazy_imports import import_if_postponed
 from durable_core._marks import NOT_STORED
 from durable_core._values.classes import SCALARS
 from durable_core._values.plain_form import is_dict, is_list, plain

@@ -7,8 +7,8 @@ from functools import partial
 
 from durable_core._failure_report import leaves, origins_of
 from durable_core._functions.groups import explain_give_up
-from durable_core._introspection.stacks import keep_bare
-from durable_core._introspection.tracebacks import location_of
+from durable_core._interpreter.stacks import keep_bare
+from durable_core._interpreter.tracebacks import location_of
 from durable_core._log import enable_loggers, is_first, log
 from durable_core._marks import step_of, take_caution, why_retry_is_futile
 from durable_core._operations.cautions import REVIVAL_CAUTION

@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import cast
 
-from durable_core._engine.pass_warnings import log_unasked
+from durable_core._records.unasked import log_unasked
 from durable_core._seam import TurnPass
 from durable_core.contract import Wait
 from durable_core.history.sealing import Sealer

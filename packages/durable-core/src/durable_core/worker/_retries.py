@@ -23,7 +23,7 @@ from durable_core._failure_report import (
     reason_of,
     trace_of,
 )
-from durable_core._introspection.tracebacks import innermost_file
+from durable_core._interpreter.tracebacks import innermost_file
 from durable_core._operations.cautions import LOST_CAUTION, fails_with_lost_attempt
 from durable_core._seam import StepBackoff, TurnPass
 from durable_core.errors import SAME_EVERY_PASS, NotParsed

@@ -664,7 +664,7 @@ async def _(_real: object, *_arguments: object) -> None:
 
 @breaks(
     "RUN-CHILD",
-    "durable_core._engine.cancellation.cancellation:cancel_children",
+    "durable_core._children.orphans:cancel_children",
     "a cancelled workflow is told before its children have ended",
 )
 async def _(real: Real, *arguments: object) -> bool:

@@ -138,6 +138,6 @@ async def _(real, continuity, holder, given):
     return await continuity._has_same_id(holder, given)
 
 
-@breaks("RUN-LOST-WRITES", "durable_core._engine.records.losses:report_loss", "a loss is silent")
+@breaks("RUN-LOST-WRITES", "durable_core._records.losses:report_loss", "a loss is silent")
 def _(real, observer, holder):
     return None

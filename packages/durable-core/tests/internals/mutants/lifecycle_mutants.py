@@ -199,13 +199,13 @@ def _(_real, _waits, _timed_out):
     return None
 
 
-@breaks("RUN-STEP-HUNG", "durable_core._introspection.stacks:thread_of", "no thread is found")
+@breaks("RUN-STEP-HUNG", "durable_core._interpreter.stacks:thread_of", "no thread is found")
 def _(*_):
     return [], None
 
 
 @breaks(
-    "RUN-STEP-HUNG", "durable_core._introspection.stacks:keep_bare", "the workflow's variables show"
+    "RUN-STEP-HUNG", "durable_core._interpreter.stacks:keep_bare", "the workflow's variables show"
 )
 def _(*_):
     pass
@@ -240,7 +240,7 @@ async def _(*_):
 
 @breaks(
     "RUN-STEP-HUNG-SAFE",
-    "durable_core._introspection.stacks:_bare_entry",
+    "durable_core._interpreter.stacks:_bare_entry",
     "an entry has no instruction",
 )
 def _(real, line, inner):
@@ -250,7 +250,7 @@ def _(real, line, inner):
 
 @breaks(
     "RUN-STEP-HUNG-SAFE",
-    "durable_core._introspection.stacks:thread_of",
+    "durable_core._interpreter.stacks:thread_of",
     "an error of the search is raised",
 )
 def _(real, *arguments):

@@ -46,7 +46,7 @@ async def _(real, *arguments):
 
 @breaks(
     "RUN-CHILD-ORPHAN",
-    "durable_core._engine.passes.restart:prepare_restart",
+    "durable_core._children.restart:prepare_restart",
     "children outlive `Again`",
 )
 async def _(real, durable, *arguments):

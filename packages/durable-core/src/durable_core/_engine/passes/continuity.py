@@ -8,8 +8,8 @@
 from collections.abc import Mapping
 
 from durable_core import keys
-from durable_core._engine.records.losses import report_loss
 from durable_core._operations.footings import footing_of
+from durable_core._records.losses import report_loss
 from durable_core._records.records import Records
 from durable_core.backend.footing import Footing
 from durable_core.codec import Decoded

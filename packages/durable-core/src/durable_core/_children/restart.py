@@ -7,19 +7,20 @@ The callers would wait until their timeouts.
 Test: `test_a_request_that_a_restart_removes_gets_no_reply`.
 """
 
-from durable_core._engine.cancellation.cancellation import cancel_children
+from collections.abc import Awaitable, Callable
+
+from durable_core._children.orphans import cancel_children
 from durable_core._log import log
 from durable_core._operations.family import PARENT_BEGAN_AGAIN
 from durable_core._records.records import Records
 from durable_core._records.requests import drop_requests, unanswered_requests
-from durable_core._seam import EndedPass
 from durable_core.contract import Durable
 
 
 async def prepare_restart(
     durable: Durable | None,
     records: Records,
-    active: EndedPass | None,
+    record_empty_reads: Callable[[], Awaitable[None]] | None,
     after: str | None,
 ) -> None:
     """Cancels the children, and answers the requests up to `after`, which the restart removes.
@@ -31,9 +32,9 @@ async def prepare_restart(
     requests = unanswered_requests(records, after or "")
     has_children = records.may_have_children
     has_effects = bool(requests) or has_children
-    if active is not None and has_effects:
+    if record_empty_reads is not None and has_effects:
         # should this pass be repeated, the next one reads no more than this one
-        await active.record_empty_reads()
+        await record_empty_reads()
     if durable is not None and has_children:
         await cancel_children(durable, records, PARENT_BEGAN_AGAIN)
     if requests:

@@ -50,3 +50,8 @@ class until_done:
         # round.
         self.get_loop().call_soon(self._when_cancelled)
         return False
+
+
+def retrieve_error(task: asyncio.Future[T]) -> BaseException | None:
+    """Returns the exception of a task that has ended, if any, which asyncio then does not log."""
+    return None if task.cancelled() else task.exception()

@@ -27,7 +27,11 @@ _CALLERS = {
     ("durable_core.worker._left_threads", "_run"),
 }
 # These call the function itself.
-_STEP_CALLERS = ("durable_core._functions.step_contexts", "durable_core._engine.steps.attempt")
+_STEP_CALLERS = (
+    "durable_core._functions.step_contexts",
+    "durable_core._engine.steps.attempt",
+    "durable_core._kernel.driver.attempt",
+)
 _BARE = "__durable_bare__"  # among the globals of a frame without variables
 
 

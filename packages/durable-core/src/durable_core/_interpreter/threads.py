@@ -1,9 +1,12 @@
 """What other threads are doing, as their frames show. A supervisor asks before it forks."""
 
+import asyncio
 import sys
 import threading
 import traceback
 from types import FrameType
+
+from durable_core.contract import T
 
 
 def frames_of_thread(thread: threading.Thread) -> list[FrameType]:
@@ -33,3 +36,8 @@ def futures_in_executors() -> set[int]:
         if frame.f_code.co_qualname == "_WorkItem.run"
     ]
     return {id(getattr(item, "future", None)) for item in items}
+
+
+def share_with_thread(future: asyncio.Future[T]) -> None:
+    """Marks a future that a thread will end, so that no search of the heap has to find that out."""
+    setattr(future, "_durable_shared", True)  # noqa: B010
