@@ -19,11 +19,12 @@ if TYPE_CHECKING:
     from durable_core._children.fan_out import ChildCalls
     from durable_core._functions.unawaited import NotAwaited
     from durable_core._patterns import Patterns
+    from durable_core._records.kept import Policy
     from durable_core._records.records import Records
     from durable_core._records.telling import Telling
     from durable_core._step_options import EachOptions, Options, Returns
     from durable_core._steps.calling import CallingStep
-    from durable_core.contract import Durable, Entry, Finished, T, Wait
+    from durable_core.contract import Durable, Entry, Finished, Pass, T, Wait
     from durable_core.errors import Fenced
     from durable_core.history.signals import Signal
     from durable_core.hooks._policies import FlowPolicy, StepPolicies
@@ -315,7 +316,36 @@ class StepBackoff(NamedTuple):
     error: BaseException | None
 
 
-class NewPass(TurnPass, Protocol):
+class KeptPass(Protocol):
+    """A pass that the worker's cache may keep after its turn. [RUN-CACHE]"""
+
+    @property
+    def records(self) -> Records: ...
+
+    @property
+    def is_kept(self) -> bool:
+        """Whether it is to be cached. Then another turn or `evict` has to follow."""
+        ...
+
+    @property
+    def kept_size(self) -> int:
+        """An estimate of the bytes that it holds."""
+        ...
+
+    def forget_turn(self) -> None:
+        """Lets go of the turn, which the cache would otherwise keep alive."""
+
+    async def news(
+        self, holder: Pass, given: Mapping[str, object] | None
+    ) -> Mapping[str, object] | None:
+        """Returns the new records with which it can go on, or else `None`."""
+        ...
+
+    async def evict(self) -> None:
+        """Disposes of the workflow's tasks."""
+
+
+class NewPass(TurnPass, KeptPass, Protocol):
     """A pass of the new engine."""
 
     @property
@@ -327,6 +357,12 @@ class NewPass(TurnPass, Protocol):
         self, function: Callable[[R], Awaitable[object]], new_run: Callable[[RunCalls], R]
     ) -> Finished[object] | tuple[Wait, ...]:
         """Runs the pass, and returns the workflow's result or its waits. Raises its error."""
+        ...
+
+    async def go_on(
+        self, news: Mapping[str, object], retries: WorkersRetries
+    ) -> Finished[object] | tuple[Wait, ...]:
+        """Is `execute` for another turn of a kept pass, whose claim is the new one already."""
         ...
 
 
@@ -342,6 +378,7 @@ class Engine(Protocol):
         records: Records,
         durable: Durable | None,
         retries: WorkersRetries | None = None,
+        cache: Policy | None = None,
     ) -> NewPass:
         """Returns a pass. Without `retries` no worker runs it."""
         ...

@@ -27,7 +27,7 @@ _SETTINGS = {
     "shielded_calls": f"{ENGINE}.cancellation.shields._MOST_CALLS",
     "shielded_steps_after_end": f"{ENGINE}.cancellation.shields._MOST_BESIDE",
     "entries_in_stream_page": "durable_core._records.telling._PAGE",
-    "records_of_expensive_replay": f"{ENGINE}.passes.keeping._EXPENSIVE",
+    "records_of_expensive_replay": "durable_core._records.kept._EXPENSIVE",
     # Stand-ins
     "step_clock": f"{ENGINE}.steps.attempt.time",  # the module `time`, for the attempts of steps
     "is_first_unasked": "durable_core._records.unasked.is_first",  # the others are not logged

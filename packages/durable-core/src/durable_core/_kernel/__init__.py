@@ -30,6 +30,7 @@ Read in this order. A module imports only from those above it:
 | `machine/` | the half that reads |
 | `driver/` | the half that writes |
 | `api/`, `verdict` | what `Run` calls; what a retry may withdraw |
+| `keeping` | which replays the cache keeps |
 | `passes`, `readable` | one pass, for the worker and `resume`; the histories that it accepts |
 | `engine` | what `durable_core._seam.new_engine` is set to |
 

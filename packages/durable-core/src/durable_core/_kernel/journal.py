@@ -6,7 +6,7 @@ it may be wrong, so the workflow sees what others write only through an ending.
 """
 
 from collections import deque
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from datetime import datetime
 from typing import NamedTuple, assert_never
@@ -123,6 +123,13 @@ class Journal:
             self._woken_at = position
         elif (call := self._call_of(key)) is not None:
             self._add_trace(Trace(position, call, key))
+
+    def begin_turn(self, news: Iterable[str]) -> None:
+        """Takes the records with which a later turn of a kept pass begins."""
+        for key in news:
+            self.add(key)
+        self.loaded = self._size
+        self.known_until = self.records.claim.holder.at
 
     def expect(self, key: str) -> None:
         """Notes a record of events that have their positions already."""

@@ -16,13 +16,15 @@ from durable_core._kernel.driver.attempt import Attempt
 from durable_core._kernel.driver.driver import Driver
 from durable_core._kernel.errors import NotBuilt, NotRetried, cancellation_in
 from durable_core._kernel.journal import Journal
+from durable_core._kernel.keeping import Keeping
 from durable_core._kernel.machine.machine import Machine
 from durable_core._kernel.verdict import Verdict, judge
 from durable_core._log import log
 from durable_core._operations.carrying import carried_block
+from durable_core._records.kept import Policy
 from durable_core._records.records import Records
 from durable_core._seam import RunCalls, StepBackoff, WorkersRetries
-from durable_core.contract import Durable, Failed, Finished, Wait
+from durable_core.contract import Durable, Failed, Finished, Pass, Wait
 from durable_core.errors import Cancelled, DurableError, Fenced, Interruption
 from durable_core.history import _engine_events as events
 from durable_core.history._cancellation import cancel_reason, given_up
@@ -50,7 +52,11 @@ class KernelPass:
     _begin: Callable[[Replay], Coroutine[object, object, object]]
 
     def __init__(
-        self, records: Records, durable: Durable | None, retries: WorkersRetries | None = None
+        self,
+        records: Records,
+        durable: Durable | None,
+        retries: WorkersRetries | None = None,
+        cache: Policy | None = None,
     ) -> None:
         keys.check_workflow(records.workflow)
         records.claim.store = durable
@@ -60,6 +66,8 @@ class KernelPass:
         self._journal = Journal(records)
         self._driver = Driver(self._journal, durable, self._again_in, self._new_machine)
         self._state = TurnState(carried_block.get())
+        self._keeping = None if cache is None else Keeping(self._journal, self._state, cache)
+        self.is_kept = False
         self._verdict: Verdict | None = None
         self._waits: tuple[Wait, ...] = ()
         self._is_stopped = False
@@ -85,16 +93,23 @@ class KernelPass:
             return Finished(self.records[keys.OUTCOME])
         if keys.CANCEL in self.records and given_up(self.records):
             raise NotBuilt("the request to give up a step")
+        return await self._take_turn()
+
+    async def _take_turn(self) -> Finished[object] | tuple[Wait, ...]:
+        was_kept, self.is_kept = self.is_kept, False
         try:
             refusal = await self._apply_retry()
-            while (waits := await self._driver.run()) is None:
+            while (waits := await self._driver.run(is_kept=was_kept)) is None:
+                was_kept = False
                 if (error := self._driver.machine.end.error) is None:
                     return Finished(await self._result())
                 await self._fail_or_withdraw(error, refusal)
             self._suspend(waits)
+            await self._try_to_keep()
             return waits
         finally:
-            await self._driver.close()
+            if not self.is_kept:
+                await self._driver.close()
             self._state.has_ended = True
             self._driver.withdrawals.log()
             if self.records.stream.entries:
@@ -145,6 +160,48 @@ class KernelPass:
                 await records.note(keys.CANCELLED, None)
         elif keys.CANCELLED in records:  # only a task for which nothing has waited has got it
             raise Cancelled(records.workflow, "asyncio", cancel_reason(records))
+
+    # The cache
+
+    async def _try_to_keep(self) -> None:
+        keeping = self._keeping
+        if keeping is not None and keeping.may_keep(self._driver.machine, self._waits):
+            await keeping.records.mark_history()
+            self.is_kept = True
+
+    @property
+    def kept_size(self) -> int:
+        return 0 if self._keeping is None else self._keeping.records.size(len(self._waits))
+
+    def forget_turn(self) -> None:
+        self._retries = None
+        self.records.hooks.on_failure = None
+        self.records.hooks.on_raised = None
+
+    async def news(
+        self, holder: Pass, given: Mapping[str, object] | None
+    ) -> Mapping[str, object] | None:
+        assert self._keeping is not None
+        return await self._keeping.news(self._driver.machine, holder, given)
+
+    async def go_on(
+        self, news: Mapping[str, object], retries: WorkersRetries
+    ) -> Finished[object] | tuple[Wait, ...]:
+        assert self._keeping is not None
+        self._retries = retries
+        self._keeping.records.extend(news)
+        self._journal.begin_turn(news)
+        self._driver.begin_turn()
+        self._state.is_suspending = self._state.has_ended = False
+        self._waits = ()
+        self.backoff = None
+        for key in news:
+            self._replay.waits.early.note_answer(key)
+        return await self._take_turn()
+
+    async def evict(self) -> None:
+        self.is_kept = False
+        await self._driver.close()
 
     # Failures
 

@@ -4,6 +4,7 @@
 | --- | --- |
 | `records` | reads and writes the records of a pass, under its claim |
 | `backlog`, `memory` | the unread messages that a worker need not load again, and their size |
+| `kept`, `continuity`, `losses` | the records in the cache, and whether the store still has them |
 | `hooks`, `step_events` | what the worker and an observer hear of a pass |
 | `attempts`, `failures` | records a failed attempt; makes a `StepFailed` of a record |
 | `exception_form`, `caught` | the stored form of an exception, and the records that hold one |

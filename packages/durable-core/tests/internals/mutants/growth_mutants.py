@@ -130,7 +130,7 @@ def _(real, walks, waited):
     return True
 
 
-CONTINUITY = "durable_core._engine.passes.continuity:Continuity"
+CONTINUITY = "durable_core._records.continuity:Continuity"
 
 
 @breaks("RUN-CACHE-LOST", f"{CONTINUITY}.holds", "the history's id is enough")

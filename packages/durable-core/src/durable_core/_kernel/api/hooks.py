@@ -2,7 +2,7 @@
 
 import asyncio
 import sys
-from collections.abc import Awaitable, Callable, Collection, Coroutine, Mapping
+from collections.abc import Awaitable, Callable, Collection, Coroutine, Iterable, Mapping
 from contextlib import AbstractContextManager
 from types import FrameType
 from typing import TypeVar, cast
@@ -17,7 +17,7 @@ from durable_core.contract import T
 from durable_core.history import History
 from durable_core.hooks._checked import NotesView
 from durable_core.hooks._entities import Handover, LastCheck
-from durable_core.hooks._relay import FindObstacle
+from durable_core.hooks._relay import FindObstacle, Obstacle
 from durable_core.hooks.attempt import Attempts
 from durable_core.hooks.gate import Gates
 from durable_core.hooks.note import Notes
@@ -88,16 +88,20 @@ class TurnState:
 
     Attributes:
         around_worker: The `carrying` block outside the workflow function, if any.
+        find_obstacle: Says why the cache must not keep a function that runs in a thread. It gets
+            the frames of the workflow's tasks.
     """
 
     def __init__(self, around_worker: object) -> None:
         self.around_worker = around_worker
         self.is_suspending = False
         self.has_ended = False
+        self.is_never_cached = False
+        self.find_obstacle: Callable[[Iterable[FrameType]], Obstacle | None] | None = None
 
 
 class Turns:
-    """Implements `FlowTurns`. No pass is cached, and rule 7 cancels a read that is left open."""
+    """Implements `FlowTurns`. Rule 7 cancels a read that is left open."""
 
     def __init__(self, caller: Caller, state: TurnState) -> None:
         self._caller = caller
@@ -123,6 +127,7 @@ class Turns:
         return cast("Listener", records.hooks.listeners[create])  # which `create` has made
 
     def relay(self, _find_obstacle: FindObstacle, module: str, /) -> "Relay":
+        self.never_cache()
         return Relay(self._caller, module)
 
     @property
@@ -139,7 +144,7 @@ class Turns:
         return False
 
     def never_cache(self) -> None:
-        pass
+        self._state.is_never_cached = True
 
     def note_handled(self) -> None:
         pass

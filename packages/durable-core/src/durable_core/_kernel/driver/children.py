@@ -58,6 +58,11 @@ class Children:
         self._later_ends: dict[str, object] = {}  # of retried children, and of deleted ones
         self._cancelled: set[str] = set()
 
+    def begin_turn(self) -> None:
+        """Asks again how the retried children stand, since a wakeup need not leave a record."""
+        self.looks.clear()
+        self._rechecks.clear()
+
     def has_begun(self, call: Call, work: Child) -> bool:
         """Returns whether a call has started its child, or a crash has interrupted that."""
         if keys.CHILD + call.key in self._records:

@@ -86,10 +86,20 @@ class Driver:
 
     # The pass
 
-    async def run(self) -> tuple[Wait, ...] | None:
-        """Replays the function and goes on. Returns its waits, or `None` once it has ended."""
+    def begin_turn(self) -> None:
+        """Forgets what the store has said in the last turn of a kept pass."""
+        for part in self.writer, self.steps, self.waits.watches, self.children:
+            part.begin_turn()
+        self._is_draining = False
+        self._poll = _FIRST_POLL
+        self._looked_at = self.steps.loop.time()
+
+    async def run(self, *, is_kept: bool = False) -> tuple[Wait, ...] | None:
+        """Replays the function unless it `is_kept`. Returns its waits, or `None` at its end."""
         try:
             try:
+                if not is_kept:
+                    await self._start_machine()
                 return await self._advance()
             except Exception:
                 await self._activities.wait()
@@ -122,7 +132,6 @@ class Driver:
         await self.machine.start()
 
     async def _advance(self) -> tuple[Wait, ...] | None:
-        await self._start_machine()
         while True:
             machine = self.machine
             if len(self._machines) > 1:

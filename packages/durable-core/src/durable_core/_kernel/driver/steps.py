@@ -59,6 +59,10 @@ class Steps:
 
     # Between attempts
 
+    def begin_turn(self) -> None:
+        """Asks the policies again, since a wakeup need not leave a record."""
+        self._snoozes.clear()
+
     async def ask_policies(self, idle: Iterable[Call]) -> None:
         """Learns which steps snooze before their next attempt."""
         for call in idle if self.policies else ():

@@ -27,6 +27,10 @@ class Watches:
         self._records = journal.records
         self._seen: dict[Call, Found | Pause] = {}
 
+    def begin_turn(self) -> None:
+        """Has each call look again, since a wakeup need not leave a record."""
+        self._seen.clear()
+
     def needs_look(self, call: Call) -> bool:
         """Returns whether a call has yet to look, or its pause is over."""
         seen = self._seen.get(call)

@@ -81,6 +81,10 @@ class Writer:
 
     # Reading
 
+    def begin_turn(self) -> None:
+        """Notes that the records have begun anew to list what a refresh finds."""
+        self._taken = 0
+
     def take_news(self) -> None:
         """Adds what any refresh has found to the journal."""
         found = self._records.refreshed

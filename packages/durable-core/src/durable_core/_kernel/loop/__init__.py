@@ -7,8 +7,10 @@
 | `branch` | what is known of a task |
 | `errands` | threads and other outside work, for which the workflow stands still |
 | `sites` | whether running code stands in a cleanup |
+| `unwinding` | whether a waiting task stands in a block with a cleanup |
 | `bytecode` | the handlers of a function: the only reader of bytecode |
 
 These modules use private parts of asyncio: `_enter_task`, `_leave_task`, `_set_running_loop`, a
-future's `_loop`, `_log_traceback` and `_asyncio_future_blocking`, and a lock's `_loop`.
+future's `_loop`, `_log_traceback` and `_asyncio_future_blocking`, a lock's `_loop`, and a
+group's `_entered` and `_exiting`.
 """

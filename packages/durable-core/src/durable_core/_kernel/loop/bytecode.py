@@ -16,6 +16,16 @@ from durable_core.errors import Misconfigured
 
 _RESTORES = ["COPY", "POP_EXCEPT", "RERAISE"]
 _MATCHES = ("CHECK_EXC_MATCH", "CHECK_EG_MATCH")
+_OF_CLAUSE = (
+    "LOAD_GLOBAL",
+    "LOAD_ATTR",
+    "BUILD_TUPLE",
+    "EXTENDED_ARG",
+    "CHECK_EXC_MATCH",
+    "POP_JUMP_IF_FALSE",
+    "POP_JUMP_FORWARD_IF_FALSE",
+)
+_CATCHING_ALL = ("BaseException", "BaseExceptionGroup", "CancelledError")
 _UNIT = 2  # bytes of a code unit
 
 
@@ -48,6 +58,8 @@ class Blocks:
     """The handlers of one function, by the offset of an instruction."""
 
     def __init__(self, code: CodeType) -> None:
+        self._code = code
+        self._guards: dict[int, tuple[Block, ...]] = {}
         self._running = list(_running_handlers(code))
         best: dict[object, Block] = {}
         for position, handlers in zip(code.co_positions(), self._running, strict=True):
@@ -63,6 +75,12 @@ class Blocks:
         """Returns the handlers that an exception has entered there, innermost first."""
         return self._running[offset // _UNIT]
 
+    def guards_at(self, offset: int) -> tuple[Block, ...]:
+        """Returns the handlers that a `CancelledError` from an instruction may enter."""
+        if offset not in self._guards:
+            self._guards[offset] = tuple(_guards_at(self._code, offset))
+        return self._guards[offset]
+
 
 @lru_cache(maxsize=4096)
 def blocks_of(code: CodeType) -> Blocks:
@@ -70,12 +88,45 @@ def blocks_of(code: CodeType) -> Blocks:
     return Blocks(code)
 
 
+def _targets_in(bytecode: dis.Bytecode) -> dict[int, int]:
+    """Returns where an exception leads, by the offset from which it is raised."""
+    entries = cast("_Table", bytecode).exception_entries  # which the stubs leave out
+    return {at: one.target for one in entries for at in range(one.start, one.end, _UNIT)}
+
+
+def _guards_at(code: CodeType, offset: int) -> Iterator[Block]:
+    bytecode = dis.Bytecode(code)
+    instructions = list(bytecode)
+    names = {instruction.offset: instruction.opname for instruction in instructions}
+    targets = _targets_in(bytecode)
+    blocks = _blocks_by_target(names, targets)
+    at = offset
+    while at in targets:
+        at = targets[at]
+        if names[at] == "PUSH_EXC_INFO":
+            block = blocks[targets[at]]
+            if block is not Block.EXCEPT or _may_catch_all(instructions, at):
+                yield block
+
+
+def _may_catch_all(instructions: Sequence[dis.Instruction], handler: int) -> bool:
+    """Reads the clauses of an `except`. Only one that names other classes surely does not."""
+    following = (one for one in instructions if one.offset > handler)
+    for instruction in following:
+        if instruction.opname == "RERAISE":
+            return False
+        if instruction.opname not in _OF_CLAUSE or instruction.argval in _CATCHING_ALL:
+            return True
+        if instruction.opname.startswith("POP_JUMP"):  # to the next clause
+            return _may_catch_all(instructions, instruction.argval - _UNIT)
+    return True
+
+
 def _running_handlers(code: CodeType) -> Iterator[tuple[Handler, ...]]:
     """Yields the handlers around each code unit."""
     bytecode = dis.Bytecode(code)
     names = {instruction.offset: instruction.opname for instruction in bytecode}
-    entries = cast("_Table", bytecode).exception_entries  # which the stubs leave out
-    targets = {at: one.target for one in entries for at in range(one.start, one.end, _UNIT)}
+    targets = _targets_in(bytecode)
     blocks = _blocks_by_target(names, targets)
     for offset in range(0, len(code.co_code), _UNIT):
         handlers: list[Handler] = []
