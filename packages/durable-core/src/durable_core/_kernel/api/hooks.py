@@ -1,17 +1,14 @@
 """The hooks of `durable_core.hooks`, for one replay."""
 
-import asyncio
-import sys
 from collections.abc import Awaitable, Callable, Collection, Coroutine, Iterable, Mapping
 from contextlib import AbstractContextManager
 from types import FrameType
 from typing import TypeVar, cast
 
 from durable_core._kernel.api.caller import Caller
+from durable_core._kernel.api.relay import Relay
 from durable_core._kernel.api.steps import StepCalls
 from durable_core._kernel.calls import Watch
-from durable_core._kernel.loop.sites import site_of
-from durable_core._kernel.loop.tasks import caller_at
 from durable_core._operations.carrying import context_within
 from durable_core.contract import T
 from durable_core.history import History
@@ -103,7 +100,9 @@ class TurnState:
 class Turns:
     """Implements `FlowTurns`. Rule 7 cancels a read that is left open."""
 
-    def __init__(self, caller: Caller, state: TurnState) -> None:
+    def __init__(self, caller: Caller, steps: StepCalls, state: TurnState) -> None:
+        self._steps = steps
+        self._has_relay = False
         self._caller = caller
         self._machine = caller.machine
         self._state = state
@@ -126,9 +125,13 @@ class Turns:
             records.hooks.listeners = {**records.hooks.listeners, create: create(records)}
         return cast("Listener", records.hooks.listeners[create])  # which `create` has made
 
-    def relay(self, _find_obstacle: FindObstacle, module: str, /) -> "Relay":
-        self.never_cache()
-        return Relay(self._caller, module)
+    def relay(self, find_obstacle: FindObstacle, module: str, /) -> Relay:
+        if self._has_relay:  # it knows one thread only
+            self.never_cache()
+        self._has_relay = True
+        relay = Relay(self._caller, self._steps, module)
+        self._state.find_obstacle = lambda frames: find_obstacle(lambda: relay.guarded_line(frames))
+        return relay
 
     @property
     def request(self) -> "RequestTurn":
@@ -151,48 +154,6 @@ class Turns:
 
     def name_in_log(self, _hidden: str, _name: str, /) -> None:
         pass
-
-
-class Relay:
-    """Gives the calls that a task makes for a thread the site that they have in that thread."""
-
-    def __init__(self, caller: Caller, module: str) -> None:
-        branch = caller.machine.loop.current_branch()
-        assert branch is not None
-        self.loop: asyncio.AbstractEventLoop = caller.machine.loop.errands.outer
-        self._module = module
-        self._branch = branch
-        self._own_site = branch.site
-        self._site = branch.site
-
-    def take(self, key: str, effect: object, args: tuple[object, ...], returns: object) -> None:
-        """Leaves every step to the run."""
-
-    def note_caller(self) -> None:
-        caller = caller_at(2)
-        site = site_of(caller, self._outermost(caller).f_code, sys.exception())
-        self._site = site.within(self._own_site)
-
-    def _outermost(self, frame: FrameType) -> FrameType:
-        """Returns the frame that has called the workflow function."""
-        found = frame
-        while frame.f_back is not None:
-            frame = frame.f_back
-            if frame.f_globals.get("__name__") == self._module:
-                found = frame
-        return found
-
-    def new_wakeup(self) -> asyncio.Future[None]:
-        return self.loop.create_future()
-
-    def catch_up(self) -> None:
-        self._branch.site = self._site
-
-    def prepare(self) -> None:
-        self._branch.site = self._own_site
-
-    def close(self) -> None:
-        self.prepare()
 
 
 class RequestTurn:

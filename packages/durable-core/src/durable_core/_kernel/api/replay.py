@@ -81,7 +81,7 @@ class Replay:
 
     @cached_property
     def hooks(self) -> Hooks:
-        return Hooks(self._caller, self.steps, Turns(self._caller, self._state))
+        return Hooks(self._caller, self.steps, Turns(self._caller, self.steps, self._state))
 
     @property
     def called(self) -> Collection[str]:

@@ -86,7 +86,7 @@ class StepCalls:
         default = None if options.get("at_most_once") else self._default_retry
         if (retry := options.pop("retry", default)) is not None:
             options["retry"] = retry
-        parse = self._parser_for(key, function, returns)
+        parse = self.parser_for(key, function, returns)
         self._caller.begin(key)
         if key not in self._records:  # a record may be older than a mistake
             if options:
@@ -98,7 +98,7 @@ class StepCalls:
         await self._caller.call(key, Step(function, args, parse, options, policy), key)
         return self._result(key, parse)
 
-    def _parser_for(
+    def parser_for(
         self, key: str, function: Callable[..., object], returns: Returns
     ) -> Parser[object]:
         unbound = function.__func__ if isinstance(function, MethodType) else function

@@ -110,6 +110,7 @@ class WorkflowLoop(_AbstractEventLoop):
         self._news = news
         self._ready: deque[Handle] = deque()
         self._running: Handle | None = None
+        self._loan: asyncio.Future[None] | None = None
         self._last_task = zlib.crc32(workflow.encode())  # so that workflows differ in their hashes
         self._last_shield = Shield()
         self._outer_error: BaseException | None = None
@@ -127,7 +128,10 @@ class WorkflowLoop(_AbstractEventLoop):
         """Runs `first`, and then the workflow until it is quiet and has no errand left."""
         self.drain(first)
         while True:
-            if (callback := self.errands.take_next()) is not None:
+            if self.is_lent:
+                await self._wait_for_news()
+                self.drain()
+            elif (callback := self.errands.take_next()) is not None:
                 self.drain(callback)
             elif self.errands.holds_workflow:
                 await self._wait_for_news()
@@ -165,7 +169,7 @@ class WorkflowLoop(_AbstractEventLoop):
         """Callbacks that only poll, as those of anyio do, stay for the next event."""
         polls = 0
         for _ in range(_MOST_CALLBACKS):
-            if not self._ready or polls > _MOST_POLLS * len(self._ready):
+            if not self._ready or self.is_lent or polls > _MOST_POLLS * len(self._ready):
                 return
             handle = self._ready.popleft()
             polls = polls + 1 if handle.is_poll else 0
@@ -213,6 +217,26 @@ class WorkflowLoop(_AbstractEventLoop):
         awaited = self.create_future()
         self.errands.run_in_task(awaited, work)
         return cast("asyncio.Future[T]", awaited)  # which gets that result
+
+    def lend(self) -> asyncio.Future[None]:
+        """Lends the running task's turn to a thread, until the future that it awaits is done.
+
+            task = run.call(start_background)  # in a `def` workflow
+            path.append("thread")  # the task appends to `path` too
+
+        As between two awaits, nothing else runs meanwhile, and then that task goes on first.
+        """
+        loan = self._loan = asyncio.Future[None](loop=self.as_asyncio)
+        return loan
+
+    @property
+    def is_lent(self) -> bool:
+        return self._loan is not None
+
+    @property
+    def is_quiet(self) -> bool:
+        """Whether no callback is ready, and no errand is open."""
+        return not (self._ready or self.errands or self.errands.has_news)
 
     def refuse(self, error: Exception) -> NoReturn:
         """Raises an error that ends the pass, even if the workflow catches it."""
@@ -297,6 +321,11 @@ class WorkflowLoop(_AbstractEventLoop):
         self, callback: Callable[..., object], *args: object, context: Context | None = None
     ) -> Handle:
         handle = Handle(callback, args, context)
+        if self.is_lent and args and args[0] is self._loan:
+            self._loan = None
+            self._ready.appendleft(handle)
+            self._news.set()
+            return handle
         if self._has_begun and not self.is_current:  # in a thread, or in a step
             self.errands.hand_in(partial(self._ready.append, handle))
             return handle

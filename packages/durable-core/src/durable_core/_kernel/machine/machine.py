@@ -11,7 +11,6 @@ that ending from the journal, the first time just as in each replay.
 import asyncio
 from asyncio.tasks import sleep
 from collections.abc import Callable, Coroutine
-from contextlib import suppress
 from contextvars import copy_context
 from datetime import timedelta
 from functools import partial
@@ -340,12 +339,15 @@ class Machine:
         `finally` blocks run, but no call in those is made.
         """
         self.is_closed = True
-        with suppress(TimeoutError):
-            for _ in range(_TEARDOWN_ROUNDS):
-                if not self.loop.branches and not self.loop.generators:
-                    return
+        for _ in range(_TEARDOWN_ROUNDS):
+            if not self.loop.branches and not self.loop.generators:
+                return
+            try:
                 async with asyncio.timeout(_TEARDOWN_SECONDS):
                     await self.loop.settle(self._cancel_all)
+            except TimeoutError:
+                if not self.loop.is_lent:  # the thread of a `def` workflow has a limit of its own
+                    return
 
     def _cancel_all(self) -> None:
         for call in self.calls:
