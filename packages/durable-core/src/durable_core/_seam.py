@@ -359,6 +359,10 @@ class NewPass(TurnPass, KeptPass, Protocol):
         """Runs the pass, and returns the workflow's result or its waits. Raises its error."""
         ...
 
+    async def unreached(self) -> tuple[str, ...]:
+        """Returns the calls that an earlier pass has recorded, and that this one has not made."""
+        ...
+
     async def go_on(
         self, news: Mapping[str, object], retries: WorkersRetries
     ) -> Finished[object] | tuple[Wait, ...]:

@@ -15,7 +15,7 @@ from durable_core.execution.replay_check import replay
 from durable_core.history.reader import Reader
 
 DAY = timedelta(days=1)
-MARK = {"life:order:1": {"order": [{"engine": 2, "after": 2}]}}
+MARK = {"life:order:1": {"order": [{"engine": 3, "after": 2}]}}
 
 
 async def work() -> int:

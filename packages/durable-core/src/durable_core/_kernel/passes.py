@@ -340,6 +340,12 @@ class KernelPass:
     def unasked(self) -> tuple[str, ...]:
         return self._replay.unasked
 
+    async def unreached(self) -> tuple[str, ...]:
+        await self._driver.writer.load_written()  # an early answer shows no call
+        unmade = (trace.call for trace in self._driver.machine.deploys.unmade())
+        unnamed = (keys.PATCH, events.TIMER)
+        return tuple(dict.fromkeys(call for call in unmade if not call.startswith(unnamed)))
+
     @property
     def looks(self) -> Mapping[str, datetime]:
         return self._driver.children.looks

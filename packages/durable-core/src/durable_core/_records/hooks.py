@@ -8,6 +8,7 @@ from datetime import timedelta
 from typing import TypeAlias
 
 from durable_core._claim import Claim
+from durable_core._records.probe import Probe
 from durable_core.errors import Fenced
 from durable_core.hooks.turn import TurnListener
 
@@ -31,6 +32,10 @@ class PassHooks:
 
     Gets the step, a label for the log, the exception, and the backoff if an attempt follows.
     """
+
+    # A test tool sets this before the pass begins.
+
+    probe: Probe | None = None
 
     # Flow sets these from within the workflow function. They stay while the cache keeps the pass.
 

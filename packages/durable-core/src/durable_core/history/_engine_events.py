@@ -39,6 +39,9 @@ ENGINE = 2
 EVENTS = "life:events:"
 """Followed by a number, from 1."""
 
+TIMER = "durable:timer "
+"""How the name of a timer of asyncio begins."""
+
 _REPEAT = " (durable:call "
 
 

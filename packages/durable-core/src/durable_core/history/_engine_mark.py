@@ -37,6 +37,11 @@ def engine_of_mark(records: History) -> int | None:
         return None
 
 
+def is_order_of_calls(key: str, value: object) -> bool:
+    """Returns whether a record is a part of the order of parallel calls, and not the mark."""
+    return key.startswith(keys.ORDER) and engine_in(value) is None
+
+
 def next_mark(records: History, engine: int, after: int) -> tuple[str, dict[str, object]]:
     """Returns the key and the value of the mark for a history that has none."""
     key = order_key(count_numbered(records, keys.ORDER) + 1)

@@ -19,6 +19,7 @@ from durable_core._kernel.driver.writer import Writer
 from durable_core._kernel.journal import Journal
 from durable_core._log import log
 from durable_core._operations.carrying import Attempting, attempting
+from durable_core._records.probe import run_probed
 from durable_core._step_options import counts_lost, describe_result_type, failures_of
 from durable_core._steps.calling import CallingStep
 from durable_core._steps.transactional import transactional_call
@@ -243,7 +244,7 @@ class Attempt:
             records.events.emit_began(self._call.key)
         try:
             with records.crossings_of_step() if self.policy.is_undo else nullcontext():
-                return await runner.function()
+                return await run_probed(records.hooks.probe, self._call.key, runner.function)
         except ReturnedLate as late:
             if late.function is not function_of(runner.function):
                 raise

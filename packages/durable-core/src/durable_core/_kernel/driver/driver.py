@@ -10,6 +10,7 @@ from durable_core._kernel.calls import Call, Child, Step
 from durable_core._kernel.driver.activities import Activities
 from durable_core._kernel.driver.causes import Causes
 from durable_core._kernel.driver.children import Children
+from durable_core._kernel.driver.held_calls import HeldCalls
 from durable_core._kernel.driver.steps import Steps
 from durable_core._kernel.driver.stopping import Stopping
 from durable_core._kernel.driver.waits import Waits
@@ -58,6 +59,19 @@ class Driver:
         self._is_draining = False
         self._poll = _FIRST_POLL
         self._looked_at = self.steps.loop.time()
+        self._held: HeldCalls | None = None
+        if (probe := self._records.hooks.probe) is not None:
+            self._held = HeldCalls(probe, self.steps, self.waits, self.children, self.stopping)
+            probe.look_now = self._look_now
+
+    # For a test tool
+
+    def _is_held(self, call: Call) -> bool:
+        return self._held is not None and self._held.holds(self.machine, call)
+
+    def _look_now(self) -> None:
+        self._looked_at -= _POLL
+        self._activities.news.set()
 
     # For the writer
 
@@ -165,6 +179,8 @@ class Driver:
             await self._look()
             return True
         idle = [call for call in self.machine.calls if call not in self._activities]
+        if self._held is not None:
+            idle = [call for call in idle if not self._is_held(call)]
         await self.steps.ask_policies(idle)
         return (
             await self._set_deadlines(idle)
@@ -242,6 +258,8 @@ class Driver:
             await self._activities.news.wait()
         elif machine.cancellation.is_exposed(call):
             await self.stopping.cancel(machine, call)
+        elif self._is_held(call):
+            return self._wait_of(call)
         elif calls.is_question(call.work):
             await self.waits.answer(call, machine.deploys, lambda: False)
         elif (
@@ -395,4 +413,6 @@ class Driver:
     def _wait_of(self, call: Call) -> Wait | None:
         if call in self._activities:
             return None
+        if self._is_held(call):
+            return Wait("value", call.key, None)
         return self._causes.wait_of(call, is_exposed=self.machine.cancellation.is_exposed(call))

@@ -16,6 +16,8 @@ async def transact(journal: Journal, writer: Writer, call: Call, work: Transacti
     records = journal.records
     claim = records.claim
     effect: Never = cast("Never", returning_declared(work.effect, work.parse))  # typed by `Run`
+    if records.hooks.probe is not None:
+        effect = records.hooks.probe.wrap_transaction(call.key, effect)
     await claim.ready(records.checkpointer, call.key, work.within)
     try:
         async with writer.placing(call.key):

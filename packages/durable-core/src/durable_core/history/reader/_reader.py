@@ -3,7 +3,8 @@
 from collections.abc import Iterator
 from functools import cached_property
 
-from durable_core.history._engine_mark import has_later_engines_mark
+from durable_core.history._engine_events import ENGINE
+from durable_core.history._engine_mark import engine_of_mark
 from durable_core.history._order import has_order
 from durable_core.history._records import History, format_1_keys
 from durable_core.history.reader._call import RecordedCall
@@ -67,7 +68,7 @@ class Reader:
 
         The other answers may then be wrong or incomplete.
         """
-        return has_later_engines_mark(self._records)
+        return engine_of_mark(self._records) not in (None, ENGINE)
 
     @cached_property
     def _of_format_1(self) -> frozenset[str]:
