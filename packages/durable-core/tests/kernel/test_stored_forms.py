@@ -25,7 +25,10 @@ FORMS = [
     (events.Kept("a"), {"event": "kept", "call": "a"}),
     (events.Acted("a"), {"event": "acted", "call": "a"}),
     (events.Added("a"), {"event": "added", "call": "a"}),
-    (events.Deadline("a", DUE), {"event": "deadline", "call": "a", "due": DUE.isoformat()}),
+    (
+        events.Deadline("a", DUE, "b", timedelta(seconds=2)),
+        {"event": "deadline", "call": "a", "due": DUE.isoformat(), "around": "b", "delay": 2.0},
+    ),
 ]
 
 

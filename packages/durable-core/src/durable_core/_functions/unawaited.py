@@ -117,3 +117,8 @@ def check_all_awaited(not_awaited: NotAwaited, workflow: str) -> None:
     for call in not_awaited.values():
         if getcoroutinestate(call.coroutine) == CORO_CREATED:
             raise call.abandon(f"of {workflow!r} called")
+
+
+def is_bare_wait(coroutine: object) -> bool:
+    """Returns whether a coroutine is a call of the run that waits for a signal or for messages."""
+    return type(coroutine) is Unawaited and coroutine.__name__ in ("awaiting", "receive")

@@ -129,15 +129,29 @@ def check_workflow_function(function: object) -> None:
         )
 
 
-def _warn_if_compiled(function: object) -> None:
+def _name_if_compiled(function: object) -> str | None:
     if isinstance(function, partial) and hasattr(function, "workflow_name"):  # pyright: ignore[reportUnknownArgumentType]
-        return  # a job, whose function is a step
+        return None  # a job, whose function is a step
     compiled = compiled_function_in(function)  # pyright: ignore[reportUnknownArgumentType]
     module = getattr(compiled, "__module__", None) or ""
     if compiled is None or module.startswith(("durable_core.", "durable_flow.")):
-        return
-    name = f"{module}.{getattr(compiled, '__qualname__', '')}"
-    if is_first("compiled", name):
+        return None
+    return f"{module}.{getattr(compiled, '__qualname__', '')}"
+
+
+def refuse_compiled(function: object) -> None:
+    """Refuses a workflow function without bytecode, whose cleanups a cancellation would skip."""
+    if (name := _name_if_compiled(function)) is not None:
+        raise Misconfigured(
+            f"the workflow function {name} is compiled, so its `finally`, `except` and `with` "
+            "blocks cannot be seen. Leave the modules of workflow functions uncompiled; steps and "
+            "jobs may be compiled"
+        )
+
+
+def _warn_if_compiled(function: object) -> None:
+    name = _name_if_compiled(function)
+    if name is not None and is_first("compiled", name):
         log.warning(
             "the workflow function %s is compiled, so its `finally`, `except` and `with` blocks "
             "cannot be seen: a cancellation may skip their cleanup steps, and a step that fails "

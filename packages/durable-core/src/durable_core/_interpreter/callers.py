@@ -1,6 +1,11 @@
 """Which code has called a function, as the running frames show."""
 
 import sys
+from types import FrameType
+
+from durable_core._log import LIBRARY_PACKAGES
+
+_NOT_APPLICATION = frozenset({*LIBRARY_PACKAGES, "asyncio"})
 
 
 def is_called_by_asyncio() -> bool:
@@ -9,4 +14,16 @@ def is_called_by_asyncio() -> bool:
         caller = sys._getframe(2)  # pyright: ignore[reportPrivateUsage]
     except (AttributeError, ValueError):  # an event loop in C has no frame
         return False
-    return str(caller.f_globals.get("__name__")).partition(".")[0] in ("asyncio", "anyio")
+    return _package_of(caller) in ("asyncio", "anyio")
+
+
+def line_of_application() -> str:
+    """Returns the innermost function of the application among the callers, and its line."""
+    frame = sys._getframe(1)  # pyright: ignore[reportPrivateUsage]
+    while frame.f_back is not None and _package_of(frame) in _NOT_APPLICATION:
+        frame = frame.f_back
+    return f"{frame.f_code.co_name} ({frame.f_code.co_filename}:{frame.f_lineno})"
+
+
+def _package_of(frame: FrameType) -> str:
+    return str(frame.f_globals.get("__name__")).partition(".")[0]

@@ -4,6 +4,7 @@ from durable_core._failure_report import is_exception_group, leaves
 from durable_core.errors import (
     SAME_EVERY_PASS,
     Cancelled,
+    DurableError,
     Misconfigured,
     Nondeterministic,
     Swallowed,
@@ -23,6 +24,20 @@ class NotBuilt(Misconfigured):
 
 class NotRetried(Misconfigured):
     """A workflow stays failed in spite of a retry or a cancellation. Its error is the cause."""
+
+
+class CallInStep(Misconfigured):
+    """A step function has made a call of the run. That ends the pass, and is not recorded."""
+
+
+class SharedLock(DurableError):
+    """A task waits for a lock or a semaphore that is taken outside its workflow."""
+
+    def __str__(self) -> str:
+        return (
+            f"a task of workflow {self.args[0]!r} waits for a lock or a semaphore that is taken "
+            "outside the workflow, or without `async with`: use it in a step, or use limit="
+        )
 
 
 class TaskSwallowed(Swallowed):

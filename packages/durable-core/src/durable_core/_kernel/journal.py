@@ -8,7 +8,8 @@ it may be wrong, so the workflow sees what others write only through an ending.
 from collections import deque
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
-from datetime import datetime
+from datetime import datetime, timedelta
+from itertools import count
 from typing import NamedTuple, assert_never
 
 from durable_core import history, keys
@@ -55,11 +56,17 @@ class Backoff(NamedTuple):
 
 @dataclass(slots=True)
 class Standing:
-    """The events about calls that no `void` has withdrawn, by the names of the calls."""
+    """The events about calls that no `void` has withdrawn, by the names of the calls.
+
+    `timeouts` has the timers that a suspension has found around a call, and their delays.
+    """
 
     endings: dict[str, Placed] = field(default_factory=dict[str, Placed])
     deadlines: dict[str, tuple[int, datetime]] = field(
         default_factory=dict[str, tuple[int, datetime]]
+    )
+    timeouts: dict[str, dict[str, timedelta]] = field(
+        default_factory=dict[str, dict[str, timedelta]]
     )
     kept: set[str] = field(default_factory=set[str])
     acted: set[str] = field(default_factory=set[str])
@@ -99,7 +106,10 @@ class Journal:
         self._size = 0
         self._woken_at = -1
         self._deadlines: dict[str, datetime] = {}
-        for key in records.loaded:
+        if records.backlog is not None:  # it has no traces, and may be long
+            self.positions.update(zip(records.backlog.records, count()))
+            self._size = len(self.positions)
+        for key in records.loaded_without_backlog:
             self.add(key)
         self.loaded: int = self._size
         """The positions below this one were stored when the pass began."""
@@ -152,8 +162,9 @@ class Journal:
                 standing.acted.add(call)
             case events.Added(call):
                 standing.added.add(call)
-            case events.Deadline(call, due):
+            case events.Deadline(call, due, around, delay):
                 standing.deadlines.setdefault(call, (position, due))
+                standing.timeouts.setdefault(around, {})[call] = delay
             case (
                 events.Returned()
                 | events.FailedWith()

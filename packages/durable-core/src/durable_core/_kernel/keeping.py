@@ -63,7 +63,7 @@ class Keeping:
 def _is_at_rest(machine: Machine) -> bool:
     """Returns whether the replay is over, and only the end of a wait can move the workflow."""
     records = machine.journal.records
-    if keys.CANCEL in records or records.has_former_names:
+    if machine.is_closed or keys.CANCEL in records or records.has_former_names:
         return False
     return machine.hold is None and not machine.calls.timers and not machine.loop.errands.has_news
 

@@ -14,7 +14,7 @@ from durable_core._kernel.api.replay import Replay
 from durable_core._kernel.calls import is_step
 from durable_core._kernel.driver.attempt import Attempt
 from durable_core._kernel.driver.driver import Driver
-from durable_core._kernel.errors import NotBuilt, NotRetried, cancellation_in
+from durable_core._kernel.errors import NotBuilt, NotRetried, SharedLock, cancellation_in
 from durable_core._kernel.journal import Journal
 from durable_core._kernel.keeping import Keeping
 from durable_core._kernel.machine.machine import Machine
@@ -25,7 +25,7 @@ from durable_core._records.kept import Policy
 from durable_core._records.records import Records
 from durable_core._seam import RunCalls, StepBackoff, WorkersRetries
 from durable_core.contract import Durable, Failed, Finished, Pass, Wait
-from durable_core.errors import Cancelled, DurableError, Fenced, Interruption
+from durable_core.errors import Cancelled, DurableError, Fenced, Interruption, Suspended
 from durable_core.history import _engine_events as events
 from durable_core.history._cancellation import cancel_reason, given_up
 from durable_core.history._results import call_at_work
@@ -35,6 +35,10 @@ from durable_core.hooks._policies import StepPolicies
 
 R = TypeVar("R")  # `Run`
 
+_ADDED = (
+    "A deploy has added that step before recorded ones, so no handler gets its exception. Put it "
+    "behind run.patched, and retry the workflow"
+)
 _NO_CALL_LEFT = (
     "it was cancelled, and no call is left to raise Cancelled: undo its steps by hand, and "
     "delete it"
@@ -105,6 +109,7 @@ class KernelPass:
                     return Finished(await self._result())
                 await self._fail_or_withdraw(error, refusal)
             self._suspend(waits)
+            await self._refuse_shared_locks()
             await self._try_to_keep()
             return waits
         finally:
@@ -122,6 +127,18 @@ class KernelPass:
         self._state.is_suspending = True
         self.backoff = self._driver.withdrawals.at_suspension(self._driver.machine.calls)
         self._end_telling()
+
+    async def _refuse_shared_locks(self) -> None:
+        """Nothing would wake a task that waits for a global semaphore, once the pass has ended.
+
+        The end of a replay releases all that its own tasks hold. What stays locked is not theirs.
+        """
+        loop = self._driver.machine.loop
+        if locks := list(loop.lock_waits.values()):
+            was_released = any(future.done() for future in loop.lock_waits)
+            await self._driver.close()
+            if was_released or any(lock.locked() for lock in locks):
+                raise SharedLock(self.records.workflow)
 
     def _end_telling(self) -> None:
         if self._replay.has_told:
@@ -143,6 +160,7 @@ class KernelPass:
         value = machine.main.task.result()
         if isinstance(value, Again):
             await self._settle_cancellation_for_restart(machine)
+            self._replay.waits.keep_unseen()
             return Again(records.as_stored(keys.INPUT, cast("Again[object]", value).value))
         stored = records.as_stored(keys.OUTCOME, value)
         if isinstance(history.read_outcome(stored), Failed):
@@ -274,6 +292,8 @@ class KernelPass:
 
     @property
     def advice(self) -> str:
+        if self._verdict is not None and self._journal.standing.added & {*self._verdict.for_retry}:
+            return _ADDED
         refusal = "" if self._verdict is None else self._verdict.refusal
         return refusal and f"It cannot be retried: {refusal}"
 
@@ -423,5 +443,7 @@ def _raise_interruption(error: BaseException, workflow: str) -> None:
         if isinstance(leaf, Interruption) and getattr(leaf, "workflow", None) != workflow:
             what = f"an interruption that belongs to another workflow: {leaf}"
             raise DurableError(f"workflow {workflow!r} raised {what}") from leaf
+        if isinstance(leaf, Suspended):
+            raise DurableError(f"workflow {workflow!r} has suspended, by itself") from leaf
         if isinstance(leaf, Fenced):  # the workflow has asked the store itself
             raise leaf

@@ -13,5 +13,5 @@
 | `telling` | `run.tell`, also if a deploy has added it |
 | `watch` | decides which passes of a worker poll the store |
 | `losses`, `unasked` | reports records that were lost, or never read |
-| `items` | limits the items of `each` and `children` |
+| `items`, `timer_limit` | limit the items of `each` and `children`, and the timers of asyncio |
 """

@@ -18,7 +18,7 @@ record, and a fork copies none.
 | `kept` | `call` | the workflow catches that call's exception, so cleanups run |
 | `acted` | `call` | that call answers an exception of the workflow's own code |
 | `added` | `call` | a deploy has added that call before recorded ones |
-| `deadline` | `call`, `due` | when a timer of asyncio fires |
+| `deadline` | `call`, `due`, `around`, `delay` | when a timer of asyncio fires |
 
 The first six are *endings*. A call also ends at its result, at `failed:`, at its last `again:`, and
 at `clock:`, `read:` or `life:patch:`. A wait that is the only open call needs no ending at all.
@@ -137,10 +137,12 @@ class Added:
 
 @dataclass(frozen=True, slots=True)
 class Deadline:
-    """The timer fires at `due`."""
+    """The timer fires at `due`. It was set for `delay`, and is `around` an open call, if any."""
 
     call: str
     due: datetime
+    around: str = ""
+    delay: timedelta = timedelta(0)
 
 
 Ending: TypeAlias = Returned | FailedWith | Raised | WasCancelled | WasInterrupted | Unknown
@@ -210,8 +212,9 @@ def _stored_form(event: Event) -> dict[str, object]:
             return {"event": "void", "calls": list(calls), "due": moment}
         case Stop(calls, refusal):
             return {"event": "stop", "calls": list(calls), "refusal": refusal}
-        case Deadline(call, due):
-            return {"event": "deadline", "call": call, "due": due.isoformat()}
+        case Deadline(call, due, around, delay):
+            timeout = {"around": around, "delay": delay.total_seconds()}
+            return {"event": "deadline", "call": call, "due": due.isoformat(), **timeout}
         case _:
             assert_never(event)
 
@@ -234,7 +237,13 @@ def _read_event(item: object) -> Event:
             return Void(tuple(map(str, calls)), datetime.fromisoformat(due) if due else None)
         case {"event": "stop", "calls": calls, "refusal": str(refusal)} if is_list(calls):
             return Stop(tuple(map(str, calls)), refusal)
-        case {"event": "deadline", "call": str(call), "due": str(due)}:
-            return Deadline(call, datetime.fromisoformat(due))
+        case {
+            "event": "deadline",
+            "call": str(call),
+            "due": str(due),
+            "around": str(around),
+            "delay": int(delay) | float(delay),
+        }:
+            return Deadline(call, datetime.fromisoformat(due), around, timedelta(seconds=delay))
         case _:
             raise ValueError(f"the event {fields.get('event')!r} is unknown, or damaged")

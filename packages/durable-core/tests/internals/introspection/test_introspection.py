@@ -67,9 +67,8 @@ async def waiting(coroutine):
 def test_no_other_module_of_core_reads_internals():
     core = Path(durable_core.__file__).parent
     found = [path for path in core.rglob("*.py") if re.search(INTERNALS, path.read_text())]
-    elsewhere = [
-        path for path in found if path.parent.name not in ("_interpreter", "_introspection")
-    ]
+    readers = {"_frameworks.py", "_interpreter", "_introspection", "_kernel"}
+    elsewhere = [path for path in found if path.relative_to(core).parts[0] not in readers]
     assert sorted(elsewhere) == [core / "execution/frames.py", core / "frozen.py"]  # both public
 
 

@@ -8,7 +8,7 @@ from durable_core import keys
 from durable_core._functions.scope import scope
 from durable_core._functions.unawaited import NotAwaited
 from durable_core._kernel.calls import Batch, Work, current_batch
-from durable_core._kernel.errors import NotBuilt, cancellation_in
+from durable_core._kernel.errors import CallInStep, NotBuilt, cancellation_in
 from durable_core._kernel.machine.machine import Machine
 from durable_core._records.failures import is_refused_result
 from durable_core.errors import Misconfigured, NotParsed
@@ -50,11 +50,21 @@ class Caller:
         if self.machine.is_closed:
             raise Ended(f"the pass of workflow {self.workflow!r} is over")
         if isinstance(place, str):
-            self.refuse(f"a call of the run inside a step, as of {key!r} in {place!r},")
+            raise self._refusal_in_step(key, place)
         raise Misconfigured(
             f"the run of workflow {self.workflow!r} belongs to another event loop: use it in the "
             "loop of the workflow function"
         )
+
+    def _refusal_in_step(self, key: str, step: str) -> CallInStep:
+        """A replay does not run the step, and so would not make the call."""
+        refused = CallInStep(
+            f"step {step!r} of workflow {self.workflow!r} makes the call {key!r} of the run. Make "
+            "it in the workflow function, or call its function directly, and retry the workflow. "
+            "To publish from a step, use durable_core.tell"
+        )
+        self.machine.loop.refusal = self.machine.loop.refusal or refused  # if the step catches it
+        return refused
 
     async def call(self, key: str, work: Work, record: str) -> None:
         """Makes a call, and tells the observer if it has only replayed a record."""

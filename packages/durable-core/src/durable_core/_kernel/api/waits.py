@@ -3,14 +3,13 @@
 import asyncio
 from collections import Counter, defaultdict
 from datetime import datetime, timedelta
-from types import FrameType
 
 from durable_core import keys
+from durable_core._functions.scope import scope
 from durable_core._functions.timeouts import check_timeout
 from durable_core._kernel.api.caller import Caller
+from durable_core._kernel.api.side_waits import SideWaits
 from durable_core._kernel.calls import Clock, Patch, Read, Signal, Sleep
-from durable_core._kernel.loop.tasks import caller_at
-from durable_core._log import LIBRARY_PACKAGES
 from durable_core._marks import mark_step
 from durable_core._records.early_answers import EarlyAnswers
 from durable_core._records.read_answers import ReadAnswers
@@ -50,7 +49,8 @@ class WaitCalls:
         self._records = caller.records
         self._workflow = caller.workflow
         self._refusals = refusals
-        self._seen: str | None = None
+        self._side = SideWaits(caller.machine)
+        self._reads: dict[str, tuple[str, str]] = {}  # by key: from where, and how far
         self._timeouts: Counter[str] = Counter()  # how many waits for a signal have had the default
         self._patches: dict[str, bool] = {}
         self._patch_locks: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
@@ -58,8 +58,17 @@ class WaitCalls:
     @property
     def seen(self) -> str | None:
         """The last message that was read or refused: `""` if none, and `None` without a read."""
+        seen = max((last for _, last in self._reads.values()), default=None)
         refused = self._refusals.last
-        return max(self._seen or "", refused) if refused else self._seen
+        return max(seen or "", refused) if refused else seen
+
+    def keep_unseen(self) -> None:
+        """Leaves to the next iteration what only a task has got at which nothing has looked."""
+        for name in self._side.unseen():
+            self.early.read.discard(name)
+            if name in self._reads:
+                after, _ = self._reads[name]
+                self._reads[name] = after, after
 
     # Time and versions
 
@@ -112,6 +121,9 @@ class WaitCalls:
         key = keys.INPUT
         records = self._records
         parse = check_parser(returns)
+        if key in records and isinstance(scope.get(), str):  # a step may read it too
+            self._caller.not_awaited.pop(key, None)
+            return parsed(self._workflow, key, returns, records[key])
         self._caller.check_place(key)
         if key not in records:  # `resume` may come before the start
             await self._caller.call(key, Signal(parse, None), key)
@@ -152,10 +164,12 @@ class WaitCalls:
         await self._caller.call(name, Signal(parse, timeout, stored_default), name)
         value = self._answer(name, parse)
         self.early.read.add(name)
-        self.early.lines[name] = _line_of_caller()
+        self.early.lines[name] = self._side.line_of_call()
         self.read_answers.add(name, len(self._caller.machine.calls.made))
         if timeout is not None and self._has_timed_out(key, stored_default):
             self._timeouts[key] += 1
+        else:
+            self._side.note_return(name)
         return value
 
     def _stored_default(self, name: str, parse: Parser[object], default: object) -> object:
@@ -210,9 +224,11 @@ class WaitCalls:
         record = keys.READ + key
         await self._caller.call(key, Read(parse, after, limit, timeout, wait), record)
         last = parsed(self._workflow, record, optional(str), records.get(record))
-        self._seen = records.read_upto = max(self._seen or "", last or after or "")
+        self._reads[key] = after or "", last or after or ""
+        records.read_upto = max(records.read_upto, last or after or "")
         if last is None:
             return ()
+        self._side.note_return(key)
         entries = self._refusals.without_refused(records.entries(after, upto=last), record)
         try:
             return tuple(
@@ -223,15 +239,3 @@ class WaitCalls:
             mark_step(refused, key)
             refused.advice = _WRONG_MESSAGE
             raise
-
-
-def _line_of_caller() -> str:
-    """Returns the function and the line in which the application has made a call, for the log."""
-    frame = caller_at(1)
-    while frame.f_back is not None and _is_of_library(frame):
-        frame = frame.f_back
-    return f"{frame.f_code.co_name} ({frame.f_code.co_filename}:{frame.f_lineno})"
-
-
-def _is_of_library(frame: FrameType) -> bool:
-    return str(frame.f_globals.get("__name__")).partition(".")[0] in LIBRARY_PACKAGES

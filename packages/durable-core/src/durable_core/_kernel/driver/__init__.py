@@ -10,6 +10,7 @@ The workflow learns of a decision only from its record, so nothing here has to b
 | `steps`, `attempt`, `outcomes`, `transaction` | run the attempts of steps, and record their ends |
 | `children` | starts, retries and cancels children |
 | `waits` | records deadlines, signals, reads and other answers |
+| `listening` | polls for news while the pass cannot suspend |
 | `watches` | serves the wait hook |
 | `withdrawals` | reports the exceptions that the worker retries |
 | `activities` | the tasks in which steps and the starts of children run |

@@ -34,7 +34,7 @@ class Activities:
         """Runs work with the caller's context variables. `owner` is its replay's main branch."""
         context = call.context.copy()
         context.run(scope.set, call.key)
-        self._tasks[call.key] = asyncio.create_task(self._run(call.key, work), context=context)
+        self._tasks[call.key] = asyncio.Task(self._run(call.key, work), context=context)
         self._owners[call.key] = owner
 
     async def _run(self, key: str, work: Callable[[], Coroutine[object, object, object]]) -> None:

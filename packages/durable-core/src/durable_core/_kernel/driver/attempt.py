@@ -16,6 +16,7 @@ from durable_core._functions.threads import ReturnedLate, as_async, is_blocking,
 from durable_core._kernel.calls import Call, Step
 from durable_core._kernel.driver.outcomes import Outcomes
 from durable_core._kernel.driver.writer import Writer
+from durable_core._kernel.errors import CallInStep
 from durable_core._kernel.journal import Journal
 from durable_core._log import log
 from durable_core._operations.carrying import Attempting, attempting
@@ -223,6 +224,8 @@ class Attempt:
         try:
             async with self._writer.placing(self._call.key) if runner.commits else nullcontext():
                 value = await self._call_function(runner)
+        except CallInStep:
+            raise
         except BaseException as raised:
             self.has_raised = True
             await self._fail(raised, began)

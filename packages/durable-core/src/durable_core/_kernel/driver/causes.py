@@ -9,8 +9,9 @@ But a signal or a message that a pass finds stored precedes the timers, unless a
 first. After an outage, the payment above counts although it has come late.
 """
 
+from asyncio.tasks import sleep
 from collections.abc import Iterator, Sequence
-from datetime import datetime
+from datetime import datetime, timedelta
 from typing import NamedTuple, assert_never
 
 from durable_core import keys
@@ -29,6 +30,8 @@ from durable_core.history._cancellation import cancel_reason
 from durable_core.history._children import read_child_result
 from durable_core.history._deadlines import current_deadline
 from durable_core.history._times import moment_at
+
+_TICK = timedelta(seconds=0.5)
 
 
 class Cause(NamedTuple):
@@ -50,6 +53,7 @@ class Causes:
         self._steps = steps
         self._waits = waits
         self._children = children
+        self._looked_for_time: datetime | None = None
 
     def due_of(self, call: Call) -> datetime | None:
         """Returns when a call that is not at work goes on by itself."""
@@ -89,8 +93,10 @@ class Causes:
         if not causes:
             return False
         times = [cause.source for cause in causes if isinstance(cause.source, datetime)]
-        if len(times) == len(causes) and min(times) > self._journal.known_until:
+        is_unsure = len(times) == len(causes) and min(times) > self._journal.known_until
+        if is_unsure and not all(map(self._is_tick, causes)):
             await self._writer.look()  # a record may have come in time
+            self._looked_for_time = self._records.claim.now()
             return True
         causes = await self._in_order(causes)
         if causes[0].call is None:
@@ -100,6 +106,17 @@ class Causes:
         else:
             await self._end(machine, causes[0].call, causes)
         return True
+
+    def _is_tick(self, cause: Cause) -> bool:
+        """Returns whether a timer is so brief that it shares the look of the one before it.
+
+        while not export.done():
+            await asyncio.sleep(0.02)  # must not read the store fifty times a second
+        """
+        work = None if cause.call is None else cause.call.work
+        if not isinstance(work, calls.Timer) or self._looked_for_time is None:
+            return False
+        return max(work.delay, self._records.claim.now() - self._looked_for_time) < _TICK
 
     def _find(self, machine: Machine, idle: Sequence[Call]) -> Iterator[Cause]:
         now = self._records.claim.now()
@@ -123,7 +140,7 @@ class Causes:
     def _arrival_for(self, call: Call) -> str | None:
         match call.work:
             case Signal() as work:
-                return self._waits.first_answer(call, work)
+                return self._waits.first_answer(call, work, is_busy=bool(self._steps.attempts))
             case Read(waits=True) as work:
                 return self._waits.first_message(work)
             case Step(policy=policy) if (wait := self._steps.wait_of(call)) is not None:
@@ -189,6 +206,8 @@ class Causes:
                 ending = events.FailedWith(call.name, end)
         if machine.calls.only is not call or machine.order.lone_ending(call) is None:
             await self._writer.add(ending)
+        if call.is_timer:
+            await sleep(0)  # or timers that are always due would starve the steps
 
     async def _messages_before(self, work: Read, rivals: Sequence[Cause]) -> list[str]:
         """Returns the messages that have come before the next cause of another call."""

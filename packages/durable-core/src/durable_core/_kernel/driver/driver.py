@@ -11,6 +11,7 @@ from durable_core._kernel.driver.activities import Activities
 from durable_core._kernel.driver.causes import Causes
 from durable_core._kernel.driver.children import Children
 from durable_core._kernel.driver.held_calls import HeldCalls
+from durable_core._kernel.driver.listening import Listening
 from durable_core._kernel.driver.steps import Steps
 from durable_core._kernel.driver.stopping import Stopping
 from durable_core._kernel.driver.waits import Waits
@@ -19,13 +20,12 @@ from durable_core._kernel.driver.writer import WorkersPolicy, Writer
 from durable_core._kernel.journal import Journal
 from durable_core._kernel.machine.machine import Machine
 from durable_core._kernel.machine.order import Hold
+from durable_core._records.timer_limit import check_timers
 from durable_core.contract import Durable, Wait
 from durable_core.errors import DurableError, Fenced
 from durable_core.history import _engine_events as events
 from durable_core.history._interruptions import Cause
 
-_FIRST_POLL = 0.05  # seconds until a pass that runs a step looks for news for its waits
-_POLL = 1.0  # at most, between two looks
 _TICK = 1e-6  # seconds at least, or a clock that rounds might never get there
 _LINGER = 2.0  # seconds: a pass stays for a timer of asyncio that is due so soon
 
@@ -57,27 +57,27 @@ class Driver:
         self._causes = Causes(journal, self.writer, self.steps, self.waits, self.children)
         self._machines: list[Machine] = []  # an earlier one stays for the steps that it has begun
         self._is_draining = False
-        self._poll = _FIRST_POLL
-        self._looked_at = self.steps.loop.time()
+        self._lingers_until = 0.0  # by the loop's clock
+        self._listening = Listening(self._records, self.writer, self._activities.news)
         self._held: HeldCalls | None = None
         if (probe := self._records.hooks.probe) is not None:
             self._held = HeldCalls(probe, self.steps, self.waits, self.children, self.stopping)
-            probe.look_now = self._look_now
+            probe.look_now = self._listening.poll_soon
 
     # For a test tool
 
     def _is_held(self, call: Call) -> bool:
         return self._held is not None and self._held.holds(self.machine, call)
 
-    def _look_now(self) -> None:
-        self._looked_at -= _POLL
-        self._activities.news.set()
-
     # For the writer
 
     @property
     def has_parallel_calls(self) -> bool:
         return bool(self._machines) and len(self.machine.calls) - self.machine.calls.timers > 1
+
+    @property
+    def has_running_steps(self) -> bool:
+        return bool(self.steps.running)
 
     @property
     def may_get_result(self) -> bool:
@@ -105,11 +105,10 @@ class Driver:
         for part in self.writer, self.steps, self.waits.watches, self.children:
             part.begin_turn()
         self._is_draining = False
-        self._poll = _FIRST_POLL
-        self._looked_at = self.steps.loop.time()
 
     async def run(self, *, is_kept: bool = False) -> tuple[Wait, ...] | None:
         """Replays the function unless it `is_kept`. Returns its waits, or `None` at its end."""
+        self._lingers_until = self.steps.loop.time() + self._records.claim.alive.total_seconds()
         try:
             try:
                 if not is_kept:
@@ -120,6 +119,7 @@ class Driver:
                 raise
         finally:
             await self._stop_activities()
+            await self._listening.stop()
 
     async def _stop_activities(self) -> None:
         """A result that has come is still recorded, so this waits even if it is cancelled again."""
@@ -176,7 +176,7 @@ class Driver:
     async def _act(self) -> bool:
         """Does the most urgent thing, and returns whether anything may have changed."""
         if self._is_time_to_look():
-            await self._look()
+            await self.writer.look()
             return True
         idle = [call for call in self.machine.calls if call not in self._activities]
         if self._held is not None:
@@ -338,44 +338,42 @@ class Driver:
                 self.steps.begin(call, machine.main)
 
     def _check_length(self, call: Call) -> None:
-        if not call.is_timer:
+        if call.is_timer:
+            check_timers(self._records, self.machine.timers.count)
+        else:
             self._records.check_length(call.key)
 
     # Waiting
 
-    def _is_listening(self) -> bool:
-        """Returns whether news from the store can change anything before the running steps end."""
+    def _listen(self) -> None:
+        """Listens for the news that can change anything before the running steps end."""
+        waits: list[Call] = []
+        is_cancellable = False
         for call in self.machine.calls:
-            is_cancellable = isinstance(call.work, Step) and call.work.options.get("cancellable")
-            if is_cancellable or not (call.is_timer or call in self._activities):
-                return True
-        return not self._activities
+            work = call.work
+            if call not in self._activities and not isinstance(work, calls.Sleep | calls.Timer):
+                waits.append(call)
+            elif isinstance(work, Step) and work.options.get("cancellable"):
+                is_cancellable = keys.CANCEL not in self._records
+        self._listening.listen(waits, is_cancellable=is_cancellable)
 
     def _is_time_to_look(self) -> bool:
         records = self._records
-        if records.is_stale or (records.is_overdue and keys.CANCEL not in records):
-            return True
-        is_due = self.steps.loop.time() >= self._looked_at + min(self._poll, _POLL)
-        return (
-            is_due and bool(self._activities or self.machine.calls.timers) and self._is_listening()
-        )
-
-    async def _look(self) -> None:
-        await self.writer.look()
-        self._looked_at = self.steps.loop.time()
-        self._poll = min(2 * self._poll, _POLL)
+        return records.is_stale or (records.is_overdue and keys.CANCEL not in records)
 
     def _lingers(self) -> bool:
+        """For one lease at most, or a loop of short timers would hold its worker forever."""
+        if self.steps.loop.time() > self._lingers_until:
+            return False
         left = (self.waits.seconds_left(call) for call in self.machine.calls if call.is_timer)
         return any(seconds is not None and seconds <= _LINGER for seconds in left)
 
     async def _idle(self) -> None:
-        """Waits until a step or an errand ends, a wait is due, or it is time to look for news."""
+        """Waits until a step or an errand ends, a wait is due, or a poll has looked for news."""
         self.withdrawals.log()
+        self._listen()
         loop = self.steps.loop
         delays = list(self._seconds_until_dues())
-        if (self._activities or self.machine.calls.timers) and self._is_listening():
-            delays.append(self._looked_at + min(self._poll, _POLL) - loop.time())
         news = self._activities.news
         timer = loop.call_later(max(min(delays), _TICK), news.set) if delays else None
         self.is_idle = True
@@ -399,7 +397,7 @@ class Driver:
         if not waits:
             raise DurableError(
                 f"the tasks of workflow {self._journal.workflow!r} wait for each other, or for "
-                "something outside the workflow: do that in a step"
+                "something outside the workflow, such as a global semaphore: do that in a step"
             )
         await self.waits.record_timers(self.machine.calls)
         await self.writer.flush()

@@ -11,6 +11,7 @@ from durable_core._kernel.driver.watches import Watches
 from durable_core._kernel.driver.writer import Writer
 from durable_core._kernel.journal import Journal
 from durable_core._kernel.machine.deploys import Deploys
+from durable_core._kernel.machine.timers import timers_around
 from durable_core._records.early_answers import EarlyAnswers
 from durable_core._records.requests import Refusals
 from durable_core.backend import _sizes
@@ -87,30 +88,40 @@ class Waits:
         return None if countdown is None else countdown.loop_time - self._loop.time()
 
     async def record_timers(self, calls: Iterable[Call]) -> None:
-        """Records the deadlines of the timers among some calls, for the next pass."""
-        recorded = self._journal.standing.deadlines
-        new = (call for call in calls if call.is_timer and call.name not in recorded)
-        deadlines = [Deadline(call.name, due) for call in new if (due := self.deadline_of(call))]
+        """Records the deadlines of timers for the next pass, with a call that each is around."""
+        around: dict[Call, str] = {}
+        for call in calls:
+            if call.is_timer:
+                around.setdefault(call, "")
+            else:
+                around.update((one, call.name) for one in timers_around(call) if one in around)
+        deadlines: list[Deadline] = []
+        standing = self._journal.standing
+        for timer, inner in reversed(around.items()):
+            assert isinstance(timer.work, Timer)
+            is_known = not inner or timer.name in standing.timeouts.get(inner, ())
+            due = self.deadline_of(timer)
+            if due is not None and not (is_known and timer.name in standing.deadlines):
+                deadlines.append(Deadline(timer.name, due, inner, timer.work.delay))
         if deadlines:
             await self._writer.add(*deadlines)
 
     # Signals
 
-    def first_answer(self, call: Call, work: Signal) -> str | None:
+    def first_answer(self, call: Call, work: Signal, *, is_busy: bool) -> str | None:
         """Returns the earliest record that answers a wait: its own, or an entry of the inbox."""
         records = self._records
         found = [call.key]
-        if records.has_signals and not self._is_waiting_for_correction(call, work):
+        if records.has_signals and not self._awaits_correction(call, work, is_busy=is_busy):
             found += (signal.entry for signal in records.signals.for_wait(records, call.key)[:1])
         positions = self._journal.positions
         return min(filter(positions.__contains__, found), key=positions.__getitem__, default=None)
 
-    def _is_waiting_for_correction(self, call: Call, work: Signal) -> bool:
-        """A signal of the wrong type fails the wait again only after the worker's backoff."""
+    def _awaits_correction(self, call: Call, work: Signal, *, is_busy: bool) -> bool:
+        """A mistyped signal fails no wait beside a running step, or in the worker's backoff."""
         backoff = self._journal.backoff_of(call)
-        if backoff is None or backoff.due <= self._records.claim.now():
-            return False
-        return self._early.is_mistyped(call.key, work.parse)
+        has_time = is_busy or (backoff is not None and backoff.due > self._records.claim.now())
+        return has_time and self._early.is_mistyped(call.key, work.parse)
 
     async def record_answer(self, call: Call, work: Signal) -> bool:
         """Records a signal or else the default, unless a client has answered. The first one wins.

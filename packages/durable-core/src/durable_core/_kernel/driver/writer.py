@@ -7,6 +7,7 @@ events from which nothing has followed, and a workflow that finishes need not wr
 
 import asyncio
 import traceback
+from asyncio.tasks import sleep
 from collections import deque
 from collections.abc import AsyncGenerator, Callable, Collection, Sequence
 from contextlib import asynccontextmanager
@@ -36,6 +37,8 @@ from durable_core.history._engine_mark import has_later_engines_mark, next_mark
 from durable_core.history._records import count_numbered
 from durable_core.history._retries import Caught
 
+_OUTAGE_PAUSE = 0.5  # seconds, since a closed store refuses at once
+_MOST_DEFERRED = 500  # events in one record
 _TRACE_FRAMES = 5  # that the record of an exception keeps
 
 WorkersPolicy: TypeAlias = Callable[[int, BaseException], timedelta | None]
@@ -48,6 +51,11 @@ class Rivals(Protocol):
     @property
     def has_parallel_calls(self) -> bool:
         """Whether several calls are open, so that a replay without the mark might differ."""
+        ...
+
+    @property
+    def has_running_steps(self) -> bool:
+        """Whether the end of the pass would interrupt a step."""
         ...
 
     @property
@@ -100,14 +108,29 @@ class Writer:
                 self.take_news()
 
     async def look(self) -> None:
-        """Learns all that has happened by now, also that the workflow's deadline has passed."""
+        """Learns all that has happened by now, also that the workflow's deadline has passed.
+
+            await asyncio.gather(run.step("pay", pay), run.sleep("nap", MINUTE))
+
+        A request gives up after one lease, which would end the pass and interrupt `pay`. So in an
+        outage this goes on asking for as long as a step runs.
+        """
+        while True:
+            try:
+                return await self._look_once()
+            except Fenced as lost:
+                if lost.reason is None or not self._rivals.has_running_steps:
+                    raise
+            await sleep(_OUTAGE_PAUSE)
+
+    async def _look_once(self) -> None:
         records = self._records
         now = records.claim.now()
         await self.refresh()
         if records.is_overdue and keys.CANCEL not in records:
             await records.cancel_for_deadline()
             self._journal.add(keys.CANCEL)
-        self._journal.known_until = now
+        self._journal.known_until = max(self._journal.known_until, now)
 
     async def load_written(self) -> None:
         """Learns when and by whom the records were written."""
@@ -130,6 +153,8 @@ class Writer:
             for event in events:
                 self._deferred.append(event)
                 self._journal.add_event(event, EVENTS)
+            if len(self._deferred) >= _MOST_DEFERRED:
+                self._close_deferred()
             return
         self._close_deferred()
         key = self._queue_events(events)

@@ -9,15 +9,24 @@ from collections import deque
 from collections.abc import AsyncGenerator, Callable, Coroutine, Mapping
 from concurrent.futures import Executor
 from contextvars import Context, copy_context
+from datetime import timedelta
 from functools import partial
 from typing import TYPE_CHECKING, NoReturn, Protocol, cast
 from weakref import WeakKeyDictionary
 
 from durable_core._functions.scope import scope
+from durable_core._functions.unawaited import is_bare_wait
+from durable_core._interpreter.callers import line_of_application
 from durable_core._kernel.loop.branch import Branch, PlainTask, Shield
 from durable_core._kernel.loop.errands import Errands
 from durable_core._kernel.loop.sites import PLAIN, Protection, Site, site_of
-from durable_core._kernel.loop.tasks import SHIELD_CODE, ShieldFuture, WorkflowTask, caller_at
+from durable_core._kernel.loop.tasks import (
+    SHIELD_CODE,
+    ShieldFuture,
+    WaitTask,
+    WorkflowTask,
+    caller_at,
+)
 from durable_core._log import log
 from durable_core.contract import T
 from durable_core.errors import DurableError, Misconfigured
@@ -52,6 +61,9 @@ class Handle:
 
     def cancelled(self) -> bool:
         return self.is_cancelled
+
+    def get_context(self) -> Context:
+        return self.context
 
     def run(self) -> None:
         if not self.is_cancelled:
@@ -97,15 +109,22 @@ class WorkflowLoop(_AbstractEventLoop):
         generators: The async generators that have begun, and are not closed.
         firing: While a timer's callback runs, the protection of that timer's site.
         refusal: The first error of `refuse`.
+        lock_waits: The locks and semaphores for which tasks wait, by their futures.
     """
 
-    def __init__(self, workflow: str, owner: Owner, news: asyncio.Event) -> None:
+    def __init__(
+        self, workflow: str, owner: Owner, news: asyncio.Event, patience: timedelta
+    ) -> None:
+        """`patience` is how long the workflow stands still for an errand."""
         self.branches: dict[asyncio.Task[object], Branch] = {}
         self.generators: WeakKeyDictionary[AsyncGenerator[object], None] = WeakKeyDictionary()
         self.errands = Errands(news.set)
         self.firing: Protection | None = None
         self.refusal: Exception | None = None
         self.as_asyncio = cast("asyncio.AbstractEventLoop", self)  # its base at run time
+        self.lock_waits: dict[asyncio.Future[object], asyncio.Lock | asyncio.Semaphore] = {}
+        self._workflow = workflow
+        self._patience = patience
         self._owner = owner
         self._news = news
         self._ready: deque[Handle] = deque()
@@ -134,9 +153,20 @@ class WorkflowLoop(_AbstractEventLoop):
             elif (callback := self.errands.take_next()) is not None:
                 self.drain(callback)
             elif self.errands.holds_workflow:
-                await self._wait_for_news()
+                await self._wait_for_errand()
             else:
                 return
+
+    async def _wait_for_errand(self) -> None:
+        try:
+            async with asyncio.timeout(self._patience.total_seconds()):
+                while not self.errands.may_go_on:
+                    await self._wait_for_news()
+        except TimeoutError:
+            what = (
+                f"has stood still for {self._patience}, for a thread or for a future from outside"
+            )
+            self.refuse(DurableError(f"workflow {self._workflow!r} {what}: do that in a step"))
 
     async def _wait_for_news(self) -> None:
         self._news.clear()
@@ -295,7 +325,10 @@ class WorkflowLoop(_AbstractEventLoop):
         if not isinstance(scope.get(), str):  # a replay lacks the tasks that a step makes
             self._last_task += 1
         branch = self._new_branch(self.current_branch(), coro)
-        task = WorkflowTask(coro, branch, self, self._last_task, name, context)
+        kind = WaitTask if is_bare_wait(coro) else WorkflowTask
+        task = kind(coro, branch, self, self._last_task, name, context)
+        if isinstance(task, WaitTask):
+            task.line = line_of_application()
         self._register(branch, task)
         return task
 
@@ -313,9 +346,14 @@ class WorkflowLoop(_AbstractEventLoop):
         if caller.f_code is SHIELD_CODE:
             self._last_shield = Shield()
             return ShieldFuture(self._last_shield, self.as_asyncio)
+        future = asyncio.Future[object](loop=self.as_asyncio)
         if caller.f_globals.get("__name__") in _PRIMITIVES:
-            caller.f_locals["self"]._loop = None  # or a global lock would stay bound to this loop
-        return asyncio.Future(loop=self.as_asyncio)
+            primitive = caller.f_locals["self"]
+            primitive._loop = None  # or a global lock would stay bound to this loop
+            if isinstance(primitive, asyncio.Lock | asyncio.Semaphore):
+                self.lock_waits[future] = primitive
+                future.add_done_callback(self.lock_waits.pop)
+        return future
 
     def call_soon(
         self, callback: Callable[..., object], *args: object, context: Context | None = None

@@ -20,6 +20,7 @@ from durable_core.contract import T
 
 SHIELD_CODE = asyncio.shield.__code__
 _GROUP_CODE = asyncio.TaskGroup.create_task.__code__
+_ONLOOKERS = ("durable_core._kernel.", "asyncio.taskgroups")
 
 caller_at: Callable[[int], FrameType] = sys._getframe  # pyright: ignore[reportPrivateUsage]
 
@@ -149,6 +150,33 @@ class WorkflowTask(asyncio.Task[object]):
 
     def cancel(self, msg: object = None) -> bool:
         self.branch.timed_out = self._home.firing
+        return super().cancel(msg)
+
+
+class WaitTask(WorkflowTask):
+    """A task that is nothing but a wait for a signal or for messages.
+
+    Attributes:
+        line: Where it was created.
+        is_seen: The workflow has asked whether it has ended, or for its value, and was answered.
+    """
+
+    line = ""
+    is_seen = False
+    _is_dropped = False  # to await it afterwards may be only a cleanup
+
+    def done(self) -> bool:
+        is_done = super().done()
+        if is_done and not str(caller_at(1).f_globals.get("__name__")).startswith(_ONLOOKERS):
+            self.is_seen = True
+        return is_done
+
+    def _note_raise(self) -> None:
+        self.is_seen |= not self._is_dropped
+        super()._note_raise()
+
+    def cancel(self, msg: object = None) -> bool:
+        self._is_dropped = True
         return super().cancel(msg)
 
 

@@ -5,6 +5,7 @@ from itertools import islice
 
 from durable_core import keys
 from durable_core._kernel.calls import Call, Patch, is_question, is_step
+from durable_core._kernel.errors import SharedLock
 from durable_core._kernel.journal import Journal, Trace
 from durable_core._kernel.machine.open_calls import OpenCalls
 from durable_core.errors import Nondeterministic
@@ -24,6 +25,7 @@ class Deploys:
         self.reached: int = -1
         self._journal = journal
         self._calls = calls
+        self._passed_at_lock: set[str] = set()
         self._first = 0  # the traces before it are reached
         self._end = len(journal.traces)
         self._patches = [trace for trace in journal.traces if trace.call.startswith(keys.PATCH)]
@@ -42,6 +44,23 @@ class Deploys:
 
     def _is_unmade(self, trace: Trace) -> bool:
         return trace.call not in self._calls.made and not self._journal.is_supplied(trace.record)
+
+    def note_lock_wait(self) -> None:
+        """Notes that the replay goes past a gap, while one of its tasks waits for a lock."""
+        for trace in islice(self._journal.traces, self._first, self._end):
+            if trace.position > self.reached:
+                break
+            if self._is_unmade(trace):
+                self._passed_at_lock.add(trace.call)
+
+    def refuse_if_held_up(self, call: Call) -> None:
+        """Refuses a call that was taken for removed, and was only held up.
+
+        async with SLOTS:  # global, and other workflows have more of them than in the first pass
+            await run.step(name, quote)
+        """
+        if call.key in self._passed_at_lock:
+            raise SharedLock(self._journal.workflow)
 
     def unmade(self) -> Iterator[Trace]:
         """Yields the traces of the calls that the code has not made, also of removed calls."""

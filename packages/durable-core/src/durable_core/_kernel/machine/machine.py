@@ -62,7 +62,7 @@ class Machine:
         workflow = journal.workflow
         self.journal = journal
         self.calls = OpenCalls(workflow)
-        self.loop = WorkflowLoop(workflow, self, news)
+        self.loop = WorkflowLoop(workflow, self, news, journal.records.claim.alive)
         self.main: Branch = self.loop.create_main_task(function(self))
         self.cancellation = Cancellation(workflow, self.calls, self.main)
         self.deploys = Deploys(journal, self.calls)
@@ -72,7 +72,7 @@ class Machine:
         self.hold: Hold | None = None
         self.is_void = False
         self.is_closed = False
-        self._timers = TimerNames(journal, self.calls)
+        self.timers = TimerNames(journal, self.calls)
         self._is_final = is_final
 
     # For the workflow
@@ -199,11 +199,11 @@ class Machine:
     def open_timer(self, delay: float, timer: TimerHandle) -> None:
         if self.is_closed:
             return
-        name = self._timers.provisional_name()
+        name = self.timers.provisional_name()
         work = Timer(timedelta(seconds=min(max(delay, 0), _LONGEST_TIMER)), timer)
         call = self._open(name, name, work, self.loop.own_site())
         timer.on_cancel = partial(self.calls.remove, call)
-        self._timers.enter(call)
+        self.timers.enter(call)
 
     def may_shield(self) -> bool:
         branch = self.loop.current_branch()
@@ -254,7 +254,9 @@ class Machine:
         if is_added and not isinstance(ending, events.Returned):
             self.deploys.refuse_to_hide(call, "a failure there")
         if not is_added and not isinstance(call.work, Patch):
-            self._timers.epoch = call.name
+            self.timers.epoch = call.name
+        if self.loop.lock_waits:
+            self.deploys.note_lock_wait()
         await self._react(partial(self._deliver, call, ending))
 
     def _deliver(self, call: Call, ending: events.Ending | None) -> None:
@@ -278,7 +280,7 @@ class Machine:
             raise self.loop.refusal
         new = self.calls.new
         self.calls.new = []
-        for timer in self._timers.name(new) if self.calls.timers else ():
+        for timer in self.timers.name(new) if self.calls.timers else ():
             self.order.notice(timer)
         if self.failures.has_skipped and not any(call in self.calls for call in new):
             self.failures.note_quiet(self.loop.branches.values())
@@ -301,6 +303,7 @@ class Machine:
 
     def _admit(self, call: Call, *, is_late: bool) -> None:
         """Notes what a new call means for the failures before it, unless it never begins."""
+        self.deploys.refuse_if_held_up(call)
         if is_wait(call.work):
             self.failures.note_wait()
         if not is_action(call.work):

@@ -3,7 +3,7 @@
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass
 
-from durable_core._kernel.calls import Call, Clock, Patch, Sleep, Timer, Work
+from durable_core._kernel.calls import Call, Clock, Patch, Sleep, Timer, Work, is_action
 from durable_core.errors import DuplicateStep
 from durable_core.history._engine_events import repeat_name
 
@@ -31,6 +31,7 @@ class OpenCalls:
         made: The keys of all calls so far, in order.
         named: Those of them that the workflow has chosen: no timers, and no patches.
         new: The calls that were made in reaction to the latest event.
+        actions: How many steps and children have been called.
         timers: How many of the open calls are timers.
         has_begun_work: Whether any call so far is more than a sleep or a look at the clock.
     """
@@ -43,6 +44,7 @@ class OpenCalls:
         self.made: Collection[str] = self._uses.keys()
         self.named: dict[str, None] = {}
         self.new: list[Call] = []
+        self.actions = 0
         self.timers = 0
         self.has_begun_work = False
 
@@ -83,6 +85,7 @@ class OpenCalls:
         self._uses[key] = _Use(number, work.signature, self._setbacks)
         if not isinstance(work, Timer | Patch):
             self.named[key] = None
+            self.actions += is_action(work)
             self.has_begun_work |= not isinstance(work, Sleep | Clock)
         return repeat_name(key, number)
 

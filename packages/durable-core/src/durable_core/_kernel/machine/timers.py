@@ -6,12 +6,16 @@
 
 If timers were numbered through the run, the approval would get the audit's deadline. So a timer is
 named after the first call inside it, or else after the latest ending before it.
+
+A deploy may remove that first call, or put another timeout around it. So a timer that has no record
+takes the name of one with the same delay, which a suspension has found around the same call.
 """
 
 import hashlib
-from collections import Counter
 from collections.abc import Iterable, Iterator
 from contextvars import ContextVar
+from datetime import timedelta
+from itertools import count
 from math import inf
 
 from durable_core._kernel.calls import Call, Patch, Timer, is_question, is_step
@@ -19,6 +23,7 @@ from durable_core._kernel.journal import Journal
 from durable_core._kernel.machine.open_calls import OpenCalls
 
 _UNNAMED = "durable:timer unnamed "
+_SAME_DELAY = timedelta(milliseconds=1)  # `timeout` computes it from two floats
 
 _around: ContextVar[tuple[Call, ...]] = ContextVar("durable_timers", default=())
 
@@ -29,17 +34,24 @@ def timers_around(call: Call) -> tuple[Call, ...]:
 
 
 class TimerNames:
-    """Names the timers of one replay. `epoch` is the name of the latest call that has ended."""
+    """Names the timers of one replay.
+
+    Attributes:
+        epoch: The name of the latest call that has ended.
+        count: How many timers the workflow has set.
+    """
 
     def __init__(self, journal: Journal, calls: OpenCalls) -> None:
         self.epoch = ""
+        self.count = 0
         self._journal = journal
         self._calls = calls
-        self._counts: Counter[str] = Counter()
+        self._last_numbers: dict[str, int] = {}
 
     def provisional_name(self) -> str:
         """Returns a name that lasts until the workflow is quiet."""
-        return self._numbered(_UNNAMED)
+        self.count += 1
+        return f"{_UNNAMED}{self.count}"
 
     def enter(self, timer: Call) -> None:
         """Notes that the further calls of the running task are inside a timer."""
@@ -47,23 +59,38 @@ class TimerNames:
 
     def name(self, new: Iterable[Call]) -> Iterator[Call]:
         """Names the timers among and around new calls, and yields each that has got a name."""
+        first_of_tasks: dict[object, Call] = {}  # by the branch that has created them
         for call in new:
             if not isinstance(call.work, Timer | Patch):
-                yield from self._name_around(call)
-        for call in new:
-            if call.key.startswith(_UNNAMED) and call in self._calls:
+                first_of_tasks.setdefault(call.branch.parent, call)
+                yield from self._name_around(call, self._open_among(timers_around(call)))
+        for timer in new:
+            if not timer.key.startswith(_UNNAMED) or timer not in self._calls:
+                continue
+            if timer.branch in first_of_tasks and _is_of_wait(timer):
+                yield from self._name_around(first_of_tasks[timer.branch], [timer])
+            else:
                 digest = hashlib.sha256(self.epoch.encode()).hexdigest()[:12]
-                yield self._rename(call, f"durable:timer {digest} ")
+                yield self._rename(timer, self._next_name(f"durable:timer {digest} "))
 
-    def _name_around(self, call: Call) -> Iterator[Call]:
+    def _name_around(self, call: Call, timers: list[Call]) -> Iterator[Call]:
         """If a deploy has put other calls first, a timer takes its old name where it had it."""
-        stem = f"durable:timer before {call.name} "
-        for timer in self._open_among(timers_around(call)):
+        for timer in timers:
             assert isinstance(timer.work, Timer)
             timer.work.has_waited |= not (is_step(call.work) or is_question(call.work))
-            former = f"{stem}{self._counts[stem] + 1}"
+            is_new = self._set_at(timer.name) == inf
+            if is_new and (name := self._recorded_around(call, timer.work.delay)) is not None:
+                yield self._rename(timer, name)
+        for timer in timers:
+            former = self._next_name(f"durable:timer before {call.name} ")
             if timer.key.startswith(_UNNAMED) or self._set_at(former) < self._set_at(timer.name):
-                yield self._rename(timer, stem)
+                yield self._rename(timer, former)
+
+    def _recorded_around(self, call: Call, delay: timedelta) -> str | None:
+        for name, recorded in self._journal.standing.timeouts.get(call.name, {}).items():
+            if name not in self._calls.made and abs(recorded - delay) < _SAME_DELAY:
+                return name
+        return None
 
     def _set_at(self, name: str) -> float:
         """Returns the position at which a timer has first been recorded."""
@@ -72,16 +99,24 @@ class TimerNames:
             return standing.deadlines[name][0]
         return standing.endings[name].position if name in standing.endings else inf
 
-    def _rename(self, timer: Call, stem: str) -> Call:
+    def _rename(self, timer: Call, name: str) -> Call:
         self._calls.remove(timer)
-        timer.key = self._numbered(stem)
-        timer.name = self._calls.reserve(timer.key, timer.work)
+        timer.key = name
+        timer.name = self._calls.reserve(name, timer.work)
         self._calls.add(timer)
         return timer
 
-    def _numbered(self, stem: str) -> str:
-        self._counts[stem] += 1
-        return f"{stem}{self._counts[stem]}"
+    def _next_name(self, stem: str) -> str:
+        numbers = count(self._last_numbers.get(stem, 1))
+        number = next(one for one in numbers if f"{stem}{one}" not in self._calls.made)
+        self._last_numbers[stem] = number
+        return f"{stem}{number}"
 
     def _open_among(self, timers: Iterable[Call]) -> list[Call]:
         return [timer for timer in timers if timer in self._calls]
+
+
+def _is_of_wait(timer: Call) -> bool:
+    """The tasks of an `asyncio.wait` are created before its timer, and yet are inside it."""
+    assert isinstance(timer.work, Timer)
+    return getattr(timer.work.handle.callback, "__name__", "") == "_release_waiter"
