@@ -22,7 +22,7 @@ def line_of_application() -> str:
     frame = sys._getframe(1)  # pyright: ignore[reportPrivateUsage]
     while frame.f_back is not None and _package_of(frame) in _NOT_APPLICATION:
         frame = frame.f_back
-    return f"{frame.f_code.co_name} ({frame.f_code.co_filename}:{frame.f_lineno})"
+    return f"{frame.f_code.co_qualname} ({frame.f_code.co_filename}:{frame.f_lineno})"
 
 
 def _package_of(frame: FrameType) -> str:

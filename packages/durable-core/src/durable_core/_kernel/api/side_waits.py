@@ -25,12 +25,12 @@ class _News(NamedTuple):
     """A wait that has ended in a task for which nothing was waiting.
 
     Attributes:
-        actions: How many steps and children had been called, or `None` if no step was open.
+        moves: Those of the workflow by then, or `None` if no step was open.
     """
 
     branch: Branch
     line: str
-    actions: int | None
+    moves: int | None
 
 
 class SideWaits:
@@ -53,19 +53,19 @@ class SideWaits:
             return
         if not branch.readers.is_awaited or branch.readers.is_in_group:
             calls = self._machine.calls
-            actions = calls.actions if any(is_step(call.work) for call in calls) else None
-            self._news[name] = _News(branch, self.line_of_call(), actions)
+            moves = calls.moves if any(is_step(call.work) for call in calls) else None
+            self._news[name] = _News(branch, self.line_of_call(), moves)
 
     def unseen(self) -> list[str]:
         """Returns the waits of whose ends the workflow cannot know, and logs the doubtful ones."""
         names: list[str] = []
-        for name, (branch, line, actions) in self._news.items():
+        for name, (branch, line, moves) in self._news.items():
             if isinstance(branch.task, WaitTask) and branch.task.is_seen:
                 continue
             is_touched = branch.readers.is_awaited or branch.readers.is_retrieved
             if isinstance(branch.task, WaitTask) and not is_touched:
                 names.append(name)
-            elif actions == self._machine.calls.actions:
+            elif moves == self._machine.calls.moves:
                 sizes.warn_once(
                     self._machine.journal.workflow,
                     f"overlooked wait in {line}",

@@ -9,7 +9,6 @@ But a signal or a message that a pass finds stored precedes the timers, unless a
 first. After an outage, the payment above counts although it has come late.
 """
 
-from asyncio.tasks import sleep
 from collections.abc import Iterator, Sequence
 from datetime import datetime, timedelta
 from typing import NamedTuple, assert_never
@@ -206,8 +205,6 @@ class Causes:
                 ending = events.FailedWith(call.name, end)
         if machine.calls.only is not call or machine.order.lone_ending(call) is None:
             await self._writer.add(ending)
-        if call.is_timer:
-            await sleep(0)  # or timers that are always due would starve the steps
 
     async def _messages_before(self, work: Read, rivals: Sequence[Cause]) -> list[str]:
         """Returns the messages that have come before the next cause of another call."""

@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import Callable, Iterable
-from datetime import datetime
+from datetime import datetime, timedelta
 from typing import NamedTuple
 
 from durable_core import keys
@@ -18,6 +18,8 @@ from durable_core.backend import _sizes
 from durable_core.errors import NotParsed
 from durable_core.history import _by_hand
 from durable_core.history._engine_events import Deadline
+
+_SHORTEST = timedelta(milliseconds=1)  # or a loop of timers would keep steps from beginning
 
 
 class _Countdown(NamedTuple):
@@ -55,7 +57,7 @@ class Waits:
         work = call.work
         if isinstance(work, Timer):
             recorded = self._journal.standing.deadlines.get(call.name)
-            due = now + work.delay if recorded is None else recorded[1]
+            due = now + max(work.delay, _SHORTEST) if recorded is None else recorded[1]
             loop_time = self._loop.time() + (due - now).total_seconds()
             self._countdowns[self._timer_id(call)] = _Countdown(due, loop_time)
             return

@@ -171,9 +171,13 @@ class WaitTask(WorkflowTask):
             self.is_seen = True
         return is_done
 
-    def _note_raise(self) -> None:
+    def __await__(self) -> Generator[object, None, object]:
         self.is_seen |= not self._is_dropped
-        super()._note_raise()
+        return super().__await__()
+
+    def result(self) -> object:
+        self.is_seen = True
+        return super().result()
 
     def cancel(self, msg: object = None) -> bool:
         self._is_dropped = True

@@ -31,7 +31,7 @@ class OpenCalls:
         made: The keys of all calls so far, in order.
         named: Those of them that the workflow has chosen: no timers, and no patches.
         new: The calls that were made in reaction to the latest event.
-        actions: How many steps and children have been called.
+        moves: How many steps, children and calls of the function itself there have been.
         timers: How many of the open calls are timers.
         has_begun_work: Whether any call so far is more than a sleep or a look at the clock.
     """
@@ -44,7 +44,7 @@ class OpenCalls:
         self.made: Collection[str] = self._uses.keys()
         self.named: dict[str, None] = {}
         self.new: list[Call] = []
-        self.actions = 0
+        self.moves = 0
         self.timers = 0
         self.has_begun_work = False
 
@@ -85,7 +85,6 @@ class OpenCalls:
         self._uses[key] = _Use(number, work.signature, self._setbacks)
         if not isinstance(work, Timer | Patch):
             self.named[key] = None
-            self.actions += is_action(work)
             self.has_begun_work |= not isinstance(work, Sleep | Clock)
         return repeat_name(key, number)
 
@@ -108,6 +107,7 @@ class OpenCalls:
         """Opens a call. It replaces an interrupted call with that key, which waits for a child."""
         self._open[call.key] = call
         self.timers += call.is_timer
+        self.moves += call.branch.parent is None or is_action(call.work)
 
     def remove(self, call: Call) -> None:
         """Closes a call, if it is open."""

@@ -12,7 +12,7 @@ takes the name of one with the same delay, which a suspension has found around t
 """
 
 import hashlib
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from contextvars import ContextVar
 from datetime import timedelta
 from itertools import count
@@ -20,6 +20,7 @@ from math import inf
 
 from durable_core._kernel.calls import Call, Patch, Timer, is_question, is_step
 from durable_core._kernel.journal import Journal
+from durable_core._kernel.loop.branch import Branch
 from durable_core._kernel.machine.open_calls import OpenCalls
 
 _UNNAMED = "durable:timer unnamed "
@@ -46,6 +47,8 @@ class TimerNames:
         self.count = 0
         self._journal = journal
         self._calls = calls
+        # by task: the timer of the `asyncio.wait` for it, which is set after the task is created
+        self._waits: dict[Branch, Call] = {}
         self._last_numbers: dict[str, int] = {}
 
     def provisional_name(self) -> str:
@@ -57,21 +60,23 @@ class TimerNames:
         """Notes that the further calls of the running task are inside a timer."""
         _around.set((timer, *self._open_among(_around.get())))
 
-    def name(self, new: Iterable[Call]) -> Iterator[Call]:
+    def name(self, new: Sequence[Call]) -> Iterator[Call]:
         """Names the timers among and around new calls, and yields each that has got a name."""
-        first_of_tasks: dict[object, Call] = {}  # by the branch that has created them
+        waits = {call.branch: call for call in new if _callback_of(call) == "_release_waiter"}
         for call in new:
-            if not isinstance(call.work, Timer | Patch):
-                first_of_tasks.setdefault(call.branch.parent, call)
-                yield from self._name_around(call, self._open_among(timers_around(call)))
-        for timer in new:
-            if not timer.key.startswith(_UNNAMED) or timer not in self._calls:
+            if isinstance(call.work, Timer | Patch):
                 continue
-            if timer.branch in first_of_tasks and _is_of_wait(timer):
-                yield from self._name_around(first_of_tasks[timer.branch], [timer])
-            else:
+            timers = [*timers_around(call)]
+            if call.branch.parent in waits:
+                self._waits.setdefault(call.branch, waits[call.branch.parent])
+            if (wait := self._waits.get(call.branch)) is not None and wait not in timers:
+                timers.append(wait)
+            yield from self._name_around(call, self._open_among(timers))
+        for call in new:
+            if call.key.startswith(_UNNAMED) and call in self._calls:
                 digest = hashlib.sha256(self.epoch.encode()).hexdigest()[:12]
-                yield self._rename(timer, self._next_name(f"durable:timer {digest} "))
+                kind = "sleep " if _callback_of(call) == "_set_result_unless_cancelled" else ""
+                yield self._rename(call, self._next_name(f"durable:timer {kind}{digest} "))
 
     def _name_around(self, call: Call, timers: list[Call]) -> Iterator[Call]:
         """If a deploy has put other calls first, a timer takes its old name where it had it."""
@@ -116,7 +121,7 @@ class TimerNames:
         return [timer for timer in timers if timer in self._calls]
 
 
-def _is_of_wait(timer: Call) -> bool:
-    """The tasks of an `asyncio.wait` are created before its timer, and yet are inside it."""
-    assert isinstance(timer.work, Timer)
-    return getattr(timer.work.handle.callback, "__name__", "") == "_release_waiter"
+def _callback_of(call: Call) -> str:
+    """Tells the timers of `asyncio.wait` and of `asyncio.sleep` from the others."""
+    work = call.work
+    return getattr(work.handle.callback, "__name__", "") if isinstance(work, Timer) else ""
