@@ -41,6 +41,8 @@ EVENTS = "life:events:"
 
 TIMER = "durable:timer "
 """How the name of a timer of asyncio begins."""
+TIMER_LABEL = "an asyncio timer"
+"""What operators see in place of that name."""
 
 _REPEAT = " (durable:call "
 

@@ -80,7 +80,8 @@ class Causes:
             case Step() | calls.Transaction():
                 return None if is_exposed else self._steps.wait_of(call)
             case calls.Sleep() | calls.Timer():
-                return None if due is None else Wait("time", call.key, due)
+                shown = events.TIMER_LABEL if call.is_timer else call.key
+                return None if due is None else Wait("time", shown, due)
             case calls.Clock() | calls.Patch():
                 return None
             case _:

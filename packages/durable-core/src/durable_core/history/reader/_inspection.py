@@ -11,12 +11,14 @@ from durable_core.history._cancellation import (
     last_hold_up,
     open_hold_up,
 )
+from durable_core.history._engine_events import EVENTS, FailedWith, Raised, key_of
 from durable_core.history._interruptions import read_interruptions
 from durable_core.history._lost_attempts import counted_steps, unsettled_starts
 from durable_core.history._order import StoredOrder
 from durable_core.history._results import call_at_work, calls_announced_by
 from durable_core.history._retries import read_caught
 from durable_core.history._revivals import HAS_WAITED, noted_steps, tried_since_revival
+from durable_core.history.reader._event_log import LoggedEnding
 from durable_core.history.reader._inspected_call import InspectedCall
 from durable_core.history.reader._reader import Reader
 
@@ -26,7 +28,7 @@ class Inspection(Reader):
 
     def call(self, name: str) -> InspectedCall:
         """See `Reader`."""
-        return InspectedCall(self._records, name)
+        return InspectedCall(self._records, name, self._log)
 
     # Data format 1
 
@@ -57,9 +59,25 @@ class Inspection(Reader):
             yield from self.calls_announced_by(key)
         elif (name := call_at_work(key)) is not None:
             yield name
+        else:
+            yield from self._failed_in(key)
+
+    def _endings_in(self, key: str) -> list[LoggedEnding]:
+        logged = self._log.in_record(key) if key.startswith(EVENTS) else ()
+        return [one for one in logged if isinstance(one, LoggedEnding)]
+
+    def _failed_in(self, key: str) -> list[str]:
+        """Returns the calls that fail in a record of events, unless the worker retries them."""
+        return [
+            key_of(one.ending.call)
+            for one in self._endings_in(key)
+            if isinstance(one.ending, Raised | FailedWith) and not one.is_retried_by_worker
+        ]
 
     def is_caught(self, key: str) -> bool:
-        """Returns whether a record is an exception on which the workflow has acted."""
+        """Returns whether a record has an exception on which the workflow has acted."""
+        if any(map(self._log.is_caught, self._endings_in(key))):
+            return True
         return read_caught(self._records[key]) is not None
 
     # Steps and children
@@ -75,6 +93,8 @@ class Inspection(Reader):
                 first.setdefault(call, key)
             elif key not in answers and not keys.is_reserved(key):
                 first.setdefault(key, key)
+            for call in self._failed_in(key):
+                first.setdefault(call, key)
         first.pop(keys.INPUT, None)
         return first
 
@@ -82,7 +102,7 @@ class Inspection(Reader):
     def has_begun_work(self) -> bool:
         """Whether any step or child has a record, or is about to start."""
         return any(
-            call_at_work(key) is not None or key.startswith(keys.STARTING)
+            call_at_work(key) is not None or key.startswith(keys.STARTING) or self._failed_in(key)
             if keys.is_reserved(key)
             else key != keys.INPUT
             for key in self._records
