@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, NamedTuple, Never, Protocol, TypeVar
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
     from datetime import datetime, timedelta
+    from types import CodeType
 
     from durable_core._children.fan_out import ChildCalls
     from durable_core._functions.unawaited import NotAwaited
@@ -371,7 +372,17 @@ class NewPass(TurnPass, KeptPass, Protocol):
 
 
 class Engine(Protocol):
-    """The new engine."""
+    """The new engine.
+
+    Attributes:
+        loop_class: That of the event loop of a workflow's tasks.
+        task_creator: The code of its `create_task`.
+        callback_runner: The code that runs each of its callbacks.
+    """
+
+    loop_class: type
+    task_creator: CodeType
+    callback_runner: CodeType
 
     def refusal_of(self, records: Mapping[str, object]) -> Exception | None:
         """Returns why the engine cannot read a history, which then has to stay untouched."""

@@ -74,7 +74,8 @@ class LibraryWaits:
 
     @property
     def is_isolated(self) -> bool:
-        return False
+        probe = self._caller.records.hooks.probe
+        return probe is not None and probe.is_isolated
 
     def parsing(self, result: object, /) -> AbstractContextManager[None]:
         return self._caller.parsing(result)

@@ -74,6 +74,7 @@ class Machine:
         self.is_closed = False
         self.timers = TimerNames(journal, self.calls)
         self._is_final = is_final
+        self._probe = journal.records.hooks.probe
 
     # For the workflow
 
@@ -81,6 +82,8 @@ class Machine:
         """Makes a call, and returns when its value is in the records. Raises its error."""
         if self.is_closed:
             await self.loop.create_future()
+        if self._probe is not None:
+            self._probe.on_call(key)
         own = self.loop.own_site()
         call = self._open(key, self.calls.reserve(key, work), work, own)
         self.order.notice(call)
@@ -157,6 +160,8 @@ class Machine:
         """A step stays open until it has stopped, and a child because it may have to be stopped."""
         call.is_interrupted = True
         call.future = None
+        if self._probe is not None:
+            self._probe.on_interrupted(call.key)
         if isinstance(call.work, Child):
             self.failures.note_left_child(call.work)
         elif not is_step(call.work):
@@ -261,6 +266,8 @@ class Machine:
 
     def _deliver(self, call: Call, ending: events.Ending | None) -> None:
         self.calls.remove(call)
+        if self._probe is not None:
+            self._probe.on_ending(call.name)
         if call.is_interrupted and not isinstance(ending, events.Returned):
             self.failures.note_interruption(call)
         if isinstance(call.work, Timer):
