@@ -30,6 +30,7 @@ if TYPE_CHECKING:
     from durable_core.history.signals import Signal
     from durable_core.hooks._policies import FlowPolicy, StepPolicies
     from durable_core.hooks._turn import FlowHooks
+    from durable_core.hooks.gate import Guard
     from durable_core.parsing import Parser
 
 R = TypeVar("R")  # `Run`, which is built on this module
@@ -300,6 +301,19 @@ class TurnPass(EndedPass, Protocol):
     async def record_failure(self, error: BaseException | None, *, is_permanent: bool) -> None: ...
 
 
+class AtGates(NamedTuple):
+    """How a pass has left its holds and limits.
+
+    Attributes:
+        reached: The names of the calls to which the function has come.
+        waits_in: Returns whether a step waits in a wait list.
+    """
+
+    guard: Guard | None
+    reached: Collection[str]
+    waits_in: Callable[[str], bool]
+
+
 class StepBackoff(NamedTuple):
     """A step without a policy that waits for the worker's next attempt.
 
@@ -353,6 +367,9 @@ class NewPass(TurnPass, KeptPass, Protocol):
     def backoff(self) -> StepBackoff | None:
         """Such a step, once the pass has suspended."""
         ...
+
+    @property
+    def at_gates(self) -> AtGates: ...
 
     async def execute(
         self, function: Callable[[R], Awaitable[object]], new_run: Callable[[RunCalls], R]

@@ -23,7 +23,7 @@ from durable_core._log import log
 from durable_core._operations.carrying import carried_block
 from durable_core._records.kept import Policy
 from durable_core._records.records import Records
-from durable_core._seam import RunCalls, StepBackoff, WorkersRetries
+from durable_core._seam import AtGates, RunCalls, StepBackoff, WorkersRetries
 from durable_core.contract import Durable, Failed, Finished, Pass, Wait
 from durable_core.errors import Cancelled, DurableError, Fenced, Interruption, Suspended
 from durable_core.history import _engine_events as events
@@ -365,6 +365,11 @@ class KernelPass:
         unmade = (trace.call for trace in self._driver.machine.deploys.unmade())
         unnamed = (keys.PATCH, events.TIMER)
         return tuple(dict.fromkeys(call for call in unmade if not call.startswith(unnamed)))
+
+    @property
+    def at_gates(self) -> AtGates:
+        gates = self._driver.gates
+        return AtGates(gates.guard, self.reached, gates.needed_lists.__contains__)
 
     @property
     def looks(self) -> Mapping[str, datetime]:

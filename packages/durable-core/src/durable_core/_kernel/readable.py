@@ -17,7 +17,6 @@ _OF_EARLIER_ENGINE = (
     keys.BACKGROUND,
     keys.SKIPPED,
     keys.TOLD,
-    keys.HOLD,
     HAS_WAITED,
     BEGUN,
     UNDOING,

@@ -8,7 +8,7 @@ no call in an `except` or a `finally`, which would protect that call.
 | `replay` | the calls of one replay, for `Run` |
 | `steps`, `waits`, `children` | `step` and `each`; sleeps, signals and messages; children |
 | `side_waits` | what `Again` keeps of the signals that tasks have taken |
-| `hooks` | the hooks of `durable_core.hooks` |
+| `hooks`, `gates` | the hooks of `durable_core.hooks` |
 | `relay` | the hook for a workflow function in a thread |
 | `caller` | what all calls have in common |
 """

@@ -27,16 +27,12 @@ Listener = TypeVar("Listener", bound=TurnListener)
 class Hooks:
     """Implements `FlowHooks`."""
 
-    def __init__(self, caller: Caller, steps: StepCalls, turns: "Turns") -> None:
+    def __init__(self, caller: Caller, steps: StepCalls, gates: Gates, turns: "Turns") -> None:
         self.notes: Notes = WorkflowNotes(caller)
         self.attempts: Attempts = steps
         self.waits: Waits = LibraryWaits(caller)
+        self.gates = gates
         self.turns = turns
-        self._caller = caller
-
-    @property
-    def gates(self) -> Gates:
-        self._caller.refuse("the gate hook")
 
 
 class WorkflowNotes(NotesView):

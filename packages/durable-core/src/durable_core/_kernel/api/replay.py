@@ -10,6 +10,7 @@ from durable_core._functions.streams import current
 from durable_core._functions.workflow_functions import call_workflow_function, result_as_declared
 from durable_core._kernel.api.caller import Caller
 from durable_core._kernel.api.children import BatchedPatterns, ChildCalls
+from durable_core._kernel.api.gates import ReplayGates
 from durable_core._kernel.api.hooks import Hooks, Turns, TurnState
 from durable_core._kernel.api.steps import StepCalls
 from durable_core._kernel.api.waits import WaitCalls
@@ -81,7 +82,8 @@ class Replay:
 
     @cached_property
     def hooks(self) -> Hooks:
-        return Hooks(self._caller, self.steps, Turns(self._caller, self.steps, self._state))
+        gates = ReplayGates(self._machine, self._driver)
+        return Hooks(self._caller, self.steps, gates, Turns(self._caller, self.steps, self._state))
 
     @property
     def called(self) -> Collection[str]:

@@ -92,8 +92,6 @@ class StepCalls:
             if options:
                 check_options(key, options)
             check_result_type(self._records.checkpointer, self._workflow, key, parse)
-            if options.get("limit") is not None:
-                self._caller.refuse("limit=")
         policy = self._steps.policies.get(key, ORDINARY)
         await self._caller.call(key, Step(function, args, parse, options, policy), key)
         return self._result(key, parse)

@@ -12,6 +12,7 @@ The workflow learns of a decision only from its record, so nothing here has to b
 | `waits` | records deadlines, signals, reads and other answers |
 | `listening` | polls for news while the pass cannot suspend |
 | `watches` | serves the wait hook |
+| `gates`, `passage` | serve the gate hook: limits and holds |
 | `withdrawals` | reports the exceptions that the worker retries |
 | `activities` | the tasks in which steps and the starts of children run |
 | `writer` | writes records and events, and keeps the journal in the store's order |

@@ -61,6 +61,10 @@ class Activities:
         if self.error is not None:
             raise self.error
 
+    def works_on(self, key: str) -> bool:
+        """Returns whether the call with a key has a task, even if it has its ending already."""
+        return key in self._tasks
+
     def works_for(self, owner: Branch) -> bool:
         """Returns whether a task is left that a replay has begun."""
         return owner in self._owners.values()

@@ -5,6 +5,7 @@ import math
 import time
 from collections.abc import Awaitable, Callable
 from contextlib import nullcontext
+from datetime import timedelta
 from functools import partial
 from typing import NamedTuple
 
@@ -14,7 +15,9 @@ from durable_core._functions.idle_threads import is_waiting_for_thread
 from durable_core._functions.pacing import pacer
 from durable_core._functions.threads import ReturnedLate, as_async, is_blocking, slots
 from durable_core._kernel.calls import Call, Step
+from durable_core._kernel.driver.gates import Gates
 from durable_core._kernel.driver.outcomes import Outcomes
+from durable_core._kernel.driver.passage import Passage
 from durable_core._kernel.driver.writer import Writer
 from durable_core._kernel.errors import CallInStep
 from durable_core._kernel.journal import Journal
@@ -94,6 +97,7 @@ class Attempt:
         self._outcomes = Outcomes(journal, writer, call, step)
         self._task: asyncio.Task[object] | None = None  # while it may be cancelled
         self._timer: asyncio.TimerHandle | None = None
+        self._passage: Passage | None = None  # if the step has a limit
         self._stopped_by: Cause | None = None
         self._is_timed_out = False
         self._is_committed = False  # to run to its end, as a step with `at_most_once`
@@ -132,7 +136,7 @@ class Attempt:
 
     # Running
 
-    async def run(self, calling: CallingStep) -> None:
+    async def run(self, calling: CallingStep, gates: Gates) -> None:
         """Makes the attempt. It leaves no ending if it snoozes, is retried, or is stopped."""
         if await self._outcomes.settle_lost_attempt() or self._stopped_by is not None:
             return
@@ -143,12 +147,21 @@ class Attempt:
             return
         self._task = asyncio.current_task()
         try:
-            work = partial(self._run_in_slot, runner)
-            await (work() if runner.write_lock is None else runner.write_lock.run(work))
+            if (limit := self._step.options.get("limit")) is None:
+                await self._run_with_lock(runner)
+            else:
+                await gates.run_in_slot(self._call, limit, partial(self._run_with_lock, runner))
         finally:
             self._task = None
             if calling.checkpoints is not None:
                 await calling.checkpoints.close()
+
+    def _run_with_lock(
+        self, runner: _Runner, passage: Passage | None = None
+    ) -> Awaitable[Recorded]:
+        self._passage = passage
+        work = partial(self._run_in_slot, runner)
+        return work() if runner.write_lock is None else runner.write_lock.run(work)
 
     async def _run_in_slot(self, runner: _Runner) -> Recorded:
         """Waits for a free thread first: until then the step can be left to another worker."""
@@ -181,6 +194,9 @@ class Attempt:
         options = self._step.options
         await self._extend_claim()
         if runner.blocks and (pace := pacer.get()) is not None and await pace.admit(self):
+            await self._extend_claim()
+        if self._passage is not None and self._passage.before_function is not None:
+            await self._passage.before_function()
             await self._extend_claim()
         shutdown = records.claim.shutdown
         if shutdown is not None and not shutdown.admits(options.get("within")):
@@ -306,9 +322,9 @@ class Attempt:
 
     # The timeout
 
-    def _start_timeout(self, runner: _Runner) -> None:
+    def _start_timeout(self, runner: _Runner, extra: timedelta | None = None) -> None:
         options = self._step.options
-        if (timeout := options.get("timeout")) is None:
+        if (timeout := extra or options.get("timeout")) is None:
             return
         self.timeout_at = time.monotonic() + timeout.total_seconds()
         if options.get("within") is None:
@@ -322,6 +338,9 @@ class Attempt:
             return
         if is_waiting_for_thread(self._task):  # a busy worker is no fault of the step
             self._start_timeout(runner)
+            return
+        if self._passage is not None and (extra := self._passage.take_extra_time()) > 0:
+            self._start_timeout(runner, timedelta(seconds=extra))
             return
         self._is_timed_out = True
         self._task.cancel()

@@ -1,6 +1,6 @@
 """`Children`: starts the children of a pass, retries the failed ones, and cancels them."""
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
 from datetime import datetime, timedelta
 from functools import partial
@@ -29,6 +29,7 @@ from durable_core.history._children import (
     read_child_result,
     repeated_start_key,
 )
+from durable_core.history._holds import Held
 from durable_core.history._retries import attempt_count, attempt_key
 from durable_core.history.sealing import Sealer
 
@@ -103,11 +104,11 @@ class Children:
         is_put_off = self._rechecks.get(call.key, records.claim.holder.at) > records.claim.now()
         return not is_put_off and not forbids_starts(records)
 
-    def start(self, call: Call, work: Child, owner: Branch) -> None:
+    def start(self, call: Call, work: Child, owner: Branch, holds: Sequence[Held]) -> None:
         """Begins the start of a child. Nothing stops it."""
-        self._activities.start(call, owner, partial(self._start, call, work))
+        self._activities.start(call, owner, partial(self._start, call, work, holds))
 
-    async def _start(self, call: Call, work: Child) -> None:
+    async def _start(self, call: Call, work: Child, holds: Sequence[Held]) -> None:
         records = self._records
         is_repeat = keys.CHILD + call.key in records
         try:
@@ -116,7 +117,8 @@ class Children:
                 start = replace(start, workflow=child_of(records, call.key))
             else:
                 await self._starts.note(call.key, start, work.refusals)
-            end = await self._starts.start_and_record(call.key, self._starts.with_notes(start, ()))
+            start = self._starts.with_notes(start, holds)
+            end = await self._starts.start_and_record(call.key, start)
         except DurableError as refused:
             await self._writer.add_raised(call, refused)
             return

@@ -10,6 +10,7 @@ from durable_core._kernel.calls import Call, Child, Step
 from durable_core._kernel.driver.activities import Activities
 from durable_core._kernel.driver.causes import Causes
 from durable_core._kernel.driver.children import Children
+from durable_core._kernel.driver.gates import Gates
 from durable_core._kernel.driver.held_calls import HeldCalls
 from durable_core._kernel.driver.listening import Listening
 from durable_core._kernel.driver.steps import Steps
@@ -49,7 +50,8 @@ class Driver:
         self._replay = replay
         self._activities = Activities()
         self.writer = Writer(journal, self, policy)
-        self.steps = Steps(journal, self.writer, self._activities)
+        self.gates = Gates(journal, self.writer, self._activities)
+        self.steps = Steps(journal, self.writer, self._activities, self.gates)
         self.waits = Waits(journal, self.writer)
         self.children = Children(journal, self.writer, self._activities, durable)
         self.stopping = Stopping(journal, self.writer, self._activities, self.steps, self.children)
@@ -83,6 +85,7 @@ class Driver:
     def may_get_result(self) -> bool:
         """Without a rival, it does not matter when."""
         waiting = self.steps.waiting
+        waiting.update(key for key, one in self.gates.passages.items() if one.is_waiting)
         if waiting and self._machines:
             waiting.difference_update([key for key in waiting if not self.machine.calls.get(key)])
         return bool(waiting) and len(self.machine.calls) > 1
@@ -102,7 +105,7 @@ class Driver:
 
     def begin_turn(self) -> None:
         """Forgets what the store has said in the last turn of a kept pass."""
-        for part in self.writer, self.steps, self.waits.watches, self.children:
+        for part in self.writer, self.steps, self.waits.watches, self.children, self.gates:
             part.begin_turn()
         self._is_draining = False
 
@@ -113,9 +116,12 @@ class Driver:
             try:
                 if not is_kept:
                     await self._start_machine()
-                return await self._advance()
+                waits = await self._advance()
+                await self.gates.end_turn(waits or ())
+                return waits
             except Exception:
                 await self._activities.wait()
+                await self.gates.end_turn(())
                 raise
         finally:
             await self._stop_activities()
@@ -141,6 +147,7 @@ class Driver:
 
     async def _start_machine(self) -> None:
         await self.close()
+        self.gates.begin_replay()
         self.machine = self._replay(self._activities.news)
         self._machines.append(self.machine)
         await self.machine.start()
@@ -178,6 +185,7 @@ class Driver:
         if self._is_time_to_look():
             await self.writer.look()
             return True
+        self.gates.drop_stopped(self.machine)
         idle = [call for call in self.machine.calls if call not in self._activities]
         if self._held is not None:
             idle = [call for call in idle if not self._is_held(call)]
@@ -188,6 +196,8 @@ class Driver:
             or await self._look_for_watch(idle)
             or await self._end_a_call(idle)
             or await self._begin(idle)
+            or self._has_news()
+            or await self.gates.tidy_up()
             or self._has_news()
             or self._activities.news.is_set()
         )
@@ -215,7 +225,7 @@ class Driver:
         for call in idle:
             if not isinstance(call.work, calls.Watch) or self.machine.cancellation.is_exposed(call):
                 continue
-            if watches.needs_look(call):
+            if watches.needs_look(call) and await self.gates.admits(call):
                 self._check_length(call)
                 await watches.look(call, call.work)
                 return True
@@ -260,13 +270,16 @@ class Driver:
             await self.stopping.cancel(machine, call)
         elif self._is_held(call):
             return self._wait_of(call)
-        elif calls.is_question(call.work):
-            await self.waits.answer(call, machine.deploys, lambda: False)
         elif (
             (wait := self.steps.wait_of(call)) and wait.due and wait.due > self._records.claim.now()
         ):
             await self._activities.wait()
             return wait
+        elif not await self.gates.admits(call):
+            await self._activities.wait()
+            return self.gates.wait_of(call)
+        elif calls.is_question(call.work):
+            await self.waits.answer(call, machine.deploys, lambda: False)
         else:
             await self._begin_actions([call])
         return None
@@ -276,7 +289,9 @@ class Driver:
     async def _set_deadlines(self, idle: Sequence[Call]) -> bool:
         has_set = False
         for call in filter(self.waits.lacks_deadline, idle):
-            if not self.machine.cancellation.is_exposed(call) and not self._is_paused(call, idle):
+            if self.machine.cancellation.is_exposed(call) or self._is_paused(call, idle):
+                continue
+            if await self.gates.admits(call):
                 self._check_length(call)
                 await self.waits.set_deadline(call)
                 has_set = True
@@ -300,11 +315,11 @@ class Driver:
             is_stopped = call.is_interrupted or machine.cancellation.is_exposed(call)
             if is_stopped and not self.steps.is_doubtful(call):
                 continue
-            if calls.is_question(work):
+            if calls.is_question(work) and await self.gates.admits(call):
                 self._check_length(call)
                 await self.waits.answer(call, machine.deploys, self._is_newly_cancelled)
                 return True
-            if self._may_begin(call):
+            if self._may_begin(call) and await self._is_admitted(call):
                 ready.append(call)
         if ready:
             await self._begin_actions(ready)
@@ -314,6 +329,9 @@ class Driver:
         if isinstance(call.work, Child):
             return self.children.needs_start(call)
         return calls.is_step(call.work) and self.steps.wait_of(call) is None
+
+    async def _is_admitted(self, call: Call) -> bool:
+        return self.steps.is_doubtful(call) or await self.gates.admits(call)
 
     def _is_newly_cancelled(self) -> bool:
         return keys.CANCEL in self._records and self._journal.cancellation is None
@@ -333,7 +351,7 @@ class Driver:
             if self._journal.ending_of(call) is not None:  # an operator has just supplied it
                 continue
             if isinstance(call.work, Child):
-                self.children.start(call, call.work, machine.main)
+                self.children.start(call, call.work, machine.main, self.gates.holds_around(call))
             elif self.steps.has_room(call):
                 self.steps.begin(call, machine.main)
 
@@ -413,4 +431,6 @@ class Driver:
             return None
         if self._is_held(call):
             return Wait("value", call.key, None)
+        if (at_gate := self.gates.wait_of(call)) is not None:
+            return at_gate
         return self._causes.wait_of(call, is_exposed=self.machine.cancellation.is_exposed(call))

@@ -11,6 +11,7 @@ from durable_core._functions.streams import Stream
 from durable_core._kernel.calls import Batch, Call, Step, Transaction
 from durable_core._kernel.driver.activities import Activities
 from durable_core._kernel.driver.attempt import Attempt
+from durable_core._kernel.driver.gates import Gates
 from durable_core._kernel.driver.transaction import transact
 from durable_core._kernel.driver.writer import Writer
 from durable_core._kernel.journal import Journal
@@ -33,7 +34,9 @@ class Steps:
         waiting: The keys of the steps that have had to wait for another attempt.
     """
 
-    def __init__(self, journal: Journal, writer: Writer, activities: Activities) -> None:
+    def __init__(
+        self, journal: Journal, writer: Writer, activities: Activities, gates: Gates
+    ) -> None:
         self.attempts: dict[str, Attempt] = {}
         self.checkpoints: dict[str, StepCheckpoints] = {}
         self.policies = StepPolicies()
@@ -42,6 +45,7 @@ class Steps:
         self.journal = journal
         self._writer = writer
         self._activities = activities
+        self._gates = gates
         self._transactions: dict[str, asyncio.Task[None]] = {}
         self._snoozes: dict[str, Wait | None] = {}  # as the policies have answered
         self._released: set[str] = set()  # whose wait is over
@@ -113,6 +117,8 @@ class Steps:
             self._activities.start(call, owner, partial(self._transact, call, work))
             return
         assert isinstance(work, Step)
+        if work.policy.label:
+            self.journal.records.stream.labels[call.key] = work.policy.label
         attempt = self.attempts[call.key] = Attempt(self.journal, self._writer, call, work)
         if (batch := call.batch) is not None:
             self._busy[batch] += 1
@@ -120,7 +126,7 @@ class Steps:
 
     async def _attempt(self, call: Call, attempt: Attempt) -> None:
         try:
-            await attempt.run(self.named(call.key))
+            await attempt.run(self.named(call.key), self._gates)
         finally:
             del self.attempts[call.key]
             self.checkpoints.pop(call.key, None)

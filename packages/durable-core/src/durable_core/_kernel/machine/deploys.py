@@ -14,6 +14,11 @@ from durable_core.history._engine_events import EVENTS, key_of
 _WORK_PREFIXES = (keys.CHILD, keys.FAILED, keys.START)
 
 
+def _is_users_patch(call: str) -> bool:
+    """That of `@workflow(limit=)` goes with its limit, which a deploy may remove."""
+    return call.startswith(keys.PATCH) and not call.startswith(keys.PATCH + "durable:")
+
+
 class Deploys:
     """Compares the calls of one replay with the history that it began with.
 
@@ -28,7 +33,7 @@ class Deploys:
         self._passed_at_lock: set[str] = set()
         self._first = 0  # the traces before it are reached
         self._end = len(journal.traces)
-        self._patches = [trace for trace in journal.traces if trace.call.startswith(keys.PATCH)]
+        self._patches = [trace for trace in journal.traces if _is_users_patch(trace.call)]
 
     def gap(self, before: float) -> Trace | None:
         """Returns the next trace, if it precedes a position and the code has not made its call."""

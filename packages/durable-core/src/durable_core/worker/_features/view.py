@@ -2,16 +2,18 @@
 
 from collections.abc import Collection, Mapping
 from datetime import datetime
-from typing import Protocol
+from typing import Protocol, cast
 
 # The package comes before its modules, or two threads that import them can deadlock.
 from durable_core import execution as execution
 from durable_core._engine.passes import WorkerPass, as_old_pass
+from durable_core._hold_slots import as_enclosing
 from durable_core._records.early_answers import EarlyAnswers
 from durable_core._records.records import Records
-from durable_core._seam import TurnPass
+from durable_core._seam import AtGates, NewPass, TurnPass
 from durable_core.contract import Durable
-from durable_core.execution._holds import HoldersNotes, free_ended
+from durable_core.execution._holds import HoldersNotes, free_unneeded
+from durable_core.execution._old_holds import free_ended
 from durable_core.history._holds import Held
 from durable_core.history.signals import Signal
 from durable_core.worker._decisions import Fail
@@ -121,7 +123,14 @@ class TurnView:
 
     def has_left(self, held: Held) -> bool:
         """Returns whether the function has left the block of a hold without an exception."""
-        return self._old_pass is not None and self._old_pass.has_left(held)
+        if self._old_pass is not None:
+            return self._old_pass.has_left(held)
+        holds = None if self._pass is None else as_enclosing(self._at_gates.guard)
+        return holds is not None and holds.has_left(held)
+
+    @property
+    def _at_gates(self) -> AtGates:
+        return cast("NewPass", self._pass).at_gates  # if it is no `_old_pass`
 
     @property
     def has_ended_holds(self) -> bool:
@@ -137,3 +146,5 @@ class TurnView:
         """Frees the slots that the workflow does not need during a pause, or until a retry."""
         if self._old_pass is not None:
             await free_ended(self._old_pass, has_failed=has_failed)
+        elif self._pass is not None:
+            await free_unneeded(self._pass.records, self._at_gates, has_failed=has_failed)
