@@ -123,7 +123,7 @@ async def test_no_attempt_follows_a_finally_that_has_begun(w):
 async def test_a_retry_of_a_failed_finally_does_not_reopen_its_block(w):
     await w.start(w.using, use=3, release=1)
     assert isinstance(await w.work(4), Failed)
-    await w.retry()
+    await w.store.revive(ID)
     assert isinstance(await w.work(4), Failed)
     assert w.tried.count("use") == 3
 

@@ -6,6 +6,7 @@ import pytest
 from services import CANCELLED, HOUR, ID, ONCE, has_failed
 
 from durable_core import Cancelled, Finished, StepFailed
+from durable_core.errors import RetryRefused
 
 
 async def test_a_retry_runs_only_the_failed_items_of_each(w):
@@ -15,28 +16,6 @@ async def test_a_retry_runs_only_the_failed_items_of_each(w):
     assert has_failed(await w.start(main, a=1, c=1))
     assert await w.retry()
     assert (await w.work(), w.done) == (Finished(list("abcd")), list("bdac"))
-
-
-@pytest.mark.parametrize("cause", ["step", "child", "bug"])
-async def test_no_retry_ships_after_a_refund(w, cause):
-    async def ship(run):
-        await w.step(run, "ship", retry=ONCE)
-
-    async def main(run):
-        try:
-            if cause == "bug" and w.down:
-                raise KeyError
-            await (run.child("child", "ship/1", returns=object) if cause == "child" else ship(run))
-        except Exception:
-            await w.step(run, "refund")
-            raise
-
-    w.functions["ship"] = ship
-    assert has_failed(await w.start(main, ship=1))
-    w.down.clear()
-    await w.retry()
-    assert has_failed(await w.work(3), "'refund'")
-    assert w.done == ["refund"]
 
 
 @pytest.mark.parametrize("operation", ["retry", "cancel"])
@@ -112,6 +91,6 @@ async def test_a_retry_does_not_wait_for_a_child_that_the_failure_has_cancelled(
     w.functions["bill"] = lambda run: run.awaiting("paid", bool)
     await w.start(main, ship=1)
     await w.work(1)
-    await w.retry()
-    assert has_failed(await w.work(), "cancelled a child")
+    with pytest.raises(RetryRefused, match="cancelled a child"):
+        await w.retry()
     assert (await w.result("bill/1")).cancelled

@@ -18,6 +18,7 @@ from durable_core._kernel.errors import NotBuilt, NotRetried, SharedLock, cancel
 from durable_core._kernel.journal import Journal
 from durable_core._kernel.keeping import Keeping
 from durable_core._kernel.machine.machine import Machine
+from durable_core._kernel.retries import apply_retry, is_stop_needed
 from durable_core._kernel.verdict import Verdict, judge
 from durable_core._log import log
 from durable_core._operations.carrying import carried_block
@@ -29,7 +30,8 @@ from durable_core.errors import Cancelled, DurableError, Fenced, Interruption, S
 from durable_core.history import _engine_events as events
 from durable_core.history._cancellation import cancel_reason, given_up
 from durable_core.history._results import call_at_work
-from durable_core.history._revivals import NEEDS_REVIVE, REVIVED
+from durable_core.history._retry_requests import ways_on
+from durable_core.history._revivals import NEEDS_REVIVE
 from durable_core.history.signals import Signal
 from durable_core.hooks._policies import StepPolicies
 
@@ -40,8 +42,8 @@ _ADDED = (
     "behind run.patched, and retry the workflow"
 )
 _NO_CALL_LEFT = (
-    "it was cancelled, and no call is left to raise Cancelled: undo its steps by hand, and "
-    "delete it"
+    "it was cancelled, and no call is left to raise Cancelled: undo its steps by hand, and end it "
+    "with `durable cancel --dismiss`"
 )
 
 
@@ -102,12 +104,12 @@ class KernelPass:
     async def _take_turn(self) -> Finished[object] | tuple[Wait, ...]:
         was_kept, self.is_kept = self.is_kept, False
         try:
-            refusal = await self._apply_retry()
+            is_refused = await self._apply_retry()
             while (waits := await self._driver.run(is_kept=was_kept)) is None:
                 was_kept = False
                 if (error := self._driver.machine.end.error) is None:
                     return Finished(await self._result())
-                await self._fail_or_withdraw(error, refusal)
+                await self._fail_or_withdraw(error, is_refused=is_refused)
             self._suspend(waits)
             await self._refuse_shared_locks()
             await self._try_to_keep()
@@ -223,31 +225,14 @@ class KernelPass:
 
     # Failures
 
-    async def _apply_retry(self) -> str:
-        """Withdraws what a failed workflow has left to a retry. Returns any refusal."""
-        journal = self._journal
-        if journal.stop is None or self._retries is None:
-            return ""
-        position, stop = journal.stop
-        later = [trace for trace in journal.traces if trace.position > position]
-        if not all(journal.knows_writer(trace.record) for trace in later):
-            await self._driver.writer.load_written()
-        has_gone_on = not all(journal.is_supplied(trace.record) for trace in later)
-        if has_gone_on or not self._is_retried(position, self._retries):
-            return ""
-        if not stop.refusal:
-            await self._driver.writer.add(events.Void(stop.calls))
-            await self._driver.writer.flush()
-        return stop.refusal
+    async def _apply_retry(self) -> bool:
+        """Returns whether this pass is for a retry that is refused."""
+        if self._retries is None:
+            return False
+        is_redelivered = self._retries.is_redelivered
+        return await apply_retry(self._journal, self._driver.writer, is_redelivered=is_redelivered)
 
-    def _is_retried(self, since: int, retries: WorkersRetries) -> bool:
-        """A crash or a `cancel` also leads to a pass. A retry by SQL leaves no request."""
-        positions = self._journal.positions
-        if any(key.startswith(REVIVED) and position > since for key, position in positions.items()):
-            return True
-        return not retries.is_redelivered and keys.CANCEL not in self.records
-
-    async def _fail_or_withdraw(self, error: BaseException, refused_retry: str) -> None:
+    async def _fail_or_withdraw(self, error: BaseException, *, is_refused: bool) -> None:
         """Raises the workflow's error, unless a cancellation takes its place in another replay."""
         machine = self._driver.machine
         writer = self._driver.writer
@@ -267,10 +252,8 @@ class KernelPass:
             if verdict.for_resume and not verdict.refusal:
                 await writer.withdraw_at_end(verdict.for_resume)
             await writer.flush()
-        if refused_retry and verdict.refusal:
-            raise NotRetried(
-                f"{reason_of(error)} (it cannot be retried: {refused_retry})"
-            ) from error
+        if is_refused and verdict.refusal:
+            raise NotRetried(f"{reason_of(error)}. {self.advice}") from error
         if is_cancelled:
             raise NotRetried(f"{reason_of(error)} ({_NO_CALL_LEFT})") from error
         raise error
@@ -294,8 +277,9 @@ class KernelPass:
     def advice(self) -> str:
         if self._verdict is not None and self._journal.standing.added & {*self._verdict.for_retry}:
             return _ADDED
-        refusal = "" if self._verdict is None else self._verdict.refusal
-        return refusal and f"It cannot be retried: {refusal}"
+        if self._verdict is None or not self._verdict.refusal:
+            return ""
+        return f"A retry is refused: {self._verdict.refusal}. {ways_on(self._verdict.stop)}"
 
     @property
     def caution(self) -> str:
@@ -312,14 +296,13 @@ class KernelPass:
 
     async def reset_attempts(self, error: BaseException | None = None) -> None:
         """Records what a retry may withdraw. It must not yet, since a crash is no retry."""
-        verdict = self._verdict
+        stop = events.Stop(()) if self._verdict is None else self._verdict.stop
         writer = self._driver.writer
-        if verdict is None:
-            return
-        await self._driver.stopping.cancel_dropped_children(self._driver.machine)
-        if not self._is_stopped and (verdict.for_retry or verdict.refusal):
+        if self._verdict is not None:
+            await self._driver.stopping.cancel_dropped_children(self._driver.machine)
+        if not self._is_stopped and is_stop_needed(self._journal, stop):
             self._is_stopped = True
-            await writer.add(events.Stop(verdict.for_retry, verdict.refusal))
+            await writer.add(stop)
             if NEEDS_REVIVE not in self.records:  # so that `revive` leaves its request
                 writer.note_later(NEEDS_REVIVE, True)
         await writer.flush()

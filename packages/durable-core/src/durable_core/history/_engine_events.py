@@ -14,7 +14,7 @@ record, and a fork copies none.
 | `unknown` | `call` | an `at_most_once` step raises `OutcomeUnknown` |
 | `cancellation` | `reason`, `waiting` | the workflow is cancelled from here on |
 | `void` | `calls`, `due` | the earlier endings of these calls are withdrawn |
-| `stop` | `calls`, `refusal` | the workflow has failed, and what a retry may withdraw |
+| `stop` | `calls`, `refusal`, `children` | the workflow has failed, and what a retry withdraws |
 | `kept` | `call` | the workflow catches that call's exception, so cleanups run |
 | `acted` | `call` | that call answers an exception of the workflow's own code |
 | `added` | `call` | a deploy has added that call before recorded ones |
@@ -110,10 +110,17 @@ class Void:
 
 @dataclass(frozen=True, slots=True)
 class Stop:
-    """The workflow has failed permanently. `refusal` says why a retry must not withdraw `calls`."""
+    """The workflow has failed permanently.
+
+    Attributes:
+        calls: Those whose endings a retry withdraws.
+        refusal: Why only a forced retry does. Without `calls`, not even that is accepted.
+        children: The open calls of children. A retry also withdraws those that have failed by then.
+    """
 
     calls: tuple[str, ...]
     refusal: str = ""
+    children: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -212,8 +219,9 @@ def _stored_form(event: Event) -> dict[str, object]:
         case Void(calls, due):
             moment = None if due is None else due.isoformat()
             return {"event": "void", "calls": list(calls), "due": moment}
-        case Stop(calls, refusal):
-            return {"event": "stop", "calls": list(calls), "refusal": refusal}
+        case Stop(calls, refusal, children):
+            others = {"children": list(children)} if children else {}
+            return {"event": "stop", "calls": list(calls), "refusal": refusal, **others}
         case Deadline(call, due, around, delay):
             timeout = {"around": around, "delay": delay.total_seconds()}
             return {"event": "deadline", "call": call, "due": due.isoformat(), **timeout}
@@ -238,7 +246,9 @@ def _read_event(item: object) -> Event:
         case {"event": "void", "calls": calls, "due": str() | None as due} if is_list(calls):
             return Void(tuple(map(str, calls)), datetime.fromisoformat(due) if due else None)
         case {"event": "stop", "calls": calls, "refusal": str(refusal)} if is_list(calls):
-            return Stop(tuple(map(str, calls)), refusal)
+            children = fields.get("children")
+            others = tuple(map(str, children)) if is_list(children) else ()
+            return Stop(tuple(map(str, calls)), refusal, others)
         case {
             "event": "deadline",
             "call": str(call),

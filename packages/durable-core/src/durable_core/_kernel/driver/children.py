@@ -15,13 +15,12 @@ from durable_core._kernel.journal import Journal
 from durable_core._kernel.loop.branch import Branch
 from durable_core._kernel.machine.lone_waits import is_child_retried
 from durable_core._operations.carrying import carried_block
-from durable_core._operations.details import with_noted_details
+from durable_core._operations.child_retries import allow_retry, awaits_retry, latest_end
 from durable_core._operations.family import cancel_child, cancel_if_started
-from durable_core._operations.revivals import note_revival
 from durable_core._operations.store_calls import revive_failed
 from durable_core.backend import _sizes
 from durable_core.backend._excerpts import load_at_least
-from durable_core.contract import Durable, Failed, Finished, T, Wait
+from durable_core.contract import Durable, Failed, T, Wait
 from durable_core.errors import DurableError, Misconfigured
 from durable_core.history._children import (
     child_of,
@@ -31,7 +30,6 @@ from durable_core.history._children import (
 )
 from durable_core.history._holds import Held
 from durable_core.history._retries import attempt_count, attempt_key
-from durable_core.history.sealing import Sealer
 
 _RECHECK = timedelta(seconds=2)  # while the child of a deleted workflow with this id cleans up
 _SOONEST_LOOK = timedelta(seconds=1)  # for a retried child, which only wakes its parent
@@ -56,7 +54,7 @@ class Children:
         self._durable = durable
         self._starts = ChildStarts(self._records, durable, carried_block.get())
         self._rechecks: dict[str, datetime] = {}
-        self._later_ends: dict[str, object] = {}  # of retried children, and of deleted ones
+        self._later_ends: dict[str, object] = {}  # the failures of retried or deleted children
         self._cancelled: set[str] = set()
 
     def begin_turn(self) -> None:
@@ -79,8 +77,11 @@ class Children:
 
     def end_of(self, call: Call) -> object:
         """Returns the end of a child, or `None` if it has none."""
-        key = self.report_of(call)
-        return self._later_ends.get(call.key) if key is None else self._records[key]
+        if (key := self.report_of(call)) is not None:
+            return self._records[key]
+        if self._journal.was_withdrawn(call) and call.key in self._journal.positions:
+            return {"value": self._records[call.key]}  # of its retry, or from an operator
+        return self._later_ends.get(call.key)
 
     @property
     def _is_being_deleted(self) -> bool:
@@ -137,7 +138,7 @@ class Children:
     def needs_look(self, call: Call) -> bool:
         """Returns whether it is time to ask the store how a retried child stands."""
         key = history.child_end_key(self._records, call.key)
-        if key not in self._journal.positions or call.key in self._later_ends:
+        if key not in self._journal.positions or self.end_of(call) is not None:
             return False
         if not is_child_retried(self._journal, call, self._records[key]):
             return False
@@ -147,27 +148,40 @@ class Children:
         """Passes the parent's retry on to a failed child, once, and then asks for its next end."""
         records = self._records
         child = child_of(records, call.key)
-        ended = await self._ask(call, self._result_of, child)
         retried_at = self._retried_at(call)
-        may_retry = retried_at is None and call.key not in self._cancelled
-        if may_retry and not isinstance(ended, Finished) and not (ended and ended.cancelled):
-            await self._writer.prepare()
-            await self._ask(call, self._revive, child)
-            attempt = history.Attempt(
-                "Failed", ended.reason if ended else "", 1, records.claim.now()
+        is_due = False
+        if not call.is_interrupted and call.key not in self._cancelled:
+            is_due = await (
+                self._allow_retry(call, child)
+                if retried_at is None
+                else self._ask(call, awaits_retry, child)
             )
-            async with self._writer.placing(history.next_attempt_key(records, call.key)):
-                await records.record_attempt(call.key, attempt)
-            ended = None
-        if ended is None:
+        if is_due:
+            with records.crossing():
+                await self._ask(call, revive_failed, child)
+        ended = await self._ask(call, latest_end, child)
+        if ended is None or (is_due and isinstance(ended, Failed)):
             now = records.claim.now()
             waited = now - (retried_at or now)
             self.looks[call.key] = now + min(max(waited, _SOONEST_LOOK), _LATEST_LOOK)
             return
-        end = self._later_ends[call.key] = history.child_end_record(ended)
-        if (result := read_child_result(end)) is not None:
-            with _sizes.copying():
-                await self._writer.record(call.key, result.value)
+        end = history.child_end_record(ended)
+        if (result := read_child_result(end)) is None:
+            self._later_ends[call.key] = end
+            return
+        with _sizes.copying():
+            await self._writer.record(call.key, result.value)
+
+    async def _allow_retry(self, call: Call, child: str) -> bool:
+        """The child is only made due after this record, so no crash retries it a second time."""
+        records = self._records
+        await self._writer.prepare()
+        with records.crossing():
+            is_allowed = await self._ask(call, allow_retry, child)
+        attempt = history.Attempt("Failed", "its child is retried", 1, records.claim.now())
+        async with self._writer.placing(history.next_attempt_key(records, call.key)):
+            await records.record_attempt(call.key, attempt)
+        return is_allowed
 
     def _retried_at(self, call: Call) -> datetime | None:
         """Returns when the child was retried, if that was after the call's last withdrawal."""
@@ -176,19 +190,6 @@ class Children:
         if journal.positions.get(last, -1) < journal.standing.withdrawn_at[call.name]:
             return None
         return history.next_attempt_due(self._records, call.key)
-
-    async def _result_of(self, durable: Durable, child: str) -> Finished[object] | Failed | None:
-        ended = Sealer.of(durable).reveal(await durable.result(child))
-        if ended is not None:
-            return await with_noted_details(durable, child, ended)
-        if history.parent_of(await durable.checkpointer.load(child)) == self._records.workflow:
-            return None
-        return Failed(f"{child!r} was deleted, or has finished and passed its retention", True)
-
-    async def _revive(self, durable: Durable, child: str) -> None:
-        with self._records.crossing():
-            await note_revival(durable, child)
-            await revive_failed(durable, child)
 
     # Cancelling
 

@@ -15,7 +15,7 @@ from durable_core._kernel.driver.writer import Writer
 from durable_core._kernel.journal import Journal
 from durable_core._kernel.machine.machine import Machine
 from durable_core.errors import Misconfigured
-from durable_core.history._cancellation import CancellationPoint
+from durable_core.history._cancellation import CancellationPoint, cancel_reason
 from durable_core.history._engine_events import WasCancelled, WasInterrupted
 
 DROPPED = "the workflow that started it no longer waits for it"
@@ -112,11 +112,19 @@ class Stopping:
         return isinstance(call.work, Child) and self._children.has_begun(call, call.work)
 
     async def cancel_dropped_children(self, machine: Machine) -> None:
-        """Cancels the cancellable children whose tasks a failure of the workflow has cancelled."""
+        """Cancels the children that a failed workflow will not wait for, even if it is retried.
+
+        Those are the cancellable ones whose tasks it has cancelled, and after `cancel` all others
+        that nothing protects.
+        """
+        records = self._journal.records
         for call in list(machine.calls):
             work = call.work
-            is_dropped = isinstance(work, Child) and call.is_interrupted and work.cancellable
-            if is_dropped and self._has_run(call):
+            if not isinstance(work, Child) or not self._has_run(call):
+                continue
+            if keys.CANCEL in records and not machine.cancellation.is_protected(call):
+                await self._children.cancel(call, work, cancel_reason(records))
+            elif call.is_interrupted and work.cancellable:
                 await self._stop_idle(machine, call)
 
     def refuse_beside_left_child(self, machine: Machine, action: Call) -> None:

@@ -24,7 +24,7 @@ a replay makes the call.
 """
 
 import asyncio
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from datetime import timedelta
 from typing import NamedTuple
 
@@ -48,11 +48,12 @@ class Failure(NamedTuple):
     error: BaseException | None
 
 
-class _Action(NamedTuple):
-    """A step or a child that has followed an exception."""
+class Answer(NamedTuple):
+    """A step or a child that has followed an exception, and the calls that had failed by then."""
 
     error: BaseException
-    key: str
+    action: Call
+    failed: Sequence[Call] = ()
 
 
 class Failures:
@@ -72,7 +73,7 @@ class Failures:
         self._calls = calls
         self._withheld: dict[str, Failure] = {}
         self._recorded: list[BaseException] = []  # all that calls have raised
-        self._actions: list[_Action] = []
+        self._answers: list[Answer] = []
         self._failed_tasks: list[Branch] = []
         self._skipped: list[Cleanup | None] = []
         self._is_held_up = False  # after the skips, a cleanup still waits for a task
@@ -107,8 +108,11 @@ class Failures:
 
     def note_action(self, action: Call) -> None:
         """Notes that the workflow begins a step or a child, and so answers all failures."""
-        errors = [action.site.handling, *(one.error for one in self.unanswered.values())]
-        self._actions += (_Action(error, action.key) for error in errors if error is not None)
+        if action.site.handling is not None:
+            self._answers.append(Answer(action.site.handling, action))
+        failed = [one.call for one in self.unanswered.values()]
+        errors = (one.error for one in self.unanswered.values())
+        self._answers += (Answer(error, action, failed) for error in errors if error is not None)
         self.unanswered.clear()
         self.has_stopped_child = False
 
@@ -119,9 +123,9 @@ class Failures:
 
     # What an operator's retry may do
 
-    def first_action_on(self, error: BaseException) -> str | None:
-        """Returns the first step or child that has followed an error or its cause, if any."""
-        return next((one.key for one in self._actions if stems_from(error, one.error)), None)
+    def answers_to(self, error: BaseException) -> list[Answer]:
+        """Returns the steps and children that have followed an error or its cause."""
+        return [answer for answer in self._answers if stems_from(error, answer.error)]
 
     def unseen(self) -> list[Call]:
         """Returns the calls that have failed, and whose failures the function has not got."""

@@ -51,5 +51,10 @@ def _end_of_child(journal: Journal, call: Call, position: int, end: object) -> P
 
 
 def is_child_retried(journal: Journal, call: Call, end: object) -> bool:
-    """Returns whether a child's first end no longer counts. Only a failure can be made good."""
-    return journal.was_withdrawn(call) and history.child_failure_kind(end) == "Failed"
+    """Returns whether a child's first end no longer counts.
+
+    A failure can be made good by a retry, and any bad end by a result that an operator supplies.
+    """
+    kind = history.child_failure_kind(end)
+    is_supplied = bool(kind) and call.key in journal.positions
+    return journal.was_withdrawn(call) and (kind == "Failed" or is_supplied)
