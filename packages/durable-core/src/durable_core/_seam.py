@@ -25,10 +25,11 @@ if TYPE_CHECKING:
     from durable_core._records.telling import Telling
     from durable_core._step_options import EachOptions, Options, Returns
     from durable_core._steps.calling import CallingStep
+    from durable_core._steps.overruns import RunningAttempt
     from durable_core.contract import Durable, Entry, Finished, Pass, T, Wait
     from durable_core.errors import Fenced
     from durable_core.history.signals import Signal
-    from durable_core.hooks._policies import FlowPolicy, StepPolicies
+    from durable_core.hooks._policies import StepPolicies
     from durable_core.hooks._turn import FlowHooks
     from durable_core.hooks.gate import Guard
     from durable_core.parsing import Parser
@@ -168,32 +169,6 @@ class RunCalls(Protocol):
 
 
 # For the worker and `resume`
-
-
-class RunningAttempt(Protocol):
-    """An attempt of a step that is in flight. The times are by `time.monotonic`."""
-
-    @property
-    def policy(self) -> FlowPolicy: ...
-
-    @property
-    def timeout_at(self) -> float: ...
-
-    @property
-    def cancelled_at(self) -> float: ...
-
-    @property
-    def is_running(self) -> bool:
-        """Whether the function has begun, and has not ended."""
-        ...
-
-    @property
-    def is_to_stop(self) -> bool: ...
-
-    @property
-    def has_raised(self) -> bool: ...
-
-    def cancel_function(self) -> None: ...
 
 
 class WatchedStep(ABC):

@@ -32,7 +32,11 @@ _SETTINGS = {
     "step_clock": f"{ENGINE}.steps.attempt.time",  # the module `time`, for the attempts of steps
     "is_first_unasked": "durable_core._records.unasked.is_first",  # the others are not logged
 }
-_OF_KERNEL = {"poll_interval": "durable_core._kernel.driver.listening._POLL"}
+_OF_KERNEL = {
+    "wait_for_timed_out_step": "durable_core._steps.overruns._STOPPING",
+    "step_clock": "durable_core._kernel.driver.attempt.time",
+    "poll_interval": "durable_core._kernel.driver.listening._POLL",
+}
 
 
 @pytest.fixture

@@ -8,6 +8,7 @@ load asyncio through this file.
 | `callers`, `tracebacks` | who has called or raised |
 | `compiled`, `lazy_imports` | whether a function has bytecode; what a lazy import stands for |
 | `decorators` | in bytecode: whether a plain decorator starts an event loop |
+| `pools` | the calls that thread pools run for an event loop |
 | `references` | whether a step was given a session |
 | `stacks` | where a step function hangs |
 | `subprocesses` | whether a fork hook is called for a plain subprocess |

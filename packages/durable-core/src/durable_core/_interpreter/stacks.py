@@ -11,13 +11,16 @@ A real frame would show its variables to an error tracker, and change while its 
 Tests: `test_hung_steps.py`.
 """
 
+import asyncio
 import sys
 import traceback
 from collections.abc import Generator, Iterable, Sequence
 from contextlib import suppress
 from contextvars import Context, ContextVar
-from types import FrameType, FunctionType, TracebackType
+from types import CoroutineType, FrameType, FunctionType, TracebackType
 from typing import NamedTuple, TypeVar
+
+from durable_core._interpreter.pools import call_in
 
 T = TypeVar("T")
 
@@ -64,6 +67,23 @@ def lines_awaiting(frames: Iterable[FrameType]) -> list[Line]:
     return _lines_of((frame, frame.f_lineno) for frame in frames)
 
 
+def lines_of_task(task: asyncio.Task[object]) -> list[Line]:
+    """Returns the lines at which the coroutines of a waiting task stand, the innermost last."""
+    frames: list[FrameType] = []
+    awaited: object = task.get_coro()
+    while isinstance(awaited, CoroutineType) and awaited.cr_frame and not awaited.cr_running:
+        frames.append(awaited.cr_frame)
+        awaited = awaited.cr_await
+    return lines_awaiting(frames)
+
+
+def context_of_task(task: asyncio.Task[object]) -> Context | None:
+    """Returns the context variables of a waiting task. Python 3.11 has no `get_context`."""
+    callbacks = getattr(getattr(task, "_fut_waiter", None), "_callbacks", None) or ()
+    own = (context for wake, context in callbacks if getattr(wake, "__self__", None) is task)
+    return next(own, None)
+
+
 def _module_of(frame: FrameType) -> str:
     return str(frame.f_globals.get("__name__"))
 
@@ -77,11 +97,17 @@ def thread_of(step: Context, attempt: ContextVar[T]) -> tuple[list[Line], Contex
         for innermost in _other_threads():
             entries = list(traceback.walk_stack(innermost))
             for depth, (frame, _) in enumerate(entries):
-                is_caller = (_module_of(frame), frame.f_code.co_name) in _CALLERS
-                context: Context | None = frame.f_locals.get("context") if is_caller else None
+                context = _context_in(frame)
                 if context is not None and context.get(attempt) is step.get(attempt):
                     return _lines_of(reversed(entries[:depth])), context.copy()
     return [], None
+
+
+def _context_in(frame: FrameType) -> Context | None:
+    if (_module_of(frame), frame.f_code.co_name) in _CALLERS:
+        return frame.f_locals.get("context")
+    call = call_in(frame)
+    return None if call is None else call.context
 
 
 def _other_threads() -> list[FrameType]:

@@ -51,8 +51,9 @@ class SideWaits:
         branch = self._machine.loop.current_branch()
         if branch is None or branch.parent is None:
             return
-        if not branch.readers.is_awaited or branch.readers.is_in_group:
-            calls = self._machine.calls
+        calls = self._machine.calls
+        is_aside = branch.readers.is_in_group and any(one.branch is branch.parent for one in calls)
+        if is_aside or not branch.readers.is_awaited:
             moves = calls.moves if any(is_step(call.work) for call in calls) else None
             self._news[name] = _News(branch, self.line_of_call(), moves)
 

@@ -10,7 +10,6 @@ from functools import partial
 from typing import NamedTuple
 
 from durable_core import history, keys
-from durable_core._failure_report import name_step
 from durable_core._functions.idle_threads import is_waiting_for_thread
 from durable_core._functions.pacing import pacer
 from durable_core._functions.threads import ReturnedLate, as_async, is_blocking, slots
@@ -21,11 +20,11 @@ from durable_core._kernel.driver.passage import Passage
 from durable_core._kernel.driver.writer import Writer
 from durable_core._kernel.errors import CallInStep
 from durable_core._kernel.journal import Journal
-from durable_core._log import log
 from durable_core._operations.carrying import Attempting, attempting
 from durable_core._records.probe import run_probed
 from durable_core._step_options import counts_lost, describe_result_type, failures_of
 from durable_core._steps.calling import CallingStep
+from durable_core._steps.overruns import Overrun, find_threads, running_attempt
 from durable_core._steps.transactional import transactional_call
 from durable_core._steps.transactions import Committed, WriteLock, as_transaction
 from durable_core._steps.wrapping import wrapped
@@ -36,7 +35,6 @@ from durable_core.history._interruptions import Cause, Interrupted
 from durable_core.history._lost_attempts import attempt_marker, begun_key, start_marker
 from durable_core.hooks._policies import ORDINARY, FlowPolicy
 
-_STOPPING = 1.0  # seconds that an async function gets after its timeout, before that is logged
 _DONE = Recorded(None, False)  # for the locks and gates around an attempt, which pass it on
 
 
@@ -99,7 +97,7 @@ class Attempt:
         self._timer: asyncio.TimerHandle | None = None
         self._passage: Passage | None = None  # if the step has a limit
         self._stopped_by: Cause | None = None
-        self._is_timed_out = False
+        self._overrun: Overrun | None = None  # once its timeout is over
         self._is_committed = False  # to run to its end, as a step with `at_most_once`
 
     # Stopping
@@ -107,7 +105,7 @@ class Attempt:
     @property
     def is_to_stop(self) -> bool:
         """Whether the function was cancelled. One in a thread has to poll this."""
-        return self._is_timed_out or self._stopped_by is not None
+        return self._overrun is not None or self._stopped_by is not None
 
     def stop(self, cause: Cause, *, may_spare: bool) -> None:
         """Cancels the function, once. With `may_spare`, not that of an `at_most_once` step."""
@@ -120,6 +118,8 @@ class Attempt:
     def cancel_function(self) -> None:
         """Cancels the function, also a second time."""
         if self._task is not None:
+            if self._overrun is not None or self._stopped_by == "cancel":
+                find_threads.get()()
             self._task.cancel()
 
     def would_be_excused(self, error: BaseException) -> bool:
@@ -131,7 +131,7 @@ class Attempt:
 
     def _may_be_excused(self, error: BaseException) -> bool:
         options = self._step.options
-        always_counts = self._is_committed or counts_lost(options) or self._is_timed_out
+        always_counts = self._is_committed or counts_lost(options) or self._overrun is not None
         return not always_counts and not isinstance(error, failures_of(options))
 
     # Running
@@ -169,6 +169,7 @@ class Attempt:
             records = self._records
             state = Attempting(records.workflow, self._call.key, self._number(), records.context)
             attempting.set(state)
+            running_attempt.set(self)
             try:
                 if await self._begin(runner):
                     await self._call_and_record(runner, state)
@@ -297,9 +298,9 @@ class Attempt:
             await self._wait_for_shutdown()
         elif not isinstance(raised, asyncio.CancelledError) or not self.is_to_stop:
             await self._outcomes.record_error(raised, records.claim.since(began))
-        elif self._is_timed_out:
+        elif self._overrun is not None:
             await self._outcomes.record_error(
-                self._timeout_error(raised), records.claim.since(began)
+                self._overrun.error_for(raised), records.claim.since(began)
             )
         elif self._stopped_by is not None:
             self._note_interruption(self._stopped_by, began)
@@ -342,23 +343,9 @@ class Attempt:
         if self._passage is not None and (extra := self._passage.take_extra_time()) > 0:
             self._start_timeout(runner, timedelta(seconds=extra))
             return
-        self._is_timed_out = True
-        self._task.cancel()
-        patience = 0 if runner.blocks else _STOPPING
-        self._timer = asyncio.get_running_loop().call_later(patience, self._report_overrun)
-
-    def _report_overrun(self) -> None:
-        log.warning(
-            "%s: %s has exceeded its timeout of %s and cannot be stopped from outside: it runs "
-            "until it returns, calls raise_if_cancelled(), or its process ends. Give a blocking "
-            "call a timeout of its own",
-            self._records.workflow,
-            name_step(self._call.key, self.policy.label),
-            self._step.options.get("timeout"),
+        timeout = self._step.options.get("timeout")
+        self._overrun = Overrun(
+            self._records.workflow, self._call.key, self.policy.label, timeout, blocks=runner.blocks
         )
-
-    def _timeout_error(self, cancellation: BaseException) -> TimeoutError:
-        """Returns an error whose traceback says where the function has waited."""
-        step = f"step {self._call.key!r} of workflow {self._records.workflow!r}"
-        error = TimeoutError(f"{step} took longer than {self._step.options.get('timeout')}")
-        return error.with_traceback(cancellation.__traceback__)
+        self._timer = self._overrun.report_soon(self._task)
+        self.cancel_function()

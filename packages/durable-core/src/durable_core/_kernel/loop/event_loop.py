@@ -22,6 +22,7 @@ from durable_core._kernel.loop.errands import Errands
 from durable_core._kernel.loop.sites import PLAIN, Protection, Site, site_of
 from durable_core._kernel.loop.tasks import (
     SHIELD_CODE,
+    PatientFuture,
     ShieldFuture,
     WaitTask,
     WorkflowTask,
@@ -346,8 +347,11 @@ class WorkflowLoop(_AbstractEventLoop):
         if caller.f_code is SHIELD_CODE:
             self._last_shield = Shield()
             return ShieldFuture(self._last_shield, self.as_asyncio)
+        module = caller.f_globals.get("__name__")
+        if module == "asyncio.taskgroups" and caller.f_locals["self"]._aborting:
+            return PatientFuture(loop=self.as_asyncio)  # anyio cancels until its tasks have ended
         future = asyncio.Future[object](loop=self.as_asyncio)
-        if caller.f_globals.get("__name__") in _PRIMITIVES:
+        if module in _PRIMITIVES:
             primitive = caller.f_locals["self"]
             primitive._loop = None  # or a global lock would stay bound to this loop
             if isinstance(primitive, asyncio.Lock | asyncio.Semaphore):
